@@ -24,3 +24,8 @@ type (
 //
 // Deprecated: Use [NewReconciler].
 func NewKeeper(b Balancer, c ReconcilerConfig) *Reconciler { return NewReconciler(b, c) }
+
+// IsDoor is the former name of IsPortForward.
+//
+// Deprecated: Use IsPortForward.
+func (s State) IsDoor(k Key) bool { return s.IsPortForward(k) }

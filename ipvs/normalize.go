@@ -19,7 +19,7 @@ func Normalize(s State) (State, error) {
 			out.NodeAddrs = append(out.NodeAddrs, a)
 		}
 	}
-	if out.MeshAddr = s.MeshAddr.Unmap(); slices.ContainsFunc(out.NodeAddrs, netip.Addr.Is4) && !s.hasDoors() {
+	if out.MeshAddr = s.MeshAddr.Unmap(); slices.ContainsFunc(out.NodeAddrs, netip.Addr.Is4) && !s.hasPortForwards() {
 		out.MeshAddr = netip.Addr{} // not needed
 	}
 	if a := s.TunnelAddr.Unmap(); slices.Contains(out.NodeAddrs, a) {

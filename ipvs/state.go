@@ -17,7 +17,7 @@ type State struct {
 	MeshVNI uint32
 	// MeshAddr is the IPv4 address of the node on that network, or the zero Addr. If the node has no
 	// other IPv4 address, its processes' connections to 127.0.0.1 come from this one. Ports that are
-	// published on this address are doors: only processes of the node can use them.
+	// published on this address are port forwards: only processes of the node can use them.
 	MeshAddr netip.Addr
 	// TunnelAddr is the one of NodeAddrs that tunnels between nodes use.
 	TunnelAddr netip.Addr
@@ -41,11 +41,13 @@ type Target struct {
 	Protocol Protocol
 }
 
-// IsDoor reports whether a service is only for processes of the node; see MeshAddr.
-func (s State) IsDoor(k Key) bool { return k.Port != 0 && k.VIP.IsValid() && k.VIP == s.MeshAddr }
+// IsPortForward reports whether a service is only for processes of the node; see MeshAddr.
+func (s State) IsPortForward(k Key) bool {
+	return k.Port != 0 && k.VIP.IsValid() && k.VIP == s.MeshAddr
+}
 
-func (s State) hasDoors() bool {
-	return slices.ContainsFunc(s.Services, func(svc Service) bool { return s.IsDoor(svc.Key) })
+func (s State) hasPortForwards() bool {
+	return slices.ContainsFunc(s.Services, func(svc Service) bool { return s.IsPortForward(svc.Key) })
 }
 
 // Compare orders targets by address, port and protocol.

@@ -154,7 +154,7 @@ func (c Config) keyFile() string      { return filepath.Join(c.StateDir, "wiregu
 func (c Config) resolvConf() string   { return filepath.Join(c.StateDir, "resolv.conf") }
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
-func (c Config) doorsFile() string    { return filepath.Join(c.RunDir, "doors.json") }
+func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use
 func (c Config) tasksDir() string     { return filepath.Join(c.RunDir, "tasks") }
 func (c Config) pluginSocket() string { return filepath.Join(c.PluginDir, "meshd.sock") }
 

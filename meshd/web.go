@@ -51,7 +51,7 @@ func (d *Daemon) openWeb(cfg Config) *dataplane.Web {
 	})
 	given := secrets.New(secrets.Config{Connect: d.askManager, Changed: changed, Logger: cfg.Logger})
 	return &dataplane.Web{
-		Proxy: d.proxy, DoorsFile: cfg.doorsFile(), HTTP: []string{":80"}, HTTPS: []string{":443"}, AccessLog: cfg.HTTPAccessLog, Secrets: given.Of,
+		Proxy: d.proxy, ForwardsFile: cfg.forwardsFile(), HTTP: []string{":80"}, HTTPS: []string{":443"}, AccessLog: cfg.HTTPAccessLog, Secrets: given.Of,
 	}
 }
 

@@ -297,7 +297,7 @@ func failedNetworks(err error) (vnis map[uint32]bool, confined bool) {
 func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.Input {
 	return plan.Input{
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, KeyEpoch: view.KeyEpoch,
-		Nodes: view.Nodes, Dead: d.Masked(), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Doors: d.cfg.Web.known(),
+		Nodes: view.Nodes, Dead: d.Masked(), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.asking,
 	}
 }

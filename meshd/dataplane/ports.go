@@ -67,7 +67,7 @@ func ofEngine(process string) bool {
 func (h *hostPorts) check(s ipvs.State, now time.Time) {
 	ports := 0
 	for _, svc := range s.Services {
-		if svc.Published() && !s.IsDoor(svc.Key) {
+		if svc.Published() && !s.IsPortForward(svc.Key) {
 			ports++
 		}
 	}

@@ -18,8 +18,8 @@ import (
 type Web struct {
 	// Proxy is the proxy.
 	Proxy interface{ Set(web.State) error }
-	// DoorsFile stores which ports lead to which tasks, since the proxy goes on while meshd restarts.
-	DoorsFile string
+	// ForwardsFile stores which ports lead to which tasks, since the proxy goes on while meshd restarts.
+	ForwardsFile string
 	// HTTP and HTTPS are the addresses on which it listens.
 	HTTP, HTTPS []string
 	// AccessLog is a file for a line for each request, or empty.
@@ -27,25 +27,25 @@ type Web struct {
 	// Secrets returns the secrets that labels of services name. It is optional.
 	Secrets func([]web.Service) map[string][]byte
 
-	mu    sync.Mutex
-	doors map[string]uint16 // those that the proxy may use
-	idle  bool              // whether the proxy knows that it has nothing to serve
+	mu       sync.Mutex
+	forwards map[string]uint16 // those that the proxy may use
+	idle     bool              // whether the proxy knows that it has nothing to serve
 }
 
-// known returns the doors that the proxy may use.
+// known returns the port forwards that the proxy may use.
 func (w *Web) known() map[string]uint16 {
 	if w == nil {
 		return nil
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.doors == nil {
-		w.doors = map[string]uint16{}
-		if text, err := os.ReadFile(w.DoorsFile); err == nil {
-			_ = json.Unmarshal(text, &w.doors) // a file that cannot be read is like none
+	if w.forwards == nil {
+		w.forwards = map[string]uint16{}
+		if text, err := os.ReadFile(w.ForwardsFile); err == nil {
+			_ = json.Unmarshal(text, &w.forwards) // a file that cannot be read is like none
 		}
 	}
-	return w.doors
+	return w.forwards
 }
 
 // set returns when the proxy has the services of a plan. Its error is about the mesh network only: others do not wait for HTTP.
@@ -54,7 +54,7 @@ func (w *Web) set(out plan.Output) error {
 		return nil
 	}
 	both := maps.Clone(w.known())
-	maps.Copy(both, out.Doors)
+	maps.Copy(both, out.Forwards)
 	err := w.remember(both)
 	if err == nil {
 		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
@@ -64,7 +64,7 @@ func (w *Web) set(out plan.Output) error {
 		err = w.Proxy.Set(s)
 	}
 	if err == nil {
-		err = w.remember(out.Doors)
+		err = w.remember(out.Forwards)
 	}
 	w.mu.Lock()
 	w.idle = err == nil && len(out.Web) == 0
@@ -81,24 +81,24 @@ func (w *Web) isIdle() bool {
 	return w.idle
 }
 
-// remember stores the doors that the proxy may use from now on.
-func (w *Web) remember(doors map[string]uint16) error {
+// remember stores the port forwards that the proxy may use from now on.
+func (w *Web) remember(forwards map[string]uint16) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if maps.Equal(w.doors, doors) {
+	if maps.Equal(w.forwards, forwards) {
 		return nil
 	}
-	w.doors = maps.Clone(doors)
-	if len(doors) == 0 {
-		w.doors = map[string]uint16{}
-		if err := os.Remove(w.DoorsFile); err != nil && !errors.Is(err, os.ErrNotExist) {
+	w.forwards = maps.Clone(forwards)
+	if len(forwards) == 0 {
+		w.forwards = map[string]uint16{}
+		if err := os.Remove(w.ForwardsFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	text, err := json.Marshal(doors)
+	text, err := json.Marshal(forwards)
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(w.DoorsFile, text)
+	return durable.WriteFile(w.ForwardsFile, text)
 }

@@ -23,15 +23,15 @@ func (f *fakeProxy) Set(s web.State) error {
 	return f.fail
 }
 
-func served(doors map[string]uint16) plan.Output {
-	return plan.Output{IPVS: ipvs.State{MeshVNI: 4096}, Web: []web.Service{{ID: "s1"}}, Doors: doors}
+func served(forwards map[string]uint16) plan.Output {
+	return plan.Output{IPVS: ipvs.State{MeshVNI: 4096}, Web: []web.Service{{ID: "s1"}}, Forwards: forwards}
 }
 
-// A door belongs to its task as long as the proxy may use it, also after a restart of meshd.
-func TestDoorsAreKeptUntilTheProxyLeavesThem(t *testing.T) {
+// A port forward belongs to its task as long as the proxy may use it, also after a restart of meshd.
+func TestForwardsAreKeptUntilTheProxyLeavesThem(t *testing.T) {
 	proxy := &fakeProxy{}
-	file := filepath.Join(t.TempDir(), "doors.json")
-	w := &Web{Proxy: proxy, DoorsFile: file, HTTP: []string{":80"}}
+	file := filepath.Join(t.TempDir(), "forwards.json")
+	w := &Web{Proxy: proxy, ForwardsFile: file, HTTP: []string{":80"}}
 	first, second := map[string]uint16{"a/80": 10001}, map[string]uint16{"b/80": 10002}
 	if err := w.set(served(first)); err != nil {
 		t.Fatal(err)
@@ -43,12 +43,12 @@ func TestDoorsAreKeptUntilTheProxyLeavesThem(t *testing.T) {
 	}
 	both := maps.Clone(first)
 	maps.Copy(both, second)
-	if again := (&Web{DoorsFile: file}); !maps.Equal(w.known(), both) || !maps.Equal(again.known(), both) {
-		t.Errorf("doors %v, after a restart %v; want %v", w.known(), again.known(), both)
+	if again := (&Web{ForwardsFile: file}); !maps.Equal(w.known(), both) || !maps.Equal(again.known(), both) {
+		t.Errorf("forwards %v, after a restart %v; want %v", w.known(), again.known(), both)
 	}
 	proxy.fail = nil
 	if err := w.set(served(second)); err != nil || !maps.Equal(w.known(), second) {
-		t.Errorf("%v, doors %v, want %v", err, w.known(), second)
+		t.Errorf("%v, forwards %v, want %v", err, w.known(), second)
 	}
 	if got := proxy.sets[0]; !slices.Equal(got.HTTP, []string{":80"}) || len(got.Services) != 1 {
 		t.Errorf("the proxy got %+v", got)
@@ -58,7 +58,7 @@ func TestDoorsAreKeptUntilTheProxyLeavesThem(t *testing.T) {
 // The proxy of an earlier daemon learns that there is nothing left to serve. After that it costs nothing.
 func TestNothingToServe(t *testing.T) {
 	proxy := &fakeProxy{}
-	w := &Web{Proxy: proxy, DoorsFile: filepath.Join(t.TempDir(), "doors.json")}
+	w := &Web{Proxy: proxy, ForwardsFile: filepath.Join(t.TempDir(), "forwards.json")}
 	for range 3 {
 		if err := w.set(plan.Output{}); err != nil {
 			t.Fatal(err)
@@ -67,7 +67,7 @@ func TestNothingToServe(t *testing.T) {
 	if len(proxy.sets) != 1 {
 		t.Errorf("the proxy was told %d times, want once", len(proxy.sets))
 	}
-	if _, err := os.Stat(w.DoorsFile); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("doors without a service: %v", err)
+	if _, err := os.Stat(w.ForwardsFile); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("forwards without a service: %v", err)
 	}
 }

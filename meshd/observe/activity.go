@@ -97,7 +97,7 @@ func clientsOf(v View, flows []ebpf.Flow) map[ipvs.Key][]Client {
 		}
 		c := client{string(f.Origin), "", f.To.Port()}
 		switch {
-		case v.Desired.IPVS.IsDoor(f.Key): // the node's HTTP proxy, whose clients are outside; a connection carries many of their requests
+		case v.Desired.IPVS.IsPortForward(f.Key): // the node's HTTP proxy, whose clients are outside; a connection carries many of their requests
 			c = client{string(ebpf.OriginOutside), "", f.Backend.Port()}
 		case f.Origin == ebpf.OriginContainer:
 			c.service = services[ownerKey{f.Key.VNI, f.Client.Addr()}]

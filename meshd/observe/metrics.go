@@ -148,9 +148,9 @@ func (c *collector) balancer(s sink, v View) error {
 	for reason, n := range stats.Drops {
 		s.counter(c.descs.drops, n, "balancer", reason)
 	}
-	door := v.Desired.IPVS.IsDoor // only the HTTP proxy uses these ports, and has its own metrics
+	forwarded := v.Desired.IPVS.IsPortForward // only the HTTP proxy uses these ports, and has its own metrics
 	for _, svc := range stats.Services {
-		if door(svc.Key) {
+		if forwarded(svc.Key) {
 			continue
 		}
 		labels := serviceLabels(v, svc.Key, svc.Name)
@@ -170,7 +170,7 @@ func (c *collector) balancer(s sink, v View) error {
 		s.counter(c.descs.ejections, n, append(serviceLabels(v, e.Key, e.Service), string(e.Failure))...)
 	}
 	for _, svc := range v.Desired.IPVS.Services {
-		if door(svc.Key) {
+		if forwarded(svc.Key) {
 			continue
 		}
 		serving, draining := countBackends(svc)
@@ -217,7 +217,7 @@ func (c *collector) flows(s sink, v View) error {
 	}
 	counts := map[backendFlows]int{}
 	for _, f := range flows {
-		if f.Service != "" && !v.Desired.IPVS.IsDoor(f.Key) { // the metrics of a removed service end with it
+		if f.Service != "" && !v.Desired.IPVS.IsPortForward(f.Key) { // the metrics of a removed service end with it
 			counts[backendFlows{f.Key, f.Service, f.Backend.Addr().String(), flowState(f)}]++
 		}
 	}

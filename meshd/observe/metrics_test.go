@@ -89,14 +89,14 @@ func TestMetrics(t *testing.T) {
 
 // Workers have no raft metrics. A part that cannot be read does not affect the others.
 // The HTTP proxy has a port for each task, which must not add metrics of its own.
-func TestNoMetricsOfDoors(t *testing.T) {
+func TestNoMetricsOfForwards(t *testing.T) {
 	f := twoNodes()
-	door := ipvs.Key{VNI: 4096, VIP: at("10.255.0.1"), Port: 10000, Protocol: ipvs.TCP}
-	f.held.Services = append(f.held.Services, ipvs.Service{Key: door, Name: "web"})
-	f.view.Desired.IPVS.Services, f.view.Desired.IPVS.MeshAddr = f.held.Services, door.VIP
-	f.flows = []ebpf.Flow{{Key: door, Service: "web", Protocol: ipvs.TCP, Backend: ap("10.0.1.12:80")}}
+	forward := ipvs.Key{VNI: 4096, VIP: at("10.255.0.1"), Port: 10000, Protocol: ipvs.TCP}
+	f.held.Services = append(f.held.Services, ipvs.Service{Key: forward, Name: "web"})
+	f.view.Desired.IPVS.Services, f.view.Desired.IPVS.MeshAddr = f.held.Services, forward.VIP
+	f.flows = []ebpf.Flow{{Key: forward, Service: "web", Protocol: ipvs.TCP, Backend: ap("10.0.1.12:80")}}
 	got := scrape(t, f.observer(t).Metrics())
-	if strings.Contains(got, door.VIP.String()) || !strings.Contains(got, `vip="10.0.1.2"`) {
+	if strings.Contains(got, forward.VIP.String()) || !strings.Contains(got, `vip="10.0.1.2"`) {
 		t.Error(got)
 	}
 }

@@ -127,7 +127,7 @@ func Clashes(s ipvs.State, sockets []Socket) []Clash {
 	var out []Clash
 	var taken []Socket
 	for _, svc := range s.Services {
-		if !svc.Published() || s.IsDoor(svc.Key) {
+		if !svc.Published() || s.IsPortForward(svc.Key) {
 			continue
 		}
 		own := on[port{svc.Protocol, svc.Port}]

@@ -36,8 +36,8 @@ type Input struct {
 	Tasks []protocol.Assignment
 	// Exposed are the TCP ports that their images name, by task ID.
 	Exposed map[string][]uint16
-	// Doors are those of earlier outputs that the node's HTTP proxy may still use.
-	Doors map[string]uint16
+	// Forwards are those of earlier outputs that the node's HTTP proxy may still use.
+	Forwards map[string]uint16
 	// Interfaces have the addresses that published ports listen on.
 	Interfaces []Interface
 	// PublishOn lists the addresses that published ports listen on if their service does not choose any; see
@@ -54,9 +54,9 @@ type Output struct {
 	Overlay overlay.State
 	DNS     dns.State
 	IPVS    ipvs.State
-	// Web are the services that the node's HTTP proxy serves by host name. Doors are the ports by which it reaches their tasks.
-	Web   []web.Service
-	Doors map[string]uint16
+	// Web are the services that the node's HTTP proxy serves by host name. Forwards are the ports by which it reaches their tasks.
+	Web      []web.Service
+	Forwards map[string]uint16
 	// ACME is the authority for their certificates, and Proxies are the networks of proxies in front of the nodes.
 	ACME    web.ACME
 	Proxies []netip.Prefix
@@ -108,8 +108,8 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 			var balanced []ipvs.Service
 			out.ACME = web.ACME{Directory: n.HTTP[label.ACME], Email: n.HTTP[label.ACMEEmail], Roots: []byte(n.HTTP[label.ACMERoots])}
 			out.Proxies, _ = route.ParseNetworks(n.HTTP[label.HTTPProxies]) // managers have checked them
-			out.Doors = assignDoors(all, in.Doors)
-			out.Web, balanced = assembleWeb(all, out.Doors, n.VNI, gateway4(n))
+			out.Forwards = assignForwards(all, in.Forwards)
+			out.Web, balanced = assembleWeb(all, out.Forwards, n.VNI, gateway4(n))
 			out.IPVS.Services = append(out.IPVS.Services, balanced...)
 			out.IPVS.Targets = append(slices.Clip(out.IPVS.Targets), httpTargets(in, n)...)
 		}

@@ -18,17 +18,17 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// This file decides which tasks the node's HTTP proxy reaches, and how. Each port of each task has a door: a port of the node's address on the
+// This file decides which tasks the node's HTTP proxy reaches, and how. Each port of each task has a port forward: a port of the node's address on the
 // mesh network that only processes of the node can use. So the proxy chooses the task, and reaches those of all nodes in the same way.
 
-// The range of doors. It lies below the ports of outgoing connections (net.ipv4.ip_local_port_range) and those that managers choose for services.
+// The range of port forwards. It lies below the ports of outgoing connections (net.ipv4.ip_local_port_range) and those that managers choose for services.
 const (
-	firstDoor = 10000
-	lastDoor  = 29999
-	maxDoors  = lastDoor - firstDoor + 1
+	firstForward = 10000
+	lastForward  = 29999
+	maxForwards  = lastForward - firstForward + 1
 )
 
-// served is a service that nodes serve by host name, with all but the doors of its tasks.
+// served is a service that nodes serve by host name, with all but the port forwards of its tasks.
 type served struct {
 	service web.Service
 	routed  []uint16 // route.Ports of its labels, which takes milliseconds for many host names
@@ -123,12 +123,12 @@ func defaultPort(published []swarm.PortConfig, exposed []uint16) uint16 {
 	return slices.Min(ports)
 }
 
-// doorKey identifies the door of a task's port.
-func doorKey(task string, port uint16) string { return task + "/" + strconv.Itoa(int(port)) }
+// forwardKey identifies the port forward of a task's port.
+func forwardKey(task string, port uint16) string { return task + "/" + strconv.Itoa(int(port)) }
 
-// assignDoors gives each port of each task a door. It keeps those in old, and uses none of them for another task: the proxy may not know yet
-// that the former one has gone. Tasks for which there is no door are left out.
-func assignDoors(all []served, old map[string]uint16) map[string]uint16 {
+// assignForwards gives each port of each task a port forward. It keeps those in old, and uses none of them for another task: the proxy may not know yet
+// that the former one has gone. Tasks for which there is no port forward are left out.
+func assignForwards(all []served, old map[string]uint16) map[string]uint16 {
 	taken := make(map[uint16]bool, len(old))
 	for _, d := range old {
 		taken[d] = true
@@ -137,10 +137,10 @@ func assignDoors(all []served, old map[string]uint16) map[string]uint16 {
 	for _, s := range all {
 		for _, t := range s.tasks {
 			for _, p := range t.ports {
-				k := doorKey(t.task.ID, p)
+				k := forwardKey(t.task.ID, p)
 				d, had := old[k]
 				if !had && !full {
-					d = freeDoor(k, taken)
+					d = freeForward(k, taken)
 					full = d == 0
 				}
 				if d != 0 {
@@ -152,31 +152,31 @@ func assignDoors(all []served, old map[string]uint16) map[string]uint16 {
 	return out
 }
 
-// freeDoor returns the first free door after a place that depends on the key. So a door that became free is rarely used again soon.
-func freeDoor(key string, taken map[uint16]bool) uint16 {
+// freeForward returns the first free port forward after a place that depends on the key. So a port forward that became free is rarely used again soon.
+func freeForward(key string, taken map[uint16]bool) uint16 {
 	h := fnv.New32a()
 	h.Write([]byte(key))
-	start := h.Sum32() % maxDoors
-	for i := range uint32(maxDoors) {
-		if d := uint16(firstDoor + (start+i)%maxDoors); !taken[d] {
+	start := h.Sum32() % maxForwards
+	for i := range uint32(maxForwards) {
+		if d := uint16(firstForward + (start+i)%maxForwards); !taken[d] {
 			return d
 		}
 	}
 	return 0
 }
 
-// assembleWeb returns the services for the node's proxy with their doors, and what the load balancer needs for the doors.
-func assembleWeb(all []served, doors map[string]uint16, mesh uint32, own netip.Addr) (services []web.Service, balanced []ipvs.Service) {
+// assembleWeb returns the services for the node's proxy with their port forwards, and what the load balancer needs for the port forwards.
+func assembleWeb(all []served, forwards map[string]uint16, mesh uint32, own netip.Addr) (services []web.Service, balanced []ipvs.Service) {
 	for _, s := range all {
 		out := s.service
 		for _, t := range s.tasks {
-			t.task.Doors = map[uint16]netip.AddrPort{}
+			t.task.Forwards = map[uint16]netip.AddrPort{}
 			for _, p := range t.ports {
-				d, ok := doors[doorKey(t.task.ID, p)]
+				d, ok := forwards[forwardKey(t.task.ID, p)]
 				if !ok {
 					continue
 				}
-				t.task.Doors[p] = netip.AddrPortFrom(own, d)
+				t.task.Forwards[p] = netip.AddrPortFrom(own, d)
 				balanced = append(balanced, ipvs.Service{
 					Key: ipvs.Key{VNI: mesh, VIP: own, Port: d, Protocol: ipvs.TCP}, Name: s.service.Name,
 					Backends: []ipvs.Backend{{Addr: t.addr, Port: p, Local: t.task.Local}},

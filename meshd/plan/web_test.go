@@ -35,15 +35,15 @@ func TestTasksServedByHost(t *testing.T) {
 	in := servedFixture()
 	out := Compile(in)
 	own := addr("10.255.0.1")
-	door := func(task string, port string) netip.AddrPort {
-		return netip.AddrPortFrom(own, out.Doors[task+"/"+port])
+	forward := func(task string, port string) netip.AddrPort {
+		return netip.AddrPortFrom(own, out.Forwards[task+"/"+port])
 	}
 	want := []web.Service{{
 		ID: "s1", Name: "web", Created: time.Unix(7, 0),
 		Labels: map[string]string{"mesh.http.host": "shop.example.com", "mesh.http.api.host": "api.example.com", "mesh.http.api.port": "9000"},
 		Tasks: []web.Task{
-			{ID: "t1", Name: "web.1.t1", Local: true, Weight: 1, Port: 8000, Doors: map[uint16]netip.AddrPort{8000: door("t1", "8000"), 9000: door("t1", "9000")}},
-			{ID: "t2", Name: "web.2.t2", Weight: 1, Port: 8000, Doors: map[uint16]netip.AddrPort{8000: door("t2", "8000"), 9000: door("t2", "9000")}},
+			{ID: "t1", Name: "web.1.t1", Local: true, Weight: 1, Port: 8000, Forwards: map[uint16]netip.AddrPort{8000: forward("t1", "8000"), 9000: forward("t1", "9000")}},
+			{ID: "t2", Name: "web.2.t2", Weight: 1, Port: 8000, Forwards: map[uint16]netip.AddrPort{8000: forward("t2", "8000"), 9000: forward("t2", "9000")}},
 		},
 	}}
 	if diff := cmp.Diff(want, out.Web, cmpopts.EquateComparable(netip.AddrPort{})); diff != "" {
@@ -51,16 +51,16 @@ func TestTasksServedByHost(t *testing.T) {
 	}
 	behind := map[netip.AddrPort]ipvs.Backend{}
 	for _, s := range out.IPVS.Services {
-		if out.IPVS.IsDoor(s.Key) {
+		if out.IPVS.IsPortForward(s.Key) {
 			behind[netip.AddrPortFrom(s.VIP, s.Port)] = s.Backends[0]
 		}
 	}
 	wantBehind := map[netip.AddrPort]ipvs.Backend{
-		door("t1", "8000"): {Addr: addr("10.255.0.11"), Port: 8000, Local: true}, door("t1", "9000"): {Addr: addr("10.255.0.11"), Port: 9000, Local: true},
-		door("t2", "8000"): {Addr: addr("10.255.0.12"), Port: 8000}, door("t2", "9000"): {Addr: addr("10.255.0.12"), Port: 9000},
+		forward("t1", "8000"): {Addr: addr("10.255.0.11"), Port: 8000, Local: true}, forward("t1", "9000"): {Addr: addr("10.255.0.11"), Port: 9000, Local: true},
+		forward("t2", "8000"): {Addr: addr("10.255.0.12"), Port: 8000}, forward("t2", "9000"): {Addr: addr("10.255.0.12"), Port: 9000},
 	}
 	if !maps.Equal(behind, wantBehind) {
-		t.Errorf("doors lead to %v, want %v", behind, wantBehind)
+		t.Errorf("forwards lead to %v, want %v", behind, wantBehind)
 	}
 	targets := map[ipvs.Target]bool{}
 	for _, target := range out.IPVS.Targets {
@@ -91,31 +91,31 @@ func TestTasksThatGetNoRequests(t *testing.T) {
 		in := servedFixture()
 		change(&in)
 		tasks := Compile(in).Web[0].Tasks
-		if tasks[0].Draining || !tasks[1].Draining || len(tasks[1].Doors) != 2 {
+		if tasks[0].Draining || !tasks[1].Draining || len(tasks[1].Forwards) != 2 {
 			t.Errorf("%s: %+v", name, tasks)
 		}
 	}
 }
 
-func TestDoorsStay(t *testing.T) {
+func TestForwardsStay(t *testing.T) {
 	in := servedFixture()
-	first := Compile(in).Doors
-	in.Doors = maps.Clone(first)
-	in.Doors["gone/80"] = firstDoor // the proxy may still use it for another task
-	for d := firstDoor + 1; d <= lastDoor-3; d++ {
-		in.Doors["gone/"+string(rune(d))] = uint16(d)
+	first := Compile(in).Forwards
+	in.Forwards = maps.Clone(first)
+	in.Forwards["gone/80"] = firstForward // the proxy may still use it for another task
+	for d := firstForward + 1; d <= lastForward-3; d++ {
+		in.Forwards["gone/"+string(rune(d))] = uint16(d)
 	}
-	maps.Copy(in.Doors, first)
+	maps.Copy(in.Forwards, first)
 	in.Networks[0].Endpoints[2].State, in.Networks[0].Endpoints[2].Exposed = protocol.EndpointServing, []uint16{80}
 	out := Compile(in)
 	for k, d := range first {
-		if out.Doors[k] != d {
-			t.Errorf("door %s moved from %d to %d", k, d, out.Doors[k])
+		if out.Forwards[k] != d {
+			t.Errorf("forward %s moved from %d to %d", k, d, out.Forwards[k])
 		}
 	}
 	for _, k := range []string{"t3/80", "t3/9000"} {
-		if d := out.Doors[k]; d < lastDoor-2 || d > lastDoor {
-			t.Errorf("door %s is %d, want one of the last three, which are free", k, d)
+		if d := out.Forwards[k]; d < lastForward-2 || d > lastForward {
+			t.Errorf("forward %s is %d, want one of the last three, which are free", k, d)
 		}
 	}
 }
@@ -140,8 +140,8 @@ func TestManyTasksServedByHost(t *testing.T) {
 	if took := time.Since(start); took > time.Minute {
 		t.Errorf("it took %v", took)
 	}
-	if len(out.Doors) != maxDoors {
-		t.Errorf("%d tasks have a door, want %d", len(out.Doors), maxDoors)
+	if len(out.Forwards) != maxForwards {
+		t.Errorf("%d tasks have a forward, want %d", len(out.Forwards), maxForwards)
 	}
 }
 

@@ -93,17 +93,17 @@ func heldBySystemd(path string) bool {
 
 // start starts the keeper for a socket.
 func start(path string, l *net.UnixListener) error {
-	door, err := Listen(keeperSocket(path), "")
+	control, err := Listen(keeperSocket(path), "")
 	if err != nil {
 		return err
 	}
-	door.SetUnlinkOnClose(false)
-	defer door.Close()
+	control.SetUnlinkOnClose(false)
+	defer control.Close()
 	cmd := exec.Command("/proc/self/exe", KeeperCommand, path)
 	cmd.Args[0] = os.Args[0]
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	for _, l := range []*net.UnixListener{l, door} {
+	for _, l := range []*net.UnixListener{l, control} {
 		f, err := copyOf(l)
 		if err != nil {
 			return err
@@ -167,13 +167,13 @@ func Keep(args []string) error {
 		}
 		pair[i] = l.(*net.UnixListener)
 	}
-	k := keeper{path: args[0], api: pair[0], door: pair[1], restart: restart, abandoned: abandoned}
+	k := keeper{path: args[0], api: pair[0], control: pair[1], restart: restart, abandoned: abandoned}
 	return k.run()
 }
 
 type keeper struct {
 	path               string
-	api, door          *net.UnixListener
+	api, control       *net.UnixListener
 	restart, abandoned time.Duration
 }
 
@@ -208,14 +208,14 @@ func (k keeper) run() error {
 
 // await returns the connection of the next daemon. After k.restart, it refuses requests of the API's clients in the meantime.
 func (k keeper) await() (*net.UnixConn, error) {
-	if err := k.door.SetDeadline(time.Now().Add(k.restart)); err != nil {
+	if err := k.control.SetDeadline(time.Now().Add(k.restart)); err != nil {
 		return nil, err
 	}
-	daemon, err := k.door.AcceptUnix()
+	daemon, err := k.control.AcceptUnix()
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		return daemon, err
 	}
-	if err := k.door.SetDeadline(time.Now().Add(k.abandoned)); err != nil {
+	if err := k.control.SetDeadline(time.Now().Add(k.abandoned)); err != nil {
 		return nil, err
 	}
 	srv := http.Server{Handler: http.HandlerFunc(refuse), ReadHeaderTimeout: k.restart}
@@ -225,7 +225,7 @@ func (k keeper) await() (*net.UnixConn, error) {
 		defer close(refused)
 		_ = srv.Serve(turn{k.api})
 	}()
-	daemon, err = k.door.AcceptUnix()
+	daemon, err = k.control.AcceptUnix()
 	_ = k.api.SetDeadline(time.Now())
 	<-refused
 	ctx, cancel := context.WithTimeout(context.Background(), k.restart)

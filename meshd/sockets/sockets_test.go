@@ -243,7 +243,7 @@ func startKeeper(t *testing.T, restart, abandoned time.Duration) (path string, e
 	for _, l := range []struct {
 		at   string
 		kept **net.UnixListener
-	}{{path, &k.api}, {keeperSocket(path), &k.door}} {
+	}{{path, &k.api}, {keeperSocket(path), &k.control}} {
 		var err error
 		if *l.kept, err = Listen(l.at, ""); err != nil {
 			t.Fatal(err)
@@ -254,7 +254,7 @@ func startKeeper(t *testing.T, restart, abandoned time.Duration) (path string, e
 	go func() {
 		ended <- k.run()
 		k.api.Close()
-		k.door.Close()
+		k.control.Close()
 	}()
 	return path, ended
 }

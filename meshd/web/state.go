@@ -49,6 +49,7 @@ type Task struct {
 	Weight   uint16 // the share of requests it gets, compared with the service's other tasks
 	// Port is where routes lead that name no port, or zero if the task has none.
 	Port uint16
-	// Doors are the addresses that lead to the task from this node, by the port on which the task listens.
-	Doors map[uint16]netip.AddrPort
+	// Forwards are the addresses that lead to the task from this node, by the port on which the task listens.
+	// The name in JSON is what proxies of earlier versions read.
+	Forwards map[uint16]netip.AddrPort `json:"Doors"`
 }

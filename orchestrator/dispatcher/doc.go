@@ -26,7 +26,7 @@
 // # Leases
 //
 // Every request of a node is a heartbeat (ledger.go). Followers relay heartbeats and
-// acknowledgements to the leader (relay.go), which updates the node objects (leader.go). A follower
+// acknowledgements to the leader (relay.go), which updates the node objects (leases.go). A follower
 // that cannot reach the leader ends its sessions only if other managers can (cutoff.go). The number
 // of sessions that start at once is limited (startslots.go). Before the leader marks a node as down
 // it probes the host (probe.go), so that a restart of the daemon does not move tasks.
@@ -34,7 +34,7 @@
 // # Trust
 //
 // A node gets only what its own tasks and attachments need. What it reports is checked against them
-// before it is stored: statuses (status.go), attachments (quota.go), names and addresses
+// before it is stored: statuses (taskstatus.go), attachments (quota.go), names and addresses
 // (description.go, package identity). Sizes and rates are limited (bounds.go, pace.go and the
 // limits in package protocol).
 //

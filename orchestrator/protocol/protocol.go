@@ -1,6 +1,6 @@
 // Package protocol defines the messages between managers and agents, and how changes of networks
 // apply (change.go). They are sent as JSON over the mutually authenticated control port (package
-// remote).
+// rpc).
 //
 // An agent opens a session with any manager (POST /v1/session). It receives a stream of Messages:
 // first the full state, then changes. It reports task statuses (POST /v1/status) and waits until a

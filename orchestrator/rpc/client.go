@@ -90,13 +90,13 @@ func (c *Client) Call(ctx context.Context, addr, path string, in, out any) error
 		return c.connError(ctx, addr, err)
 	}
 	if len(data) > maxBody {
-		return fmt.Errorf("remote: the answer of %s is larger than %d bytes", addr, maxBody)
+		return fmt.Errorf("rpc: the answer of %s is larger than %d bytes", addr, maxBody)
 	}
 	if out == nil {
 		return nil
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return fmt.Errorf("remote: the answer of %s: %w", addr, err)
+		return fmt.Errorf("rpc: the answer of %s: %w", addr, err)
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func (c *Client) post(ctx context.Context, addr, path string, in any) (io.ReadCl
 	}
 	data, err := json.Marshal(in)
 	if err != nil {
-		return nil, fmt.Errorf("remote: encode request: %w", err)
+		return nil, fmt.Errorf("rpc: encode request: %w", err)
 	}
 	return c.send(ctx, addr, path, bytes.NewReader(data))
 }
@@ -183,7 +183,7 @@ func (c *Client) post(ctx context.Context, addr, path string, in any) (io.ReadCl
 func (c *Client) send(ctx context.Context, addr, path string, body io.Reader) (io.ReadCloser, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+addr+path, body)
 	if err != nil {
-		return nil, Errorf(errdefs.ErrInvalidArgument, "remote: address %q: %v", addr, err)
+		return nil, Errorf(errdefs.ErrInvalidArgument, "rpc: address %q: %v", addr, err)
 	}
 	resp, err := c.current().RoundTrip(req)
 	if err != nil {
@@ -195,7 +195,7 @@ func (c *Client) send(ctx context.Context, addr, path string, body io.Reader) (i
 	defer resp.Body.Close()
 	var f errorReply
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxErrorBody)).Decode(&f); err != nil {
-		return nil, fmt.Errorf("remote: %s returned %s", addr, resp.Status)
+		return nil, fmt.Errorf("rpc: %s returned %s", addr, resp.Status)
 	}
 	return nil, f.toError()
 }

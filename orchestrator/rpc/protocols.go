@@ -67,7 +67,7 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 			MaxReadFrameSize:             l.frame,
 		})
 		if err != nil {
-			return nil, fmt.Errorf("remote: configure HTTP/2: %w", err)
+			return nil, fmt.Errorf("rpc: configure HTTP/2: %w", err)
 		}
 		calls[role] = srv.TLSNextProto[protoRPC]
 	}

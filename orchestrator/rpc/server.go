@@ -109,13 +109,13 @@ func (s *Server) Handle(path string, h http.HandlerFunc, roles ...certs.Role) {
 func (s *Server) Listen(addr string) error {
 	l, err := s.cfg.Network.Listen(context.Background(), addr)
 	if err != nil {
-		return fmt.Errorf("remote: %w", err)
+		return fmt.Errorf("rpc: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed || s.listener != nil {
 		l.Close()
-		return errors.New("remote: server is already listening or closed")
+		return errors.New("rpc: server is already listening or closed")
 	}
 	s.listener = l
 	return nil
@@ -149,7 +149,7 @@ func (s *Server) Serve(ctx context.Context) error {
 	closed := s.closed
 	s.mu.Unlock()
 	if l == nil {
-		return errors.New("remote: Serve called before Listen")
+		return errors.New("rpc: Serve called before Listen")
 	}
 	if closed {
 		return nil
@@ -176,7 +176,7 @@ func (s *Server) Serve(ctx context.Context) error {
 	<-failed //nolint:errcheck // http.ErrServerClosed
 	s.calls.Wait()
 	if err != nil {
-		return fmt.Errorf("remote: serve: %w", err)
+		return fmt.Errorf("rpc: serve: %w", err)
 	}
 	return nil
 }

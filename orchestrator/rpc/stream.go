@@ -47,7 +47,7 @@ func (s *Stream) Next(v any) error {
 		}
 	}
 	if err := json.Unmarshal(line, v); err != nil {
-		return fmt.Errorf("remote: read message: %w", err)
+		return fmt.Errorf("rpc: read message: %w", err)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (s *Stream) line() ([]byte, error) {
 		whole = append(whole, part...)
 		switch {
 		case len(whole) > s.limit+1:
-			return nil, fmt.Errorf("remote: message is larger than %d bytes", s.limit)
+			return nil, fmt.Errorf("rpc: message is larger than %d bytes", s.limit)
 		case err == nil:
 			return whole, nil
 		case errors.Is(err, bufio.ErrBufferFull):
@@ -156,7 +156,7 @@ type Sink struct {
 func (s *Sink) Send(v any) error {
 	data, err := json.Marshal(v)
 	if err != nil {
-		return fmt.Errorf("remote: encode message: %w", err)
+		return fmt.Errorf("rpc: encode message: %w", err)
 	}
 	if _, err := s.w.Write(append(data, '\n')); err != nil {
 		return s.connError(err)

@@ -17,7 +17,7 @@
 // | Run       | the event stream; started by the  | with its context |
 // |           | agent                             |                  |
 //
-// Secrets and configs are files in memory (files.go, memory_linux.go). Each is mounted
+// Secrets and configs are files in memory (secrets.go, memory_linux.go). Each is mounted
 // separately and removed when the container has stopped. Their templates are expanded here
 // (payload.go), where the node and the slot of the task are known.
 //

@@ -19,7 +19,7 @@ const TunnelTable = "meshd_tunnel"
 // Packets that the node forwards for others are not affected.
 //
 // It also drops packets to other nodes' tunnel ports that a container of the engine sends with a node's
-// address, see posing.go.
+// address, see spoofing.go.
 func PutTunnel(local netip.AddrPort) error {
 	if putTunnel(local, true) == nil {
 		return nil

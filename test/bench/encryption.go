@@ -158,17 +158,17 @@ func makeRaw([]string) error {
 	if err := gob.NewDecoder(os.Stdin).Decode(&e); err != nil {
 		return err
 	}
-	door, err := link.Open()
+	links, err := link.Open()
 	if err != nil {
 		return err
 	}
-	defer door.Close()
+	defer links.Close()
 	kind := "the kernel's WireGuard"
-	err = door.PutWireGuard(rawName, rawMTU)
+	err = links.PutWireGuard(rawName, rawMTU)
 	if errors.Is(err, link.ErrNoWireGuard) {
 		kind = "wireguard-go"
 		if err = wireguard.Start(rawName, rawMTU); err == nil {
-			err = door.PutWireGuard(rawName, rawMTU) // sets the device up
+			err = links.PutWireGuard(rawName, rawMTU) // sets the device up
 		}
 	}
 	if err != nil {
@@ -182,7 +182,7 @@ func makeRaw([]string) error {
 	if _, err := wg.Put(e.Device); err != nil {
 		return err
 	}
-	// The routes that door manages are those of meshd.
+	// Package link manages only the routes of meshd.
 	said, err := exec.Command("ip", "address", "add", e.Device.Addr.String(), "peer", e.Far.String(), "dev", rawName).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("ip address add: %w: %s", err, bytes.TrimSpace(said))

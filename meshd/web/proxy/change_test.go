@@ -108,7 +108,7 @@ func newMortal(t *testing.T, id string) *mortal {
 		_, _ = io.Copy(w, r.Body)
 	}))
 	t.Cleanup(m.end)
-	m.Task = web.Task{ID: id, Name: id, Weight: 1, Doors: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(m.server.Listener.Addr().String())}}
+	m.Task = web.Task{ID: id, Name: id, Weight: 1, Forwards: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(m.server.Listener.Addr().String())}}
 	return m
 }
 
@@ -209,7 +209,7 @@ func TestHandover(t *testing.T) {
 func TestRetries(t *testing.T) {
 	n := newNode(t)
 	closed, broken := task(t, "closed", nil), task(t, "broken", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
-	closed.Doors[80] = netip.MustParseAddrPort(freeAddress(t))
+	closed.Forwards[80] = netip.MustParseAddrPort(freeAddress(t))
 	good := newMortal(t, "good").Task
 	n.serve(service("closed", "host=closed.example tls=off", closed, good), service("broken", "host=broken.example tls=off", broken, good))
 	c := n.client()
@@ -240,7 +240,7 @@ func TestWaitForTask(t *testing.T) {
 	// The task does not listen at once.
 	next := task(t, "next", nil)
 	addr := freeAddress(t)
-	next.Doors[80] = netip.MustParseAddrPort(addr)
+	next.Forwards[80] = netip.MustParseAddrPort(addr)
 	n.serve(service("shop", "host=shop.example tls=off", next))
 	until(t, "the request is tried", func() bool {
 		return !strings.Contains(n.metrics(), `meshd_http_retries_total{service="shop",route=""} 0`)

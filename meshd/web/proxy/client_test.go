@@ -47,7 +47,7 @@ func rawTask(t *testing.T, answer func(*http.Request) string) (*backend, *atomic
 			}()
 		}
 	}()
-	return newBackend(door{task: "task", addr: netip.MustParseAddrPort(l.Addr().String()), protocol: route.HTTP}, "task"), &conns
+	return newBackend(backendKey{task: "task", addr: netip.MustParseAddrPort(l.Addr().String()), protocol: route.HTTP}, "task"), &conns
 }
 
 func messageOf(r *http.Request) *message {
@@ -125,7 +125,7 @@ func TestStaleConnections(t *testing.T) {
 				closed <- struct{}{}
 			}
 		}()
-		b := newBackend(door{task: "task", addr: netip.MustParseAddrPort(l.Addr().String()), protocol: route.HTTP}, "task")
+		b := newBackend(backendKey{task: "task", addr: netip.MustParseAddrPort(l.Addr().String()), protocol: route.HTTP}, "task")
 		for range 5 {
 			if _, body, err := ask(t, b, method); body != "ok" {
 				t.Errorf("%s: %q %v", method, body, err)

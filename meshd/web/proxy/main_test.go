@@ -210,7 +210,7 @@ func (n *node) get(url string, headers ...string) (int, string, http.Header) {
 func task(t *testing.T, id string, handler http.HandlerFunc) web.Task {
 	s := httptest.NewServer(handler)
 	t.Cleanup(s.Close)
-	return web.Task{ID: id, Name: id, Weight: 1, Doors: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(s.Listener.Addr().String())}}
+	return web.Task{ID: id, Name: id, Weight: 1, Forwards: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(s.Listener.Addr().String())}}
 }
 
 // says returns a handler that answers with a text.

@@ -89,7 +89,7 @@ func TestProxyProtocolForTasks(t *testing.T) {
 	go s.Serve(&proxyproto.Listener{Listener: l}) // it refuses connections without the header
 	defer s.Close()
 	n.put(web.State{Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}, Services: []web.Service{
-		service("shop", "host=shop.example tls=off protocol=proxy health=/", web.Task{ID: "task", Doors: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(l.Addr().String())}}),
+		service("shop", "host=shop.example tls=off protocol=proxy health=/", web.Task{ID: "task", Forwards: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(l.Addr().String())}}),
 	}})
 	until(t, "the task passes its health check", func() bool { return n.status().Routes[0].Tasks[0].Well })
 	for _, from := range []string{"192.0.2.7:1", "192.0.2.8:2"} {

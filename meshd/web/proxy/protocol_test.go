@@ -80,7 +80,7 @@ func TestGRPC(t *testing.T) {
 	s.Config.Protocols.SetUnencryptedHTTP2(true)
 	s.Start()
 	defer s.Close()
-	n.serve(service("grpc", "host=grpc.example protocol=h2c tls=off", web.Task{ID: "task", Doors: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(s.Listener.Addr().String())}}))
+	n.serve(service("grpc", "host=grpc.example protocol=h2c tls=off", web.Task{ID: "task", Forwards: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(s.Listener.Addr().String())}}))
 
 	c := n.client()
 	c.Transport.(*http.Transport).Protocols = new(http.Protocols)

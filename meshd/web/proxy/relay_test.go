@@ -118,7 +118,7 @@ func TestAnswersOfKnownLength(t *testing.T) {
 			return "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n"
 		}
 	})
-	shop := web.Task{ID: "task", Doors: map[uint16]netip.AddrPort{80: b.addr}}
+	shop := web.Task{ID: "task", Forwards: map[uint16]netip.AddrPort{80: b.addr}}
 	n.put(web.State{Secrets: map[string][]byte{"cert": cert}, Services: []web.Service{
 		service("plain", "host=plain.example tls=off", shop), service("shop", "host=shop.example certificate=cert", shop),
 	}})

@@ -27,8 +27,8 @@ const (
 	suspectTime = 2 * time.Second
 )
 
-// door identifies a backend. A task has one for each port that routes lead to.
-type door struct {
+// backendKey identifies a backend. A task has one for each port that routes lead to.
+type backendKey struct {
 	task     string
 	addr     netip.AddrPort
 	protocol string
@@ -37,7 +37,7 @@ type door struct {
 
 // backend is a port of a task. It stays the same as long as the task does, whatever else changes.
 type backend struct {
-	door
+	backendKey
 	name      string // of the task
 	cookie    string // identifies it in the cookies of sticky sessions
 	transport *http.Transport
@@ -52,8 +52,8 @@ type backend struct {
 	failing atomic.Int64 // the Unix time in nanoseconds of the first failure since the last answer, or zero
 }
 
-func newBackend(d door, name string) *backend {
-	b := &backend{door: d, name: name, cookie: cookieOf(d.task)}
+func newBackend(d backendKey, name string) *backend {
+	b := &backend{backendKey: d, name: name, cookie: cookieOf(d.task)}
 	b.transport = &http.Transport{
 		DialContext:            b.dial,
 		MaxIdleConnsPerHost:    maxIdle,

@@ -19,7 +19,7 @@ type view struct {
 	table    *route.Table
 	places   map[*route.Place]*place
 	targets  map[string]*target // by key
-	backends map[door]*backend
+	backends map[backendKey]*backend
 	secrets  parsed
 	want     certificates.Want
 	problems []route.Problem
@@ -38,7 +38,7 @@ func newView(s web.State, before *view) *view {
 		before = &view{}
 	}
 	v := &view{
-		state: s, table: route.NewTable(s.Services), places: map[*route.Place]*place{}, targets: map[string]*target{}, backends: map[door]*backend{},
+		state: s, table: route.NewTable(s.Services), places: map[*route.Place]*place{}, targets: map[string]*target{}, backends: map[backendKey]*backend{},
 		replaced: make(chan struct{}),
 	}
 	v.problems = slices.Clone(v.table.Problems())
@@ -110,12 +110,12 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 		if task.Draining {
 			continue
 		}
-		addr, ok := doorOf(task, t.Port)
+		addr, ok := forwardOf(task, t.Port)
 		if !ok {
 			closed++
 			continue
 		}
-		d := door{task.ID, addr, t.Protocol, t.Timeout}
+		d := backendKey{task.ID, addr, t.Protocol, t.Timeout}
 		b := v.backends[d]
 		if b == nil {
 			if b = before.backends[d]; b == nil || b.closed.Load() {
@@ -142,16 +142,16 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 	}
 }
 
-// doorOf returns the address that leads to a port of a task. Port zero means the one that the service has.
-func doorOf(t *web.Task, port uint16) (netip.AddrPort, bool) {
+// forwardOf returns the address that leads to a port of a task. Port zero means the one that the service has.
+func forwardOf(t *web.Task, port uint16) (netip.AddrPort, bool) {
 	if port == 0 {
 		port = t.Port
 	}
-	if port == 0 && len(t.Doors) == 1 {
-		for port = range t.Doors {
+	if port == 0 && len(t.Forwards) == 1 {
+		for port = range t.Forwards {
 			break
 		}
 	}
-	addr, ok := t.Doors[port]
+	addr, ok := t.Forwards[port]
 	return addr, ok
 }

@@ -14,7 +14,7 @@ func BenchmarkNewView(b *testing.B) {
 	for i := range 1000 {
 		var tasks []web.Task
 		for j := range 5 {
-			tasks = append(tasks, web.Task{ID: fmt.Sprint(i, "-", j), Weight: 1, Doors: map[uint16]netip.AddrPort{80: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, 1}), uint16(20000+5*i+j))}})
+			tasks = append(tasks, web.Task{ID: fmt.Sprint(i, "-", j), Weight: 1, Forwards: map[uint16]netip.AddrPort{80: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, 1}), uint16(20000+5*i+j))}})
 		}
 		s.Services = append(s.Services, service(fmt.Sprint("service", i), fmt.Sprintf("host=shop%d.example path=/api", i), tasks...))
 	}

@@ -163,7 +163,7 @@ func (c *contender) serve(ctx context.Context, socket, cert, port string) error 
 		HTTP: []string{c.http}, HTTPS: []string{c.https}, Secrets: map[string][]byte{"cert": pem}, ACME: web.ACME{Directory: web.Off},
 		Services: []web.Service{
 			{ID: "1", Name: "app", Labels: map[string]string{"mesh.http.host": host, "mesh.http.tls": "off", "mesh.http.secure.host": "localhost", "mesh.http.secure.tls": "on", "mesh.http.secure.certificate": "cert"}, Tasks: []web.Task{{
-				ID: "1", Name: "app.1", Weight: 1, Port: backend.Port(), Doors: map[uint16]netip.AddrPort{backend.Port(): backend},
+				ID: "1", Name: "app.1", Weight: 1, Port: backend.Port(), Forwards: map[uint16]netip.AddrPort{backend.Port(): backend},
 			}}},
 		},
 	})

@@ -8,7 +8,7 @@ import (
 )
 
 // A port on the node's address on the mesh network leads processes of the node to one task, and nobody else.
-func TestDoors(t *testing.T) {
+func TestPortForwards(t *testing.T) {
 	const inside = "10.255.0.1"
 	both(t, func(t *testing.T, proto ipvs.Protocol, pkt func(src, dst string, flags uint8) frame) {
 		state := publishedState(nodeA, proto, backend(task))

@@ -8,18 +8,18 @@ import (
 )
 
 // A port on the node's address on the mesh network leads processes of the node to one task, and nobody else.
-func TestDoors(t *testing.T) {
+func TestPortForwards(t *testing.T) {
 	r := newRig(t)
 	s := state(nil)
 	s.MeshAddr = netip.MustParseAddr("10.98.0.1")
 	r.sh("ip", "-n", r.node, "addr", "add", s.MeshAddr.String()+"/32", "dev", "lo")
-	door := netip.AddrPortFrom(s.MeshAddr, 10001)
+	forward := netip.AddrPortFrom(s.MeshAddr, 10001)
 	s.Services = append(s.Services, ipvs.Service{
-		Key: ipvs.Key{VNI: 1, VIP: s.MeshAddr, Port: door.Port(), Protocol: ipvs.TCP}, Name: "web",
+		Key: ipvs.Key{VNI: 1, VIP: s.MeshAddr, Port: forward.Port(), Protocol: ipvs.TCP}, Name: "web",
 		Backends: []ipvs.Backend{{Addr: addr4(lastBackend), Port: 80}},
 	})
 	r.set(s)
-	c, err := r.dial(r.node, "tcp", door)
+	c, err := r.dial(r.node, "tcp", forward)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestDoors(t *testing.T) {
 	if n, _, err := ask(c); n != lastBackend || err != nil {
 		t.Errorf("the node reached %d, %v", n, err)
 	}
-	if n, _, err := r.call("tcp", door); err == nil {
-		t.Errorf("a client reached %d through the node's door", n)
+	if n, _, err := r.call("tcp", forward); err == nil {
+		t.Errorf("a client reached %d through the node's forward", n)
 	}
 }
