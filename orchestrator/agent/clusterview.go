@@ -30,6 +30,8 @@ type clusterView struct {
 	index      uint64
 	staleSince time.Time
 	changed    chan struct{}
+	// nodesDigest is what the managers call the content of nodes, or empty.
+	nodesDigest string
 }
 
 func newClusterView(saved []protocol.Assignment, index uint64) *clusterView {
@@ -106,9 +108,10 @@ func (c *clusterView) apply(m protocol.Message) (delta, error) {
 }
 
 func (c *clusterView) applyNodesLocked(m protocol.Message) {
-	if m.Tasks != nil && m.Tasks.Full {
+	if m.Tasks != nil && m.Tasks.Full && !m.NodesKept {
 		clear(c.nodes)
 	}
+	c.nodesDigest = m.NodesDigest
 	for _, n := range m.Nodes {
 		c.nodes[n.ID] = n
 	}
@@ -218,6 +221,13 @@ func (c *clusterView) view() View {
 	}
 	slices.SortFunc(v.Tasks, byTaskID)
 	return v
+}
+
+// knownNodes returns the digest of the nodes for a new session, or "" if there is none.
+func (c *clusterView) knownNodes() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.nodesDigest
 }
 
 // isStopping reports whether the managers know that a node is shutting down.

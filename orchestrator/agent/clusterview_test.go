@@ -59,3 +59,26 @@ func TestMissedChange(t *testing.T) {
 		t.Errorf("view %+v", v)
 	}
 }
+
+// A new session keeps the nodes only if the manager says so. A manager of an earlier version sends no digest, and the
+// one from before must not be used again.
+func TestNodesOutliveSessions(t *testing.T) {
+	c := newClusterView(nil, 0)
+	full := &protocol.Tasks{Full: true}
+	for i, step := range []struct {
+		message protocol.Message
+		nodes   int
+		digest  string
+	}{
+		{protocol.Message{Tasks: full, Nodes: []protocol.Node{{ID: "a"}, {ID: "b"}}, NodesDigest: "ab"}, 2, "ab"},
+		{protocol.Message{Tasks: full, NodesKept: true}, 2, "ab"},
+		{protocol.Message{Tasks: full, NodesKept: true, Nodes: []protocol.Node{{ID: "c"}}, NodesDigest: "abc"}, 3, "abc"},
+		{protocol.Message{NodesGone: []string{"a"}, NodesDigest: "bc"}, 2, "bc"},
+		{protocol.Message{Tasks: full, Nodes: []protocol.Node{{ID: "d"}}}, 1, ""},
+	} {
+		mustApply(t, c, step.message)
+		if nodes := c.view().Nodes; len(nodes) != step.nodes || c.knownNodes() != step.digest {
+			t.Fatalf("step %d: nodes %v with digest %q, want %d with %q", i, nodes, c.knownNodes(), step.nodes, step.digest)
+		}
+	}
+}

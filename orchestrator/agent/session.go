@@ -194,7 +194,10 @@ func (a *Agent) sessionRequest(ctx context.Context) protocol.SessionRequest {
 	case <-a.restart:
 	default:
 	}
-	r := protocol.SessionRequest{Description: a.describe(ctx), DataAddr: a.cfg.DataAddr, Direct: a.cfg.Direct, Stopping: a.stopping.Load(), MaxMessage: rpc.MaxMessage, Parts: true}
+	r := protocol.SessionRequest{
+		Description: a.describe(ctx), DataAddr: a.cfg.DataAddr, Direct: a.cfg.Direct, Stopping: a.stopping.Load(),
+		MaxMessage: rpc.MaxMessage, Parts: true, NodesDigest: a.cluster.knownNodes(),
+	}
 	if a.cfg.Keys != nil {
 		r.Keys = a.cfg.Keys()
 	}

@@ -173,3 +173,14 @@ func TestResendMissedStatus(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 }
+
+func TestNewSessionNamesKnownNodes(t *testing.T) {
+	r := newRig(t, swarm.Peer{NodeID: "m1", Addr: "m1:2377"}, swarm.Peer{NodeID: "m2", Addr: "m2:2377"})
+	r.start()
+	m := full(task("t1", "assigned", "running"))
+	m.Nodes, m.NodesDigest = []protocol.Node{{ID: "a"}}, "digest"
+	r.send(m)
+	r.waitForState("t1", swarm.TaskStateRunning)
+	r.managers.SetDown(r.managers.Session(), true)
+	r.waitFor("a session with the digest", func() bool { return r.managers.Request().NodesDigest == "digest" })
+}

@@ -99,6 +99,14 @@ func (c *cache) rosterSince(v *store.View, position uint64) (m *shared[protocol.
 	return m, c.roster.changed.Position(), ok
 }
 
+// firstRoster returns the roster for the first message of a session, and its position. digest is SessionRequest.NodesDigest.
+func (c *cache) firstRoster(v *store.View, digest string) (m *shared[protocol.Message], position uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.roster.refresh(v)
+	return c.roster.first(digest), c.roster.changed.Position()
+}
+
 // withdrawnIndex returns the index at which a task was taken out of load balancing. It reports
 // false if that did not happen, or happened before this manager watched the store.
 func (c *cache) withdrawnIndex(task string) (uint64, bool) {

@@ -13,7 +13,8 @@
 // next message has more changes, or a snapshot.
 //
 // What many sessions send is collected and encoded once (shared.go, encode.go). If a manager has many sessions, changes of
-// others wait until a session gets several together (urgency.go).
+// others wait until a session gets several together (urgency.go). A node that comes from another manager gets only the
+// nodes that changed meanwhile (digest.go).
 //
 // # Revisions
 //

@@ -23,7 +23,8 @@ func (p commonParts) encode(m *protocol.Message) (out rpc.Parts, err error) {
 	own, members := *m, [][]byte{}
 	own.Networks = nil
 	if p.roster != nil {
-		own.Nodes, own.NodesGone, own.Managers, own.GossipKeys, own.Trust, own.Encryption = nil, nil, nil, nil, nil, nil
+		own.Nodes, own.NodesGone, own.NodesDigest, own.NodesKept = nil, nil, "", false
+		own.Managers, own.GossipKeys, own.Trust, own.Encryption = nil, nil, nil, nil
 		if members, err = p.roster.encoded(); err != nil {
 			return out, err
 		}

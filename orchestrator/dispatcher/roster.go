@@ -23,7 +23,9 @@ type roster struct {
 	trust      *protocol.Trust
 	encryption *protocol.Encryption
 	changed    changeLog[rosterKey]
-	shared     sharedChanges[protocol.Message]
+	digests    nodeDigests
+	// shared has the messages for open sessions, resumed the first messages for nodes that know earlier nodes.
+	shared, resumed sharedChanges[protocol.Message]
 	// stale lists the nodes to read again from the store. If allStale is set, everything is.
 	stale    map[string]bool
 	allStale bool
@@ -81,6 +83,7 @@ func (r *roster) refresh(v *store.View) {
 		r.encryption = encryption
 		r.changed.Add(rosterKey{field: rosterEncryption})
 	}
+	r.digests.record(r.changed.Position())
 	clear(r.stale)
 	r.allStale = false
 	r.changed.Trim(minChanges + 2*len(r.nodes)) // it also has nodes that were removed
@@ -94,12 +97,14 @@ func (r *roster) refreshNode(id string, n *store.Node) {
 		return
 	case n == nil:
 		delete(r.nodes, id)
+		r.digests.remove(id)
 	default:
 		next := peerNode(n)
 		if known && reflect.DeepEqual(old, next) {
 			return
 		}
 		r.nodes[id] = next
+		r.digests.put(next)
 	}
 	r.changed.Add(rosterKey{node: id})
 }
@@ -113,11 +118,30 @@ func (r *roster) since(position uint64) (m *shared[protocol.Message], ok bool) {
 	return r.shared.get(position, r.changed.Position(), func() protocol.Message { return r.collect(position) }, encodeRoster), true
 }
 
+// first returns the first message of a session whose node knows the nodes with a digest, which may be empty. All nodes
+// of a failed manager connect to the others at once. With 5,000 nodes, the full lists for them would be a gigabyte.
+func (r *roster) first(digest string) *shared[protocol.Message] {
+	position, known := r.digests.position(digest)
+	if !known || !r.changed.Reaches(position) {
+		m, _ := r.since(0)
+		return m
+	}
+	return r.resumed.get(position, r.changed.Position(), func() protocol.Message {
+		m := r.withSettings(r.collect(position))
+		m.NodesKept = true
+		return m
+	}, encodeRoster)
+}
+
+// withSettings returns a message with all parts of the roster other than nodes.
+func (r *roster) withSettings(m protocol.Message) protocol.Message {
+	m.Managers, m.GossipKeys, m.Trust, m.Encryption = r.managers, r.gossipKeys, r.trust, r.encryption
+	return m
+}
+
 func (r *roster) collect(position uint64) (m protocol.Message) {
 	if position == 0 {
-		m.Nodes = slices.SortedFunc(maps.Values(r.nodes), byID)
-		m.Managers, m.GossipKeys, m.Trust, m.Encryption = r.managers, r.gossipKeys, r.trust, r.encryption
-		return m
+		return r.withSettings(protocol.Message{Nodes: slices.SortedFunc(maps.Values(r.nodes), byID), NodesDigest: r.digests.current()})
 	}
 	for _, k := range r.changed.Since(position) {
 		switch k.field {
@@ -138,6 +162,9 @@ func (r *roster) collect(position uint64) (m protocol.Message) {
 		}
 	}
 	slices.SortFunc(m.Nodes, byID)
+	if len(m.Nodes)+len(m.NodesGone) > 0 {
+		m.NodesDigest = r.digests.current()
+	}
 	return m
 }
 

@@ -41,6 +41,8 @@ type session struct {
 	networks     map[string]subscription
 	// tasksOnNetwork has the number of the node's live tasks by network ID.
 	tasksOnNetwork map[string]int
+	// nodesDigest is SessionRequest.NodesDigest.
+	nodesDigest string
 	// rosterPosition is the position in the log of the roster.
 	rosterPosition uint64
 	// common belongs to the last message of next.
@@ -181,7 +183,7 @@ func (s *session) next(v *store.View, c *cache) *protocol.Message {
 		}
 	}
 	tasks := s.nextTasks(v, p)
-	roster, position, ok := c.rosterSince(v, s.rosterPosition)
+	roster, position, ok := s.nextRoster(v, c)
 	if !ok {
 		s.cancel(errBehind)
 		return nil
@@ -198,6 +200,15 @@ func (s *session) next(v *store.View, c *cache) *protocol.Message {
 		return nil
 	}
 	return &m
+}
+
+// nextRoster returns what the node lacks of the roster, like cache.rosterSince.
+func (s *session) nextRoster(v *store.View, c *cache) (m *shared[protocol.Message], position uint64, ok bool) {
+	if s.started {
+		return c.rosterSince(v, s.rosterPosition)
+	}
+	m, position = c.firstRoster(v, s.nodesDigest)
+	return m, position, true
 }
 
 // encode returns the last message of next in JSON.

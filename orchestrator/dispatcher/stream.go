@@ -47,7 +47,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	d.recordHeartbeat(node)
 	sender := rpc.NewSender(w)
 	sender.Limit = min(max(req.MaxMessage, rpc.MinMaxMessage), rpc.MaxMessage)
-	s.maxMessage, s.acceptsParts = sender.Limit, req.Parts
+	s.maxMessage, s.acceptsParts, s.nodesDigest = sender.Limit, req.Parts, req.NodesDigest
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)

@@ -46,6 +46,9 @@ type SessionRequest struct {
 	// Parts says that the node supports full sets of tasks in several messages (Tasks.Later), and
 	// references between assignments (Assignment.Like).
 	Parts bool `json:",omitempty"`
+	// NodesDigest is the last Message.NodesDigest that the node has applied. A manager that knows it
+	// sends only the nodes that changed since.
+	NodesDigest string `json:",omitempty"`
 }
 
 // Message is one message of a session. Fields that are not set have not changed.
@@ -56,10 +59,15 @@ type Message struct {
 	Heartbeat time.Duration `json:",omitempty"`
 	// Managers replaces the list of managers to which the agent may connect.
 	Managers []swarm.Peer `json:",omitempty"`
-	// Nodes are new or changed. With a full set of tasks, it has all nodes.
+	// Nodes are new or changed. With a full set of tasks, it has all nodes, unless NodesKept is set.
 	Nodes []Node `json:",omitempty"`
 	// NodesGone are the IDs of nodes that were removed from the cluster.
 	NodesGone []string `json:",omitempty"`
+	// NodesDigest identifies all nodes after the changes in Nodes and NodesGone. It is the same on all
+	// managers. Earlier versions do not set it.
+	NodesDigest string `json:",omitempty"`
+	// NodesKept says that the nodes of SessionRequest.NodesDigest remain, although the set of tasks is full.
+	NodesKept bool `json:",omitempty"`
 	// GossipKeys replaces the keys of the gossip between nodes. The first one encrypts, all of them
 	// decrypt.
 	GossipKeys [][]byte `json:",omitempty"`

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -29,8 +30,9 @@ const (
 
 // message has the fields of a protocol.Message that a simulated node needs.
 type message struct {
-	Heartbeat time.Duration
-	Tasks     *struct {
+	Heartbeat   time.Duration
+	NodesDigest string
+	Tasks       *struct {
 		Full   bool
 		Set    []assignment
 		Remove []string
@@ -77,8 +79,10 @@ type node struct {
 	tasks    map[string]*container
 	pending  map[string]swarm.TaskState
 	networks map[string]uint64
-	reports  chan struct{}
-	revised  chan struct{}
+	// nodesDigest stands for the other nodes, which a simulated one does not keep.
+	nodesDigest string
+	reports     chan struct{}
+	revised     chan struct{}
 }
 
 // container is the simulated container of a task.
@@ -118,7 +122,10 @@ func (n *node) run(ctx context.Context) error {
 func (n *node) session(ctx context.Context, addr string) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
-	s, err := n.client.Open(ctx, addr, protocol.PathSession, protocol.SessionRequest{Description: describe(n.name, 64), DataAddr: n.at})
+	n.mu.Lock()
+	request := protocol.SessionRequest{Description: describe(n.name, 64), DataAddr: n.at, Parts: true, NodesDigest: n.nodesDigest}
+	n.mu.Unlock()
+	s, err := n.client.Open(ctx, addr, protocol.PathSession, request)
 	if err != nil {
 		return err
 	}
@@ -145,6 +152,7 @@ func (n *node) session(ctx context.Context, addr string) error {
 func (n *node) take(ctx context.Context, addr string, m message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.nodesDigest = cmp.Or(m.NodesDigest, n.nodesDigest)
 	for _, net := range m.Networks {
 		n.networks[net.ID] = net.Revision
 		n.total.probe.hear(n.name, net.Endpoints)

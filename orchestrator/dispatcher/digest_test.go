@@ -1,0 +1,129 @@
+package dispatcher
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
+)
+
+// movingNode applies the nodes in messages as an agent does.
+type movingNode struct {
+	nodes  map[string]protocol.Node
+	digest string
+}
+
+func (n *movingNode) apply(m *protocol.Message) {
+	if len(m.Nodes)+len(m.NodesGone) == 0 {
+		return
+	}
+	if m.Tasks != nil && m.Tasks.Full && !m.NodesKept {
+		n.nodes = map[string]protocol.Node{}
+	}
+	n.digest = m.NodesDigest
+	for _, other := range m.Nodes {
+		n.nodes[other.ID] = other
+	}
+	for _, id := range m.NodesGone {
+		delete(n.nodes, id)
+	}
+}
+
+// A node moves between managers that have read the store at different moments. It must always know the same as a new node.
+func TestSessionsResumeOnOtherManagers(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	s, prop := storetest.New()
+	managers := []*cache{newCache(time.Now), newCache(time.Now), newCache(time.Now)}
+	w := s.Watch(nil)
+	defer w.Close()
+	storetest.Do(t, s, prop, func(tx *store.Tx) {
+		tx.Create(&store.Node{Node: swarm.Node{ID: "m", ManagerStatus: &swarm.ManagerStatus{Addr: "m:2377"}}})
+	})
+	var node movingNode
+	var current *session
+	var at *cache
+	kept := map[bool]int{}
+	for step := range 1000 {
+		for range rng.IntN(3) {
+			storetest.Do(t, s, prop, func(tx *store.Tx) { changeNode(tx, rng) })
+		}
+		for len(w.C) > 0 {
+			commit := <-w.C
+			for _, c := range managers {
+				c.apply(commit, newChangeSet())
+			}
+		}
+		s.View(func(v *store.View) {
+			managers[rng.IntN(len(managers))].rosterSince(v, 0) // for a session of another node
+			moves := current == nil || rng.IntN(2) == 0
+			if moves {
+				at, current = managers[rng.IntN(len(managers))], newSession("m", v.Index(), nil)
+				current.nodesDigest = node.digest
+			}
+			if m := current.next(v, at); m != nil {
+				checkEncoding(t, current, m)
+				node.apply(m)
+				if moves {
+					kept[m.NodesKept]++
+				}
+				if moves && len(m.Managers) == 0 {
+					t.Fatalf("step %d: the first message has no managers", step)
+				}
+			}
+			var fresh movingNode
+			fresh.apply(newSession("m", v.Index(), nil).next(v, newCache(time.Now)))
+			if !reflect.DeepEqual(node, fresh) {
+				t.Fatalf("step %d: the node has %v, want %v", step, node, fresh)
+			}
+		})
+	}
+	if kept[true] < 50 || kept[false] < 50 {
+		t.Errorf("%d sessions resumed and %d did not, want many of both", kept[true], kept[false])
+	}
+}
+
+func TestResumedSessionGetsOnlyChangedNodes(t *testing.T) {
+	s, prop := storetest.New()
+	failed, other := newCache(time.Now), newCache(time.Now)
+	w := s.Watch(nil)
+	defer w.Close()
+	storetest.Do(t, s, prop, func(tx *store.Tx) {
+		for i := range 100 {
+			tx.Create(&store.Node{Node: swarm.Node{ID: fmt.Sprint("n", i)}})
+		}
+	})
+	first := func(c *cache, digest string) (m *shared[protocol.Message]) {
+		for len(w.C) > 0 {
+			c.apply(<-w.C, newChangeSet())
+		}
+		s.View(func(v *store.View) { m, _ = c.firstRoster(v, digest) })
+		return m
+	}
+	digest := first(failed, "").value.NodesDigest
+	first(other, "")
+	rename := func(name string) {
+		storetest.Do(t, s, prop, func(tx *store.Tx) {
+			n := *tx.Node("n7")
+			n.Description.Hostname = name
+			tx.Update(&n)
+		})
+	}
+	rename("new")
+	if m := first(other, digest).value; !m.NodesKept || len(m.Nodes) != 1 || m.Nodes[0].Hostname != "new" {
+		t.Errorf("kept: %t, with %d nodes; want only the renamed one", m.NodesKept, len(m.Nodes))
+	}
+	for i := range keptDigests {
+		rename(fmt.Sprint("name", i))
+		first(other, "")
+	}
+	if m := first(other, digest).value; m.NodesKept || len(m.Nodes) != 100 || len(other.roster.digests.recent) != keptDigests {
+		t.Errorf("with an old digest kept: %t, with %d nodes; %d digests are stored", m.NodesKept, len(m.Nodes), len(other.roster.digests.recent))
+	}
+}
