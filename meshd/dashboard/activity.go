@@ -13,23 +13,24 @@ import (
 )
 
 const (
-	// activityInterval is the time between two collections. The first one comes after firstInterval, since rates need two.
+	// activityInterval is the time between two collections. The first result is ready after firstInterval, since rates need two
+	// samples.
 	activityInterval, firstInterval = 5 * time.Second, time.Second
-	// parallelNodes is the number of nodes that a manager asks at the same time.
+	// parallelNodes is the number of nodes that a manager queries concurrently.
 	parallelNodes = 32
 )
 
-// Ask gets the report of a node.
+// Ask fetches the activity report of a node.
 type Ask func(context.Context, *store.Node) (observe.Activity, error)
 
-// Meter collects what nodes are busy with. It keeps the last reports, because rates are differences between two.
+// Meter collects the load and traffic of all nodes. It keeps the last reports, because rates are computed from two of them.
 type Meter struct {
 	mu   sync.Mutex // held while Next waits and collects
 	last map[string]sample
-	at   time.Time // of the last collection
+	at   time.Time // time of the last collection
 }
 
-// sample is the report of a node, or the reason why there is none.
+// sample is the report of a node, or the error from fetching it.
 type sample struct {
 	observe.Activity
 	at  time.Time
@@ -41,7 +42,7 @@ func (m *Meter) Next(ctx context.Context, from *store.Store, ask Ask) (Activity,
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	wait := activityInterval - time.Since(m.at)
-	if wait < -activityInterval { // nobody was interested for a while
+	if wait < -activityInterval { // the last samples are stale, so take a new baseline
 		m.collect(ctx, from, ask)
 		wait = firstInterval
 	}
@@ -57,7 +58,7 @@ func (m *Meter) Next(ctx context.Context, from *store.Store, ask Ask) (Activity,
 	return out, ctx.Err()
 }
 
-// collect asks all nodes.
+// collect fetches a report from every node that is not down.
 func (m *Meter) collect(ctx context.Context, from *store.Store, ask Ask) {
 	var nodes []*store.Node
 	from.View(func(v *store.View) { nodes = v.Nodes() })

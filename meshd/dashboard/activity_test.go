@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// One node with odd numbers must not end the streams of all dashboards.
+// Extreme values from one node must not break JSON encoding, which would end the streams of all dashboards.
 func TestLoadCanBeEncoded(t *testing.T) {
 	for _, l := range []observe.Load{{}, {BusySeconds: math.MaxFloat64, AllSeconds: math.MaxFloat64}} {
 		got := loadOf(observe.Load{BusySeconds: -l.BusySeconds, AllSeconds: -l.AllSeconds}, l)

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-// failure is what the explanation of a task's error needs.
+// failure holds the details that are needed to explain a task's error.
 type failure struct {
 	service, node string
 	err           string // without the agent's prefixes
@@ -22,7 +22,7 @@ type failure struct {
 	image         string
 	command       []string
 	memory        int64              // limit in bytes, or zero
-	ports         []swarm.PortConfig // that the service publishes
+	ports         []swarm.PortConfig // published by the service
 }
 
 // taskProblem explains the newest error of a slot.
@@ -60,7 +60,7 @@ func (r Reader) failureOf(s *store.Service, t *store.Task) failure {
 	return f
 }
 
-// otherPort returns the command that publishes another port instead of the one that the error names.
+// otherPort returns the command that replaces the published port named in the error.
 func (f failure) otherPort() string {
 	for _, p := range f.ports {
 		if p.PublishMode == swarm.PortConfigPublishModeHost && strings.Contains(f.err, strconv.Itoa(int(p.PublishedPort))) {
@@ -70,7 +70,7 @@ func (f failure) otherPort() string {
 	return fmt.Sprintf("`docker service update --publish-rm OLD --publish-add NEW %s`", f.service)
 }
 
-// nodeName returns the name of a task's node for users.
+// nodeName returns the display name of a task's node.
 func (r Reader) nodeName(t *store.Task) string {
 	if n := r.Node(t.NodeID); n != nil {
 		return cmp.Or(n.Hostname(), n.ID)
@@ -78,13 +78,13 @@ func (r Reader) nodeName(t *store.Task) string {
 	return t.NodeID
 }
 
-// symptom explains errors that contain one of its texts, which are in lower case.
+// symptom matches errors that contain one of its texts, and explains them. The texts are in lower case.
 type symptom struct {
 	texts   []string
 	explain func(f failure) (says, advice string)
 }
 
-// explain returns the reason of a failure and the next step.
+// explain returns the cause of a failure and advice for the user.
 func explain(f failure) (says, advice string) {
 	text := strings.ToLower(f.err)
 	for _, s := range symptoms() {
@@ -107,14 +107,14 @@ func explain(f failure) (says, advice string) {
 	return sentence(f.err), fmt.Sprintf("All tasks and their errors: `docker service ps --no-trunc %s`", f.service)
 }
 
-// killed is the exit code of a process that SIGKILL ended.
+// killed is the exit code of a process killed by SIGKILL.
 const killed = 137
 
-// symptoms returns what errors of nodes, of engines and of the scheduler mean. The first one that fits applies. The texts of engines are
-// those of versions 20.10 to 29.
+// symptoms returns the known errors of agents, engines and the scheduler. The first match applies. The engine messages are those of
+// Docker 20.10 to 29.
 func symptoms() []symptom {
 	return append(placementSymptoms(),
-		symptom{[]string{agent.ErrUnhealthy.Error()}, unhealthy}, // its output may say anything, so it comes before the others
+		symptom{[]string{agent.ErrUnhealthy.Error()}, unhealthy}, // health check output is arbitrary and could match any entry below
 		symptom{[]string{agent.OutOfMemory}, outOfMemory},
 		symptom{[]string{"pull access denied", "unauthorized", "no basic auth credentials", "denied: "}, func(f failure) (string, string) {
 			return fmt.Sprintf("The registry does not give out the image %s: it does not exist, or needs a login.", short(f.image)),
@@ -197,12 +197,12 @@ func short(image string) string {
 	return name
 }
 
-// lastPart returns the end of an error with a chain of causes.
+// lastPart returns the innermost cause in the message of a wrapped error.
 func lastPart(err string) string {
 	return strings.TrimSuffix(strings.TrimSpace(err[strings.LastIndex(err, ": ")+1:]), ".")
 }
 
-// sentence returns a text with a capital letter and a full stop.
+// sentence capitalizes text and ends it with a full stop.
 func sentence(text string) string {
 	text = strings.TrimSuffix(strings.TrimSpace(text), ".")
 	if text == "" {

@@ -1,8 +1,8 @@
 // Package dashboard computes what the dashboard shows from the cluster's state, and serves the files of its page.
 //
-// Reader turns one object of the store into what the page shows of it, and into its problem with the next step for the user. Live
-// keeps these objects up to date for all clients that look. Meter collects the load of the nodes and the traffic between services, only while
-// somebody asks.
+// Reader converts a store object to the form that the page displays, and derives the object's problem with advice for the user.
+// Live keeps these objects up to date for all connected clients. Meter collects node load and the traffic between services, but
+// only while a client requests them.
 //
 // | state                            | owner                                                                       |
 // |----------------------------------|-----------------------------------------------------------------------------|

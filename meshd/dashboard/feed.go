@@ -15,31 +15,32 @@ import (
 const (
 	// updateInterval is the shortest time between two updates.
 	updateInterval = 250 * time.Millisecond
-	// idleShare limits the processor time for updates in a busy cluster: after an update the feed rests for so many times as long as it took.
+	// idleShare limits the CPU time spent on updates in a busy cluster. After an update, the feed pauses for this multiple of the
+	// time that the update took.
 	idleShare = 4
-	// slowInterval is the time between updates of what is costly to count, or changes with time alone.
+	// slowInterval is the update interval for objects that are expensive to compute, or that change with time alone.
 	slowInterval = 5 * time.Second
 	// chunk is the number of objects that are read at a time, so that the store is not locked for long.
 	chunk = 50
 )
 
-// Changes is an update for a client. If All is set, Objects contains everything, and the client forgets what it had.
+// Changes is an update for a client. If All is set, Objects is the full state and replaces the client's copy.
 type Changes struct {
 	All     bool                       `json:"-"`
 	Objects map[string]json.RawMessage `json:"objects"`
 	Gone    []string                   `json:"gone,omitempty"`
 }
 
-// feed keeps the objects of a topic up to date while somebody follows it.
+// feed keeps the objects of a topic up to date while the topic has at least one stream.
 type feed struct {
 	from    Source
 	topic   Topic
 	version string
-	stop    func() // ends run, and waits for it
+	stop    func() // stops the feed's goroutine and waits for it
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}
-	objects map[string]json.RawMessage // nil until they were read for the first time
+	objects map[string]json.RawMessage // nil until the first read
 }
 
 func startFeed(from Source, t Topic, version string) *feed {
@@ -55,8 +56,8 @@ func startFeed(from Source, t Topic, version string) *feed {
 	return f
 }
 
-// follow reads all objects, and then those that change. It returns when ctx ends, or when the store's watcher was closed, after which the
-// state has to be read again.
+// follow reads all objects and then watches for changes. It returns when ctx ends or the store closes the watcher. In the latter
+// case, the caller must call it again to reread the state.
 func (f *feed) follow(ctx context.Context) {
 	w := f.from.Store().Watch(nil)
 	defer w.Close()
@@ -102,7 +103,8 @@ func (f *feed) follow(ctx context.Context) {
 // rest returns how long to wait after an update.
 func rest(began time.Time) time.Duration { return max(updateInterval, idleShare*time.Since(began)) }
 
-// read returns objects in JSON, and nil for those that do not exist. It adds those to later that change with time alone.
+// read returns the objects for keys as JSON, with nil for those that do not exist. It adds the keys of objects that can change with
+// time alone to later.
 func (f *feed) read(keys []string, later keySet) map[string]json.RawMessage {
 	type entry struct {
 		object  any
@@ -193,7 +195,7 @@ func (f *feed) leave(s *Stream) bool {
 	return len(f.streams) == 0
 }
 
-// take returns what a stream has to send, or false if there is nothing.
+// take returns the pending changes of a stream, or false if there are none.
 func (f *feed) take(s *Stream) (Changes, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -16,8 +16,8 @@ import (
 	"github.com/meshd/meshd/meshd/dashboard/ui"
 )
 
-// contentPolicy lets the page load and call only what its own server serves. Names, labels and logs of users can therefore not
-// become scripts, and no other page can show this one in a frame.
+// contentPolicy restricts the page to resources from its own server and forbids framing. It prevents script injection through
+// user-supplied names, labels and logs.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; font-src 'self'; connect-src 'self'; " +
 	"manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
@@ -30,7 +30,7 @@ type file struct {
 	plain, zipped    []byte // zipped is nil if compression does not help
 }
 
-// PageFiles returns the files of the dashboard's page, which are part of this program.
+// PageFiles returns the embedded files of the dashboard's page.
 func PageFiles() (Files, error) { return readFiles(ui.Files()) }
 
 func readFiles(from fs.FS) (Files, error) {
@@ -53,7 +53,7 @@ func readFiles(from fs.FS) (Files, error) {
 	return out, err
 }
 
-// compress returns content in gzip's format, or nil if that saves less than a tenth.
+// compress returns content compressed with gzip, or nil if that saves less than 10%.
 func compress(content []byte) []byte {
 	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
@@ -73,7 +73,7 @@ func (f Files) Serve(w http.ResponseWriter, r *http.Request, name string) bool {
 	h.Set("Content-Security-Policy", contentPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("Cache-Control", "no-cache") // ask each time whether the file has changed: the ETag answers that
+	h.Set("Cache-Control", "no-cache") // always revalidate with the ETag
 	h.Set("Vary", "Accept-Encoding")
 	h.Set("Content-Type", it.contentType)
 	content, tag := it.plain, it.tag

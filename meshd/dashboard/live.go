@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Live follows the cluster's state for all clients. Those with the same topic share the work.
+// Live streams the cluster state to clients. Clients of the same topic share one feed.
 type Live struct {
 	// Version is meshd's version on this manager.
 	Version string
@@ -47,13 +47,14 @@ func (l *Live) Follow(from Source, topic Topic) *Stream {
 	return s
 }
 
-// Stream is what one client follows. A slow client gets fewer updates, each with the newest state of all that has changed since.
+// Stream is one client's subscription to a topic. Updates for a slow client are coalesced: each has the latest state of every
+// object that changed since the previous one.
 type Stream struct {
 	live *Live
 	key  feedKey
 	feed *feed
 	wake chan struct{}
-	// Guarded by feed.mu. all is set if the client has to get everything, and changed contains the keys of what it has to get otherwise.
+	// Guarded by feed.mu. all is set if the client needs the full state. Otherwise changed holds the keys to send.
 	all     bool
 	changed keySet
 }
@@ -72,7 +73,7 @@ func (s *Stream) Next(ctx context.Context) (Changes, error) {
 	}
 }
 
-// Close ends the stream. If it was the last one of its topic, Close returns after the work for the topic has ended.
+// Close ends the stream. If it is the last stream of its topic, Close stops the feed and waits for it.
 func (s *Stream) Close() {
 	s.live.mu.Lock()
 	last := s.feed.leave(s)

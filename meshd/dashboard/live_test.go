@@ -135,11 +135,11 @@ func runningTask(number, service, slot, node int) *store.Task {
 	return t
 }
 
-// client keeps what a browser has.
+// client mirrors the state that a browser holds.
 type client struct {
 	*Stream
 	objects map[string]json.RawMessage
-	states  int // messages with everything
+	states  int // number of full-state messages
 }
 
 func (c *client) apply(u Changes) {
@@ -169,7 +169,7 @@ func follow(t testing.TB, l *Live, s *source, topic Topic) *client {
 	return &client{Stream: l.Follow(s, topic)}
 }
 
-// After random changes, clients have the same as one that begins to look now.
+// After random changes, existing clients have the same state as a client that has just subscribed.
 func TestLiveKeepsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const nodes, services, tasks = 5, 6, 60
@@ -189,7 +189,7 @@ func TestLiveKeepsUp(t *testing.T) {
 					s.remove(old)
 					continue
 				}
-				if old != nil { // a task stays in its place
+				if old != nil { // a task keeps its service, slot and node
 					task.ServiceID, task.Slot, task.NodeID = old.ServiceID, old.Slot, old.NodeID
 				}
 				task.Status.State = states[rng.IntN(len(states))]
@@ -247,7 +247,7 @@ func TestUpdatesAreLimited(t *testing.T) {
 	})
 }
 
-// A store that gets another manager's snapshot closes its watchers.
+// The store closes a watcher that falls too far behind, and all watchers when it restores a snapshot. Clients must still catch up.
 func TestStateIsSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, l := newSource(t, 3, 1, 1), &Live{}
@@ -255,7 +255,7 @@ func TestStateIsSentAgain(t *testing.T) {
 		defer c.Close()
 		synctest.Wait()
 		c.catchUp()
-		for range 5000 { // more than a watcher may be behind, while nobody reads
+		for range 5000 { // enough to overflow the watcher's buffer
 			s.set(runningTask(0, 0, 1, 0))
 		}
 		s.set(runningTask(1, 0, 2, 0))
@@ -268,7 +268,7 @@ func TestStateIsSentAgain(t *testing.T) {
 	})
 }
 
-// processorTime returns what this process has used. Unlike the time that has passed, it does not depend on what else the machine does.
+// processorTime returns the CPU time of this process. Unlike wall time, it does not depend on the machine's load.
 func processorTime(t *testing.T) time.Duration {
 	t.Helper()
 	var u unix.Rusage
@@ -278,7 +278,8 @@ func processorTime(t *testing.T) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// The first message about 1,000 nodes and 100,000 tasks must be there in well under a second, and a change must cost only what it concerns.
+// With 1,000 nodes and 100,000 tasks, the first message must take less than a second of CPU time, and an update must contain only
+// the affected objects.
 func TestLargeCluster(t *testing.T) {
 	s, l := newSource(t, 1000, 5000, 100_000), &Live{}
 	runtime.GC()
@@ -306,7 +307,7 @@ func TestLargeCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := slices.Sorted(maps.Keys(change.Objects))
-	got = slices.DeleteFunc(got, func(k string) bool { return k == "network/ingressid" }) // on a slow machine
+	got = slices.DeleteFunc(got, func(k string) bool { return k == "network/ingressid" }) // may be included on a slow machine
 	if !slices.Equal(got, []string{"node/node7", "problem/service/service7", "service/service7"}) {
 		t.Errorf("one task failed, and the message has %v", got)
 	}

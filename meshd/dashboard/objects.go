@@ -142,13 +142,13 @@ type Task struct {
 // Level is the severity of a problem.
 type Level string
 
-// Levels of problems. Something does not work because of an error, and may soon not work because of a warning.
+// Levels of problems. An error means that something is broken. A warning means that something may break soon.
 const (
 	LevelError   Level = "error"
 	LevelWarning Level = "warning"
 )
 
-// Problem says what is wrong with an object now, and what to do. Commands stand between backticks.
+// Problem describes what is currently wrong with an object and how to fix it. Commands are enclosed in backticks.
 type Problem struct {
 	About  string    `json:"about"`
 	Level  Level     `json:"level"`

@@ -8,11 +8,11 @@ import (
 	"github.com/meshd/meshd/orchestrator/scheduler"
 )
 
-// wantedLabel matches a constraint for a label that can be given to a node without quotes.
+// wantedLabel matches a node label constraint whose label needs no shell quoting.
 var wantedLabel = regexp.MustCompile(`node\.labels\.([\w.-]+)==([\w.-]+)`)
 
-// placementSymptoms returns what the scheduler's reasons mean for users. If there are several, the first one here is what they can change most
-// easily.
+// placementSymptoms returns the symptoms for scheduling failures. An error may list several reasons, so the easiest to fix comes
+// first.
 func placementSymptoms() []symptom {
 	nowhere := func(advice string) func(failure) (string, string) {
 		return func(f failure) (string, string) { return f.nowhere(), advice + " " + f.service + "`" }
@@ -35,7 +35,7 @@ func placementSymptoms() []symptom {
 	}
 }
 
-// nowhere says that no node can run the task, with the scheduler's reason.
+// nowhere returns the message for an unschedulable task, including the scheduler's reason.
 func (f failure) nowhere() string {
 	reason := strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(f.err, scheduler.NoNode), " ("), ")")
 	if reason == "" {

@@ -15,13 +15,13 @@ import (
 // clusterProblem returns the most important problem of the whole cluster, or nil.
 func clusterProblem(c *store.Cluster, shown Cluster, nodes int) *Problem {
 	found := doctor.Quorum(shown.Managers, shown.Reached, shown.Leader != "")
-	if shown.Leader == "" { // the numbers in the store are old
+	if shown.Leader == "" { // without a leader, the counts in the store are stale
 		return &Problem{Level: LevelError, Says: "The managers have no leader, so nothing can be changed. What runs goes on.", Advice: sentence(found.Advice)}
 	}
 	if found.Level == doctor.Problem {
 		return fromFinding(found)
 	}
-	const few = 3 // nodes from which on two more could be managers
+	const few = 3 // cluster size that allows three managers
 	if shown.Managers == 1 && nodes >= few {
 		return &Problem{
 			Level: LevelWarning, Says: "There is only one manager. If it fails, nothing can be changed until it is back.",
@@ -43,10 +43,12 @@ func fromFinding(f doctor.Finding) *Problem {
 	return &Problem{Level: LevelWarning, Says: sentence(f.Says), Advice: sentence(f.Advice)}
 }
 
-// plainName matches hostnames that are safe in commands. Nodes choose theirs, and users paste what the dashboard advises into a shell.
+// plainName matches hostnames that are safe in shell commands. Nodes choose their own hostnames, and users paste the dashboard's
+// advice into a shell.
 var plainName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
 
-// nodeProblem returns what is wrong with a node, or nil. Drained managers are common: many clusters keep tasks away from them.
+// nodeProblem returns what is wrong with a node, or nil. A drained manager is not a problem, since many clusters keep tasks off
+// their managers.
 func nodeProblem(n *store.Node) *Problem {
 	name := n.Hostname()
 	if !plainName.MatchString(name) {

@@ -21,7 +21,7 @@ func (s *source) problemOf(key string, after time.Duration) (p Problem) {
 	return p
 }
 
-// want checks that both texts contain the given parts, which are separated by "|".
+// want checks the level, and that Says and Advice contain the given substrings, which are separated by "|".
 func (p Problem) want(t *testing.T, level Level, says, advice string) {
 	t.Helper()
 	if p.Level != level {
@@ -88,7 +88,7 @@ func TestTaskProblems(t *testing.T) {
 	}
 }
 
-// Nodes choose their names, and containers what their health checks say.
+// Hostnames and health check output are untrusted, and must not appear as commands in the advice.
 func TestOthersDoNotGiveAdvice(t *testing.T) {
 	s := newSource(t, 1, 1, 1)
 	n := &store.Node{}
@@ -104,7 +104,7 @@ func TestOthersDoNotGiveAdvice(t *testing.T) {
 	}
 }
 
-// A problem ends when the task is replaced by one that runs, unless that happens again and again.
+// A problem clears when a running task replaces the failed one, unless the failures repeat.
 func TestReplacedTasks(t *testing.T) {
 	s := newSource(t, 2, 1, 2)
 	fail := func(number int) {
@@ -123,7 +123,7 @@ func TestReplacedTasks(t *testing.T) {
 	if p := s.problemOf("service/service0", 2*crashWindow); p.Says != "" {
 		t.Errorf("long after the failures: %+v", p)
 	}
-	fail(0) // the task that runs now
+	fail(0) // the currently running task
 	s.problemOf("service/service0", 0).want(t, LevelError, "4 times|restart policy allows no further attempt", "docker service update --force web0")
 	waiting := runningTask(13, 0, 1, 0)
 	waiting.Status.State, waiting.DesiredState = swarm.TaskStateAssigned, swarm.TaskStateReady
@@ -131,7 +131,7 @@ func TestReplacedTasks(t *testing.T) {
 	if p := s.problemOf("service/service0", 0); p.Level != LevelError || strings.Contains(p.Says, "restart policy") {
 		t.Errorf("before the next attempt: %+v", p)
 	}
-	// An update of the service is a new beginning.
+	// A service update discards the failures of the previous version.
 	service := *s.service("service0")
 	service.SpecVersion = 2
 	next := runningTask(20, 0, 1, 0)
@@ -152,7 +152,7 @@ func TestStoppedUpdates(t *testing.T) {
 	}{
 		{swarm.UpdateStatePaused, "update paused due to failure", LevelError},
 		{swarm.UpdateStateRollbackCompleted, "rollback completed: update rolled back due to failure", LevelWarning},
-		{swarm.UpdateStateRollbackCompleted, "rollback completed", ""}, // a user asked for it
+		{swarm.UpdateStateRollbackCompleted, "rollback completed", ""}, // manual rollback
 		{swarm.UpdateStateCompleted, "update completed", ""},
 		{swarm.UpdateStateUpdating, "update in progress", ""},
 	} {

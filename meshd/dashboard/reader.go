@@ -15,14 +15,14 @@ import (
 // Reader reads objects from a view of the store.
 type Reader struct {
 	*store.View
-	// Leader is the ID of the leader, or empty if there is none. The store does not have it.
+	// Leader is the node ID of the raft leader, or empty if there is none. The store does not record it.
 	Leader string
 	// Version is meshd's version on this manager.
 	Version string
 	Now     time.Time
 }
 
-// Object returns the object with a key, and its problem or nil. The object is nil if there is none.
+// Object returns the object for key, or nil if it does not exist. problem is nil if the object has none.
 func (r Reader) Object(key string) (object any, problem *Problem) {
 	kind, id, _ := strings.Cut(key, "/")
 	switch kind {
@@ -57,7 +57,7 @@ func (r Reader) Object(key string) (object any, problem *Problem) {
 	}
 	if problem != nil {
 		problem.About = key
-		problem.Says = strings.ReplaceAll(problem.Says, "`", "'") // it may quote nodes and containers, whose texts must not look like advice
+		problem.Says = strings.ReplaceAll(problem.Says, "`", "'") // text quoted from nodes and containers must not render as a command
 	}
 	return object, problem
 }

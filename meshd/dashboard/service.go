@@ -56,13 +56,13 @@ func modeOf(m swarm.ServiceMode) string {
 	return "replicated"
 }
 
-// hostsOf returns the host names that lead to a service.
+// hostsOf returns the HTTP host names that are routed to a service.
 func hostsOf(labels map[string]string) []string {
 	if !label.AsksHTTP(labels) {
 		return nil
 	}
 	var out []string
-	routes, _ := route.Parse(labels) // the API rejects wrong labels
+	routes, _ := route.Parse(labels) // the API rejects invalid labels
 	for _, r := range routes {
 		out = append(out, r.Hosts...)
 	}

@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// slowStart is how long a task may take for one step of its start before users hear of it.
+	// slowStart is how long a task may stay in one startup state before that is reported.
 	slowStart = time.Minute
-	// A slot whose tasks failed crashes times within crashWindow has a problem, even if its newest task runs.
+	// A slot with at least this many crashes within crashWindow has a problem, even if its newest task is running.
 	crashes     = 3
 	crashWindow = 10 * time.Minute
 )
 
-// slot identifies the tasks that replaced each other: by number, or by node for global services.
+// slot identifies a sequence of tasks that replace each other: by slot number, or by node for global services.
 type slot struct {
 	number int
 	node   string
@@ -35,16 +35,16 @@ func slotOf(t *store.Task) slot {
 	return slot{node: t.NodeID}
 }
 
-// trouble is what went wrong in a slot.
+// trouble summarizes the failures in a slot.
 type trouble struct {
 	last    *store.Task // the newest task with an error
-	since   time.Time   // the first error of this version of the service
+	since   time.Time   // time of the first error in this version of the service
 	crashes int         // failures within crashWindow
-	final   bool        // no task follows the last one
+	final   bool        // no replacement task will be started
 }
 
-// serviceProblem returns why a service has fewer tasks than it should have, or nil. Otherwise it may return why its tasks keep failing, or
-// why its update has stopped.
+// serviceProblem returns the most important problem of a service, or nil. In order of priority, these are a failed slot, a stopped
+// update, a slot that keeps crashing, and a task that is slow to start.
 func (r Reader) serviceProblem(s *store.Service, tasks []*store.Task) *Problem {
 	found := r.troubles(s, tasks)
 	running, wanted := map[slot]bool{}, map[slot]bool{}
@@ -79,7 +79,7 @@ func (r Reader) serviceProblem(s *store.Service, tasks []*store.Task) *Problem {
 	return r.slowTask(s, tasks)
 }
 
-// worse returns the trouble that users should hear of: the newest one, so that it is what they see in the service's tasks.
+// worse returns the trouble to report. It picks the newer one, which matches what users see in the service's task list.
 func worse(a, b *trouble) *trouble {
 	if a == nil || cmp.Or(b.last.UpdatedAt.Compare(a.last.UpdatedAt), cmp.Compare(a.last.ID, b.last.ID)) > 0 {
 		return b
@@ -87,7 +87,7 @@ func worse(a, b *trouble) *trouble {
 	return a
 }
 
-// works reports whether a task does what its slot is for.
+// works reports whether a task is running as desired, or has completed as part of a job.
 func works(s *store.Service, t *store.Task) bool {
 	if t.Status.State == swarm.TaskStateComplete {
 		return spec.IsJob(s.Spec.Mode)
@@ -95,8 +95,8 @@ func works(s *store.Service, t *store.Task) bool {
 	return t.Status.State == swarm.TaskStateRunning && tasklife.Wanted(t)
 }
 
-// troubles returns the tasks with errors by their slots. Those of earlier versions of the service, and of earlier runs of a job, do not count.
-// Times are those of managers, since the clocks of nodes may be wrong.
+// troubles groups the tasks with errors by slot. It ignores earlier versions of the service and earlier runs of a job. It uses the
+// managers' timestamps, since node clocks may be wrong.
 func (r Reader) troubles(s *store.Service, tasks []*store.Task) map[slot]*trouble {
 	out := map[slot]*trouble{}
 	for _, t := range tasks {
@@ -129,7 +129,7 @@ func earlierRun(s *store.Service, t *store.Task) bool {
 	return t.JobIteration != nil && s.JobStatus != nil && *t.JobIteration != s.JobStatus.JobIteration
 }
 
-// hasTrouble reports whether a task failed, ended by itself although it should go on, or cannot start at the moment.
+// hasTrouble reports whether a task failed, exited although it is not part of a job, or currently cannot start.
 func hasTrouble(s *store.Service, t *store.Task) bool {
 	if tasklife.Ended(t) {
 		return tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete && !spec.IsJob(s.Spec.Mode)
@@ -155,7 +155,7 @@ func updateStopped(s *store.Service) *Problem {
 	case swarm.UpdateStateRollbackCompleted, swarm.UpdateStateRollbackStarted:
 		_, reason, failed := strings.Cut(u.Message, services.RolledBack)
 		if !failed {
-			return nil // a user asked for it
+			return nil // manual rollback
 		}
 		p.Level, p.Says = LevelWarning, "The last update was undone, and the previous version runs: it was rolled back "+reason
 		p.Advice = again + "Then update the service again."

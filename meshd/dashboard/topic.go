@@ -12,8 +12,8 @@ import (
 // Topic selects the objects that a client follows: the tasks of a service or of a node, or everything but tasks if both are empty.
 type Topic struct{ Service, Node string }
 
-// maxTasks is the number of tasks that a client gets first. Those that have ended are left out beyond it, the oldest first. A browser needs
-// about a kilobyte for each.
+// maxTasks limits the tasks in a client's initial state. Ended tasks are dropped first, starting with the oldest. A browser needs
+// about a kilobyte per task.
 const maxTasks = 20_000
 
 // keys returns the keys of all objects of a topic.
@@ -69,7 +69,7 @@ func (s keySet) add(keys ...string) {
 	}
 }
 
-// changed adds the keys of the objects that an event changes. Those in later take longer to compute and are not urgent.
+// changed adds the keys of the objects that an event affects to now, or to later if they are expensive to compute and not urgent.
 func (t Topic) changed(e store.Event, now, later keySet) {
 	if o, is := e.Object().(*store.Task); is {
 		t.taskChanged(e, o, now, later)

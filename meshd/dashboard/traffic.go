@@ -10,15 +10,15 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Activity is how busy the nodes are, and who connects to which service.
+// Activity holds the load of the nodes and the traffic to services.
 type Activity struct {
 	Nodes map[string]Load `json:"nodes"`
 	Edges []Edge          `json:"edges"`
 }
 
-// Load is how busy a node is. Sizes are in bytes.
+// Load is the resource usage of a node. Sizes are in bytes.
 type Load struct {
-	CPU         float64 `json:"cpu"` // part of the processors' time, up to 1
+	CPU         float64 `json:"cpu"` // utilization of all CPUs, from 0 to 1
 	Load1       float64 `json:"load1,omitempty"`
 	MemoryUsed  uint64  `json:"memoryUsed"`
 	MemoryTotal uint64  `json:"memoryTotal"`
@@ -27,24 +27,24 @@ type Load struct {
 	Error       string  `json:"error,omitempty"`
 }
 
-// Edge is the traffic from one client to a port of a service. Rate is in new connections a second. It is an estimate if a service has several
-// clients, see observe.Client.
+// Edge is the traffic from one client to a port of a service. Rate is in new connections per second. It is an estimate if the
+// service has several clients; see observe.Client.
 type Edge struct {
 	From     string  `json:"from"` // the key of a service or a node, or one of the names below
 	To       string  `json:"to"`   // the key of a service
 	Port     uint16  `json:"port,omitempty"`
 	Open     int     `json:"open"`
 	Rate     float64 `json:"rate"`
-	Failures float64 `json:"failures,omitempty"` // a second
+	Failures float64 `json:"failures,omitempty"` // per second
 }
 
-// Clients that are no objects: machines outside of the cluster, and containers without a service.
+// Values of Edge.From for clients that are not store objects: hosts outside the cluster, and containers without a service.
 const (
 	fromOutside   = "outside"
 	fromContainer = "container"
 )
 
-// maxEdges is the number of edges that a page gets, the busiest first.
+// maxEdges limits the edges sent to a page. The busiest are kept.
 const maxEdges = 5000
 
 // edgeKey identifies an edge.
@@ -53,7 +53,7 @@ type edgeKey struct {
 	port     uint16
 }
 
-// compare returns what happened between two collections.
+// compare computes the activity between two collections.
 func compare(v *store.View, before, now map[string]sample) Activity {
 	out := Activity{Nodes: make(map[string]Load, len(now)), Edges: []Edge{}}
 	edges := map[edgeKey]*Edge{}
@@ -81,13 +81,13 @@ func compare(v *store.View, before, now map[string]sample) Activity {
 
 func loadOf(old, l observe.Load) Load {
 	out := Load{Load1: l.Load1, MemoryUsed: l.MemoryUsed, MemoryTotal: l.MemoryTotal, DiskFree: l.DiskFree, DiskTotal: l.DiskTotal}
-	if passed := l.AllSeconds - old.AllSeconds; passed > 0 && !math.IsInf(passed, 1) { // else CPU might be NaN, which JSON does not have
+	if passed := l.AllSeconds - old.AllSeconds; passed > 0 && !math.IsInf(passed, 1) { // otherwise CPU could be NaN, which JSON cannot encode
 		out.CPU = min(max((l.BusySeconds-old.BusySeconds)/passed, 0), 1)
 	}
 	return out
 }
 
-// addTraffic adds the connections that a node balances. Services that the cluster does not have are left out: they were removed a moment ago.
+// addTraffic adds the connections that a node balances to edges. It skips services that have just been removed from the store.
 func addTraffic(v *store.View, edges map[edgeKey]*Edge, node string, old, now sample) {
 	counters := map[string]observe.Traffic{}
 	for _, t := range old.Traffic {
@@ -124,7 +124,7 @@ func addTraffic(v *store.View, edges map[edgeKey]*Edge, node string, old, now sa
 	}
 }
 
-// increase returns how much a counter has grown. Counters begin anew when a node starts.
+// increase returns how much a counter has grown. Counters reset when a node restarts.
 func increase(old, now uint64) float64 {
 	if now < old {
 		return float64(now)

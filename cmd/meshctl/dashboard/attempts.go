@@ -10,18 +10,18 @@ import (
 
 // Limits of login attempts.
 const (
-	// LoginBurst is the number of attempts in a row from an address.
+	// LoginBurst is the number of attempts that an address may make without waiting.
 	LoginBurst = 20
-	// LoginInterval is the time between attempts after that.
+	// LoginInterval is the time between attempts once the burst is used up.
 	LoginInterval = 10 * time.Second
-	// namesFactor is how many more attempts there may be for a name, from all addresses. So a single address cannot lock out a user.
+	// namesFactor scales the per-address limits to give the limits per user name, so that a single address cannot lock out a user.
 	namesFactor = 5
-	// limiters is the number of rate limiters for addresses, and for names.
+	// limiters is the number of rate limiters in each hash table.
 	limiters = 4096
 )
 
-// attempts limits login attempts by address and by name. It needs constant memory, because addresses and names are what clients say. Those
-// with the same hash share a limiter. Nobody can choose them, since the seed is random.
+// attempts rate-limits logins by address and by user name. Clients control both keys, so it uses fixed-size hash tables, in which
+// colliding keys share a limiter. The random seed prevents deliberate collisions.
 type attempts struct {
 	seed             maphash.Seed
 	addresses, names [limiters]*rate.Limiter
@@ -36,7 +36,7 @@ func newAttempts() *attempts {
 	return a
 }
 
-// take counts an attempt. It returns zero, or the time after which the client may try again.
+// take counts an attempt. It returns zero if the attempt is allowed, or else how long the client must wait.
 func (a *attempts) take(addr netip.Addr, name string) time.Duration {
 	if wait := reserve(a.addresses[maphash.String(a.seed, sourceOf(addr))%limiters]); wait > 0 {
 		return wait
@@ -44,7 +44,8 @@ func (a *attempts) take(addr netip.Addr, name string) time.Duration {
 	return reserve(a.names[maphash.String(a.seed, name)%limiters])
 }
 
-// sourceOf returns what clients are told apart by: the IPv4 address, or the /64 network of an IPv6 address, because a machine has many.
+// sourceOf returns the rate-limiting key of an address: the IPv4 address, or the /64 prefix for IPv6, where one host has many
+// addresses.
 func sourceOf(addr netip.Addr) string {
 	network := addr.Unmap().WithZone("")
 	if network.Is6() {

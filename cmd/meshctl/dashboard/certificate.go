@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// ownValidity is the lifetime of the dashboard's own certificate. Apple's browsers accept none that lasts longer.
+	// ownValidity is the lifetime of the self-signed certificate. It is the maximum that Apple's browsers accept.
 	ownValidity = 825 * 24 * time.Hour
-	// renewBefore is the rest of its lifetime with which a certificate is replaced at the start.
+	// renewBefore is the remaining lifetime below which the certificate is replaced at startup.
 	renewBefore = 90 * 24 * time.Hour
 )
 
-// FileCertificate returns a configuration with a certificate and its key from files in PEM. It reads them for each connection, so that
-// renewed ones take effect immediately.
+// FileCertificate returns a TLS configuration that loads a certificate and its key from PEM files. It rereads them for each
+// connection, so that a renewal takes effect immediately.
 func FileCertificate(cert, key string) (*tls.Config, error) {
 	read := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		pair, err := tls.LoadX509KeyPair(cert, key)
@@ -41,8 +41,8 @@ func FileCertificate(cert, key string) (*tls.Config, error) {
 	return &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: read}, nil
 }
 
-// OwnCertificate returns a configuration with a self-signed certificate, and its SHA-256 fingerprint as browsers show it. The certificate
-// stays in a file, so that browsers ask their users only once.
+// OwnCertificate returns a TLS configuration with a self-signed certificate, and its SHA-256 fingerprint as browsers show it. The
+// certificate is stored at path, so that users have to accept it only once.
 func OwnCertificate(path string) (*tls.Config, string, error) {
 	pair, err := tls.LoadX509KeyPair(path, path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -81,7 +81,7 @@ func createCertificate(path string) (tls.Certificate, error) {
 		return tls.Certificate{}, err
 	}
 	var text bytes.Buffer
-	_ = pem.Encode(&text, &pem.Block{Type: "CERTIFICATE", Bytes: der}) // a buffer takes everything
+	_ = pem.Encode(&text, &pem.Block{Type: "CERTIFICATE", Bytes: der}) // writing to a buffer cannot fail
 	_ = pem.Encode(&text, &pem.Block{Type: "PRIVATE KEY", Bytes: private})
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return tls.Certificate{}, err

@@ -20,10 +20,11 @@ import (
 
 const password = "correct horse battery"
 
-// api is a small API server on a unix socket. It has a page, a stream and commands in containers, and returns the path of all else.
+// api is a fake API server on a unix socket. It serves a page, an event stream and, after addExec, the exec API. It echoes all
+// other requests.
 type api struct {
 	socket string
-	events chan string // of the stream
+	events chan string // events to send on the stream
 	*http.ServeMux
 }
 
@@ -47,7 +48,7 @@ func newAPI(t *testing.T) *api {
 	return a
 }
 
-// stream sends each event when the test has it.
+// stream sends the events from a.events as they arrive.
 func (a *api) stream(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	for {
@@ -61,7 +62,7 @@ func (a *api) stream(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve starts a dashboard for the API and returns it with its URL. change may change its configuration.
+// serve starts a dashboard for the API and returns it with its URL. change may modify the configuration first.
 func (a *api) serve(t *testing.T, change func(*Config)) (*Server, string) {
 	t.Helper()
 	c := Config{

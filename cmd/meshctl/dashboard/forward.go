@@ -13,10 +13,11 @@ import (
 // PagePath is the path of the page in the API.
 const PagePath = "/mesh/dashboard/"
 
-// requestHeaders are the headers of browsers that the API gets. Others, such as cookies and the origin, are for this server.
+// requestHeaders are the browser headers that are forwarded to the API. All others, such as Cookie and Origin, are dropped.
 var requestHeaders = []string{"Accept", "Accept-Encoding", "Content-Type", "If-Modified-Since", "If-None-Match", "Last-Event-Id", "User-Agent", "X-Registry-Auth"}
 
-// servePage serves the page's files, without a login. Their names have an extension, unlike those of data at the same path.
+// servePage serves the page's static files, which need no login. It requires a file extension, which excludes the data endpoints
+// under PagePath.
 func (s *Server) servePage(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Path != "/" && path.Ext(r.URL.Path) == "" {
 		return fault.New(http.StatusNotFound, "page not found")
@@ -67,7 +68,8 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target
 	return nil
 }
 
-// forward sends a request to the API and streams the answer. answered may change the headers that this server has set.
+// forward proxies a request to the API and streams the response. It first passes the response to answered, which may change the
+// headers already set on w.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, to *url.URL, answered func(*http.Response)) {
 	to.Scheme, to.Host = "http", "meshd"
 	proxy := httputil.ReverseProxy{
@@ -84,7 +86,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, to *url.URL, an
 		ModifyResponse: func(res *http.Response) error {
 			answered(res)
 			res.Header.Del("Set-Cookie")
-			for name := range w.Header() { // this server has set them
+			for name := range w.Header() { // this server's headers take precedence
 				res.Header.Del(name)
 			}
 			return nil

@@ -107,7 +107,7 @@ func TestClientsThatDoNotReadAreDisconnected(t *testing.T) {
 			if err := stream.Flush(); err != nil {
 				t.Error(err)
 			}
-			time.Sleep(time.Hour) // a silent stream
+			time.Sleep(time.Hour) // an idle stream must not time out
 			began := time.Now()
 			_, _ = io.WriteString(w, "second")
 			if stream.Flush() == nil {

@@ -9,14 +9,14 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 )
 
-// requestHeader is the header of all requests of the page that may change something. Browsers ask for permission before they send
-// such a header for the page of another site, and never get it.
+// requestHeader is required on all requests other than GET, as protection against CSRF. A cross-origin request with a custom header
+// needs a CORS preflight, which this server never grants.
 const requestHeader = "X-Meshd-Dashboard"
 
-// policy is the content security policy of all answers but the page's files, which have their own.
+// policy is the Content-Security-Policy of all responses except the page's files, which have their own.
 const policy = "default-src 'none'; frame-ancestors 'none'; sandbox"
 
-// secure adds the headers that all answers have.
+// secure sets the security headers of every response.
 func secure(h http.Header) {
 	h.Set("Content-Security-Policy", policy)
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -27,9 +27,9 @@ func secure(h http.Header) {
 	h.Set("Cache-Control", "no-store")
 }
 
-// check returns an error for a request that does not come from the dashboard's own page. Its rules are stricter than those of the API
-// (meshd/api/browser.go), because browsers add the session's cookie to requests of other pages: of the same host, those of a
-// container's published port included.
+// check returns an error for a request that does not come from the dashboard's own page. It is stricter than the API's check
+// (meshd/api/browser.go), because browsers attach the session cookie to requests from any page on the same host, including pages on
+// a container's published port.
 func (s *Server) check(r *http.Request) error {
 	if s.Users == nil {
 		if err := checkOwner(r); err != nil {
@@ -48,7 +48,7 @@ func (s *Server) check(r *http.Request) error {
 	return nil
 }
 
-// checkHost rejects names that another DNS server may have given this machine (DNS rebinding). With TLS the certificate prevents it.
+// checkHost rejects unknown Host headers to prevent DNS rebinding. With TLS, certificate validation already prevents it.
 func (s *Server) checkHost(r *http.Request) error {
 	if r.TLS != nil || s.External != nil && strings.EqualFold(r.Host, s.External.Host) || IsLoopback(r.Host) {
 		return nil
@@ -66,7 +66,7 @@ func IsLoopback(host string) bool {
 	return err == nil && addr.IsLoopback() || host == "localhost" || strings.HasSuffix(host, ".localhost")
 }
 
-// checkOrigin rejects requests of other pages. Links of other sites may lead to the page itself.
+// checkOrigin rejects cross-origin requests. Other sites may still link to the page itself.
 func (s *Server) checkOrigin(r *http.Request) error {
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
 	followedLink := r.Method == http.MethodGet && r.URL.Path == "/" && r.Header.Get("Sec-Fetch-Mode") == "navigate"
@@ -77,7 +77,7 @@ func (s *Server) checkOrigin(r *http.Request) error {
 	return nil
 }
 
-// isOwnOrigin reports whether origin is that of the dashboard's page, by the name in the request or behind the proxy.
+// isOwnOrigin reports whether origin matches the request's Host header or the proxy's external URL.
 func (s *Server) isOwnOrigin(r *http.Request, origin string) bool {
 	scheme := "http://"
 	if r.TLS != nil {

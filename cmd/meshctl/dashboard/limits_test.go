@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// busyAPI has answers that do not end until release is closed.
+// busyAPI is an API whose handler blocks until release is closed.
 type busyAPI struct {
 	*api
 	began, release chan struct{}
@@ -29,7 +29,7 @@ func newBusyAPI(t *testing.T, pattern string) busyAPI {
 	return a
 }
 
-// expect checks how many of some requests reach the API before the first one ends.
+// expect sends concurrent requests and checks how many of them reach the API before any completes.
 func (a busyAPI) expect(b *browser, path string, requests, want int) {
 	b.t.Helper()
 	var all sync.WaitGroup
@@ -48,14 +48,14 @@ func (a busyAPI) expect(b *browser, path string, requests, want int) {
 	all.Wait()
 }
 
-// Anybody can read the page's files, and each request takes a connection to the manager.
+// The page's files need no login, and each request uses a connection to the manager.
 func TestRequestsForThePageAreLimited(t *testing.T) {
 	a := newBusyAPI(t, "GET /mesh/dashboard/app.js")
 	_, address := a.serve(t, func(c *Config) { c.Users = team(t) })
 	a.expect(newBrowser(t, address), "/app.js", pagesAtOnce+5, pagesAtOnce)
 }
 
-// The API has a whole list in memory until the client has read it.
+// The API holds a whole list in memory until the client has read it.
 func TestListsForViewersAreLimited(t *testing.T) {
 	const requests = readsAtOnce + 5
 	for _, c := range []struct {
@@ -70,7 +70,7 @@ func TestListsForViewersAreLimited(t *testing.T) {
 	}
 }
 
-// Clients learn the limit of a connection from its first frame. The server enforces it.
+// The server announces its stream limit in the first HTTP/2 frame, and enforces it.
 func TestRequestsOnAConnectionAreLimited(t *testing.T) {
 	encryption, _, err := OwnCertificate(t.TempDir() + "/certificate.pem")
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
-// maxLogin is the maximum size of a name with its password in JSON, in bytes.
+// maxLogin is the maximum size of a login request's body, in bytes.
 const maxLogin = 4 << 10
 
 // serveSession handles /session: GET returns the user, POST logs in, and DELETE logs out.
@@ -40,7 +40,7 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request) error {
 	return fault.New(http.StatusMethodNotAllowed, "use GET, POST or DELETE")
 }
 
-// describe writes what the page knows about its session.
+// describe writes the session's user, role and cluster name.
 func (s *Server) describe(w http.ResponseWriter, u User) error {
 	wire.Reply(w, http.StatusOK, struct {
 		User    string `json:"user"`
@@ -50,10 +50,10 @@ func (s *Server) describe(w http.ResponseWriter, u User) error {
 	return nil
 }
 
-// noLogin says how to open a dashboard for one user again.
+// noLogin explains how to reopen a single-user dashboard.
 const noLogin = "this dashboard opens with a link that works once: stop \"meshctl dashboard\", start it again, and open the new link"
 
-// askForLogin answers a browser without a session, and tells whether it can log in.
+// askForLogin responds to a request without a session. The response indicates whether password login is available.
 func (s *Server) askForLogin(w http.ResponseWriter) error {
 	text := errNoSession.Error()
 	if s.Users == nil {
@@ -75,7 +75,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 	if err := wire.DecodeBody(w, r, &ask); err != nil {
 		return err
 	}
-	addr, name := s.address(r), fmt.Sprintf("%.64s", ask.User) // strangers may write anything; the log needs no more than the longest name
+	addr, name := s.address(r), fmt.Sprintf("%.64s", ask.User) // the name is untrusted, so log at most the length of a valid one
 	if wait := s.attempts.take(addr, ask.User); wait > 0 {
 		s.crowded.Do(func() { s.Log.Warn("too many login attempts", "user", name, "address", addr) })
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
@@ -95,7 +95,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 	return s.describe(w, u)
 }
 
-// authenticate compares one password at a time, so that logins leave processors to others.
+// authenticate verifies one password at a time, so that logins cannot occupy all CPUs.
 func (s *Server) authenticate(r *http.Request, name, password string) (User, error) {
 	select {
 	case s.hashing <- struct{}{}:
@@ -106,7 +106,7 @@ func (s *Server) authenticate(r *http.Request, name, password string) (User, err
 	}
 }
 
-// valid reports whether a user still has the role and the password of the login.
+// valid reports whether a user's role and password are unchanged since the login.
 func (s *Server) valid(u User) bool {
 	if s.Users == nil {
 		return true
@@ -117,7 +117,7 @@ func (s *Server) valid(u User) bool {
 
 // address returns the address of the browser.
 func (s *Server) address(r *http.Request) netip.Addr {
-	if s.External != nil { // the proxy has added the last one
+	if s.External != nil { // the proxy appended the last entry
 		chain := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
 		if addr, err := netip.ParseAddr(strings.TrimSpace(chain[len(chain)-1])); err == nil {
 			return addr
@@ -128,7 +128,7 @@ func (s *Server) address(r *http.Request) netip.Addr {
 	return addr
 }
 
-// withSession calls serve for a request with a session.
+// withSession calls serve if the request has a valid session, and returns an error otherwise.
 func (s *Server) withSession(r *http.Request, serve func(*http.Request, User) error) error {
 	r, u, done, err := s.sessions.begin(s.token(r), r)
 	if err != nil {
@@ -138,8 +138,8 @@ func (s *Server) withSession(r *http.Request, serve func(*http.Request, User) er
 	return serve(r, u)
 }
 
-// cookieName returns the name of the session's cookie. Browsers send cookies to all ports of a host, where other dashboards may be.
-// With "__Host-", browsers accept the cookie only from this host over TLS.
+// cookieName returns the name of the session cookie. The name includes the port, because browsers send cookies to all ports of a
+// host and other dashboards may listen there. With the "__Host-" prefix, browsers accept the cookie only from this host over TLS.
 func (s *Server) cookieName(r *http.Request) (name string, secure bool) {
 	_, port, _ := net.SplitHostPort(r.Host)
 	name = "meshd-dashboard" + port
@@ -169,16 +169,16 @@ func (s *Server) setCookie(w http.ResponseWriter, r *http.Request, token string)
 	http.SetCookie(w, c)
 }
 
-// linkParameter is the parameter of the dashboard's URL that has the token of the link.
+// linkParameter is the query parameter that holds the one-time token.
 const linkParameter = "token"
 
-// link opens a dashboard without a login once.
+// link holds the one-time token that opens a single-user dashboard.
 type link struct {
 	mu    sync.Mutex
 	token string
 }
 
-// take reports whether token is that of the link, and uses it up.
+// take reports whether token is valid, and invalidates it if so.
 func (l *link) take(token string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -197,7 +197,7 @@ func (s *Server) Link() string {
 	return "?" + linkParameter + "=" + s.link.token
 }
 
-// openLink starts the session of a link and removes the token from the browser's address bar.
+// openLink starts a session if the one-time token is valid. It redirects to remove the token from the browser's address bar.
 func (s *Server) openLink(w http.ResponseWriter, r *http.Request) error {
 	if s.Users == nil && s.link.take(r.URL.Query().Get(linkParameter)) {
 		s.setCookie(w, r, s.sessions.start(User{Name: s.Owner, Role: Admin}))

@@ -195,7 +195,7 @@ func TestUsers(t *testing.T) {
 	}
 }
 
-// Unknown names take as long as known ones if the comparison has the same cost.
+// The decoy hash must have the same cost as a real one, so that timing does not reveal which user names exist.
 func TestDecoy(t *testing.T) {
 	hash, _ := bcrypt.GenerateFromPassword([]byte(password), 7)
 	fake := []byte(decoy(string(hash)))

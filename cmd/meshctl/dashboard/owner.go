@@ -17,13 +17,13 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 )
 
-// The API's socket belongs to a user, but every user of a machine can connect to a loopback address. They could find the link in the
-// arguments of the browser, or get the cookie from a browser that opens their own port. So a dashboard without a login asks the kernel
-// who is at the other end of each connection.
+// File permissions protect the API socket, but any local user can connect to a loopback address. Such a user could read the link
+// from the browser's command line, or capture the cookie when the browser visits a port of theirs. A single-user dashboard
+// therefore asks the kernel which user owns the client end of each connection.
 
 type ownerKey struct{}
 
-// withOwner adds a function to the context of a connection that returns the user ID of the client's process.
+// withOwner stores a function in the connection's context that returns the user ID of the client process.
 func withOwner(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, ownerKey{}, sync.OnceValues(func() (uint64, error) { return ownerOf(c) }))
 }
@@ -44,7 +44,7 @@ func checkOwner(r *http.Request) error {
 	return nil
 }
 
-// trustedUsers returns root, the user of this process, and the user who logged in and became that one by sudo or su.
+// trustedUsers returns the user IDs of root, of this process, and of the original user behind sudo or su.
 func trustedUsers() []uint64 {
 	users := []uint64{0, uint64(os.Geteuid())}
 	login, _ := os.ReadFile("/proc/self/loginuid") // not every kernel has it
@@ -69,7 +69,7 @@ func ownerOf(c net.Conn) (uint64, error) {
 	}
 	v6, _ := proc.NetTCP6() //nolint:staticcheck // as above; missing without IPv6
 	for _, line := range slices.Concat(v4, v6) {
-		if line.Inode == 0 { // its process has closed it, and the kernel lists it as root's
+		if line.Inode == 0 { // the kernel reports a closed socket as owned by root
 			continue
 		}
 		if addrPortOf(line.LocalAddr, line.LocalPort) == client && addrPortOf(line.RemAddr, line.RemPort) == server {

@@ -22,20 +22,22 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
-// Limits of the connections of browsers.
+// Limits for browser connections.
 const (
-	// MaxConnections is the number of connections at a time. Others wait. A manager has no more than 256 streams for dashboards.
+	// MaxConnections limits concurrent connections. Further ones wait. A manager serves at most 256 dashboard streams.
 	MaxConnections = 500
-	// maxStreams is the number of requests at a time on an HTTP/2 connection. A browser has one for all its pages.
+	// maxStreams limits concurrent requests on an HTTP/2 connection. A browser shares one connection among all its tabs.
 	maxStreams = 32
-	// pagesAtOnce is the number of files of the page that an address reads at a time. Anybody can, and each takes a connection to the API.
+	// pagesAtOnce limits concurrent requests for the page's files per address. They need no login, and each uses a connection to
+	// the API.
 	pagesAtOnce = 16
-	// readsAtOnce is the number of answers of the API that a viewer reads at a time, without streams. The API keeps a whole list in memory.
+	// readsAtOnce limits concurrent API requests per viewer, excluding streams. The API holds a whole list in memory while it is
+	// read.
 	readsAtOnce   = 4
 	maxHeaders    = 64 << 10 // in bytes
 	headerTimeout = 10 * time.Second
 	idleTimeout   = 2 * time.Minute
-	// sweepInterval is the time between two searches for sessions that have ended.
+	// sweepInterval is how often expired sessions are removed.
 	sweepInterval = 10 * time.Second
 )
 
@@ -47,14 +49,14 @@ type Config struct {
 	FindTask func(ctx context.Context, ref string) (engine client.APIClient, container string, err error)
 	// Cluster is the name that the page shows for the cluster.
 	Cluster string
-	// Users are those who may log in. If it is nil, there is no login: Owner is an admin, and Link opens the dashboard.
+	// Users lists who may log in. If it is nil, there is no login, and Link starts an admin session for Owner.
 	Users *Users
 	Owner string
-	// External is the URL of a proxy in front, which has TLS. It may be nil.
+	// External is the URL of a reverse proxy that terminates TLS, or nil.
 	External *url.URL
 	// TLS encrypts the connections. If it is nil, the server speaks plain HTTP.
 	TLS *tls.Config
-	// Log gets logins and changes, with the user's name.
+	// Log records logins and changes, with the user's name.
 	Log *slog.Logger
 }
 
@@ -64,10 +66,10 @@ type Server struct {
 	api      *http.Transport
 	sessions *sessions
 	attempts *attempts
-	crowded  rate.Sometimes // limits what the log says of refused attempts
-	// pages limits requests for the page's files by address, and reads those for lists and objects by viewer.
+	crowded  rate.Sometimes // rate-limits the log message about too many login attempts
+	// pages limits concurrent requests for the page's files per address. reads limits concurrent API requests per viewer.
 	pages, reads *turns
-	hashing      chan struct{} // has room for one comparison of a password
+	hashing      chan struct{} // semaphore that allows one password comparison at a time
 	link         link
 }
 
@@ -77,7 +79,7 @@ func New(c Config) *Server {
 		Config: c, attempts: newAttempts(), crowded: rate.Sometimes{Interval: LoginInterval}, pages: newTurns(pagesAtOnce), reads: newTurns(readsAtOnce), hashing: make(chan struct{}, 1),
 	}
 	s.sessions = &sessions{idle: SessionIdle, total: SessionTotal, valid: s.valid, byToken: map[string]*session{}}
-	if c.Users == nil { // the session ends with the program
+	if c.Users == nil { // the session lasts until the process exits
 		s.sessions.idle, s.sessions.total = math.MaxInt64, math.MaxInt64
 	}
 	s.api = &http.Transport{
@@ -93,7 +95,7 @@ func New(c Config) *Server {
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	requests, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var handlers sync.WaitGroup // http.Server does not wait for those with a WebSocket
+	var handlers sync.WaitGroup // http.Server does not wait for WebSocket handlers
 	srv := &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			handlers.Add(1)
@@ -143,8 +145,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// cleanPath returns the request with a decoded path without double slashes and dot segments. All decisions are about this path, and the
-// API gets it, too, so that another spelling cannot bypass them.
+// cleanPath returns the request with its path decoded and free of double slashes and dot segments. Access checks and the API both
+// see this path, so an alternative spelling cannot bypass the checks.
 func cleanPath(r *http.Request) *http.Request {
 	out := r.WithContext(r.Context())
 	out.URL = &url.URL{Path: path.Clean("/" + r.URL.Path), RawQuery: r.URL.RawQuery}

@@ -12,11 +12,11 @@ import (
 
 // Limits of a session.
 const (
-	// SessionIdle is the time after which a session ends while no page of it is open.
+	// SessionIdle is how long a session lasts without any request or open page.
 	SessionIdle = 3600 * time.Second
-	// SessionTotal is the time after the login when a session ends in any case.
+	// SessionTotal is the maximum lifetime of a session.
 	SessionTotal = 12 * SessionIdle
-	// MaxRequests is the number of requests of a user at a time. An open page has up to three streams.
+	// MaxRequests limits concurrent requests per user. An open page has up to three streams.
 	MaxRequests = 100
 )
 
@@ -24,7 +24,7 @@ const (
 type session struct {
 	user        User
 	login, used time.Time
-	// requests has the requests at work, with the functions that cancel them.
+	// requests maps the in-flight requests to their cancel functions.
 	requests map[*http.Request]context.CancelFunc
 }
 
@@ -89,13 +89,13 @@ func (s *sessions) begin(token string, r *http.Request) (*http.Request, User, fu
 	}, nil
 }
 
-// alive reports whether a session has not ended.
+// alive reports whether a session is still valid.
 func (s *sessions) alive(c *session) bool {
 	idle := len(c.requests) == 0 && time.Since(c.used) > s.idle
 	return !idle && time.Since(c.login) <= s.total && s.valid(c.user)
 }
 
-// atWork returns the number of requests at work in all sessions of a user.
+// atWork returns the number of in-flight requests in all sessions of a user.
 func (s *sessions) atWork(u User) int {
 	n := 0
 	for _, c := range s.byToken {
@@ -106,7 +106,7 @@ func (s *sessions) atWork(u User) int {
 	return n
 }
 
-// sweep ends sessions that are over, also while they have streams, until ctx ends.
+// sweep periodically ends expired sessions, including those with open streams, until ctx ends.
 func (s *sessions) sweep(ctx context.Context) {
 	tick := time.NewTicker(sweepInterval)
 	defer tick.Stop()

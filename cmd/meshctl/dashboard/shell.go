@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	// maxInput is the maximum size of a message of the browser, such as pasted text, in bytes.
+	// maxInput is the maximum size of a message from the browser, such as pasted text, in bytes.
 	maxInput = 1 << 20
-	// pingInterval keeps proxies from closing a terminal in which nothing happens.
+	// pingInterval keeps proxies from closing an idle terminal's connection.
 	pingInterval = 20 * time.Second
 )
 
@@ -32,7 +32,7 @@ func (s *Server) serveShell(w http.ResponseWriter, r *http.Request, u User) erro
 	if err != nil {
 		return fault.Invalid("command: %v", err)
 	}
-	socket, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // Server.check has compared the origin
+	socket, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // Server.check has verified the origin
 	if err != nil {
 		return nil //nolint:nilerr // Accept has answered
 	}
@@ -42,7 +42,7 @@ func (s *Server) serveShell(w http.ResponseWriter, r *http.Request, u User) erro
 	return nil
 }
 
-// connect runs the command until it ends or the browser is gone. Its last message has the exit status, or the reason why there is none.
+// connect runs the command until it exits or the browser disconnects. The last message carries the exit status or an error.
 func (s *Server) connect(ctx context.Context, socket *websocket.Conn, query url.Values, command []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	var background sync.WaitGroup
@@ -58,7 +58,7 @@ func (s *Server) connect(ctx context.Context, socket *websocket.Conn, query url.
 		last = t.copyOutput(ctx, socket)
 	}
 	if wsjson.Write(ctx, socket, last) == nil {
-		_ = socket.Close(websocket.StatusNormalClosure, "") // waits for the browser, which may be gone
+		_ = socket.Close(websocket.StatusNormalClosure, "") // waits for the browser, which may have disconnected
 	}
 }
 
@@ -71,13 +71,13 @@ func (s *Server) start(ctx context.Context, query url.Values, command []string) 
 	return newTerminal(ctx, engine, container, command, terminalSize{Cols: number(query.Get("cols")), Rows: number(query.Get("rows"))})
 }
 
-// number returns the number in a parameter, or zero.
+// number parses a numeric query parameter. It returns zero if text is not a number.
 func number(text string) uint {
 	n, _ := strconv.ParseUint(text, 10, 16)
 	return uint(n)
 }
 
-// keepAlive disconnects a browser that does not answer within writeTimeout.
+// keepAlive pings the browser, and disconnects it if no pong arrives within writeTimeout.
 func keepAlive(ctx context.Context, socket *websocket.Conn) {
 	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()

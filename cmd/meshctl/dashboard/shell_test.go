@@ -10,7 +10,8 @@ import (
 	"github.com/coder/websocket"
 )
 
-// addExec adds Docker's exec API. The command repeats each line of its input, until "exit". rest gets what was typed after the last line.
+// addExec adds Docker's exec API. The command echoes each line of input until "exit". sizes receives resize requests, and rest
+// receives the input after the last complete line.
 func (a *api) addExec(t *testing.T) (sizes, rest chan string) {
 	sizes, rest = make(chan string, 1), make(chan string, 1)
 	a.HandleFunc("POST /v1.52/containers/{id}/exec", func(w http.ResponseWriter, r *http.Request) {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// writeTimeout is the time that a client has to receive what is sent to it. Streams may be silent for longer.
+// writeTimeout is how long a write to a client may block. Streams may be idle for longer.
 const writeTimeout = 60 * time.Second
 
 // stallWriter disconnects clients that do not read.
@@ -14,10 +14,10 @@ type stallWriter struct {
 	conn *http.ResponseController
 }
 
-// withWriteTimeout returns a writer with the time limit, and a function to call at the end of the request.
+// withWriteTimeout returns a writer that enforces writeTimeout, and a function to call at the end of the request.
 func withWriteTimeout(w http.ResponseWriter) (http.ResponseWriter, func()) {
 	s := &stallWriter{w, http.NewResponseController(w)}
-	s.conn.SetWriteDeadline(time.Time{}) // that of the connection's previous request
+	s.conn.SetWriteDeadline(time.Time{}) // clear the deadline left by the connection's previous request
 	return s, func() { s.conn.SetWriteDeadline(time.Now().Add(writeTimeout)) }
 }
 
@@ -27,11 +27,11 @@ func (s *stallWriter) Write(p []byte) (int, error) {
 	return s.ResponseWriter.Write(p)
 }
 
-// FlushError sends what was written. http.ResponseController calls it.
+// FlushError flushes buffered data to the client. http.ResponseController calls it.
 func (s *stallWriter) FlushError() error {
 	defer s.conn.SetWriteDeadline(time.Time{})
 	return s.conn.Flush()
 }
 
-// Unwrap returns the original writer to http.ResponseController and to the WebSocket.
+// Unwrap returns the underlying writer, for http.ResponseController and the WebSocket library.
 func (s *stallWriter) Unwrap() http.ResponseWriter { return s.ResponseWriter }

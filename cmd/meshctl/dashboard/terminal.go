@@ -10,19 +10,19 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// After the browser has gone, a command gets this many signals to end, with this time between them.
+// After the browser disconnects, hangUp tries this many times, at this interval, to end the command.
 const (
 	hangUps        = 5
 	hangUpInterval = 300 * time.Millisecond
 )
 
-// defaultCommand starts the best shell that an image has.
+// defaultCommand starts bash if the image has it, and sh otherwise.
 var defaultCommand = []string{"sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"}
 
-// terminalSize is the size of the browser's terminal in characters. It is also a message of the browser.
+// terminalSize is the size of the browser's terminal in characters. The browser sends it as JSON on resize.
 type terminalSize struct{ Cols, Rows uint }
 
-// terminal is a command in a container, by Docker's exec API.
+// terminal is a command that runs in a container through Docker's exec API.
 type terminal struct {
 	engine client.APIClient
 	exec   string
@@ -49,7 +49,8 @@ func newTerminal(ctx context.Context, engine client.APIClient, container string,
 	return &terminal{engine, exec.ID, attached.HijackedResponse, make(chan struct{})}, nil
 }
 
-// readInput passes on what the browser sends, until it is gone: binary messages are typed, text messages have the terminal's new size.
+// readInput forwards the browser's messages until it disconnects. Binary messages are keyboard input, and text messages resize the
+// terminal.
 func (t *terminal) readInput(ctx context.Context, socket *websocket.Conn) {
 	defer t.Close()
 	defer t.hangUp()
@@ -70,8 +71,8 @@ func (t *terminal) readInput(ctx context.Context, socket *websocket.Conn) {
 	}
 }
 
-// hangUp ends the command after its browser has gone. Docker's API can neither kill it nor close its terminal, so hangUp interrupts it and ends its input,
-// several times because a shell may have started others.
+// hangUp ends the command after the browser has disconnected. Docker's API can neither kill the command nor close its terminal, so
+// hangUp sends Ctrl-C and Ctrl-D. It repeats them because a shell may have started nested programs.
 func (t *terminal) hangUp() {
 	const interrupt, endOfInput = "\x03", "\x04"
 	for range hangUps {

@@ -5,7 +5,7 @@ import (
 	"hash/maphash"
 )
 
-// turns lets each client do something a few times at once. Further ones wait. Like attempts, it needs constant memory.
+// turns is a per-client semaphore that limits concurrent operations. Like attempts, it uses a fixed-size hash table.
 type turns struct {
 	seed  maphash.Seed
 	taken [limiters]chan struct{}
@@ -19,7 +19,7 @@ func newTurns(atOnce int) *turns {
 	return t
 }
 
-// take waits for a turn of a client, and returns a function that ends it. It fails when ctx ends.
+// take waits for a free slot for client, and returns a function that releases it. It fails if ctx ends first.
 func (t *turns) take(ctx context.Context, client string) (end func(), err error) {
 	taken := t.taken[maphash.String(t.seed, client)%limiters]
 	select {

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/certs/durable"
 )
 
-// Role says what a user may do.
+// Role determines what a user may do.
 type Role string
 
 // The roles of users.
@@ -26,7 +26,7 @@ const (
 	Viewer Role = "viewer" // see viewerPaths
 )
 
-// Limits of passwords, in bytes. bcrypt ignores the rest of longer ones.
+// Limits of password length, in bytes. bcrypt uses at most 72 bytes.
 const (
 	MinPassword = 12
 	MaxPassword = 72
@@ -52,7 +52,7 @@ func NewUsers(path string) *Users { return &Users{path} }
 // userName matches valid names.
 var userName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._@-]{0,63}$`)
 
-// Set adds a user, or replaces role and password of an existing one.
+// Set adds a user, or replaces the role and password of an existing one.
 func (u *Users) Set(name string, role Role, password string) error {
 	switch {
 	case !userName.MatchString(name):
@@ -77,7 +77,7 @@ func (u *Users) Remove(name string) error {
 	return u.replace(name)
 }
 
-// replace writes the file with other lines for a name.
+// replace rewrites the file, replacing the entry for name with the given users.
 func (u *Users) replace(name string, with ...User) error {
 	all, err := u.List()
 	if err != nil {
@@ -95,7 +95,7 @@ func (u *Users) replace(name string, with ...User) error {
 	return durable.WriteFile(u.path, text.Bytes())
 }
 
-// List returns all users, sorted by name.
+// List returns all users in file order. Set and Remove sort the file by name.
 func (u *Users) List() ([]User, error) {
 	text, err := os.ReadFile(u.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -120,7 +120,7 @@ func (u *Users) List() ([]User, error) {
 	return all, nil
 }
 
-// errNoUser is the error for a name that no user has.
+// errNoUser is returned for an unknown user name.
 var errNoUser = errors.New("no such user")
 
 func (u *Users) find(name string) (User, error) {
@@ -138,7 +138,7 @@ func (u *Users) find(name string) (User, error) {
 // errWrongPassword is the error of authenticate for a wrong name or password.
 var errWrongPassword = errors.New("wrong name or password")
 
-// authenticate returns the user with this name and password. It takes as long for names that no user has.
+// authenticate returns the user with this name and password. It takes equally long for unknown names.
 func (u *Users) authenticate(name, password string) (User, error) {
 	all, err := u.List()
 	if err != nil || len(all) == 0 {
@@ -155,7 +155,7 @@ func (u *Users) authenticate(name, password string) (User, error) {
 	return all[i], nil
 }
 
-// decoy returns a hash with the same cost that no password has.
+// decoy returns a hash that has the same cost as hash but matches no password.
 func decoy(hash string) string {
 	const salted = len("$2a$12$") + 22
 	return hash[:min(len(hash), salted)] + strings.Repeat(".", 31)

@@ -10,8 +10,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
-// viewerPaths are the paths of the API that viewers may read. They change nothing, start nothing on a node, and return no join tokens,
-// keys, values of secrets and configs, or files and streams of containers. Environment variables are part of services and tasks.
+// viewerPaths are the API paths that viewers may read. They change nothing, start nothing on a node, and expose no join tokens,
+// keys, secret or config data, or container files and streams. Environment variables are visible, as part of services and tasks.
 var viewerPaths = []string{
 	"/_ping", "/version", "/info",
 	"/services", "/services/*", "/tasks", "/tasks/*", "/nodes", "/nodes/*", "/networks", "/networks/*", "/secrets", "/secrets/*",
@@ -20,11 +20,11 @@ var viewerPaths = []string{
 	"/mesh/nodes/*/net/check", "/mesh/nodes/*/net/flows", "/mesh/nodes/*/net/trace",
 }
 
-// viewerStreams are those that answer for as long as the viewer reads.
+// viewerStreams are the streaming API paths that viewers may read.
 var viewerStreams = []string{"/events", "/services/*/logs", "/tasks/*/logs", "/mesh/dashboard/live", "/mesh/dashboard/activity"}
 
-// limitViewer returns an error unless viewers may send a request to a path of the API. Of events they only get those of the swarm: those
-// of a manager's engine contain the commands that run in its containers.
+// limitViewer returns an error unless viewers may send the request. It restricts /events to swarm scope, because the events of a
+// manager's engine contain the commands that run in its containers.
 func limitViewer(r *http.Request, to *url.URL) error {
 	if r.Method != http.MethodGet || !viewerMayRead(to.Path) {
 		return fault.New(http.StatusForbidden, "viewers of this dashboard may not do this: ask one of its admins (%s %s)", r.Method, to.Path)

@@ -60,7 +60,7 @@ func TestViewersGetEventsOfTheSwarm(t *testing.T) {
 	}
 }
 
-// secret matches what viewers must never read: paths as the API and the engine see them, without the version.
+// secret matches the paths that viewers must never read, as the API and the engine see them, without the version prefix.
 var secret = regexp.MustCompile(`(?i)^/(v\d|swarm|configs|containers|exec|images|volumes|build|session|plugins|distribution|mesh/(backup|restore|keys|shutdown|doctor|nodes/[^/]*/(v\d|containers|exec)))`)
 
 func FuzzViewer(f *testing.F) {

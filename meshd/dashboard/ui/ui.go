@@ -9,7 +9,7 @@ import (
 //go:embed dist
 var dist embed.FS
 
-// Files returns the files of the page. The first one is index.html.
+// Files returns the files of the page. The entry point is index.html.
 func Files() fs.FS {
 	files, err := fs.Sub(dist, "dist")
 	if err != nil { // only for an invalid path
