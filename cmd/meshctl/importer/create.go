@@ -45,7 +45,7 @@ func (m Mover) createObjects(ctx context.Context, p Plan) error {
 	return nil
 }
 
-// updateNode sets labels and availability, also the labels that keep services with their data.
+// updateNode copies a node's labels and availability to the new cluster, and adds the labels that pin services to their data.
 func (m Mover) updateNode(ctx context.Context, n node, services []Service) error {
 	if n.here == nil {
 		return nil
@@ -76,8 +76,8 @@ func (m Mover) updateNode(ctx context.Context, n node, services []Service) error
 	return err
 }
 
-// createNetwork creates a network with the same ranges, because applications may have them in their settings. If a machine uses one of
-// them for something else, meshd chooses others.
+// createNetwork creates a network with the same subnets, because applications may have them in their configuration. If that fails,
+// for example because a machine already uses one of them, it lets meshd choose the subnets.
 func (m Mover) createNetwork(ctx context.Context, n network.Summary) error {
 	o := client.NetworkCreateOptions{
 		Driver: n.Driver, Scope: "swarm", Internal: n.Internal, Attachable: n.Attachable, ConfigFrom: n.ConfigFrom.Network,
@@ -86,7 +86,7 @@ func (m Mover) createNetwork(ctx context.Context, n network.Summary) error {
 	if n.EnableIPv6 {
 		o.EnableIPv6 = &n.EnableIPv6
 	}
-	maps.DeleteFunc(o.Options, func(name, _ string) bool { return strings.HasSuffix(name, ".vxlanid_list") }) // numbers of the Docker swarm
+	maps.DeleteFunc(o.Options, func(name, _ string) bool { return strings.HasSuffix(name, ".vxlanid_list") }) // VXLAN IDs assigned by the Docker swarm
 	_, err := m.To.NetworkCreate(ctx, n.Name, o)
 	if err == nil || len(o.IPAM.Config) == 0 {
 		return err
@@ -99,7 +99,7 @@ func (m Mover) createNetwork(ctx context.Context, n network.Summary) error {
 	return nil
 }
 
-// objectIDs has the IDs of secrets and configs here, by name.
+// objectIDs maps the names of secrets and configs to their IDs in the new cluster.
 type objectIDs struct{ secrets, configs map[string]string }
 
 func (m Mover) ids(ctx context.Context) (objectIDs, error) {
@@ -118,7 +118,7 @@ func (m Mover) ids(ctx context.Context) (objectIDs, error) {
 	return ids, err
 }
 
-// insert replaces the IDs of the Docker swarm.
+// insert replaces the Docker swarm's secret and config IDs in s with those of the new cluster.
 func (ids objectIDs) insert(s *swarm.ServiceSpec) {
 	c := s.TaskTemplate.ContainerSpec
 	old := map[string]string{}

@@ -8,8 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// dataMounts returns the mounts with data that a service may change and that outlive its tasks. Two tasks must not work with them at the
-// same time.
+// dataMounts returns the writable mounts whose data outlives a task. The old and the new task must not use them at the same time.
 func dataMounts(spec swarm.ServiceSpec) []mount.Mount {
 	c := spec.TaskTemplate.ContainerSpec
 	if c == nil {
@@ -26,12 +25,14 @@ func dataMounts(spec swarm.ServiceSpec) []mount.Mount {
 	})
 }
 
-// ofSystem reports whether a path of the host belongs to the kernel, to running programs (such as the engine's socket), or to the clock.
+// ofSystem reports whether a host path holds system state, not application data: kernel file systems, runtime files such as the
+// engine's socket, or the time zone.
 func ofSystem(path string) bool {
 	return below(path, "/proc", "/sys", "/dev", "/run", "/var/run", "/etc/localtime", "/etc/timezone")
 }
 
-// onEveryMachine reports whether every machine has a path, so that a service which only reads it may run anywhere. Agents for monitoring and logs do that.
+// onEveryMachine reports whether a path exists on every machine, so that a service that only reads it can run anywhere. Monitoring
+// and logging agents mount such paths.
 func onEveryMachine(path string) bool {
 	return path == "/" || ofSystem(path) || below(path, "/var/lib/docker", "/var/log", "/lib/modules", "/usr", "/etc/hostname", "/etc/os-release", "/etc/passwd", "/etc/group", "/etc/ssl")
 }
@@ -40,7 +41,7 @@ func below(path string, dirs ...string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return path == dir || strings.HasPrefix(path, dir+"/") })
 }
 
-// localMounts returns the mounts whose data is on one node only, those that are only read included.
+// localMounts returns the mounts whose data is local to a node, including read-only ones.
 func localMounts(spec swarm.ServiceSpec) []mount.Mount {
 	c := spec.TaskTemplate.ContainerSpec
 	if c == nil {
@@ -59,7 +60,7 @@ func localMounts(spec swarm.ServiceSpec) []mount.Mount {
 	})
 }
 
-// remote reports whether a volume's data can be reached from every node: it has a driver of its own, or is a network file system.
+// remote reports whether a volume's data is reachable from every node, because it uses a non-local driver or a network file system.
 func remote(m mount.Mount) bool {
 	if m.VolumeOptions == nil || m.VolumeOptions.DriverConfig == nil {
 		return false

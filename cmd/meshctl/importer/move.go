@@ -11,22 +11,22 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Mover carries out plans.
+// Mover executes plans.
 type Mover struct {
 	// From is the API of the Docker swarm, To that of the new cluster.
 	From, To client.APIClient
 	// RegistryAuth returns the credentials for the registry of an image, encoded for a request. It is optional.
 	RegistryAuth func(image string) (string, error)
-	// Behind returns nodes that do not lead clients to all tasks here yet.
+	// Behind returns the nodes that do not yet route traffic to all tasks of the new cluster.
 	Behind func(context.Context) ([]string, error)
-	// Patience is how long services may take to start.
+	// Patience is the timeout for each wait, such as for a service to start or stop.
 	Patience time.Duration
-	// Say tells the user what is happening.
+	// Say prints a progress message.
 	Say func(format string, args ...any)
 }
 
-// Move creates in the new cluster what the plan contains. Services that need each other move together. If one of them does not start, those
-// that moved with it go back, and the others that have moved stay.
+// Move creates the plan's objects and services in the new cluster. Services that depend on each other move as a group. If one of
+// them fails to start, its group is reverted. Groups that have already moved stay.
 func (m Mover) Move(ctx context.Context, p Plan) error {
 	if err := m.createObjects(ctx, p); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (m Mover) Move(ctx context.Context, p Plan) error {
 	return nil
 }
 
-// moveGroup moves services that need each other: first those that have to stop before, because the others may need them to start.
+// moveGroup moves a group of services. StopFirst services go first, because the others may need them to start.
 func (m Mover) moveGroup(ctx context.Context, services []Service) error {
 	slices.SortStableFunc(services, func(a, b Service) int { return int(b.How) - int(a.How) })
 	last := slices.IndexFunc(services, func(s Service) bool { return s.How != StopFirst })
@@ -89,7 +89,7 @@ func Names(services []Service) string {
 	return strings.Join(out, ", ")
 }
 
-// start creates services here, after it has stopped those that have to stop, and waits until they run.
+// start stops the StopFirst services in the Docker swarm, creates all services in the new cluster, and waits until they run.
 func (m Mover) start(ctx context.Context, services []Service) error {
 	began := time.Now()
 	for _, s := range services {
@@ -136,7 +136,8 @@ func (m Mover) start(ctx context.Context, services []Service) error {
 	return nil
 }
 
-// wanted returns how many tasks have to run here: as many as there. A global service has none where meshd does not run.
+// wanted returns how many tasks must run in the new cluster: as many as in the Docker swarm. For a global service, nodes without
+// meshd do not count.
 func (s Service) wanted() int {
 	if s.Spec.Mode.Global == nil {
 		return s.running
@@ -150,7 +151,7 @@ func (s Service) wanted() int {
 	return n
 }
 
-// stopOld ends the tasks of a service in the Docker swarm, and notes there what brings them back.
+// stopOld stops the tasks of a service in the Docker swarm, and saves the state needed to restore them in stoppedLabel.
 func (m Mover) stopOld(ctx context.Context, s Service) error {
 	return m.updateOld(ctx, s.Old.ID, func(now swarm.Service) (swarm.ServiceSpec, error) {
 		if was, err := stoppedState(now); was != nil || err != nil {
@@ -167,7 +168,7 @@ func (m Mover) stopOld(ctx context.Context, s Service) error {
 	})
 }
 
-// updateOld changes a service in the Docker swarm. It tries again if somebody else has changed the service meanwhile.
+// updateOld updates a service in the Docker swarm. It retries on version conflicts.
 func (m Mover) updateOld(ctx context.Context, id string, change func(swarm.Service) (swarm.ServiceSpec, error)) error {
 	for try := 1; ; try++ {
 		now, err := m.From.ServiceInspect(ctx, id, client.ServiceInspectOptions{})

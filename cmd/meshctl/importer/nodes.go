@@ -8,7 +8,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// node is a machine in both swarms. here is nil if meshd does not run on it.
+// node is a machine as seen by the Docker swarm (old) and by the new cluster (here). here is nil if the machine has not joined the
+// new cluster.
 type node struct {
 	old  swarm.Node
 	here *swarm.Node
@@ -52,7 +53,7 @@ func address(n swarm.Node) netip.Addr {
 	return a.Unmap()
 }
 
-// missingLabels returns the labels that the node has in the Docker swarm and not here.
+// missingLabels returns the labels that the node has in the Docker swarm but not in the new cluster.
 func (n node) missingLabels() map[string]string {
 	out := map[string]string{}
 	for name, value := range n.old.Spec.Labels {
@@ -63,7 +64,8 @@ func (n node) missingLabels() map[string]string {
 	return out
 }
 
-// availability returns the availability to set here. It only takes work away from nodes: who has drained one here wants that.
+// availability returns the availability to set in the new cluster. A node that was already drained or paused there keeps that
+// setting.
 func (n node) availability() swarm.NodeAvailability {
 	if n.here.Spec.Availability == swarm.NodeAvailabilityActive {
 		return n.old.Spec.Availability

@@ -9,8 +9,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// objects adds the nodes, and the networks, secrets and configs that the services of the plan need. If everything moves, it adds those that
-// nobody needs, too.
+// objects adds the nodes to the plan, and the networks, secrets and configs that its services use. If all is set, it also adds
+// unused ones.
 func (b *builder) objects(p *Plan, all bool) {
 	p.nodes = b.nodes
 	for _, n := range b.nodes {

@@ -7,18 +7,18 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// How tells how a service moves.
+// How is the way in which a service is migrated.
 type How int
 
-// How a service moves.
+// The values of How.
 const (
-	// Beside starts the service here while the old one works. Nothing is interrupted.
+	// Beside starts the new service while the old one keeps running, without downtime.
 	Beside How = iota
 	// StopFirst stops the old service before the new one starts, because both would write to the same data.
 	StopFirst
-	// Stays leaves the service where it is.
+	// Stays leaves the service in the Docker swarm.
 	Stays
-	// Moved means that the service is here already.
+	// Moved means that the service already exists in the new cluster.
 	Moved
 )
 
@@ -32,14 +32,14 @@ type Service struct {
 	Old  swarm.Service
 	How  How
 	Spec swarm.ServiceSpec // for the new cluster, with the names of networks, secrets and configs instead of their IDs
-	// Notes tell the user why, and what will differ.
+	// Notes explain the decision to the user, and what will differ after the move.
 	Notes []string
 
 	running int      // number of running tasks
-	nodes   []node   // where they run
-	label   string   // of the nodes that have the service's data, if there are several
-	shared  []string // networks and volumes that other services may have, too
-	group   int      // services of the same group need each other
+	nodes   []node   // nodes that run them
+	label   string   // node label that pins the service, if its data is on several nodes
+	shared  []string // networks and volumes that other services may share
+	group   int      // services in the same group depend on each other
 }
 
 // Name returns the name of the service.
@@ -48,15 +48,15 @@ func (s Service) Name() string { return s.Old.Spec.Name }
 // Stack returns the stack of the service, or "".
 func (s Service) Stack() string { return stackOf(s.Old.Spec.Labels) }
 
-// Object is a network, secret or config that services need, or a node with settings.
+// Object is a network, secret, config or node in the plan.
 type Object struct {
 	Kind, Name string
-	// Changes tells that it is created, or a node changed. Otherwise it is here already.
+	// Changes is set if the import creates the object or updates the node.
 	Changes bool
 	Notes   []string
 }
 
-// Plan is what an import does.
+// Plan describes what an import will do.
 type Plan struct {
 	Services []Service
 	Objects  []Object
@@ -67,7 +67,7 @@ type Plan struct {
 	configs  []swarm.Config
 }
 
-// NewPlan compares a Docker swarm with a cluster of meshd.
+// NewPlan compares a Docker swarm with a meshd cluster, and returns the plan for moving the selected services.
 func NewPlan(from, to Swarm, sel Selection) (Plan, error) {
 	b := newBuilder(from, to)
 	services, err := b.services(sel, Service.moves)

@@ -164,7 +164,7 @@ func TestStoppedServicesKeepWhatBringsThemBack(t *testing.T) {
 		}
 		halfway := old
 		halfway.Spec = next
-		// An import that was interrupted here goes on as if it began now.
+		// An import that was interrupted at this point resumes with the service's original state.
 		p, err := NewPlan(Swarm{Nodes: machines("old", 2), Services: []swarm.Service{halfway}}, Swarm{Nodes: machines("new", 2)}, Selection{})
 		if err != nil {
 			t.Fatal(err)
@@ -285,7 +285,7 @@ func TestNamesWhatIsLessSafeHere(t *testing.T) {
 	}
 }
 
-// Data on several nodes needs a label there, also on nodes that have none.
+// Pinning a service to several nodes adds a label to the result, which must work for nodes without labels.
 func TestMissingLabelsCanBeExtended(t *testing.T) {
 	nodes := machines("old", 1)
 	labels := node{old: nodes[0], here: &machines("new", 1)[0]}.missingLabels()

@@ -12,18 +12,18 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Back returns the services that Revert would bring back to the Docker swarm, and Finish would remove there: those that both sides have.
+// Back returns the selected services that exist in both clusters. Revert and Finish operate on them.
 func Back(from, to Swarm, sel Selection) ([]Service, error) {
 	moved := func(s Service) bool { return s.How == Moved }
 	services, err := newBuilder(from, to).services(sel, moved)
 	return slices.DeleteFunc(services, func(s Service) bool { return !moved(s) }), err
 }
 
-// Revert lets the Docker swarm serve again, and removes the services here.
+// Revert removes the services from the new cluster and hands them back to the Docker swarm.
 func (m Mover) Revert(ctx context.Context, services []Service) error {
 	for _, s := range services {
 		if was, err := stoppedState(s.Old); err != nil || was != nil {
-			continue // it starts again; errors of the label come then
+			continue // startOld restarts it, and reports an invalid label
 		}
 		if err := m.waitRunning(ctx, m.From, s.Old.ID, min(1, wantedTasks(s.Old))); err != nil {
 			return fmt.Errorf("service %s stays here, because it does not run in the Docker swarm: %w", s.Name(), err)
@@ -39,7 +39,7 @@ func wantedTasks(s swarm.Service) int {
 	return int(s.ServiceStatus.DesiredTasks)
 }
 
-// revert removes services here, then starts those again that were stopped in the Docker swarm.
+// revert removes services from the new cluster, then restarts those that the import stopped in the Docker swarm.
 func (m Mover) revert(ctx context.Context, services []Service) error {
 	var errs error
 	removed := map[string]string{}
@@ -64,7 +64,8 @@ func (m Mover) revert(ctx context.Context, services []Service) error {
 	return errs
 }
 
-// startOld brings the tasks of a service back to the Docker swarm if an import has stopped them. here is the removed service of the new cluster.
+// startOld restarts a service in the Docker swarm if an import stopped it. here is the ID of the service that was removed from the
+// new cluster, or empty. Its tasks must stop first.
 func (m Mover) startOld(ctx context.Context, s Service, here string) error {
 	now, err := m.From.ServiceInspect(ctx, s.Old.ID, client.ServiceInspectOptions{})
 	if err != nil {
@@ -79,7 +80,7 @@ func (m Mover) startOld(ctx context.Context, s Service, here string) error {
 			return err
 		}
 	}
-	if err := m.waitStopped(ctx, m.From, s.Old.ID); err != nil { // an import that was interrupted has not waited
+	if err := m.waitStopped(ctx, m.From, s.Old.ID); err != nil { // an interrupted import may not have waited
 		return err
 	}
 	if err := m.updateOld(ctx, s.Old.ID, func(now swarm.Service) (swarm.ServiceSpec, error) { return restored(now.Spec, was), nil }); err != nil {
@@ -92,8 +93,8 @@ func (m Mover) startOld(ctx context.Context, s Service, here string) error {
 	return nil
 }
 
-// Finish removes services from the Docker swarm that have moved and run here. Before, all nodes have to know the tasks here: one that does not
-// would still lead clients to the Docker swarm.
+// Finish removes services from the Docker swarm once they run in the new cluster. It first waits until all nodes know the new
+// tasks, because a node that lags would still forward clients to the Docker swarm.
 func (m Mover) Finish(ctx context.Context, services []Service) error {
 	err := m.until(ctx, func(ctx context.Context) (bool, string, error) {
 		behind, err := m.Behind(ctx)

@@ -23,11 +23,11 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// The API never shows the values of secrets; only tasks get them. So a short-lived service of the Docker swarm, on this machine, runs this very
-// program: HandOver encrypts the secrets for a key that only this process knows, and writes them to the standard output of a
-// "docker exec", which no log keeps.
+// The Docker API never returns secret values; only tasks receive them. The importer therefore runs its own executable as a
+// short-lived service of the Docker swarm on this machine. In that container, HandOver encrypts the secrets to a key that only the
+// importer holds. It writes them to the standard output of a "docker exec", which is not logged.
 
-// secretsPerService keeps what managers send to a task below the 4 MiB of a gRPC message: a secret may have 500 KiB.
+// secretsPerService keeps a task's assignment below gRPC's message limit of 4 MiB. A secret can be up to 500 KiB.
 const secretsPerService = 7
 
 // secretsDir is where tasks find their secrets.
@@ -36,7 +36,7 @@ const secretsDir = "/run/secrets"
 // HandOverCommand is the hidden command that runs HandOver. Without a key it waits until it is stopped.
 const HandOverCommand = "hand-over-secrets"
 
-// program is where the service's image has this program.
+// program is the path of this executable in the service's image.
 const program = "/meshctl"
 
 // HandOver writes the secrets of the container that it runs in to w, encrypted for a public key.
@@ -86,7 +86,7 @@ func (m Mover) readSecrets(ctx context.Context, secrets []swarm.Secret) (values 
 	return values, nil
 }
 
-// importProgram makes an image of this very program.
+// importProgram creates an image that contains only this executable.
 func (m Mover) importProgram(ctx context.Context, name string) error {
 	path, err := os.Executable()
 	if err != nil {
@@ -113,7 +113,7 @@ func (m Mover) importProgram(ctx context.Context, name string) error {
 	return errors.Join(err, out.Close())
 }
 
-// libraries returns the directories of this machine that this program needs to start. A static program needs none.
+// libraries returns bind mounts for the host's shared libraries, or nil if this executable is statically linked.
 func libraries() []mount.Mount {
 	path, err := os.Executable()
 	if err != nil {
@@ -136,7 +136,7 @@ func libraries() []mount.Mount {
 	return out
 }
 
-// readSome reads some secrets with one service, and adds them to values.
+// readSome reads a batch of secrets through one temporary service, and adds them to values.
 func (m Mover) readSome(ctx context.Context, name string, secrets []swarm.Secret, values map[string][]byte) (err error) {
 	info, err := m.From.Info(ctx, client.InfoOptions{})
 	if err != nil {
@@ -171,7 +171,7 @@ func (m Mover) readSome(ctx context.Context, name string, secrets []swarm.Secret
 	return json.NewDecoder(opened).Decode(&values)
 }
 
-// readerSpec describes the service that gets the secrets, as files with their IDs as names.
+// readerSpec returns the spec of the temporary service. Each secret is mounted as a file named after its ID.
 func readerSpec(name, node string, secrets []swarm.Secret) swarm.ServiceSpec {
 	one, grace := uint64(1), time.Second
 	c := &swarm.ContainerSpec{Image: name, Command: []string{program, HandOverCommand}, StopGracePeriod: &grace, Mounts: libraries()}

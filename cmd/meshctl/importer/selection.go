@@ -13,7 +13,7 @@ import (
 type Selection struct {
 	// Only lists stacks and services by name. Everything is selected if it is empty.
 	Only []string
-	// Apart allows to move services without others that they share a network or volume with.
+	// Apart allows moving services without the others that share a network or volume with them.
 	Apart bool
 }
 
@@ -22,8 +22,8 @@ func (s Selection) has(service swarm.Service) bool {
 	return len(s.Only) == 0 || slices.Contains(s.Only, service.Spec.Name) || stack != "" && slices.Contains(s.Only, stack)
 }
 
-// services returns the selected services, in the order of their stacks and names. concerned tells which ones change sides: those that need each
-// other have to do so together.
+// services returns the selected services, sorted by stack and name. concerned reports whether the operation applies to a service.
+// Such services must be selected together if they depend on each other.
 func (b *builder) services(sel Selection, concerned func(Service) bool) ([]Service, error) {
 	var all []Service
 	known := map[string]bool{}
@@ -63,12 +63,12 @@ func (b *builder) sharedBy(spec swarm.ServiceSpec) []string {
 	return out
 }
 
-// group numbers the services so that those that share something have the same number.
+// group assigns the same group number to services that share a network or volume, directly or through other services.
 func group(services []Service, concerned func(Service) bool) {
 	for i := range services {
 		services[i].group = i
 	}
-	first := map[string]int{} // a network or volume -> a service that has it
+	first := map[string]int{} // index of the first service that uses each network or volume
 	for i, s := range services {
 		if !concerned(s) {
 			continue
@@ -89,8 +89,8 @@ func group(services []Service, concerned func(Service) bool) {
 	}
 }
 
-// checkApart returns an error if something connects a selected service with one that is not selected: they could not reach each other until both
-// are on the same side.
+// checkApart returns an error if a selected service is in a group with an unselected one. They could not reach each other until
+// both are in the same cluster.
 func checkApart(services []Service, sel Selection, concerned func(Service) bool) error {
 	for _, s := range services {
 		if !sel.has(s.Old) || !concerned(s) {

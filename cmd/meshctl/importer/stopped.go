@@ -9,10 +9,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// stoppedLabel is a label of services in the Docker swarm that were stopped because they move. It keeps what brings them back.
+// stoppedLabel marks the services that an import has stopped in the Docker swarm. Its value holds the state needed to restore them.
 const stoppedLabel = "meshctl.import.stopped"
 
-// nowhere is the constraint that ends the tasks of a global service. No node has that label.
+// nowhere is a constraint that no node satisfies. It stops the tasks of a global service.
 const nowhere = "node.labels." + stoppedLabel + "==true"
 
 // stopped is the value of stoppedLabel.
@@ -35,7 +35,7 @@ func stoppedState(s swarm.Service) (*stopped, error) {
 	return &was, nil
 }
 
-// stoppedSpec returns a spec for the Docker swarm with which the service has no task.
+// stoppedSpec returns a copy of s that runs no tasks and records was in stoppedLabel.
 func stoppedSpec(s swarm.ServiceSpec, was stopped) (swarm.ServiceSpec, error) {
 	s = copySpec(s)
 	text, err := json.Marshal(was)

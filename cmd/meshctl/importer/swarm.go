@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Swarm is what a swarm consists of, as its API shows it.
+// Swarm holds the objects of a cluster, as returned by its API.
 type Swarm struct {
 	Nodes    []swarm.Node
 	Services []swarm.Service
@@ -39,7 +39,7 @@ func Read(ctx context.Context, api client.APIClient) (Swarm, error) {
 	return s, errors.Join(errs...)
 }
 
-// CheckDifferent returns an error unless both APIs belong to managers of two swarms.
+// CheckDifferent returns an error unless from and to are managers of two different clusters.
 func CheckDifferent(ctx context.Context, from, to client.APIClient) error {
 	there, err := clusterID(ctx, from)
 	if err != nil {

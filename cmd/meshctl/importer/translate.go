@@ -61,7 +61,8 @@ func copySpec(s swarm.ServiceSpec) swarm.ServiceSpec {
 	return out
 }
 
-// where returns how many tasks of a service run, and on which nodes. For a service that an import has stopped it is what was then.
+// where returns how many tasks of a service run, and on which nodes. For a service that an import has stopped, it returns the saved
+// state.
 func (b *builder) where(id string, was *stopped) (running int, on []node) {
 	var ids []string
 	if was != nil {
@@ -80,7 +81,7 @@ func (b *builder) where(id string, was *stopped) (running int, on []node) {
 	return running, on
 }
 
-// translate replaces what only means something in the Docker swarm. It returns why the service cannot move, or "".
+// translate rewrites the parts of a spec that are specific to the Docker swarm. It returns why the service cannot move, or "".
 func (b *builder) translate(s *Service) (reason string) {
 	task := &s.Spec.TaskTemplate
 	task.ForceUpdate = 0
@@ -122,7 +123,7 @@ func (b *builder) translate(s *Service) (reason string) {
 	return ""
 }
 
-// secretStays returns why a secret cannot move, or "". One with the same name here replaces it.
+// secretStays returns why a secret cannot move, or "". If the new cluster has a secret with the same name, that one is used.
 func (b *builder) secretStays(id string) (reason string) {
 	i := slices.IndexFunc(b.from.Secrets, func(o swarm.Secret) bool { return o.ID == id })
 	switch {
@@ -150,10 +151,11 @@ func (b *builder) networkName(id string) (name, reason string) {
 	return "", fmt.Sprintf("its network %s does not exist any more", id)
 }
 
-// ofEngine reports whether a network is one that each engine has.
+// ofEngine reports whether a network is one of the engine's predefined networks.
 func ofEngine(name string) bool { return spec.Predefined[name] }
 
-// constraint translates a constraint on the ID of a node. It returns why the service cannot move if no node here has the role that it wants.
+// constraint translates node IDs in a placement constraint. It returns why the service cannot move if the new cluster lacks the
+// required node or role.
 func (b *builder) constraint(text string) (translated, reason string) {
 	if role, found := strings.CutPrefix(strings.ReplaceAll(text, " ", ""), "node.role=="); found {
 		if !slices.ContainsFunc(b.to.Nodes, func(n swarm.Node) bool { return string(n.Spec.Role) == role }) {
@@ -172,7 +174,7 @@ func (b *builder) constraint(text string) (translated, reason string) {
 	return text, ""
 }
 
-// keepPorts keeps the published ports that the Docker swarm chose, because clients know them.
+// keepPorts keeps the published ports that the Docker swarm assigned automatically, because clients already use them.
 func (b *builder) keepPorts(s *Service) {
 	if s.Spec.EndpointSpec == nil {
 		return
@@ -189,7 +191,7 @@ func (b *builder) keepPorts(s *Service) {
 	}
 }
 
-// keepData makes a service run where its data is, and tells what that means for the user.
+// keepData pins a service to the nodes that hold its data, marks it StopFirst if it writes data, and adds notes for the user.
 func (b *builder) keepData(s *Service) {
 	if data := dataMounts(s.Spec); len(data) > 0 {
 		s.How = StopFirst
@@ -223,7 +225,7 @@ func sources(mounts []mount.Mount) []string {
 	return out
 }
 
-// pin adds a constraint for the nodes. Constraints have no "or", so several nodes get a label.
+// pin constrains the service to nodes. Constraints cannot express "or", so several nodes are selected by a label.
 func (s *Service) pin(nodes []node) {
 	constraint := "node.id==" + nodes[0].here.ID
 	if len(nodes) > 1 {
@@ -239,7 +241,7 @@ func (s *Service) pin(nodes []node) {
 	}
 }
 
-// pause tells how long a service will be away, by how long its present tasks took to start.
+// pause returns a note on a service's expected downtime, based on how long its current tasks took to start.
 func (b *builder) pause(old swarm.Service) string {
 	var longest time.Duration
 	for _, t := range b.from.Tasks {

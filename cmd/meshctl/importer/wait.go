@@ -11,10 +11,11 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// poll is the time between two questions to an API.
+// poll is the interval for polling an API.
 const poll = 200 * time.Millisecond
 
-// until asks again and again until done reports true or an error, or until the time is over. why tells what is still missing.
+// until polls done until it returns true or an error, or until m.Patience expires. The last why becomes the timeout error's
+// message.
 func (m Mover) until(ctx context.Context, done func(context.Context) (ok bool, why string, err error)) error {
 	ctx, cancel := context.WithTimeout(ctx, m.Patience)
 	defer cancel()
@@ -43,7 +44,7 @@ func (m Mover) until(ctx context.Context, done func(context.Context) (ok bool, w
 // waitStopped waits until no task of a service has a container any more. The service itself may have been removed.
 func (m Mover) waitStopped(ctx context.Context, api client.APIClient, service string) error {
 	return m.until(ctx, func(ctx context.Context) (bool, string, error) {
-		tasks, err := api.TaskList(ctx, client.TaskListOptions{}) // a filter needs the service
+		tasks, err := api.TaskList(ctx, client.TaskListOptions{}) // filtering by service fails once the service is removed
 		for _, t := range tasks.Items {
 			if t.ServiceID == service && !ended(t) && t.NodeID != "" {
 				return false, fmt.Sprintf("a task is still %s", t.Status.State), err
@@ -59,7 +60,7 @@ func ended(t swarm.Task) bool {
 		swarm.TaskStateRemove, swarm.TaskStateOrphaned}, t.Status.State)
 }
 
-// waitRunning waits until as many tasks of a service run as wanted.
+// waitRunning waits until at least wanted tasks of a service are running.
 func (m Mover) waitRunning(ctx context.Context, api client.APIClient, service string, wanted int) error {
 	return m.until(ctx, func(ctx context.Context) (bool, string, error) {
 		tasks, err := api.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service)})
