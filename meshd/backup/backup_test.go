@@ -174,7 +174,7 @@ func TestDamage(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		// Parts of gzip's header have no meaning for the content (RFC 1952, 2.3.1: time, flags, system).
+		// The checksum does not cover some gzip header fields, which do not affect the content (RFC 1952, 2.3.1: time, flags, OS).
 		if _, want, _ := Read(bytes.NewReader(file)); !reflect.DeepEqual(dump(t, s), dump(t, want)) {
 			t.Errorf("a change of byte %d is not noticed", at)
 		}
@@ -202,7 +202,7 @@ func dump(t testing.TB, s *store.Store) string {
 	return out.String()
 }
 
-// Files that a release has written can be read for ever. Never write these files anew; add those of new versions.
+// Backups written by any release must stay readable. Never regenerate these files; add new ones for new format versions.
 func TestFormats(t *testing.T) {
 	if *update {
 		public, err := os.ReadFile("testdata/ssh.pub")
@@ -242,7 +242,7 @@ func TestFormats(t *testing.T) {
 	check(t, plain)
 }
 
-// TestReadRefusesBombs: the content of a small file must not take all memory.
+// A small, highly compressed file must not exhaust memory.
 func TestReadRefusesBombs(t *testing.T) {
 	var file bytes.Buffer
 	file.WriteString("meshd backup 1\n")

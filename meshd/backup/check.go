@@ -13,27 +13,27 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Schedule describes regular backups. Every, Keep, Recipients and either Folder or S3 are for users to set.
+// Schedule describes periodic backups. Users set Every, Keep, Recipients and either Folder or S3.
 type Schedule = store.BackupSchedule
 
-// ObjectStore is a folder in a bucket of an object store with the S3 protocol.
+// ObjectStore is a folder in a bucket of an S3-compatible object store.
 type ObjectStore = store.ObjectStore
 
 // Limits of schedules.
 const (
-	// MaxSchedules is the number of schedules of a cluster.
+	// MaxSchedules is the maximum number of schedules in a cluster.
 	MaxSchedules = 16
 	// minEvery is the shortest time between two backups of a schedule.
 	minEvery = time.Minute
 	// maxKeep limits the number of backups that a schedule keeps.
 	maxKeep = 10000
-	// maxText limits each text of a schedule in bytes. S3 allows keys of 1,024 bytes.
+	// maxText limits each string field of a schedule, in bytes. S3 allows keys of 1,024 bytes.
 	maxText = 900
-	// maxRecipients limits the public keys in bytes. One of RSA takes 800, a post-quantum one of age 2,000.
+	// maxRecipients limits the total size of the public keys, in bytes. An RSA key takes 800, a post-quantum age key 2,000.
 	maxRecipients = 16 << 10
 )
 
-// Check returns why a user's schedule is not valid, or nil.
+// Check returns an error if a user-supplied schedule is invalid.
 func Check(b Schedule) error {
 	if b.Every < minEvery {
 		return fmt.Errorf("regular backups need an interval of %v or longer, e.g. 6h", minEvery)

@@ -1,5 +1,5 @@
-// Package backup writes and reads backups of a cluster: everything that its managers replicate, which includes the CA's key, the join
-// tokens, the unlock key, secrets and the keys of gossip. A backup contains no private keys of nodes.
+// Package backup writes and reads cluster backups. A backup holds all replicated state, including the CA key, the join tokens, the
+// unlock key, secrets and the gossip keys. It contains no private keys of nodes.
 //
 // # Format
 //
@@ -10,9 +10,9 @@
 //	  Info \n            in JSON
 //	  a snapshot         of orchestrator/store, as managers have them on disk
 //
-// Nothing follows the gzip stream. Files are encrypted as a whole with age (https://age-encryption.org/v1), which also detects each
-// change. So `age --decrypt` turns an encrypted backup into an unencrypted one, and both can be restored.
+// Nothing follows the gzip stream. Files are encrypted as a whole with age (https://age-encryption.org/v1), which also detects
+// tampering. `age --decrypt` turns an encrypted backup into an unencrypted one, and both can be restored.
 //
-// What a release writes, all later releases read. testdata has a file of each version of the format. A change that older releases
-// would misunderstand needs a new version. New fields of Info and of objects do not.
+// Every release must read the backups of all earlier releases. testdata has a file for each format version. A change that older
+// releases would misread needs a new version. New fields in Info or in objects do not.
 package backup

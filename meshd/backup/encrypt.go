@@ -18,8 +18,8 @@ type Recipient = age.Recipient
 // Identity decrypts backups.
 type Identity = age.Identity
 
-// ParseRecipients parses public keys, one a line: of age (age1...), or of SSH (ssh-ed25519, ssh-rsa), as in ~/.ssh/id_ed25519.pub.
-// Empty lines and comments are ignored.
+// ParseRecipients parses one public key per line: an age key (age1...), or an SSH key (ssh-ed25519, ssh-rsa) as in
+// ~/.ssh/id_ed25519.pub. It ignores empty lines and comments.
 func ParseRecipients(text string) ([]Recipient, error) {
 	var out []Recipient
 	for line := range strings.Lines(text) {
@@ -51,7 +51,8 @@ func ParseRecipients(text string) ([]Recipient, error) {
 // ForPassphrase returns the recipient for a passphrase. It cannot be combined with others.
 func ForPassphrase(passphrase string) (Recipient, error) { return age.NewScryptRecipient(passphrase) }
 
-// ParseIdentities parses private keys: of age, or one of SSH. If the SSH key is encrypted, passphrase is called when it is needed.
+// ParseIdentities parses age private keys, or a single SSH private key. For an encrypted SSH key, passphrase is called on first
+// use.
 func ParseIdentities(text string, passphrase func() ([]byte, error)) ([]Identity, error) {
 	if !strings.Contains(text, "PRIVATE KEY-----") {
 		out, err := age.ParseIdentities(strings.NewReader(text))
@@ -80,21 +81,21 @@ func WithPassphrase(passphrase string) (Identity, error) {
 	return id, err
 }
 
-// maxWorkFactor limits what a file may ask for to derive its key: 1 GiB of memory. Backups ask for a quarter of that, as files of
-// the age program do.
+// maxWorkFactor limits the scrypt cost that a file may demand to 1 GiB of memory. Backups use a quarter of that, as does the age
+// command.
 const maxWorkFactor = 20
 
 // Encrypt returns a writer that encrypts for the recipients. Closing it completes the backup, and does not close w.
 func Encrypt(w io.Writer, to ...Recipient) (io.WriteCloser, error) { return age.Encrypt(w, to...) }
 
-// The beginnings of encrypted files.
+// Markers and the size limit of an age header.
 const (
 	encrypted     = "age-encryption.org/"
 	forPassphrase = "-> scrypt "
 	maxHeader     = 64 << 10
 )
 
-// Encryption says how a backup is encrypted.
+// Encryption is the way in which a backup is encrypted.
 type Encryption int
 
 // The values of Encryption.
@@ -134,7 +135,7 @@ func Decrypt(r io.Reader, with ...Identity) (io.Reader, error) {
 	return damagedReader{out}, nil
 }
 
-// damagedReader returns ErrDamaged for errors of the decryption.
+// damagedReader wraps decryption errors in ErrDamaged.
 type damagedReader struct{ io.Reader }
 
 func (d damagedReader) Read(p []byte) (int, error) {

@@ -20,7 +20,7 @@ const version = 1
 
 // Errors of files that cannot be restored.
 var (
-	// ErrForeign is returned if a file is not a backup, or of a later version.
+	// ErrForeign is returned if a file is not a backup, or has a newer format version.
 	ErrForeign = errors.New("not a backup that this version of meshd can read")
 	// ErrDamaged is returned if a file is incomplete or was changed.
 	ErrDamaged = errors.New("the backup is damaged or incomplete")
@@ -39,7 +39,7 @@ type Info struct {
 	Nodes, Services, Tasks, Networks, Secrets, Configs int
 }
 
-// Write writes a backup of the present state.
+// Write writes a backup of the current state.
 func Write(w io.Writer, s *store.Store, meshd string) error {
 	snapshot := s.Snapshot()
 	info := describe(s)
@@ -57,7 +57,7 @@ func Write(w io.Writer, s *store.Store, meshd string) error {
 	return z.Close()
 }
 
-// describe returns the part of Info that follows from the state.
+// describe returns the fields of Info that are derived from the state.
 func describe(s *store.Store) (info Info) {
 	s.View(func(v *store.View) {
 		info = Info{
@@ -74,8 +74,8 @@ func describe(s *store.Store) (info Info) {
 // maxInfo limits the size of an encoded Info in bytes.
 const maxInfo = 64 << 10
 
-// maxInflation limits how many times larger the content may be than its compressed form. Without a limit, a small file could take
-// all memory. The state of a cluster with many equal tasks is about 30 times larger, since each task has IDs of its own.
+// maxInflation limits the compression ratio, so that a small file cannot exhaust memory. A cluster with many identical tasks
+// reaches only about 30, since each task has unique IDs.
 const maxInflation = 200
 
 // countingReader counts the bytes that were read from it.
@@ -91,7 +91,7 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// limitedReader reads decompressed data, and fails if it is too much for the file that it comes from.
+// limitedReader reads decompressed data, and fails if the compression ratio exceeds maxInflation.
 type limitedReader struct {
 	countingReader
 	file *countingReader
@@ -131,7 +131,7 @@ func Read(r io.Reader) (Info, *store.Store, error) {
 	return info, state, nil
 }
 
-// readBody reads what follows the first line. file counts what was read of the file.
+// readBody reads what follows the first line. file counts the compressed bytes.
 func readBody(in *bufio.Reader, file *countingReader) (info Info, state *store.Store, err error) {
 	z, err := gzip.NewReader(in)
 	if err != nil {

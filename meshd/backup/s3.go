@@ -20,8 +20,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// bucket is a folder in a bucket of an object store. Three requests of the S3 protocol are enough for backups. A complete client library
-// would add 4 MB to the daemon of each node, and 3 MB to its memory.
+// bucket is a minimal S3 client for a folder in a bucket. Backups need only three kinds of requests. A full client library would
+// add 4 MB to the daemon's binary and 3 MB to its memory on every node.
 type bucket struct {
 	store.ObjectStore
 	signer *v4.Signer
@@ -31,7 +31,7 @@ type bucket struct {
 func newBucket(s store.ObjectStore) bucket {
 	return bucket{
 		ObjectStore: s,
-		signer:      v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true }), // as S3 wants it
+		signer:      v4.NewSigner(func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true }), // S3 signs the path without escaping it again
 		http: &http.Client{
 			Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, ResponseHeaderTimeout: time.Minute},
 			// A redirected request would need another signature.
@@ -48,8 +48,8 @@ func (b bucket) remove(ctx context.Context, name string) error {
 	return b.call(ctx, http.MethodDelete, b.key(name), nil, nil, nil)
 }
 
-// maxListed limits the files in a list, which is ten times what a schedule keeps. An empty page counts as one. Without a limit, a server
-// that returns the same page again and again could take all memory of one leader after the other.
+// maxListed limits a listing to ten times maxKeep files. An empty page counts as one. Without a limit, a server that keeps
+// returning the same page could exhaust the memory of each successive leader.
 const maxListed = 100_000
 
 // maxKey is the maximum length of a key in bytes.

@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// A server that ignores the continuation token must not occupy the leader for ever.
+// A server that ignores the continuation token must not keep the leader listing forever.
 func TestEndlessList(t *testing.T) {
 	page := "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>x</NextContinuationToken>" +
 		strings.Repeat("<Contents><Key>meshd-1</Key></Contents>", 1000) + "</ListBucketResult>"

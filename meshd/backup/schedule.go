@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// retryAfter is the pause after an attempt that failed.
+	// retryAfter is the delay after a failed attempt.
 	retryAfter = 5 * time.Minute
 	// writeTimeout limits one attempt.
 	writeTimeout = 30 * time.Minute
@@ -21,8 +21,8 @@ const (
 	maxError = 1 << 10
 )
 
-// Schedules is a control loop of the leader. It writes the regular backups. Their results are part of the cluster's state, so another
-// leader continues where this one ended.
+// Schedules is the leader's control loop that writes periodic backups. The results are stored in the cluster state, so a new leader
+// continues the schedule.
 type Schedules struct {
 	SchedulesConfig
 }
@@ -59,7 +59,7 @@ func (l *Schedules) Round(ctx context.Context) (again time.Time, err error) {
 			again = control.Earlier(again, at)
 			continue
 		}
-		again = control.Earlier(again, now.Add(retryAfter)) // the result starts the next round, if it can be stored
+		again = control.Earlier(again, now.Add(retryAfter)) // fallback if the result, which triggers the next round, is not stored
 		due.Go(func() { l.write(ctx, b) })
 	}
 	due.Wait()
@@ -76,7 +76,7 @@ func All(s *store.Store) (out []store.BackupSchedule) {
 	return out
 }
 
-// Due returns when the next backup of a schedule is written.
+// Due returns when the next backup of a schedule is due.
 func Due(b store.BackupSchedule) time.Time {
 	if b.Last.Error != "" {
 		return b.Last.Tried.Add(min(b.Every, retryAfter))
@@ -91,7 +91,7 @@ func (l *Schedules) write(ctx context.Context, b store.BackupSchedule) {
 	name, size, err := writeTo(limited, targetOf(b), b, l.Store, l.Version, now)
 	cancel()
 	if ctx.Err() != nil {
-		return // this manager does not lead any more
+		return // lost leadership
 	}
 	result := b.Last
 	result.Tried, result.Error = now, ""

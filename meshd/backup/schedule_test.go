@@ -19,7 +19,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// objectStore starts a server with the S3 protocol and returns a folder in a bucket of it. `make object-store` builds the server.
+// objectStore starts an S3 server and returns a folder in one of its buckets. `make object-store` builds the server.
 func objectStore(t *testing.T) ObjectStore {
 	t.Helper()
 	program, err := filepath.Abs("../../build/s3/versitygw")
@@ -129,7 +129,7 @@ func TestObjectStoreErrors(t *testing.T) {
 	}
 }
 
-// The leader writes what is due, notes the result, and tries again after an error.
+// The leader writes the backups that are due, records the results, and retries after an error.
 func TestSchedules(t *testing.T) {
 	public, err := os.ReadFile("testdata/ssh.pub")
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 
 // target is where a schedule keeps its backups.
 type target interface {
-	// put writes a file. It replaces one with the same name, and never leaves a part of it.
+	// put writes a file atomically, replacing any file with the same name.
 	put(ctx context.Context, name string, data []byte) error
 	// list returns the names of files that begin with prefix.
 	list(ctx context.Context, prefix string) ([]string, error)
@@ -33,7 +33,7 @@ func targetOf(b store.BackupSchedule) target {
 	return folder(b.Folder)
 }
 
-// Names of files are meshd-ID-TIME.backup, with the schedule's ID. Sorted by name, they are sorted by time.
+// Files are named meshd-ID-TIME.backup, where ID is the schedule's ID. Sorting a schedule's files by name sorts them by time.
 const (
 	namePrefix = "meshd-"
 	nameTime   = "20060102T150405Z"
@@ -44,7 +44,7 @@ func fileName(schedule string, at time.Time) string {
 	return namePrefix + schedule + "-" + at.UTC().Format(nameTime) + nameSuffix
 }
 
-// isFileOf reports whether a schedule has written a file, judged by its whole name.
+// isFileOf reports whether name exactly matches the file name pattern of a schedule.
 func isFileOf(schedule, name string) bool {
 	text, ok := strings.CutPrefix(name, namePrefix+schedule+"-")
 	text, suffix := strings.CutSuffix(text, nameSuffix)
@@ -52,7 +52,7 @@ func isFileOf(schedule, name string) bool {
 	return ok && suffix && err == nil
 }
 
-// writeTo writes a backup for a schedule, removes those that it does not keep any more, and returns the name and the size of the file.
+// writeTo writes a backup for a schedule and prunes old ones. It returns the name and size of the new file, even if pruning fails.
 func writeTo(ctx context.Context, to target, b store.BackupSchedule, s *store.Store, meshd string, now time.Time) (name string, size int64, err error) {
 	keys, err := ParseRecipients(b.Recipients)
 	if err != nil {
@@ -96,7 +96,7 @@ func prune(ctx context.Context, to target, b store.BackupSchedule) error {
 	return nil
 }
 
-// folder is a directory of this machine. It must exist, since a missing one may be a file system that is not mounted.
+// folder is a local directory. It is never created, since a missing directory may mean that a file system is not mounted.
 type folder string
 
 func (f folder) put(_ context.Context, name string, data []byte) error {

@@ -27,8 +27,8 @@ type Setup struct {
 	Show func(title string)
 }
 
-// DefaultRecord is the path of the record. It is beside the cluster's state, because a package that is purged with its state
-// has nothing left to undo.
+// DefaultRecord is the path of the record. It is in the state directory, because there is nothing left to undo once the package and
+// its state are purged.
 const DefaultRecord = "/var/lib/meshd/setup.json"
 
 // New returns the Setup of this machine.
@@ -39,8 +39,8 @@ func New(show func(title string)) Setup {
 	}
 }
 
-// Apply applies the steps in order. A step that fails is undone, and ends it. If it cannot be undone completely, it stays in the record,
-// so that Undo can try again.
+// Apply applies the steps in order. If a step fails, Apply undoes that step and stops. A step that cannot be undone completely
+// stays in the record, so that Undo can retry it.
 func (s Setup) Apply(ctx context.Context, steps []Step) error {
 	done, err := s.read()
 	if err != nil {
@@ -51,7 +51,7 @@ func (s Setup) Apply(ctx context.Context, steps []Step) error {
 		if step, err = withBefore(step); err != nil {
 			return err
 		}
-		// Recorded first: if the machine fails in the middle, Undo restores the files.
+		// Record the step first, so that Undo can restore the files after a crash.
 		if err := s.write(append(done, step)); err != nil {
 			return err
 		}
@@ -131,8 +131,8 @@ func OnlyDockerSocket(s Step) bool { return s.DockerSocket }
 // ErrNothing reports that no step was applied, or that all have been undone.
 var ErrNothing = errors.New("setup has changed nothing on this machine")
 
-// Undo undoes the applied steps that which selects, the last one first. It goes on after a step that fails, except that of the
-// engine's socket, and returns the errors of all. The record keeps the steps that are not undone.
+// Undo undoes the applied steps that which selects, in reverse order. It continues after a failure, unless the DockerSocket step
+// failed, and returns all errors. Steps that were not undone stay in the record.
 func (s Setup) Undo(ctx context.Context, which func(Step) bool) error {
 	steps, err := s.read()
 	if err != nil {
@@ -164,7 +164,8 @@ func (s Setup) Undo(ctx context.Context, which func(Step) bool) error {
 	return errs
 }
 
-// undo restores the files of a step and runs its commands for that. It does not touch a file that somebody has changed since.
+// undo restores the files of a step and runs its Undo commands. It leaves a file that was modified since, and returns an error for
+// it.
 func (s Setup) undo(ctx context.Context, step Step) error {
 	var errs error
 	for _, f := range step.Files {
@@ -178,7 +179,7 @@ func (s Setup) undo(ctx context.Context, step Step) error {
 			errs = errors.Join(errs, fmt.Errorf("%s has been changed since: remove by hand what setup added", f.Path))
 		case f.Before == nil:
 			errs = errors.Join(errs, os.Remove(f.Path))
-			_ = os.Remove(filepath.Dir(f.Path)) // if nothing else is there
+			_ = os.Remove(filepath.Dir(f.Path)) // succeeds only if the directory is empty
 		default:
 			errs = errors.Join(errs, replace(f.Path, *f.Before, 0o644))
 		}
@@ -186,7 +187,7 @@ func (s Setup) undo(ctx context.Context, step Step) error {
 	if errs != nil {
 		return errs
 	}
-	for _, c := range step.Undo { // after a failure, too: the last ones start the engine
+	for _, c := range step.Undo { // continue after a failure, since the last commands start the engine
 		errs = errors.Join(errs, s.Run(ctx, c...))
 	}
 	return errs
@@ -224,7 +225,7 @@ func (s Setup) write(steps []Step) error {
 	return replace(s.Record, string(text), 0o600)
 }
 
-// replace writes a file so that others see the old or the new content. A file that exists keeps its mode.
+// replace writes a file atomically. An existing file keeps its mode.
 func replace(path, content string, mode os.FileMode) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target

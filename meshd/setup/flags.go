@@ -11,15 +11,15 @@ import (
 	"github.com/meshd/meshd/meshd/ports"
 )
 
-// flagsFile has meshd's flags in the variable MESHD_FLAGS. The unit meshd.service reads it.
+// flagsFile holds meshd's flags in the variable MESHD_FLAGS. The unit meshd.service reads it.
 const flagsFile = "/etc/default/meshd"
 
 const flagBeside = "--beside-swarm"
 
-// flagsLine matches the variable. The last line counts.
+// flagsLine matches a simple assignment to MESHD_FLAGS. The last assignment wins.
 var flagsLine = regexp.MustCompile(`(?m)^[ \t]*MESHD_FLAGS=("[^"'\\\n]*"|'[^"'\\\n]*'|[^"'\\\n]*)[ \t]*$`)
 
-// anyFlags matches the beginning of each line with the variable.
+// anyFlags matches the start of any assignment to MESHD_FLAGS, including those that flagsLine cannot parse.
 var anyFlags = regexp.MustCompile(`(?m)^[ \t]*MESHD_FLAGS[ \t]*=`)
 
 // Flags are meshd's flags, as in flagsFile.
@@ -63,7 +63,7 @@ func (f Flags) value(name string) string {
 	return out
 }
 
-// BesideSwarm reports whether meshd works beside a Docker swarm.
+// BesideSwarm reports whether meshd is configured to run alongside a Docker swarm.
 func (f Flags) BesideSwarm() bool {
 	on, err := strconv.ParseBool(f.value("beside-swarm"))
 	return on && err == nil || slices.Contains(f, flagBeside) || slices.Contains(f, flagBeside[1:])
@@ -83,11 +83,11 @@ func (f Flags) Ports() ports.Ports {
 	return p
 }
 
-// besideSwarm adds the flag to the text of flagsFile.
+// besideSwarm returns the step that adds --beside-swarm to flagsFile, whose current content is before.
 func besideSwarm(before []byte) (Step, error) {
 	text := string(before)
 	lines := flagsLine.FindAllStringSubmatchIndex(text, -1)
-	if len(lines) != len(anyFlags.FindAllString(text, -1)) { // a value of several lines, for example
+	if len(lines) != len(anyFlags.FindAllString(text, -1)) { // for example, a multi-line value
 		return Step{}, errors.New("add " + flagBeside + " to MESHD_FLAGS in " + flagsFile + " by hand, restart meshd, and run setup again")
 	}
 	if len(lines) == 0 {

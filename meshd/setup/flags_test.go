@@ -46,7 +46,7 @@ func TestBesideSwarmKeepsOtherFlags(t *testing.T) {
 	}
 }
 
-// TestPlanBesideSwarm follows a machine from its Docker swarm until it has left it.
+// TestPlanBesideSwarm checks the plan at each stage of a machine's migration from a Docker swarm.
 func TestPlanBesideSwarm(t *testing.T) {
 	m := ready()
 	m.DockerSwarm, m.Running, m.Firewall, m.OpenPorts = true, nil, UFW, nodePorts(ports.Default())

@@ -14,13 +14,13 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 )
 
-// ErrNoSystemd reports a machine without systemd, where only its administrator knows how services start.
+// ErrNoSystemd is returned on a machine without systemd, where the administrator has to set up the services.
 var ErrNoSystemd = errors.New("this machine does not run systemd: start meshd as other services here, and see \"meshctl doctor\" for the rest")
 
 // memberFile exists while meshd is in a swarm.
 const memberFile = "/var/lib/meshd/membership.json"
 
-// Inspect returns the state of this machine, and what the doctor finds. Findings that Plan solves with the same options are left out.
+// Inspect returns the state of this machine and the doctor's findings. It omits findings that Plan fixes with the same options.
 func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) {
 	var m Machine
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
@@ -31,7 +31,7 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 		return m, nil, err
 	}
 	for _, u := range units {
-		// Both commands print one word, and fail unless it is "enabled" or "active".
+		// The commands fail unless the unit is enabled and active, respectively.
 		if run(ctx, "systemctl", "is-enabled", "-q", u) == nil && run(ctx, "systemctl", "is-active", "-q", u) == nil {
 			m.Running = append(m.Running, u)
 		}
@@ -52,7 +52,7 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 	}
 	_, err = os.Stat(memberFile)
 	m.Member = err == nil
-	m.DockerSwarm, _ = doctor.InOwnSwarm(ctx, engineSocket()) // the doctor reports an engine that does not answer
+	m.DockerSwarm, _ = doctor.InOwnSwarm(ctx, engineSocket()) // the doctor reports an unreachable engine
 	flags := m.flags(o)
 	c := doctor.Config{Engine: engineSocket(), BesideSwarm: flags.BesideSwarm(), Ports: flags.Ports(), Free: run(ctx, "systemctl", "is-active", "-q", "meshd.service") != nil}
 	var left []doctor.Finding
@@ -75,7 +75,7 @@ func engineSocket() string {
 	return "/var/run/docker.sock"
 }
 
-// program returns the path of the daemon's program: that of the package, or one that was copied by hand.
+// program returns the path of the meshd executable, whether installed by the package or by hand.
 func program() (string, error) {
 	for _, path := range []string{"/usr/bin/meshd", "/usr/local/bin/meshd"} {
 		if _, err := os.Stat(path); err == nil {
@@ -102,11 +102,11 @@ func (m *Machine) inspectFirewall(ctx context.Context) error {
 	return nil
 }
 
-// ufwRule is a line of "ufw status" about one port. Without a protocol it is about both.
+// ufwRule matches a single-port rule in the output of "ufw status". A rule without a protocol applies to TCP and UDP.
 var ufwRule = regexp.MustCompile(`(?m)^(\d+)(/tcp|/udp)?(?: on \S+)?(?: \(v6\))?\s+(ALLOW|DENY|REJECT|LIMIT)\b`)
 
-// ufwPorts returns the ports that a rule accepts, from anywhere or only from some addresses, and those that rules only restrict. The
-// administrator has decided about all of them.
+// ufwPorts returns the ports that have an ALLOW rule, from any source, and those that have only DENY, REJECT or LIMIT rules. Setup
+// does not override the administrator's rules for either kind.
 func ufwPorts(status string) (open, closed []string) {
 	accepted := map[string]bool{}
 	for _, rule := range ufwRule.FindAllStringSubmatch(status, -1) {

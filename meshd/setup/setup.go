@@ -1,4 +1,4 @@
-// Package setup prepares a machine for meshd: options of the Docker Engine, ports in the firewall, services of systemd.
+// Package setup prepares a machine for meshd. It configures the Docker Engine, opens firewall ports and enables systemd units.
 //
 // Inspect reads what the machine has now, and Plan compares it with what is needed. Plan is a pure function. Apply makes the changes
 // and records what was there before, so that Undo can restore it, also with a later version of meshd.
@@ -20,7 +20,7 @@ import (
 type Options struct {
 	// DockerSocket serves meshd's API at /var/run/docker.sock. The engine then listens at EngineSocket.
 	DockerSocket bool
-	// BesideSwarm lets meshd work beside a Docker swarm that the engine is in.
+	// BesideSwarm lets meshd run while the engine is still a member of a Docker swarm.
 	BesideSwarm bool
 }
 
@@ -43,7 +43,7 @@ type Machine struct {
 	MovedSocket bool
 	// SocketUnit is set if systemd has meshd-docker.socket.
 	SocketUnit bool
-	// Meshd is the path of the daemon's program.
+	// Meshd is the path of the meshd executable.
 	Meshd string
 	// FlagsFile is the content of /etc/default/meshd, or nil if there is none.
 	FlagsFile []byte
@@ -79,10 +79,10 @@ const (
 	daemonDropIn  = "/etc/systemd/system/meshd.service.d/docker-socket.conf"
 )
 
-// EngineSocket is where the engine listens if meshd has the usual socket. meshd-docker.service names it, too.
+// EngineSocket is where the engine listens once meshd serves /var/run/docker.sock. meshd-docker.service uses the same path.
 const EngineSocket = "/run/docker-engine.sock"
 
-// nodePorts returns the ports between nodes, such as 2377/tcp.
+// nodePorts returns the ports used between nodes, such as 2377/tcp.
 func nodePorts(p ports.Ports) []string {
 	var out []string
 	for _, p := range p.List() {
@@ -94,22 +94,22 @@ func nodePorts(p ports.Ports) []string {
 // units lists the units that run on each node.
 var units = []string{"meshd.socket", "meshd.service", "meshd-shutdown.service"}
 
-// Step is one change. Its fields are plain data, so that the record of a step can undo it.
+// Step is one change to the machine. Its fields are plain data, so that it can be undone from the record alone.
 type Step struct {
-	// Title says what changes, for the user.
+	// Title describes the change to the user.
 	Title string
-	// Notes says what else the user should know before.
+	// Notes are warnings to show before the step is applied.
 	Notes []string `json:"-"`
 	// Files are written first.
 	Files []File `json:",omitempty"`
-	// Run lists the commands that come after.
+	// Run lists the commands to run after the files are written.
 	Run [][]string `json:"-"`
-	// LiveRestore marks the step after which the engine must report live-restore. A reload does not fail if the engine rejects its options,
-	// and the next step may restart it.
+	// LiveRestore makes Apply wait until the engine reports live-restore. A reload succeeds even if the engine rejects its options,
+	// and the next step may restart the engine.
 	LiveRestore bool `json:"-"`
-	// Undo lists the commands that come after the files have been restored. Each runs even if others fail.
+	// Undo lists the commands to run after the files are restored. Each runs even if others fail.
 	Undo [][]string `json:",omitempty"`
-	// DockerSocket marks the step of the option with this name. The engine's clients need the program after it.
+	// DockerSocket marks the step for Options.DockerSocket. After this step, the engine's clients depend on meshd being installed.
 	DockerSocket bool `json:",omitempty"`
 }
 
@@ -170,7 +170,7 @@ func without(all, some []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(some, s) })
 }
 
-// liveRestore adds the option to the text of daemon.json, whose order and layout stay.
+// liveRestore returns the step that enables live-restore in daemon.json. It preserves the file's order and formatting.
 func liveRestore(before []byte) (Step, error) {
 	after, err := withLiveRestore(before)
 	if err != nil {
@@ -222,7 +222,7 @@ func openPorts(m Machine, needed []string) (Step, bool) {
 		case UFW:
 			s.Run = append(s.Run, []string{"ufw", "allow", p, "comment", "meshd"})
 			s.Undo = append(s.Undo, []string{"ufw", "delete", "allow", p})
-		case Firewalld: // at once and for ever, without a reload, which would interrupt other programs' rules
+		case Firewalld: // change the runtime and permanent rules separately, since a reload would disrupt other programs' rules
 			s.Run = append(s.Run, []string{"firewall-cmd", "-q", "--add-port=" + p}, []string{"firewall-cmd", "-q", "--permanent", "--add-port=" + p})
 			s.Undo = append(s.Undo, []string{"firewall-cmd", "-q", "--remove-port=" + p}, []string{"firewall-cmd", "-q", "--permanent", "--remove-port=" + p})
 		case NoFirewall:
@@ -231,8 +231,8 @@ func openPorts(m Machine, needed []string) (Step, bool) {
 	return s, true
 }
 
-// dockerSocket moves the engine's socket and puts meshd's in its place. The engine has to restart, which leaves containers alone
-// because the step for live-restore comes before.
+// dockerSocket returns the step that moves the engine's socket and puts meshd's in its place. The engine has to restart. Containers
+// keep running, because the live-restore step comes first.
 func dockerSocket(m Machine) (Step, error) {
 	if m.DockerSwarm {
 		return Step{}, errors.New("the engine is in a Docker swarm and would stop its containers: run setup without --docker-socket, and again with it when the machine has left that swarm")

@@ -55,7 +55,7 @@ func TestPlanListsWhatIsMissing(t *testing.T) {
 	}
 }
 
-// TestSocketMovesAfterLiveRestore: the engine restarts for the socket, and without live-restore that would stop all containers.
+// Moving the socket restarts the engine, which would stop all containers without live-restore.
 func TestSocketMovesAfterLiveRestore(t *testing.T) {
 	m := ready()
 	m.LiveRestore = false
@@ -119,7 +119,7 @@ func FuzzLiveRestore(f *testing.F) {
 	})
 }
 
-// TestUFWPorts: setup must not touch ports for which the administrator has a rule.
+// Setup must not touch ports for which the administrator has a rule.
 func TestUFWPorts(t *testing.T) {
 	const status = `Status: active
 
@@ -148,7 +148,7 @@ To                         Action      From
 	}
 }
 
-// rig is a Setup whose commands are recorded, and fail if they are in fail.
+// rig returns a Setup that records its commands in ran. Commands listed in fail return an error.
 func rig(t *testing.T) (s Setup, ran *[]string, fail map[string]bool) {
 	ran, fail = new([]string), map[string]bool{}
 	return Setup{
@@ -239,7 +239,7 @@ func TestFailedStepIsUndone(t *testing.T) {
 	}
 }
 
-// TestFailedUndo checks that the commands after a failed one still run, which start the engine, and that the user can try again.
+// TestFailedUndo checks that the engine is started even if an earlier undo command fails, and that the user can retry.
 func TestFailedUndo(t *testing.T) {
 	s, ran, fail := rig(t)
 	path := filepath.Join(t.TempDir(), "f")

@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Another process may accept connections and hand them to the daemon: the one that serves /var/run/docker.sock, which has to answer
-// without a daemon, too. It passes the connection itself, so no data is copied, and the audit log shows who the client is:
+// The process that serves /var/run/docker.sock must work without the daemon too, so it accepts connections itself and hands them to
+// the daemon. It passes the file descriptor, so no data is copied and the audit log identifies the real client:
 //
 //	process                          daemon
 //	connect to the handoff socket ->
 //	a byte with the connection    ->
 //	                              <- a byte: the daemon serves it now
 //
-// Daemons of all later versions understand this.
+// All later versions of the daemon must support this protocol.
 
 // handoffTime bounds the exchange for one connection.
 const handoffTime = 5 * time.Second
@@ -45,7 +45,7 @@ func (h Handoff) Accept() (net.Conn, error) {
 		if err == nil {
 			return client, nil
 		}
-		// The other process ended, or keeps the connection since it waited too long.
+		// The other process exited, or timed out and serves the connection itself.
 	}
 }
 
@@ -68,8 +68,8 @@ func receive(from *net.UnixConn) (net.Conn, error) {
 	return client, nil
 }
 
-// Hand gives a client's connection to the daemon with the handoff socket at path. After an error the daemon does not serve the
-// connection. The caller closes its own copy in any case.
+// Hand passes a client's connection to the daemon through the handoff socket at path. On error, the daemon does not serve the
+// connection. The caller must close its own copy in either case.
 func Hand(client *net.UnixConn, path string) error {
 	to, err := net.DialUnix("unix", nil, unixAddr(path))
 	if err != nil {

@@ -26,7 +26,7 @@ import (
 //
 // Daemons of all later versions use this protocol, so it must not change.
 
-// KeeperCommand is the first argument with which a program has to call Keep, with the remaining arguments.
+// KeeperCommand is the subcommand that starts the keeper. The program must pass the remaining arguments to Keep.
 const KeeperCommand = "keep-socket"
 
 const (
@@ -38,7 +38,7 @@ const (
 	handover = 30 * time.Second
 )
 
-// These bytes accompany the socket. They tell whether its path still refers to it.
+// One of these bytes is sent with the socket. It indicates whether the path still refers to that socket.
 const current, replaced = 'y', 'n'
 
 func unixAddr(path string) *net.UnixAddr { return &net.UnixAddr{Name: path, Net: "unix"} }
@@ -118,7 +118,7 @@ func start(path string, l *net.UnixListener) error {
 	return nil
 }
 
-// kept is a socket that a keeper also holds. The keeper notices the end of the daemon by the connection.
+// kept is a socket that a keeper also holds. The keeper detects the daemon's exit when the connection closes.
 type kept struct {
 	*net.UnixListener
 	keeper *net.UnixConn
@@ -206,7 +206,8 @@ func (k keeper) run() error {
 	}
 }
 
-// await returns the connection of the next daemon. After k.restart, it refuses requests of the API's clients in the meantime.
+// await returns the connection of the next daemon. If none connects within k.restart, it serves errors to API clients while it
+// waits.
 func (k keeper) await() (*net.UnixConn, error) {
 	if err := k.control.SetDeadline(time.Now().Add(k.restart)); err != nil {
 		return nil, err
@@ -235,14 +236,14 @@ func (k keeper) await() (*net.UnixConn, error) {
 	return daemon, err
 }
 
-// turn ends a server when the socket's deadline has passed, without closing the socket.
+// turn is a listener that stops an http.Server when its deadline expires, without closing the socket.
 type turn struct{ *net.UnixListener }
 
 // Accept implements net.Listener.
 func (t turn) Accept() (net.Conn, error) {
 	c, err := t.UnixListener.AcceptUnix()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return nil, http.ErrServerClosed // the server would retry after the original error
+		return nil, http.ErrServerClosed // the server would retry on a timeout error
 	}
 	return c, err
 }
@@ -271,7 +272,7 @@ func (k keeper) pass(daemon *net.UnixConn, word byte) error {
 // copyOf returns a duplicate of a socket's file descriptor. l.File would make the socket blocking for all processes that have it.
 func copyOf(l *net.UnixListener) (*os.File, error) { return duplicate(l, l.Addr().String()) }
 
-// duplicate is copyOf for listeners and connections.
+// duplicate returns a duplicate of the file descriptor of a listener or connection. See copyOf.
 func duplicate(s syscall.Conn, name string) (*os.File, error) {
 	raw, err := s.SyscallConn()
 	if err != nil {
@@ -285,7 +286,7 @@ func duplicate(s syscall.Conn, name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// removeSame removes a file if it is still the same one.
+// removeSame removes path if it still refers to the file own.
 func removeSame(path string, own os.FileInfo) error {
 	if now, err := os.Stat(path); err != nil || !os.SameFile(own, now) {
 		return nil

@@ -1,14 +1,14 @@
 // Package sockets opens the sockets of the API: a unix socket, and TCP addresses (tcp.go).
 //
-// The file of the unix socket outlives the daemon. A container that mounts the socket has the file itself, not its path. If each
-// daemon created a new file, the container could no longer connect. A file refers only to the socket that was bound to it, so another
-// process has to hold that socket while no daemon runs, also after SIGKILL:
+// The unix socket's file outlives the daemon. A container that bind-mounts the socket holds the inode, not the path. If each daemon
+// created a new file, the container could no longer connect. A socket file cannot be bound again, so another process must hold the
+// socket while no daemon runs, even after SIGKILL:
 //
 //   - systemd, if meshd.socket is installed. It also starts the daemon for the first client.
 //   - Otherwise a separate process, the keeper (keeper.go). It would not be needed if containers mounted the whole directory, but
 //     programs expect the file /var/run/docker.sock.
 //
-// Clients that connect while the daemon starts wait in the socket's queue.
+// Clients that connect while the daemon starts wait in the listen backlog.
 package sockets
 
 import (

@@ -69,7 +69,7 @@ func TestSocketFromSystemd(t *testing.T) {
 	defer told.Close()
 	for _, name := range []string{"first", "second"} {
 		early := make(chan string)
-		go func() { early <- ask(t, path) }() // while nobody serves
+		go func() { early <- ask(t, path) }() // connects before the daemon starts
 		cmd := exec.Command("sh", "-c", `LISTEN_PID=$$ exec "$0" "$@"`, os.Args[0], daemonCommand, path, name)
 		cmd.Env = append(os.Environ(), "LISTEN_FDS=1", "NOTIFY_SOCKET="+notify)
 		cmd.ExtraFiles, cmd.Stderr = []*os.File{held}, t.Output()
@@ -181,7 +181,7 @@ func killKeepers(t *testing.T, path string) {
 			killed++
 		}
 	}
-	if killed != 2 { // one for each file that the test had them keep
+	if killed != 2 { // one for each socket file that the test created
 		t.Errorf("%d keepers ran, want 2", killed)
 	}
 }

@@ -126,7 +126,7 @@ func (t TLS) load() (*tls.Config, error) {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}, // HTTP/2 has no connection upgrades
 		Certificates: []tls.Certificate{cert}, ClientAuth: tls.RequireAnyClientCert, ClientCAs: pool,
-		// With RequireAndVerifyClientCert, a stranger's certificates could take much processor time.
+		// With RequireAndVerifyClientCert, an unauthenticated client's certificate chain could use a lot of CPU time.
 		VerifyConnection: func(cs tls.ConnectionState) error { return verifyClient(roots, cs.PeerCertificates) },
 	}, nil
 }
@@ -171,7 +171,7 @@ func (t TLS) Trusts(chain []*x509.Certificate) error {
 func (t TLS) server(log *slog.Logger) *tls.Config {
 	var mu sync.Mutex
 	var good *tls.Config
-	warn := rate.Sometimes{Interval: time.Minute} // since anybody may connect
+	warn := rate.Sometimes{Interval: time.Minute} // unauthenticated clients can trigger the warning
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		now, err := t.load()
 		mu.Lock()

@@ -106,7 +106,7 @@ func TestCAFileWithByteOrderMark(t *testing.T) {
 	}
 }
 
-// Package certs checks strangers' certificates with little processor time, but crypto/tls does not.
+// Package certs bounds the CPU time spent on untrusted certificate chains, but crypto/tls does not.
 func TestLongChainIsNotVerified(t *testing.T) {
 	served, err := tlsFiles(apiCA(t, "server"), "server").load()
 	if err != nil {
@@ -293,7 +293,7 @@ func exchange(t *testing.T, addr string, data []byte) string {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(5 * time.Second)); err != nil { // half of what a silent handshake may take
+	if err := c.SetDeadline(time.Now().Add(5 * time.Second)); err != nil { // half the server's handshake timeout
 		t.Fatal(err)
 	}
 	_, _ = c.Write(data)
