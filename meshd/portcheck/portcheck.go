@@ -1,4 +1,4 @@
-// Package portcheck tests whether other nodes reach a port that a node publishes, by having one of them connect to it.
+// Package portcheck tests whether a node's published port is reachable, by having another node connect to it.
 //
 // A worker sends a request to a manager, which connects only to the worker's own address. A manager may use any node.
 package portcheck
@@ -29,21 +29,21 @@ const (
 	NodePath = "/mesh/net/call"
 	// callsPerSecond and callsBurst limit the requests of each node.
 	callsPerSecond, callsBurst = 1, 10
-	// Timeout is the timeout of a connection. The node that sent the request must wait longer.
+	// Timeout limits the connection test. The requesting node must use a longer timeout.
 	Timeout = 3 * time.Second
 )
 
 type request struct {
 	Port uint16
-	// Word is the expected answer on the port, of wordLetters.
+	// Word is the token that the port is expected to send. It consists of wordLetters.
 	Word string
 }
 
-// wordLetters are the characters of words. With others, a node could ask for the greetings of well-known programs.
+// wordLetters are the characters allowed in a token. With others, a node could probe for the banners of well-known servers.
 const wordLetters = "abcdefghijklmnopqrstuvwxyz0123456789"
 
 type reply struct {
-	// Error is empty if the port answered.
+	// Error is empty if the port sent the expected token.
 	Error string
 }
 
@@ -55,7 +55,8 @@ func AskManager(ctx context.Context, c *rpc.Client, manager string, port uint16,
 	return r.Error, err
 }
 
-// AskNode has a node connect to an address, through the manager's tunnel to it. It returns the same as AskManager.
+// AskNode has a node connect to an address. The request goes through the manager's tunnel to that node. The results are as for
+// AskManager.
 func AskNode(ctx context.Context, nodes http.RoundTripper, node string, at netip.AddrPort, word string) (failure string, err error) {
 	var r reply
 	query := url.Values{"to": {at.String()}, "word": {word}}
@@ -90,7 +91,7 @@ func managerHandler(s *store.Store) http.HandlerFunc {
 		if err == nil && strings.Trim(req.Word, wordLetters) != "" {
 			err = rpc.Errorf(errdefs.ErrInvalidArgument, "the word of a call may have only lower-case letters and digits")
 		}
-		// Nodes choose their address. That of a node elsewhere must not lead to programs that only this machine may use.
+		// Nodes report their own address. A remote node must not use that to reach services that are local to this machine.
 		source, e := netip.ParseAddrPort(r.RemoteAddr)
 		if err == nil && ofThisMachine(addr) && (e != nil || !ofThisMachine(source.Addr())) {
 			err = rpc.Errorf(errdefs.ErrInvalidArgument, "other machines cannot reach the node's address %s", addr)
@@ -101,19 +102,19 @@ func managerHandler(s *store.Store) http.HandlerFunc {
 		}
 		out := call(r.Context(), netip.AddrPortFrom(addr, req.Port), req.Word)
 		if out.Error != "" && source.Addr().Unmap().WithZone("") != addr.WithZone("") {
-			out.Error = noAnswer // the address may be another machine's, whose ports are none of the node's business
+			out.Error = noAnswer // the address may belong to another host, so do not reveal the state of its ports
 		}
 		rpc.Reply(w, out)
 	}
 }
 
-// noAnswer is the failure of a call to an address from which the node did not connect.
+// noAnswer replaces the failure reason if the target address is not the source address of the request.
 const noAnswer = "the port does not answer"
 
-// ofThisMachine reports whether packets to an address stay on this machine. The kernel takes an unspecified address for a loopback one.
+// ofThisMachine reports whether an address is local to this machine. The kernel treats an unspecified address as loopback.
 func ofThisMachine(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
-	own, _ := net.InterfaceAddrs() // without them, the loopback ones remain
+	own, _ := net.InterfaceAddrs() // on error, loopback addresses are still recognized
 	return a.IsLoopback() || a.IsUnspecified() || slices.ContainsFunc(own, func(o net.Addr) bool {
 		p, err := netip.ParsePrefix(o.String())
 		return err == nil && p.Addr().Unmap() == a

@@ -48,7 +48,7 @@ func TestHandlers(t *testing.T) {
 		want     int
 	}{
 		{"worker", "127.0.0.2:999", request{at.Port(), "word"}, http.StatusOK},
-		{"worker", "192.0.2.1:999", request{at.Port(), "word"}, http.StatusBadRequest}, // another machine's loopback address
+		{"worker", "192.0.2.1:999", request{at.Port(), "word"}, http.StatusBadRequest}, // a remote node that claims a loopback address
 		{"unspecified", "192.0.2.1:999", request{at.Port(), "word"}, http.StatusBadRequest},
 		{"unknown", "127.0.0.2:999", request{at.Port(), "word"}, http.StatusBadRequest},
 		{"worker", "127.0.0.2:999", request{0, "word"}, http.StatusBadRequest},
@@ -77,7 +77,7 @@ func TestHandlers(t *testing.T) {
 	}
 }
 
-// A worker may state the address of another machine. The manager must not tell it which ports are open there.
+// A worker may claim another machine's address. The manager must not reveal which ports are open on that machine.
 func TestPortsOfOthersStaySecret(t *testing.T) {
 	open, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

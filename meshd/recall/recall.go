@@ -1,7 +1,7 @@
-// Package recall lets the manager of a restored swarm find the nodes that only know the addresses of former managers.
+// Package recall lets the manager of a restored swarm reconnect nodes that know only the addresses of the former managers.
 //
-// A node without managers listens on the control port, and the manager connects to it. Both sides check the other's certificate. The
-// manager sends its address, and the node then connects to that as to any other manager.
+// A node that has no manager listens on the control port, and the manager connects to it. Each side verifies the other's
+// certificate. The manager sends its address, and the node then connects to it as it would to any manager.
 //
 //	manager                                      node without a manager
 //	  TLS with its certificate  -------------->  a manager of this swarm?
@@ -27,18 +27,18 @@ import (
 )
 
 const (
-	// protocol identifies the messages during the TLS handshake.
+	// protocol is the ALPN protocol name.
 	protocol = "mesh-recall/1"
-	// callTimeout limits a call. Most nodes that are called do not listen.
+	// callTimeout is the timeout of a call. It is short because most of the called nodes are not listening.
 	callTimeout = 2 * time.Second
 	// maxAddress is the length of the longest address with a port and a newline.
 	maxAddress = 64
-	// maxCalls limits the calls that a node answers at the same time, and maxCallsPerSource those from one address. Anybody
-	// may connect, and must not keep a manager from calling.
+	// maxCalls and maxCallsPerSource limit concurrent incoming calls, in total and per source address. Unauthenticated clients can
+	// connect, and must not be able to lock out a manager.
 	maxCalls, maxCallsPerSource = 256, 8
 )
 
-// Call tells the node at an address that there is a manager at own.
+// Call connects to the node listening on at, and sends it the manager's address own.
 func Call(ctx context.Context, k *certs.Keeper, at, own netip.AddrPort) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -56,12 +56,12 @@ func Call(ctx context.Context, k *certs.Keeper, at, own netip.AddrPort) error {
 		return err
 	}
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		return err // the node refuses certificates after the handshake (TLS 1.3)
+		return err // in TLS 1.3, a rejected client certificate shows only after the handshake
 	}
 	return nil
 }
 
-// Listen answers calls at an address until ctx ends. It calls found with the address of each manager that calls.
+// Listen accepts calls on addr until ctx ends. It calls found with the node ID and address of each manager that calls.
 func Listen(ctx context.Context, k *certs.Keeper, addr string, found func(nodeID string, at netip.AddrPort)) error {
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
 	if err != nil {
@@ -96,7 +96,7 @@ func Listen(ctx context.Context, k *certs.Keeper, addr string, found func(nodeID
 	}
 }
 
-// answer returns the node ID and the address of the manager that calls.
+// answer authenticates the caller as a manager, and returns its node ID and address.
 func answer(raw net.Conn, k *certs.Keeper) (id string, at netip.AddrPort, err error) {
 	if err := raw.SetDeadline(time.Now().Add(callTimeout)); err != nil {
 		return "", at, err

@@ -43,7 +43,7 @@ func TestRecall(t *testing.T) {
 		"another worker":           certstest.Keeper(t, ca, t.TempDir(), "other", certs.RoleWorker),
 		"a manager of other swarm": certstest.Keeper(t, foreign, t.TempDir(), "foreign", certs.RoleManager),
 	} {
-		_ = Call(ctx, k, at, own) // it may notice that it is refused, or not
+		_ = Call(ctx, k, at, own) // the caller may or may not notice the rejection
 		select {
 		case got := <-found:
 			t.Errorf("%s was found as %s", name, got)
@@ -56,7 +56,7 @@ func TestRecall(t *testing.T) {
 	}
 }
 
-// A stranger who holds connections open does not keep a manager from calling.
+// An unauthenticated client that holds connections open does not lock out a manager.
 func TestStrangersLeaveRoom(t *testing.T) {
 	ca, err := certs.NewCA()
 	if err != nil {

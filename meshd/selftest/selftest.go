@@ -1,4 +1,5 @@
-// Package selftest tests this node's connections to other nodes and the network of its containers. Package doctor judges the results.
+// Package selftest tests this node's connectivity to other nodes, and its container networking. Package doctor evaluates the
+// results.
 package selftest
 
 import (
@@ -31,7 +32,7 @@ type Config struct {
 	Overlay   *overlay.Overlay
 	Runner    *runner.Runner
 	Datapath  dataplane.Datapath
-	// Balancer is the load balancer of this node, and the reason for choosing it.
+	// Balancer describes this node's load balancer and why it was chosen.
 	Balancer string
 	// StateDir is where meshd keeps its state.
 	StateDir string
@@ -39,18 +40,18 @@ type Config struct {
 	Engine string
 	// Ports are this node's ports outside of a swarm. The gossip port is the same in a swarm.
 	Ports ports.Ports
-	// BesideSwarm says that the engine may be in a Docker swarm.
+	// BesideSwarm is set if the engine may be in a Docker swarm.
 	BesideSwarm bool
 	// PublishOn has the meaning of plan.Input.PublishOn.
 	PublishOn string
 	Logger    *slog.Logger
 }
 
-// Examiner examines this node. It implements api.Examiner.
+// Examiner runs the self-tests of this node. It implements api.Examiner.
 type Examiner struct {
 	cfg Config
 	log *slog.Logger
-	// ctx ends with the daemon. A trial outlives the request that started it, since others may wait for it.
+	// ctx ends with the daemon. A trial outlives the request that started it, since other requests may share its result.
 	ctx context.Context
 	// trials allows one trial at a time; see trial.go.
 	trials singleflight.Group

@@ -34,8 +34,8 @@ import (
 const (
 	// trialTime is the timeout of a trial without the removal of its container. tryTime is the timeout of each test.
 	trialTime, tryTime = 10 * time.Second, portcheck.Timeout + time.Second
-	// leastTrialPort and trialPorts are the start and the size of the range of published ports. It is below the ports that
-	// managers assign, and below those that the kernel assigns to clients.
+	// leastTrialPort and trialPorts are the start and size of the range from which a trial picks its published port. The range is
+	// below the ports that managers assign and below the kernel's ephemeral ports.
 	leastTrialPort, trialPorts = 20_000, 10_000
 )
 
@@ -64,7 +64,7 @@ func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
 
 // trial runs the tests in a new container, and the same ones on the machine.
 func (e *Examiner) trial(ctx context.Context, n *node.Node) (t doctor.Trial, err error) {
-	if err := e.cfg.Runner.RemoveHelpers(ctx); err != nil { // they are left if a daemon was killed
+	if err := e.cfg.Runner.RemoveHelpers(ctx); err != nil { // left over if the daemon was killed
 		t.Engineless = errdefs.IsUnavailable(err)
 		return t, err
 	}
@@ -150,7 +150,7 @@ func tryMachine(ctx context.Context, t *doctor.Trial) {
 		t.Reached, err = doctor.Reach(ctx, t.Beyond)
 		t.NoWay = errors.Is(err, doctor.ErrNoWay)
 	}
-	_ = all.Wait() // it is always nil
+	_ = all.Wait() // always nil
 	for i, s := range t.Servers {
 		if silent[i] {
 			t.Silent = append(t.Silent, s)
@@ -188,7 +188,7 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 	if others {
 		t.Calls = e.beCalled(ctx, n, t.Published, word)
 	}
-	_ = all.Wait() // it is always nil
+	_ = all.Wait() // always nil
 }
 
 // awaitPort waits for a view with the task's published port, and reports whether there was one in time.
@@ -247,17 +247,17 @@ func resolverAt(v observe.View) netip.AddrPort {
 	return v.Desired.DNS.Listen[0]
 }
 
-// beyond returns machines that should answer a container with these addresses: this machine's default gateways and name
-// servers. IPv6 gateways are left out, since containers cannot use their link-local addresses.
+// beyond returns the external hosts that a container with the addresses in from should be able to reach: this machine's default
+// gateways and name servers. It omits link-local IPv6 addresses, which containers cannot use.
 func beyond(servers []netip.AddrPort, from []netip.Prefix) []netip.Addr {
-	out, _ := overlay.DefaultGateways() // after an error, there may still be name servers
+	out, _ := overlay.DefaultGateways() // on error, use the name servers alone
 	for _, s := range servers {
 		if !slices.Contains(out, s.Addr()) {
 			out = append(out, s.Addr())
 		}
 	}
 	own := map[netip.Addr]bool{}
-	addrs, _ := net.InterfaceAddrs() // after an error, the machine itself may answer
+	addrs, _ := net.InterfaceAddrs() // on error, the result may include local addresses
 	for _, a := range addrs {
 		if p, err := netip.ParsePrefix(a.String()); err == nil {
 			own[p.Addr()] = true

@@ -14,11 +14,11 @@ import (
 	"github.com/meshd/meshd/overlay"
 )
 
-// lookAtWays is how long nodes test the connections between them, all at the same time. It is also the timeout for a peer's
-// port.
+// lookAtWays is the duration of the connectivity test, which all nodes run at the same time. It is also the timeout for connecting
+// to a peer's port.
 const lookAtWays = 2500 * time.Millisecond
 
-// ways tests the connections to all other nodes.
+// ways tests connectivity to all other nodes.
 func (e *Examiner) ways(ctx context.Context, n *node.Node) ([]doctor.Way, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookAtWays)
 	defer cancel()
