@@ -12,15 +12,14 @@ import (
 )
 
 const (
-	// clientAnswers is the number of answers in the map for one client, so that a client with many
-	// questions leaves room for others.
+	// clientAnswers limits the cached answers per client, so that one client cannot fill the map.
 	clientAnswers = 32
-	// renewAfter limits how long a client that has reached clientAnswers gets no further ones. What is still
-	// asked for returns with the next queries.
+	// renewAfter is the age of a generation after which a client at its limit causes the cache to be cleared. Answers that are
+	// still in use are cached again by the next queries.
 	renewAfter = time.Minute
-	// removeAfter is the time after which nothing in the kernel can be using an invalid answer.
+	// removeAfter is the grace period after which no running BPF program can still be reading an invalidated answer.
 	removeAfter = time.Second
-	// removeAtOnce is the number of invalid answers that one Put removes.
+	// removeAtOnce is the maximum number of invalidated answers that one Put removes.
 	removeAtOnce = 64
 )
 
@@ -45,17 +44,18 @@ type (
 	}
 )
 
-// Answers is a dns.Offload. Its methods may not be called concurrently, except Answered.
+// Answers is an in-kernel cache of DNS responses that implements dns.Offload. Except for Answered, its methods must not be called
+// concurrently.
 type Answers struct {
 	objects    answerObjects
 	now        func() time.Time
 	generation uint32
-	// began is the time of the first answer of this generation.
+	// began is when the first answer of this generation was stored.
 	began time.Time
-	// valid are the answers of this generation, and clients their number by client.
+	// valid holds the map keys of this generation, and clients counts them per client.
 	valid   []query
 	clients map[[4]byte]int
-	// invalid are the answers of former generations, the oldest first.
+	// invalid holds the entries of earlier generations, oldest first.
 	invalid []invalidAnswer
 }
 
@@ -64,8 +64,8 @@ type invalidAnswer struct {
 	since time.Time
 }
 
-// New loads the program. hooks is the path of the overlay's pinned program array, through which the program passes
-// on other queries.
+// New loads the program. hooks is the path of the overlay's pinned program array, through which the program tail-calls for packets
+// that it does not answer.
 func New(hooks string) (*Answers, error) {
 	if err := rlimit.RemoveMemlock(); err != nil {
 		return nil, fmt.Errorf("allow memory for maps: %w", err)
@@ -115,7 +115,7 @@ func (a *Answers) Put(server, client netip.Addr, asked, answered []byte) error {
 	q.Length, v.Length = uint16(copy(q.Message[:], asked[idSize:])), uint16(copy(v.Message[:], answered[idSize:]))
 	err := a.objects.Answers.Update(&q, &v, ebpf.UpdateNoExist)
 	if errors.Is(err, ebpf.ErrKeyExist) || errors.Is(err, unix.E2BIG) {
-		return nil // another socket's goroutine was first, or the map is full
+		return nil // another socket's goroutine stored it first, or the map is full
 	}
 	if err != nil {
 		return fmt.Errorf("store DNS answer: %w", err)
@@ -128,13 +128,13 @@ func (a *Answers) Put(server, client netip.Addr, asked, answered []byte) error {
 	return nil
 }
 
-// Clear invalidates all answers. None is given after it has returned.
+// Clear invalidates all answers. The kernel serves none of them after Clear returns.
 func (a *Answers) Clear() {
 	if len(a.valid) == 0 {
 		return
 	}
 	a.generation++
-	_ = a.objects.Generation.Set(a.generation) // writes to shared memory, as New has tried
+	_ = a.objects.Generation.Set(a.generation) // a write to shared memory, which New has shown to work
 	now := a.now()
 	for _, q := range a.valid {
 		a.invalid = append(a.invalid, invalidAnswer{q, now})
@@ -143,7 +143,7 @@ func (a *Answers) Clear() {
 	clear(a.clients)
 }
 
-// removeInvalid removes answers of former generations from the map, some at a time.
+// removeInvalid deletes up to removeAtOnce answers of earlier generations from the map.
 func (a *Answers) removeInvalid(now time.Time) error {
 	for range removeAtOnce {
 		if len(a.invalid) == 0 || now.Sub(a.invalid[0].since) < removeAfter {
@@ -157,7 +157,7 @@ func (a *Answers) removeInvalid(now time.Time) error {
 	return nil
 }
 
-// Answered returns the number of answers by response code.
+// Answered returns the number of queries answered in the kernel, by response code.
 func (a *Answers) Answered() ([16]uint64, error) {
 	var out [16]uint64
 	for code := range out {

@@ -72,7 +72,7 @@ func packet(from, to netip.Addr, fromPort, toPort uint16, message []byte) []byte
 	return append(append(p, 0, 0), message...)
 }
 
-// run returns what the program makes of a packet.
+// run runs the program on a packet, and returns its verdict and output.
 func (a *Answers) run(t *testing.T, in []byte) (verdict uint32, out []byte) {
 	t.Helper()
 	out = make([]byte, len(in)+512)
@@ -158,7 +158,7 @@ func TestOtherPacketsArePassedOn(t *testing.T) {
 	}
 }
 
-// gives reports whether a query is answered.
+// gives reports whether the program answers a query.
 func (a *Answers) gives(t *testing.T, client netip.Addr, question string) bool {
 	t.Helper()
 	server, _ := addrs()
@@ -203,7 +203,7 @@ func (a *Answers) entries(t *testing.T) int {
 	return n
 }
 
-// A client with many questions leaves room for others, and gets its newest ones answered again later.
+// A client with many queries leaves room for others. Its new queries are cached again after renewAfter.
 func TestClientsHaveShares(t *testing.T) {
 	a := newAnswers(t)
 	now := time.Now()

@@ -1,12 +1,12 @@
-// Package ebpf answers DNS queries that containers repeat in the kernel, where the container's packet arrives.
-// That costs a fraction of waking the resolver.
+// Package ebpf answers repeated DNS queries from containers in the kernel, at the point where the container's packet arrives. That
+// costs a fraction of waking the resolver.
 //
-// The program (bpf/answer.c) is called by the overlay's guard. It does not know the rules of DNS: package dns
-// decides what an answer is, and that it is the same for each such query. Answers stores it with the whole query.
-// Only an identical query gets it, apart from the message's ID.
+// The overlay's guard calls the program (bpf/answer.c). The program does not interpret DNS. Package dns builds each response and
+// decides whether it can be cached. Answers stores it, keyed by the whole query, so it matches only queries that are identical
+// apart from the message ID.
 //
-// Answers belong to a generation. Clear begins the next one, so that no earlier answer is given any more, whether
-// or not it has already been removed from the map.
+// Answers belong to a generation. Clear starts a new one, which invalidates all earlier answers even while they are still in the
+// map.
 //
 // Nothing is pinned, so the kernel stops answering when this process ends.
 package ebpf

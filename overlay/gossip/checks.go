@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// check checks whether a machine answers by TCP, and whether its daemon answers by UDP. unanswered says that somebody did not get an answer
-// lately. Then others hear of it, too, if this node gets none at once.
+// check probes a machine over TCP with sign, pings its daemon over UDP, and sends the result to the loop. unanswered is set if the
+// node recently missed a probe. In that case, check also notifies other nodes unless the first attempt succeeds promptly.
 func (g *Gossip) check(ctx context.Context, m Member, sign func(context.Context, netip.AddrPort) bool, unanswered bool) {
 	tctx, end := context.WithTimeout(ctx, checkTime)
 	defer end()

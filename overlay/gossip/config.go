@@ -18,24 +18,24 @@ var ErrKey = errors.New("gossip: key has the wrong length")
 // Config configures a Gossip. NodeID and Addr are required.
 type Config struct {
 	NodeID string
-	// Addr is where this node listens, and what it announces to others.
+	// Addr is the address that this node listens on and advertises.
 	Addr netip.AddrPort
-	// Reach reports whether the machine at addr answers within ctx, even if it refuses the connection. The
-	// default is a TCP connection.
+	// Reach reports whether the machine at addr responds before ctx ends. A refused connection counts as a response. The default
+	// opens a TCP connection.
 	Reach  func(ctx context.Context, addr netip.AddrPort) bool
 	Logger *slog.Logger
 
-	tune func(*memberlist.Config) // tests measure other timers
+	tune func(*memberlist.Config) // lets tests change memberlist's timers
 }
 
 // Member is a node of the cluster, as the managers list it.
 type Member struct {
 	ID string
-	// Addr is the address of its gossip.
+	// Addr is the node's gossip address.
 	Addr netip.AddrPort
-	// GivenUp says that the managers already consider the node down.
+	// GivenUp is set if the managers already consider the node down.
 	GivenUp bool
-	// Leaving says that the managers know that the node is shutting down, so that its silence is expected.
+	// Leaving is set if the managers know that the node is shutting down, so that it is expected to stop responding.
 	Leaving bool
 }
 

@@ -12,13 +12,13 @@ import (
 type result struct {
 	id     string
 	silent bool
-	// heard says that the node's daemon answered by UDP. If the machine is silent all the same, its TCP port is blocked.
+	// heard is set if the node's daemon replied over UDP. If silent is also set, the node's TCP port is blocked.
 	heard bool
-	// port is set if the check was whether a node has closed its port.
+	// port is set only by checkPort.
 	port portState
 }
 
-// reach tries a TCP connection. Whether the peer accepts or refuses it, its kernel answered.
+// reach reports whether the peer's kernel responds to a TCP connection attempt, by accepting or refusing it.
 func reach(ctx context.Context, addr netip.AddrPort) bool {
 	err := connect(ctx, addr)
 	return err == nil || errors.Is(err, unix.ECONNREFUSED)

@@ -1,29 +1,27 @@
-// Package gossip detects which nodes cannot be reached right now. It knows nothing of networks or endpoints,
-// which only managers define. Its result has one use: this node immediately removes a dead node's endpoints
-// from its load balancers and names, without asking a manager, and adds them again when the node returns.
+// Package gossip detects which nodes are currently unreachable. It knows nothing of networks or endpoints, which only managers
+// define. Its result has one use: this node immediately removes a dead node's endpoints from its load balancers and DNS, without
+// asking a manager, and restores them when the node returns.
 //
-// Each node watches the two that follow it in the order of IDs: four times a second it begins a TCP connection to
-// their port, which only their kernel notices (watch.go, prober.go). The cost per node does not grow with the cluster.
-// If a machine does not answer, its watchers tell others, all check it themselves, and those that get no answer
-// either pass that on. What matters is the machine, not its daemon: containers and the data path in the kernel
-// continue while the daemon restarts or gets no CPU time. So the kernel's answer counts, whether it accepts or
-// refuses the connection, and a machine without one for about a second counts as down.
+// Each node watches the next two in ID order. The two watchers of a node take turns, so that it is probed twice a second. A probe
+// is a TCP handshake that only the peer's kernel notices (watch.go, prober.go). The cost per node does not grow with the cluster.
+// If a machine misses a probe, its watcher notifies other nodes. Each of them checks the machine itself, and passes the report on
+// if it gets no response either. Probes test the machine, not its daemon, because containers and the kernel data path keep working
+// while the daemon restarts or is starved of CPU. Both an accepted and a refused connection count as a response. A machine that
+// does not respond for about a second is considered down.
 //
-// Memberlist (SWIM) tells which nodes take part, and carries these messages. It also watches the daemons, slowly, and
-// hears from nodes of earlier versions, which find dead nodes by its means only. So this node checks each node that
-// memberlist considers dead, too. All packets are encrypted (AES-256-GCM) with keys that managers give to members
-// only (SetKeys). Nothing listens before the first key. Seeds are the nodes that the managers list.
+// Memberlist (SWIM) tracks membership and carries these reports. It also probes the daemons, at a low rate, and interoperates with
+// nodes of earlier versions, which detect failures through memberlist only. This node therefore also checks each node that
+// memberlist considers dead. All packets are encrypted (AES-256-GCM) with keys that managers give only to members (SetKeys). No
+// port is opened before the first key arrives. The seeds are the nodes that the managers list.
 //
 // Nodes whose port never accepted a connection from this node count as alive, since a filter or NAT may block
 // the port. If most nodes seem dead at once, none are taken out of service (down.go).
 //
-// A node that shuts down announces that (Leave), and counts as down although its machine answers. Since any
-// member could announce it for any other, it is accepted only if the node has also closed its TCP port
-// (leaver.go).
+// A node that shuts down announces it (Leave), and is considered down although its machine still responds. Any member could forge
+// the announcement, so it is accepted only if the node has also closed its TCP port (leaver.go).
 //
-// Other machines can reach the port. So transport.go limits what they cost before they have proved that they
-// have a key (gate.go has the limits), and message.go rejects messages that memberlist could not process
-// safely, also from members.
+// Non-members can reach the port, so transport.go limits the resources that unauthenticated senders can use (gate.go has the
+// limits). message.go rejects messages that memberlist could not process safely, even from members.
 //
 // | goroutine           | owns                                       | ends                  |
 // |---------------------|--------------------------------------------|-----------------------|
@@ -35,6 +33,6 @@
 // | accept, receive     | the TCP and the UDP socket                 | Shutdown, within Run  |
 // | memberlist's own    | probes, streams                            | Shutdown, within Run  |
 //
-// Gossip.mu is a leaf lock. Memberlist calls its delegates under its own locks. Ours only wake the loop, which
-// then reads the list.
+// Gossip.mu is a leaf lock. Memberlist calls delegates under its own locks, so this package's delegates never call back into it.
+// They wake the loop, which then reads the member list.
 package gossip

@@ -4,31 +4,31 @@ import "time"
 
 // suspect is a node that did not answer a probe, that memberlist considers dead, or that has not been reached yet.
 type suspect struct {
-	// unanswered says that it did not answer somebody, and has not been checked since.
+	// unanswered is set if the node missed a probe, from this node or another, and has not been checked since.
 	unanswered bool
-	// silent says that the machine did not answer the last check, although it used to.
+	// silent is set if the machine was reachable before but did not respond to the last check.
 	silent bool
 	// since is when the machine became silent.
 	since time.Time
-	// alive says that memberlist considers it alive all the same.
+	// alive is set if memberlist considers the node alive.
 	alive bool
-	// checking says that a check is running.
+	// checking is set while a check is running.
 	checking bool
 	// due is the time of the next check.
 	due time.Time
-	// failed counts the checks in a row that said nothing: without an answer of the machine, though its daemon answered, or it never did.
+	// failed counts consecutive inconclusive checks: the TCP probe failed, but the daemon replied over UDP or the port was never
+	// reachable.
 	failed int
 }
 
 // downNodes returns the members to take out of service: those that are silent, and those that left. last is
 // its previous result.
 //
-// If more than half of the others seem dead at once, the cause is probably this node: its cable, its firewall,
-// or lack of CPU time. To take them out of service would leave this node without any backend, for no gain. If
-// this node is cut off it cannot reach them either way, and if only gossip fails they still serve. So no more
-// nodes are added then, and only the managers, which use another connection, can take nodes out of service.
-// Nodes that managers already consider down, and those that shut down, say nothing about this node and do not
-// count.
+// If more than half of the other nodes seem dead at once, the fault is probably local: a cable, a firewall or CPU starvation.
+// Taking them out of service would leave this node without backends, for no gain. If this node is cut off, it cannot reach them
+// anyway, and if only gossip fails, they still serve. In that case no more silent nodes are added, and only the managers, which use
+// a separate connection, can take them out of service. Nodes that the managers consider down and nodes that are shutting down are
+// no evidence of a local fault, and are not counted.
 func downNodes(self string, members []Member, suspects map[string]suspect, left, last map[string]bool) map[string]bool {
 	others, silent := 0, 0
 	out := map[string]bool{}
@@ -68,7 +68,7 @@ type missingWarning struct {
 // warnAfter is how long nodes may be missing before that is logged. Managers notice dead nodes much sooner.
 const warnAfter = 30 * time.Second
 
-// due reports whether to log a warning now. It does so once for a period in which nodes were always missing.
+// due reports whether to log a warning now. It returns true once per uninterrupted period with missing nodes.
 func (w *missingWarning) due(missing int, now time.Time) bool {
 	if missing == 0 {
 		*w = missingWarning{}

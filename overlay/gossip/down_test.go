@@ -118,7 +118,8 @@ func TestOnlyReachedNodesCanBeDown(t *testing.T) {
 	}
 }
 
-// A node is down as soon as nobody hears of it, but not for good if others do.
+// An unresponsive node is down at once. If memberlist still considers it alive after blockedAfter, its port is treated as blocked
+// and the node returns to service.
 func TestSilentNodeThatTakesPart(t *testing.T) {
 	now := time.Now()
 	s := &view{reached: set("a"), suspects: map[string]suspect{}, leavers: map[string]leaver{}}
@@ -159,8 +160,7 @@ func TestRecord(t *testing.T) {
 	}
 }
 
-// A member that reports all others as dead, whenever they refute it, must not cause unlimited checks.
-// A busy machine may miss the first check. Its death cannot be noticed before one succeeds.
+// A busy machine may miss the first check. Checks are retried soon, because its failure cannot be detected until one has succeeded.
 func TestFirstChecksAreRepeatedSoon(t *testing.T) {
 	now := time.Now()
 	s := view{suspects: map[string]suspect{"a": {alive: true}}, reached: map[string]bool{}, leavers: map[string]leaver{}}
@@ -213,7 +213,7 @@ func TestMissingWarning(t *testing.T) {
 		{warnAfter - 1, 1, false},
 		{warnAfter, 1, true},
 		{2 * warnAfter, 1, false},
-		{2 * warnAfter, 0, false}, // all there
+		{2 * warnAfter, 0, false}, // none missing
 		{2 * warnAfter, 1, false},
 		{3*warnAfter - 1, 1, false},
 		{3 * warnAfter, 1, true},

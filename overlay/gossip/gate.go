@@ -10,12 +10,11 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Limits of what other machines may request from this node's gossip. They grow with the cluster where
-// legitimate use does, so that they need no configuration.
+// Limits on the resources that other machines can make this node's gossip use. They scale with the cluster where legitimate use
+// does, so that they need no configuration.
 const (
-	// maxMemberStreams is the number of open TCP streams from members' addresses, and maxPerMember of those
-	// from one address. Memberlist itself serves 128 exchanges of state at a time. Several members may share
-	// an address behind NAT.
+	// maxMemberStreams limits the open TCP streams from all members' addresses, and maxPerMember those from one address. Memberlist
+	// itself serves 128 concurrent state exchanges. Several members may share an address behind NAT.
 	maxMemberStreams, maxPerMember = 256, 64
 	// maxOtherStreams and maxPerOther are the same limits for all other addresses. They are not zero, since a
 	// member may connect from another address than the one it announces.
@@ -27,8 +26,8 @@ const (
 	// maxUnlisted is the number of nodes that gossip may introduce before the managers
 	// have listed them.
 	maxUnlisted = 1024
-	// forgotten is how long after a node's death memberlist has certainly removed it. It checks all nodes once
-	// per round.
+	// forgotten is the time after a node's death by which memberlist has certainly removed it. Memberlist reaps dead nodes once per
+	// probe round.
 	forgotten = 15 * time.Minute
 	// maxName and maxMeta limit a node's name and metadata in bytes. With them the state of maxUnlisted nodes
 	// is smaller than baseMessage. IDs have 25 bytes, and watchingMeta 8.
@@ -69,7 +68,7 @@ func (g *gate) list(members []Member) {
 	maps.DeleteFunc(g.unlisted, func(id string, _ time.Time) bool { return ids[id] })
 }
 
-// enter counts a new stream. If ok, the caller calls leave when the stream is closed.
+// enter admits a new stream if the limits allow it. If ok, the caller must call leave when the stream is closed.
 func (g *gate) enter(from netip.Addr) (leave func(), ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -106,8 +105,8 @@ func (g *gate) maxMessage() int {
 	return baseMessage + perMember*len(g.ids)
 }
 
-// validNode reports whether a node of this program could have the description n. Memberlist stops all
-// exchanges of state if a single node has other versions, and never removes a node without an address.
+// validNode reports whether n could describe a meshd node. Memberlist stops all state exchanges if a single node has incompatible
+// protocol versions, and never removes a node without an address.
 func validNode(n *memberlist.Node) bool {
 	supported := n.PMin <= version && n.PCur == version && version <= n.PMax && n.DMin == 0 && n.DCur == 0
 	_, addressed := netip.AddrFromSlice(n.Addr)
@@ -125,7 +124,7 @@ func (g *gate) NotifyAlive(n *memberlist.Node) error {
 		return nil
 	}
 	if _, known := g.unlisted[n.Name]; known {
-		return nil // the message may be an old one of a dead node. joined is called if it is alive
+		return nil // may be a stale message about a dead node; joined is called if the node is alive
 	}
 	if len(g.unlisted) >= maxUnlisted {
 		maps.DeleteFunc(g.unlisted, func(_ string, left time.Time) bool { return !left.IsZero() && time.Since(left) > forgotten })

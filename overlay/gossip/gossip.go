@@ -20,14 +20,14 @@ type Gossip struct {
 	cfg     Config
 	log     *slog.Logger
 	wake    chan struct{} // wakes loop
-	joinNow chan struct{} // makes join start again without a pause
+	joinNow chan struct{} // resets the backoff of join
 	changes chan struct{}
-	news    chan struct{} // makes spread send news
+	news    chan struct{} // wakes spread
 	results chan result
 	gate    *gate
-	// events limits log messages about nodes, and checks the connections that check them.
+	// events rate-limits log messages about nodes, and checks rate-limits the checks of nodes.
 	events, checks *rate.Limiter
-	// leaving says that this node is shutting down.
+	// leaving is set once this node is shutting down.
 	leaving atomic.Bool
 	// open returns the prober of a machine.
 	open func(netip.AddrPort) (prober, error)
@@ -36,11 +36,11 @@ type Gossip struct {
 	keys    [][]byte
 	members []Member
 	list    *memberlist.Memberlist // nil before the first key
-	port    *transport             // of list
+	port    *transport             // the transport of list
 	openErr error                  // why list is nil although there are keys
 	alive   map[string]bool
 	down    map[string]bool
-	// watched are the members that this node probes, and unanswered those to check because somebody got no answer.
+	// watched are the members that this node probes. unanswered are the members to check because they missed a probe.
 	watched    []Member
 	unanswered map[string]bool
 }
@@ -106,8 +106,8 @@ func (g *Gossip) Down() map[string]bool {
 	return maps.Clone(g.down)
 }
 
-// Leave announces that this node is shutting down, so that others take it out of service at once. It returns
-// when they have probably heard. The node continues to watch the others.
+// Leave announces that this node is shutting down, so that other nodes take it out of service at once. It returns once the
+// announcement has been broadcast, or after leaveTimeout. The node continues to watch the others.
 func (g *Gossip) Leave() error {
 	g.leaving.Store(true)
 	g.mu.Lock()
@@ -116,21 +116,21 @@ func (g *Gossip) Leave() error {
 	if list == nil {
 		return nil // no node knows this one
 	}
-	port.refuseStreams() // which confirms the announcement
+	port.refuseStreams() // peers accept the announcement only if the port is closed
 	if err := list.UpdateNode(leaveTimeout); err != nil {
 		return fmt.Errorf("gossip: announce that this node leaves: %w", err)
 	}
 	return nil
 }
 
-// Alive returns the nodes that take part and can be reached, including this one. It is empty before Run.
+// Alive returns the gossip members that this node has reached, including itself. It is empty before Run.
 func (g *Gossip) Alive() map[string]bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return maps.Clone(g.alive)
 }
 
-// Trouble returns why gossip does not run, for example because another program uses its port, or nil.
+// Trouble returns the error that keeps gossip from running, such as a port in use, or nil.
 func (g *Gossip) Trouble() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

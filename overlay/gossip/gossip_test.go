@@ -98,7 +98,7 @@ func TestReach(t *testing.T) {
 	}
 }
 
-// A node that loses most others at once must blame itself.
+// A node that loses most of its peers at once must assume that the fault is its own.
 func TestMostNodesLostAtOnce(t *testing.T) {
 	c := newCluster(t, 5)
 	c.tune = quick

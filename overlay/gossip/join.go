@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// The pauses of join, and how many nodes it contacts at a time.
+// The backoff of join, and how many nodes it contacts per round.
 const (
 	firstJoinPause  = 50 * time.Millisecond
 	joinPauseFactor = 2
@@ -59,7 +59,7 @@ func (g *Gossip) join(ctx context.Context) error {
 func (g *Gossip) joinSome(ctx context.Context, list *memberlist.Memberlist, missing []Member) {
 	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	for _, m := range missing[:min(joinsAtOnce, len(missing))] {
-		// Memberlist's own connections end only by timeout. So first check that the machine answers.
+		// Memberlist's connection attempts cannot be canceled, so first check that the machine responds.
 		tctx, cancel := context.WithTimeout(ctx, connectTimeout)
 		there := g.cfg.Reach(tctx, m.Addr)
 		cancel()

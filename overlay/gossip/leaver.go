@@ -4,31 +4,31 @@ import (
 	"time"
 )
 
-// leaver is a node that has announced that it leaves. Any member can announce that for any other, and with the
-// highest incarnation the node could never refute it. So it counts only if the node's port is closed too,
-// which Leave does.
+// leaver tracks a node's announcement that it is leaving. Any member can forge such an announcement, and with the highest
+// incarnation number the node could never refute it. It therefore counts only if the node's port is also closed, as it is after
+// Leave.
 type leaver struct {
-	// announced says that the node's metadata says so, or did when it last took part.
+	// announced is set if the node's last known metadata is leavingMeta.
 	announced bool
-	// closed says that its port refused the last check, and has accepted no connection since.
+	// closed is set if the node's port refused a check and has accepted no connection since.
 	closed bool
-	// checking says that a check is running.
+	// checking is set while a check is running.
 	checking bool
 	// due is the time of the next check. Contradictory announcements do not change it.
 	due time.Time
 }
 
-// left reports whether the node has shut down. That remains so until it returns.
+// left reports whether the node has shut down. It stays true until the node returns.
 func (l leaver) left() bool { return l.announced && l.closed }
 
-// hear processes the metadata of a node that takes part.
+// hear records whether the metadata of a live member announces that it is leaving.
 func (l leaver) hear(leaves bool) leaver {
 	l.announced, l.closed = leaves, leaves && l.closed
 	return l
 }
 
-// record processes the state of the node's port. reached says whether the port ever accepted a connection from
-// this node. If not, a filter may block it.
+// record applies the result of a port check. reached is set if the port has ever accepted a connection from this node. Otherwise a
+// refusal may come from a firewall.
 func (l leaver) record(p portState, reached bool, now time.Time) leaver {
 	switch {
 	case p == portOpen:

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Run takes part until ctx ends. It does not announce that, since the node's containers continue to serve
-// after the daemon stops.
+// Run runs failure detection until ctx ends. It does not announce a leave when it stops, since the node's containers keep serving
+// without the daemon.
 func (g *Gossip) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	var checks errgroup.Group
@@ -33,10 +33,10 @@ func (g *Gossip) Run(ctx context.Context) error {
 // view is the loop's knowledge of the other nodes, by node ID.
 type view struct {
 	ring *memberlist.Keyring
-	// reached are the nodes whose port has accepted a connection from this node. If a filter or NAT blocks the
-	// port, silence means nothing.
+	// reached are the nodes whose port has accepted a connection from this node. For other nodes a timeout means nothing, since a
+	// firewall or NAT may block the port.
 	reached map[string]bool
-	// suspects are the nodes that memberlist considers dead, and those that have not been reached yet.
+	// suspects are the nodes that need checking; see suspect.
 	suspects map[string]suspect
 	leavers  map[string]leaver
 	down     map[string]bool
@@ -163,10 +163,10 @@ func (s *view) record(r result, now time.Time) {
 			d.silent, d.since = true, now
 		}
 		d.due = now.Add(recheckSilent)
-		if d.alive { // perhaps it was away for a moment only
+		if d.alive { // the outage may have been brief
 			d.due = now.Add(recheckResponsive)
 		}
-	default: // its port is blocked, or the machine was only too busy to answer in time. Until it has, its death would not be noticed
+	default: // the port is blocked, or the machine was too busy to respond; its failure cannot be detected until it has responded
 		d.silent, d.due = false, now.Add(min(recheckClosed, recheckResponsive<<d.failed))
 		d.failed = min(d.failed+1, 8)
 		if lost || d.failed >= blockedChecks {
@@ -176,8 +176,7 @@ func (s *view) record(r result, now time.Time) {
 	s.suspects[r.id] = d
 }
 
-// observe updates the view from memberlist: alive are the nodes that take part, leaving those of them that
-// announce that they leave.
+// observe updates the view from memberlist. alive are the live members, and leaving are those of them that announce a leave.
 func (s *view) observe(self string, members []Member, alive, leaving map[string]bool) {
 	listed := map[string]bool{}
 	for _, m := range members {
@@ -205,7 +204,7 @@ func (s *view) observe(self string, members []Member, alive, leaving map[string]
 	maps.DeleteFunc(s.suspects, func(id string, _ suspect) bool { return !listed[id] })
 }
 
-// checkUnanswered has members checked at once that did not answer somebody. If a node was never reached, that means nothing.
+// checkUnanswered schedules an immediate check of members that missed a probe. It ignores nodes that this node has never reached.
 func (s *view) checkUnanswered(ids map[string]bool) {
 	for id := range ids {
 		if d := s.suspects[id]; s.reached[id] && !d.silent && !d.unanswered {
@@ -215,7 +214,7 @@ func (s *view) checkUnanswered(ids map[string]bool) {
 	}
 }
 
-// answering returns the nodes whose silence would mean that their machine is dead.
+// answering returns the nodes that are worth probing: those that have been reached, and are neither silent nor shut down.
 func (s *view) answering() map[string]bool {
 	out := map[string]bool{}
 	for id := range s.reached {

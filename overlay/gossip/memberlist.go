@@ -22,7 +22,7 @@ func (g *Gossip) config(ring *memberlist.Keyring) *memberlist.Config {
 	c.Keyring = ring
 	c.ProbeInterval, c.ProbeTimeout = probeInterval, probeTimeout
 	c.GossipInterval, c.GossipNodes = gossipInterval, gossipNodes
-	c.EnableCompression = false // packets are tiny, and it took a tenth of an idle daemon's time
+	c.EnableCompression = false // packets are tiny, and compression took a tenth of an idle daemon's CPU time
 	c.SuspicionMult = suspicion
 	c.AwarenessMaxMultiplier = slowdown
 	c.TCPTimeout, c.PushPullInterval = streamTimeout, syncInterval
@@ -61,7 +61,7 @@ func (b eventDelegate) NotifyLeave(n *memberlist.Node) {
 	signal(b.news)
 }
 
-// delegate announces whether this node leaves, and hears which others did not answer somebody.
+// delegate publishes this node's metadata, and receives reports of nodes that missed a probe.
 type delegate struct {
 	leaving    *atomic.Bool
 	unanswered func(id string)
@@ -70,7 +70,7 @@ type delegate struct {
 // The metadata of nodes.
 const (
 	leavingMeta = "leaving"
-	// watchingMeta is that of a node that watches those after it. Nodes of earlier versions have none.
+	// watchingMeta marks a node that probes its successors (watch.go). Nodes of earlier versions have no metadata.
 	watchingMeta = "watching"
 )
 
@@ -82,7 +82,7 @@ func (d delegate) NodeMeta(int) []byte {
 	return []byte(watchingMeta)
 }
 
-// NotifyMsg implements memberlist.Delegate. A message is the ID of a node that did not answer the sender.
+// NotifyMsg implements memberlist.Delegate. A message is the ID of a node that missed the sender's probe.
 func (d delegate) NotifyMsg(id []byte) { d.unanswered(string(id)) }
 
 func (delegate) GetBroadcasts(int, int) [][]byte { return nil }
@@ -99,7 +99,7 @@ func (d debugLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// announcing returns the nodes that take part and have this metadata.
+// announcing returns the live members that have this metadata.
 func announcing(list *memberlist.Memberlist, meta string) map[string]bool {
 	out := map[string]bool{}
 	for _, n := range list.Members() {

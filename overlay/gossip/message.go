@@ -43,7 +43,7 @@ const (
 	// versions is the number of protocol versions that each node announces. Memberlist indexes them without
 	// checking their number.
 	versions = 6
-	// minState is less than the shortest encoding of a node's state.
+	// minState is a lower bound on the encoded size of a node's state, in bytes.
 	minState = 16
 	// maxNodeMessage is the longest message about one node in bytes. Nodes send about 120. Memberlist stores
 	// names and passes them on, but never drops what does not fit into a packet (1,400 bytes).
@@ -55,8 +55,8 @@ var (
 	errMessage      = errors.New("not a message that nodes send")
 )
 
-// checker decides which messages memberlist receives. Memberlist decrypts them again. That costs little, and
-// leaves its formats to it.
+// checker filters the messages that memberlist receives. Memberlist decrypts them a second time, which is cheap and leaves its wire
+// format unchanged.
 //
 // Members have a key, but may be broken or compromised. Memberlist would allocate memory according to the
 // lengths in their messages, decompress without a limit, and panic on a state without versions. Nodes send
@@ -78,7 +78,7 @@ func (c *checker) packet(encrypted []byte) error {
 	return checkPacket(plain, true)
 }
 
-// carriesNews reports whether a packet of this node has news about others, alone or added to another message.
+// carriesNews reports whether an outgoing packet carries membership updates, alone or piggybacked on another message.
 func (c *checker) carriesNews(encrypted []byte) bool {
 	plain, err := c.openPacket(encrypted)
 	return err == nil && len(plain) > 0 && bytes.IndexByte([]byte{compoundMsg, suspectMsg, aliveMsg, deadMsg}, plain[0]) >= 0
@@ -214,8 +214,8 @@ func checkStream(plain []byte) error {
 	return errMessage
 }
 
-// stateHeader and nodeState have the fields of memberlist's own types, in the same order. A message may hold
-// them as arrays, whose elements count by position, and both must then read the same.
+// stateHeader and nodeState have the fields of memberlist's own types, in the same order. Msgpack may encode a struct as a
+// positional array, and the checker must decode it as memberlist does.
 type stateHeader struct {
 	Nodes        int
 	UserStateLen int

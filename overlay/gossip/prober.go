@@ -11,24 +11,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// prober asks a machine for a sign of life: it begins a TCP connection that nobody waits for, and that never has data. Since peers report a connection
-// to their daemon only when there is data (transport.go), kernels answer by themselves, and no process wakes up for it on either side.
+// prober tests whether a machine is alive by starting a TCP connection that never carries data. Peers listen with TCP_DEFER_ACCEPT
+// (transport.go), so the kernels handle the probe, and no process on either side wakes up for the reply.
 type prober interface {
-	// probe ends the last attempt and begins another one.
+	// probe aborts the previous attempt and starts a new one.
 	probe()
 	// answered reports whether the machine has accepted or refused the connection by now.
 	answered() bool
 	close()
 }
 
-// socketProber is a non-blocking socket. Its system calls do not block, and so need no help of Go's runtime; see tick.Every.
+// socketProber probes with a non-blocking socket. Its system calls never block, so they bypass the Go scheduler; see tick.Every.
 type socketProber struct {
 	fd int
 	// at is the address as struct sockaddr_in or sockaddr_in6.
 	at []byte
 }
 
-// openProber returns the prober of a machine's port. An error concerns this machine, for example its limit of open files.
+// openProber returns a prober for addr. Errors are local, such as reaching the limit of open files.
 func openProber(addr netip.AddrPort) (prober, error) {
 	family, ip, flow := unix.AF_INET, addr.Addr().Unmap(), 0
 	if ip.Is6() {
@@ -46,7 +46,7 @@ func openProber(addr netip.AddrPort) (prober, error) {
 }
 
 func (d *socketProber) probe() {
-	// Without a family it resets the connection. An ordinary end would make the peer report it.
+	// Connecting to AF_UNSPEC resets the connection. A normal close would make the peer's kernel deliver it to the daemon.
 	d.connect(make([]byte, unix.SizeofSockaddrInet6))
 	d.connect(d.at)
 }
@@ -82,7 +82,7 @@ func (d *socketProber) close() {
 	_ = unix.Close(d.fd)
 }
 
-// reachProber asks by a Config.Reach.
+// reachProber is a prober that calls Config.Reach.
 type reachProber struct {
 	reach func(context.Context) bool
 	yes   *atomic.Bool

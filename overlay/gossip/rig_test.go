@@ -27,7 +27,7 @@ type cluster struct {
 	dead map[netip.AddrPort]bool
 }
 
-// quick has memberlist notice soon that a daemon has stopped.
+// quick shortens memberlist's timers, so that it soon detects a stopped daemon.
 func quick(m *memberlist.Config) { m.ProbeInterval, m.GossipInterval = 2*probeTimeout, 2*probeTimeout }
 
 type testNode struct {
@@ -128,9 +128,9 @@ func (c *cluster) stop(i int) {
 	}
 }
 
-// kill ends node i's machine.
+// killMachine simulates the failure of node i's machine.
 func (c *cluster) killMachine(i int) {
-	c.stop(i) // first: a daemon that still answers would show that only its port is blocked
+	c.stop(i) // first, since a daemon that still responds would make the port look merely blocked
 	c.setDead(i, true)
 }
 

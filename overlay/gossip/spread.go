@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// spread sends news about nodes at once, until ctx ends. Memberlist would keep them until its next tick. It
-// adds queued news to each ping, so some nodes are pinged, until there are no more (transport.carried). They pass
-// the news on in the same way.
+// spread broadcasts membership updates immediately, until ctx ends. Memberlist would hold them until its next tick, but it
+// piggybacks queued updates on every ping. So spread pings random nodes until the queue is empty (transport.carried). The receivers
+// forward the updates in the same way.
 func (g *Gossip) spread(ctx context.Context) error {
 	for {
 		select {
@@ -31,25 +31,25 @@ func pingSome(list *memberlist.Memberlist, self string) {
 	var pings errgroup.Group
 	for _, n := range some(list, self) {
 		pings.Go(func() error {
-			_, _ = list.Ping(n.Name, &net.UDPAddr{IP: n.Addr, Port: int(n.Port)}) // the news count, not the answer
+			_, _ = list.Ping(n.Name, &net.UDPAddr{IP: n.Addr, Port: int(n.Port)}) // only the piggybacked updates matter, not the reply
 			return nil
 		})
 	}
 	_ = pings.Wait()
 }
 
-// tell tells some nodes that a member did not answer.
+// tell notifies some random nodes that a member missed a probe.
 func (g *Gossip) tell(id string) {
 	list := g.memberlist()
 	if list == nil {
 		return
 	}
 	for _, n := range some(list, g.cfg.NodeID, id) {
-		_ = list.SendBestEffort(n, []byte(id)) // others tell them, too
+		_ = list.SendBestEffort(n, []byte(id)) // other nodes send the same report
 	}
 }
 
-// some returns random nodes that take part, at most gossipNodes, without those to leave out.
+// some returns up to gossipNodes random live members, excluding those named in without.
 func some(list *memberlist.Memberlist, without ...string) []*memberlist.Node {
 	nodes := slices.DeleteFunc(list.Members(), func(n *memberlist.Node) bool { return slices.Contains(without, n.Name) })
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })

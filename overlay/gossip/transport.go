@@ -16,17 +16,15 @@ import (
 const (
 	// maxPacket is the largest UDP payload.
 	maxPacket = 1<<16 - 1
-	// receiveBuffer is the size asked for of the UDP socket's receive buffer, as
-	// memberlist's own transport does.
+	// receiveBuffer is the requested size of the UDP receive buffer, the same as in memberlist's own transport.
 	receiveBuffer = 2 << 20
 	// acceptPause is the wait after a connection could not be accepted, for example
 	// because the process has no free file descriptors.
 	acceptPause = 50 * time.Millisecond
 )
 
-// transport carries memberlist's packets and streams. In contrast to memberlist's own
-// transport it limits what senders cost before they prove that they hold a key, and
-// passes on only messages that memberlist can process safely.
+// transport carries memberlist's packets and streams. Unlike memberlist's own transport, it limits the resources that
+// unauthenticated senders can use, and delivers only messages that memberlist can process safely.
 type transport struct {
 	advertise netip.AddrPort
 	tcp       *net.TCPListener
@@ -37,9 +35,9 @@ type transport struct {
 	packets chan *memberlist.Packet
 	streams chan net.Conn
 	done    chan struct{}
-	// refuseStreams closes the TCP port for good. Packets go on.
+	// refuseStreams closes the TCP port permanently. The UDP port stays open.
 	refuseStreams func()
-	// carried is called after a packet with news, since there may be more.
+	// carried is called after sending a packet with membership updates, since more may be queued.
 	carried func()
 	close   func() error
 	wg      sync.WaitGroup
@@ -87,15 +85,15 @@ func listen(bind net.IP, port int) (*net.TCPListener, *net.UDPConn, error) {
 	return tcp, udp, nil
 }
 
-// deferAccept has the kernel report connections only when there is data, or after a second, so that probes wake up nobody. Members send their
-// message at once.
+// deferAccept sets TCP_DEFER_ACCEPT, so that probes do not wake the daemon. The kernel then delivers a connection only when data
+// arrives, or after a second. Members send their message immediately.
 func deferAccept(l *net.TCPListener) {
 	if raw, err := l.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1) })
 	}
 }
 
-// TryPort returns an error if a node that others reach at addr could not listen now.
+// TryPort returns an error if the gossip ports for the advertised address addr cannot be opened now.
 func TryPort(addr netip.AddrPort) error {
 	tcp, udp, err := listen(bindIP(addr.Addr()), int(addr.Port()))
 	if err != nil {
@@ -135,7 +133,7 @@ func (t *transport) accept() {
 	}
 }
 
-// receive passes on the packets that are encrypted with a known key. All others share one buffer.
+// receive delivers the packets that pass the checker. It copies only those, so dropped packets are not buffered.
 func (t *transport) receive() {
 	buf := make([]byte, maxPacket)
 	for {
@@ -160,7 +158,7 @@ func (t *transport) receive() {
 	}
 }
 
-// message reads the one message of a stream's sender.
+// message reads and checks the single message that a peer sends on a stream.
 func (t *transport) message(conn net.Conn) ([]byte, error) {
 	return t.checker.stream(conn, t.gate.maxMessage())
 }
@@ -188,7 +186,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	return t.WriteTo(b, a.Addr)
 }
 
-// DialTimeout implements memberlist.Transport. The answer is checked like the message of a caller.
+// DialTimeout implements memberlist.Transport. The response is checked like a message on an incoming stream.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()

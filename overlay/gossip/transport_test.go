@@ -295,7 +295,7 @@ func testUnlistedNodes(t *testing.T) {
 	if err := g.NotifyAlive(describe("another")); !errors.Is(err, errUnlisted) {
 		t.Errorf("another list, which any member can cause, makes room: %v", err)
 	}
-	// There is room again when memberlist has forgotten some.
+	// There is room again once memberlist has removed dead nodes.
 	for i := range maxUnlisted {
 		g.joined(fmt.Sprint(i))
 	}
@@ -359,7 +359,7 @@ func TestNodesThatComeAndGo(t *testing.T) {
 	}
 }
 
-// announce tells a node, as any member can, that another one serves or leaves.
+// announce sends node to a forged alive message for node about, with or without the leaving metadata.
 func (c *cluster) announce(to, about int, incarnation uint32, leaves bool) {
 	c.t.Helper()
 	udp, err := net.Dial("udp", c.all[to].Addr.String())

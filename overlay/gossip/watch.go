@@ -10,14 +10,15 @@ import (
 	"github.com/meshd/meshd/overlay/tick"
 )
 
-// Each node watches the next two in the order of their IDs, so that somebody probes each machine every watchInterval, whatever the cluster's
-// size. All others hear of a silent machine from those that watch it, check it themselves, and tell others if it does not answer them either.
+// Each node watches the next two in ID order, so that every machine is probed once per watchInterval regardless of cluster size.
+// Other nodes learn of a missed probe from the watchers, check the machine themselves, and pass the report on if it does not
+// respond.
 
 // watchedPeer is a watched member.
 type watchedPeer struct {
 	prober
 	addr netip.AddrPort
-	// probed is when this node probed it, or zero if it knows the answer.
+	// probed is when the pending probe was sent, or zero if there is none.
 	probed time.Time
 }
 
@@ -32,8 +33,8 @@ func (g *Gossip) watch(ctx context.Context) error {
 	return tick.Every(ctx, watchInterval, func() { g.probeWatched(peers, time.Now()) })
 }
 
-// probeWatched processes the answers to the last probes, and probes again. A machine's watchers take turns, for which the time of day is good
-// enough. peers has those with a prober, by node ID.
+// probeWatched evaluates the pending probes and sends new ones. A machine's watchers take turns based on the wall clock, which is
+// accurate enough for that. peers holds the open probers by node ID.
 func (g *Gossip) probeWatched(peers map[string]*watchedPeer, now time.Time) {
 	members := g.watchedMembers()
 	for id, d := range peers {
@@ -48,12 +49,12 @@ func (g *Gossip) probeWatched(peers map[string]*watchedPeer, now time.Time) {
 		if d == nil {
 			at, err := g.open(m.Addr)
 			if err != nil {
-				continue // for lack of files
+				continue // for example, out of file descriptors
 			}
 			d = &watchedPeer{prober: at, addr: m.Addr}
 			peers[m.ID] = d
 		}
-		if !d.probed.IsZero() && now.Sub(d.probed) >= answerTime { // less if this node was late
+		if !d.probed.IsZero() && now.Sub(d.probed) >= answerTime { // the gap can be shorter if the previous tick was late
 			d.probed = time.Time{}
 			if !d.answered() {
 				g.addUnanswered(m.ID)
@@ -67,9 +68,9 @@ func (g *Gossip) probeWatched(peers map[string]*watchedPeer, now time.Time) {
 	}
 }
 
-// watched returns the members that a node has to watch: those that come after it, up to the second one that watches others itself. So two
-// nodes watch each one, and nodes of earlier versions, which do not watch in this way, leave no gap. can lists the members whose silence
-// would mean something.
+// watched returns the members that node self must probe: its successors in ID order, up to the second one that is itself a watcher.
+// Every node then has two watchers, even though nodes of earlier versions do not watch. Only members in can are considered; see
+// view.answering.
 func watched(self string, members []Member, watching, can map[string]bool) []Member {
 	var before, after []Member
 	for _, m := range members {
@@ -105,7 +106,7 @@ func (g *Gossip) watchedMembers() []Member {
 	return g.watched
 }
 
-// addUnanswered makes the loop check a member that did not answer somebody.
+// addUnanswered makes the loop check a member that missed a probe.
 func (g *Gossip) addUnanswered(id string) {
 	if !g.gate.listed(id) {
 		return

@@ -35,7 +35,7 @@ func TestWatched(t *testing.T) {
 	}
 }
 
-// However many nodes do not watch, no other one is watched by fewer than two, unless a node would have to watch too many.
+// Every node has two watchers however many nodes do not watch, unless that would exceed maxWatched.
 func TestEveryNodeIsWatched(t *testing.T) {
 	all := members("a b c d e f g h i")
 	for range 100 {
@@ -127,7 +127,7 @@ func TestProber(t *testing.T) {
 	}
 }
 
-// full returns a port that answers no more connections, because nobody accepts those that wait.
+// full returns the address of a listener whose accept queue is full, so that it ignores further connection attempts.
 func full(t *testing.T) netip.AddrPort {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package tick has the daemon do periodic work at as few moments as possible. An idle node spends most of its processor time on waking up, not
-// on the work itself. So all parts of the daemon use multiples of their interval, at which it wakes up once for all of them.
+// Package tick aligns the daemon's periodic work to reduce wakeups. An idle node spends more CPU time on waking up than on the work
+// itself. All components therefore run at multiples of their interval, so that one wakeup serves them all.
 package tick
 
 import (
@@ -16,7 +16,7 @@ func Next(interval time.Duration) time.Duration {
 	return interval - time.Duration(time.Now().UnixNano())%interval
 }
 
-// Wait waits until the next multiple of interval. It reports false if ctx ends before. Unlike Every, it works with testing/synctest.
+// Wait waits until the next multiple of interval. It returns false if ctx ends first. Unlike Every, it works with testing/synctest.
 func Wait(ctx context.Context, interval time.Duration) bool {
 	timer := time.NewTimer(Next(interval))
 	defer timer.Stop()
@@ -28,8 +28,8 @@ func Wait(ctx context.Context, interval time.Duration) bool {
 	}
 }
 
-// Every calls f at each multiple of interval until ctx ends. It wakes up one thread each time. A timer of Go's runtime wakes up about five, and
-// takes twice the processor time. System calls in f wake up another one, unless they are raw (unix.RawSyscall).
+// Every calls f at each multiple of interval until ctx ends. It uses a timerfd, which wakes one thread per tick. A Go runtime timer
+// wakes about five and uses twice the CPU time. A system call in f wakes another thread, unless it uses unix.RawSyscall.
 func Every(ctx context.Context, interval time.Duration, f func()) error {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
@@ -58,7 +58,7 @@ func Every(ctx context.Context, interval time.Duration, f func()) error {
 	return err
 }
 
-// expired reads whether a timer has expired, which starts it again.
+// expired reports whether a timerfd has expired, and resets its expiration count.
 func expired(fd uintptr) bool {
 	var times [8]byte
 	n, _, _ := unix.RawSyscall(unix.SYS_READ, fd, uintptr(unsafe.Pointer(&times)), unsafe.Sizeof(times))
