@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// conn is a connection whose requests are served here.
+// conn is a client connection on the fast path.
 type conn struct {
 	net.Conn          // with TLS a *tls.Conn
 	raw      net.Conn // as the listener returned it
 	server   *Server
-	ctx      context.Context // of its requests
-	client   string          // its address
+	ctx      context.Context // base context of its requests
+	client   string          // remote address
 	tls      *tls.ConnectionState
 
 	in       input
@@ -27,7 +27,7 @@ type conn struct {
 	idleFrom atomic.Int64 // the Unix time from which Shutdown may close the connection
 }
 
-// busy is the value of idleFrom while there is a request.
+// busy is the value of idleFrom while a request is in flight.
 const busy = math.MaxInt64
 
 // newTime is how long Shutdown waits for the first request of a connection.
@@ -44,7 +44,7 @@ func (c *conn) close() {
 	c.server.report(c.raw, http.StateClosed)
 }
 
-// serve answers requests until the connection ends or net/http has to go on with it.
+// serve handles requests until the connection closes or is handed over to net/http.
 func (c *conn) serve(encryption *tls.Config) {
 	defer c.server.forget(c)
 	defer func() {
@@ -60,7 +60,7 @@ func (c *conn) serve(encryption *tls.Config) {
 	}
 }
 
-// run returns a connection for net/http, or nil when the client has left.
+// run serves requests on the fast path. It returns the connection to hand over to net/http, or nil if it should be closed.
 func (c *conn) run(encryption *tls.Config) net.Conn {
 	c.client = c.RemoteAddr().String()
 	c.ctx = context.WithValue(context.WithValue(context.Background(), http.ServerContextKey, c.server.std), http.LocalAddrContextKey, c.LocalAddr())
@@ -92,7 +92,7 @@ func (c *conn) run(encryption *tls.Config) net.Conn {
 	}
 }
 
-// answer has a request answered. It reports whether another one may follow.
+// answer runs the handler for a request. It reports whether the connection can be kept alive.
 func (c *conn) answer(r *http.Request) bool {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
@@ -109,13 +109,13 @@ func (c *conn) answer(r *http.Request) bool {
 	return w.finish()
 }
 
-// handshake makes c.Conn an encrypted connection.
+// handshake performs the TLS handshake and replaces c.Conn with the TLS connection.
 func (c *conn) handshake(encryption *tls.Config) error {
 	encrypted := tls.Server(c.raw, encryption)
 	c.SetDeadline(time.Now().Add(c.server.std.ReadHeaderTimeout))
 	err := encrypted.HandshakeContext(c.ctx)
 	var other tls.RecordHeaderError
-	if errors.As(err, &other) && other.Conn != nil && other.RecordHeader[0] >= 'A' && other.RecordHeader[0] <= 'Z' { // a method of HTTP
+	if errors.As(err, &other) && other.Conn != nil && other.RecordHeader[0] >= 'A' && other.RecordHeader[0] <= 'Z' { // looks like an HTTP method
 		_, _ = io.WriteString(other.Conn, "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n")
 	}
 	if err != nil {
@@ -127,7 +127,7 @@ func (c *conn) handshake(encryption *tls.Config) error {
 	return nil
 }
 
-// rest returns the connection for net/http, with what was read of it.
+// rest wraps the connection for net/http, so that the bytes already read are replayed.
 func (c *conn) rest(read []byte) net.Conn {
 	if encrypted, ok := c.Conn.(*tls.Conn); ok {
 		return &replayedTLS{replayed{c.Conn, read}, encrypted}
@@ -135,7 +135,7 @@ func (c *conn) rest(read []byte) net.Conn {
 	return &replayed{c.Conn, read}
 }
 
-// socketOf returns the socket beneath a connection, or nil if there is none.
+// socketOf returns the underlying TCP connection of c, or nil if there is none.
 func socketOf(c net.Conn) *net.TCPConn {
 	for {
 		switch conn := c.(type) {
@@ -143,7 +143,7 @@ func socketOf(c net.Conn) *net.TCPConn {
 			return conn
 		case interface{ NetConn() net.Conn }:
 			c = conn.NetConn()
-		case interface{ Raw() net.Conn }: // it reads a header of the PROXY protocol
+		case interface{ Raw() net.Conn }: // a PROXY protocol connection
 			c = conn.Raw()
 		default:
 			return nil

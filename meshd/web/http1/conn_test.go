@@ -15,7 +15,7 @@ import (
 
 const request = "GET / HTTP/1.1\r\nHost: a.example\r\n\r\n"
 
-// answer reads an answer with a short body.
+// answer reads a response and its body.
 func answer(t *testing.T, from *bufio.Reader) (*http.Response, string) {
 	t.Helper()
 	res, err := http.ReadResponse(from, nil)
@@ -30,7 +30,7 @@ func answer(t *testing.T, from *bufio.Reader) (*http.Response, string) {
 	return res, string(body)
 }
 
-// A request ends when its client leaves, but not when the client sends another one.
+// A request is cancelled when its client disconnects, but not when the client pipelines another request.
 func TestClientLeaves(t *testing.T) {
 	ended := make(chan struct{})
 	addr := start(t, settings(func(w http.ResponseWriter, r *http.Request) {
@@ -66,7 +66,7 @@ func TestClientLeaves(t *testing.T) {
 	}
 }
 
-// Clients that send nothing, or only a part of a request, lose their connection.
+// Clients that send nothing, or only part of a request, are disconnected.
 func TestSilentClients(t *testing.T) {
 	const first, later = 100 * time.Millisecond, 300 * time.Millisecond
 	std := settings(func(http.ResponseWriter, *http.Request) {})

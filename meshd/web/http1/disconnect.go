@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watchDelay is how long a request takes until its connection is watched.
+// watchDelay is how long a request runs before its connection is watched for a disconnect.
 const watchDelay = 50 * time.Millisecond
 
 // disconnectWatcher cancels a request when its client closes the connection.
@@ -19,8 +19,8 @@ type disconnectWatcher struct {
 	cancel context.CancelFunc // of the request
 
 	mu    sync.Mutex
-	ended bool          // whether the request has
-	left  chan struct{} // gets a value when watch has ended
+	ended bool          // whether the request has ended
+	left  chan struct{} // signaled when watch returns
 }
 
 // begin is called before a request's handler, and end after it.
@@ -34,7 +34,7 @@ func (l *disconnectWatcher) begin(cancel context.CancelFunc) {
 	}
 }
 
-// end reports whether it has changed the deadline of the connection.
+// end stops the watcher. It reports whether the connection's read deadline was changed.
 func (l *disconnectWatcher) end() bool {
 	if l.timer.Stop() {
 		return false
@@ -47,7 +47,7 @@ func (l *disconnectWatcher) end() bool {
 	return true
 }
 
-// watch waits until the client leaves or the request ends.
+// watch waits until the client disconnects or the request ends.
 func (l *disconnectWatcher) watch() {
 	defer func() { l.left <- struct{}{} }()
 	l.mu.Lock()
@@ -59,13 +59,13 @@ func (l *disconnectWatcher) watch() {
 	if err != nil {
 		return
 	}
-	// It takes nothing from the connection: another request may have arrived.
+	// Poll without reading, because a pipelined request may have arrived.
 	if socket.Read(gone) == nil {
 		l.cancel()
 	}
 }
 
-// gone reports whether the other side of a socket has closed it.
+// gone reports whether the peer has closed the socket.
 func gone(fd uintptr) bool {
 	state := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 	n, err := unix.Poll(state, 0)

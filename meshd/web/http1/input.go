@@ -13,22 +13,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inputSize is the size of the largest request that is served here.
+// inputSize is the maximum size of a request on the fast path.
 const inputSize = 8 << 10
 
 var readers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, inputSize) }}
 
-// input has what a client has sent. There is a buffer only from the arrival of a request until its handler is called.
+// input reads requests from a client. It holds a buffer only from the arrival of a request until its handler is called.
 type input struct {
 	conn   net.Conn
-	socket syscall.RawConn // of conn, or nil if something has to be done with what comes from there
+	socket syscall.RawConn // nil if conn is wrapped (TLS, PROXY protocol) and cannot be read directly
 	buffer *bufio.Reader   // nil if it would be empty
 	until  time.Time       // the deadline of conn
 	posted bool            // whether the last request was a POST
 
-	receive func(fd uintptr) bool // the method read, to make only one such value
-	fd      int                   // of socket while it can be read, otherwise zero
-	first   []byte                // what has been read without socket
+	receive func(fd uintptr) bool // the method value of read, cached to avoid an allocation
+	fd      int                   // the descriptor of socket during read, otherwise zero
+	first   []byte                // the first byte of a request, if socket is nil
 	err     error
 }
 
@@ -39,7 +39,8 @@ func (in *input) open(c net.Conn) {
 	}
 }
 
-// await waits until a request begins, for at most idle. With TLS, the client may then take the time of rest until it has sent more than a byte.
+// await waits up to idle for the start of a request. On a wrapped connection, such as TLS, it then waits up to rest for the data
+// after the first byte.
 func (in *input) await(idle, rest time.Duration) error {
 	in.skip()
 	for in.buffer == nil {
@@ -60,7 +61,7 @@ func (in *input) skip() {
 	}
 }
 
-// next reads what arrives next.
+// next waits for data and buffers it.
 func (in *input) next(idle, rest time.Duration) error {
 	if err := in.limit(idle); err != nil {
 		return err
@@ -80,7 +81,7 @@ func (in *input) next(idle, rest time.Duration) error {
 	return in.fill()
 }
 
-// limit sets the deadline of the connection. It may come a little early, so that it can stay as it is for most requests.
+// limit sets the read deadline to d from now. The deadline may be up to d/64 early, so that most requests need not reset it.
 func (in *input) limit(d time.Duration) error {
 	const early = 64
 	now := time.Now()
@@ -91,7 +92,7 @@ func (in *input) limit(d time.Duration) error {
 	return in.conn.SetReadDeadline(in.until)
 }
 
-// read reads from a socket. It reports false if nothing is there.
+// read is the callback for socket.Read. It returns false if the read would block.
 func (in *input) read(fd uintptr) bool {
 	in.fd = int(fd)
 	in.err = in.fill()
@@ -108,7 +109,7 @@ func (in *input) fill() error {
 	return err
 }
 
-// free gives up the buffer if it is empty.
+// free returns the buffer to the pool if it is empty.
 func (in *input) free() {
 	if in.buffer != nil && in.buffer.Buffered() == 0 {
 		in.buffer.Reset(nil)

@@ -85,7 +85,7 @@ func dial(t testing.TB, addr string) *net.TCPConn {
 	return conn.(*net.TCPConn)
 }
 
-// talk sends a text over a new connection, and returns the lines of all that comes back, sorted and without the time.
+// talk sends text on a new connection and returns all response lines, sorted and without the Date header.
 func talk(t testing.TB, addr, text string) []string {
 	t.Helper()
 	conn := dial(t, addr)

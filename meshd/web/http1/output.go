@@ -9,18 +9,18 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// outputSize is how much of an answer is collected until it is sent.
+// outputSize is how much of a response is buffered before it is sent.
 const outputSize = 8 << 10
 
 var buffers = sync.Pool{New: func() any { return new([outputSize]byte) }}
 
-// output collects what a client gets. There is a buffer only while something waits.
+// output buffers a response. It holds a buffer only while there is unsent data.
 type output struct {
 	bytes []byte
-	own   *[outputSize]byte // where bytes begins, unless it has grown
+	own   *[outputSize]byte // the pooled array behind bytes, unless bytes has outgrown it
 }
 
-// buffer returns the bytes with a buffer to append to.
+// buffer returns o.bytes for appending, and takes a buffer from the pool if necessary.
 func (o *output) buffer() []byte {
 	if o.own == nil {
 		o.own = buffers.Get().(*[outputSize]byte)
@@ -59,7 +59,7 @@ func (o *output) status(code int) {
 	o.bytes = append(append(append(o.bytes, ' '), text...), "\r\n"...)
 }
 
-// hasTrailer reports whether the handler may set headers that follow the body.
+// hasTrailer reports whether the handler has declared or set trailers.
 func (w *response) hasTrailer() bool {
 	for name := range w.header {
 		if name == "Trailer" || strings.HasPrefix(name, http.TrailerPrefix) {
@@ -69,7 +69,7 @@ func (w *response) hasTrailer() bool {
 	return false
 }
 
-// trailer returns the headers that follow the body, which handlers name as http.ResponseWriter tells.
+// trailer returns the trailers that the handler set in either of the ways that http.ResponseWriter documents.
 func (w *response) trailer() http.Header {
 	all := http.Header{}
 	for name, values := range w.header {

@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// queue gives connections to net/http's server, as a listener.
+// queue is a net.Listener that hands connections over to net/http's server.
 type queue struct {
 	conns chan net.Conn
 	ended chan struct{}
@@ -19,7 +19,7 @@ func newQueue() *queue {
 	return q
 }
 
-// put reports whether the server takes a connection.
+// put hands c over to the server. It returns false if the queue is closed.
 func (q *queue) put(c net.Conn) bool {
 	select {
 	case q.conns <- c:
@@ -48,7 +48,7 @@ func (q *queue) Close() error {
 // Addr implements net.Listener.
 func (q *queue) Addr() net.Addr { return &net.TCPAddr{} }
 
-// replayed is a connection of which a part has been read.
+// replayed is a connection that first returns the bytes that were already read from it.
 type replayed struct {
 	net.Conn
 	read []byte
@@ -66,7 +66,7 @@ func (b *replayed) Read(into []byte) (int, error) {
 	return n, nil
 }
 
-// CloseWrite lets net/http tell the client that nothing more comes, before it closes the connection.
+// CloseWrite lets net/http half-close the connection before closing it.
 func (b *replayed) CloseWrite() error {
 	if c, ok := b.Conn.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
@@ -74,14 +74,14 @@ func (b *replayed) CloseWrite() error {
 	return nil
 }
 
-// NetConn returns the connection beneath, as that of tls.Conn does.
+// NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (b *replayed) NetConn() net.Conn { return b.Conn }
 
-// replayedTLS tells net/http that the connection is encrypted.
+// replayedTLS is a replayed connection that exposes its TLS state to net/http.
 type replayedTLS struct {
 	replayed
 	tls *tls.Conn
 }
 
-// ConnectionState returns what net/http puts into requests.
+// ConnectionState returns the state that net/http stores in Request.TLS.
 func (b *replayedTLS) ConnectionState() tls.ConnectionState { return b.tls.ConnectionState() }

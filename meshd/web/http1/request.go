@@ -8,7 +8,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// Body is the body of a request. All of it has arrived.
+// Body is a request or response body that is completely in memory.
 type Body struct {
 	bytes.Reader
 	Bytes []byte
@@ -17,7 +17,7 @@ type Body struct {
 // Close implements io.Closer.
 func (*Body) Close() error { return nil }
 
-// request returns the next request. If net/http has to serve it, it returns nil and all that was read.
+// request returns the next request. If the fast path cannot serve it, request returns nil and the bytes read so far.
 func (in *input) request() (*http.Request, []byte) {
 	defer in.free()
 	there, _ := in.buffer.Peek(in.buffer.Buffered())
@@ -28,7 +28,7 @@ func (in *input) request() (*http.Request, []byte) {
 		return nil, read
 	}
 	r, err := http.ReadRequest(in.buffer)
-	// net/http also takes an empty line that ends with \n only.
+	// The header must end where expected: net/http also accepts a bare \n as the empty line.
 	if err != nil || len(read)-in.buffer.Buffered() != head || !ordinary(r) {
 		return nil, read
 	}
@@ -44,7 +44,8 @@ func (in *input) request() (*http.Request, []byte) {
 	return r, nil
 }
 
-// ordinary reports whether a request is valid and can be served here. http.ReadRequest does not check all that net/http's server does.
+// ordinary reports whether a request is valid and suitable for the fast path. It adds the checks that net/http's server makes but
+// http.ReadRequest does not.
 func ordinary(r *http.Request) bool {
 	if r.ProtoMajor != 1 || r.ProtoMinor != 1 || r.ContentLength < 0 || !strings.HasPrefix(r.RequestURI, "/") || r.Method == http.MethodConnect ||
 		r.Host == "" || !httpguts.ValidHostHeader(r.Host) {

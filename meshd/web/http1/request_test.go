@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// describe answers with what it sees of a request. It reads the body only if the path says so.
+// describe responds with a dump of the request. It reads the body only if the path starts with /read.
 func describe(w http.ResponseWriter, r *http.Request) {
 	var body []byte
 	var err error
@@ -25,7 +25,7 @@ func describe(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(out.Bytes())
 }
 
-// requests are valid and invalid ones, and some that servers have understood in different ways.
+// requests returns valid and invalid requests, including some that servers have been known to parse differently.
 func requests() []string {
 	const get, host = "GET / HTTP/1.1\r\n", "Host: a.example\r\n"
 	const next = "GET /next HTTP/1.1\r\nHost: a.example\r\n\r\n"
@@ -39,7 +39,7 @@ func requests() []string {
 		"GET / HTTP/1.0\r\n\r\n", "GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" + next, "GET / HTTP/1.2\r\n" + host + "\r\n", "GET / HTTP/2.0\r\n" + host + "\r\n", "GET /\r\n\r\n",
 		"get / HTTP/1.1\r\n" + host + "\r\n", "G@T / HTTP/1.1\r\n" + host + "\r\n", "GET  / HTTP/1.1\r\n" + host + "\r\n", "GET /a b HTTP/1.1\r\n" + host + "\r\n", "GET /%zz HTTP/1.1\r\n" + host + "\r\n",
 		"\r\n" + get + host + "\r\n", " " + get + host + "\r\n", "\n\n" + next, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
-		// The ends of lines
+		// Line endings
 		"GET / HTTP/1.1\n" + host + "\r\n", "GET / HTTP/1.1\nHost: a.example\n\n" + next, get + host + "\n" + next, get + host + "A: b\rC: d\r\n\r\n", get + host + "A: b\r\r\n\r\n", get + host + "\r\r\n" + next,
 		// Names and values
 		get + host + " A: b\r\n\r\n", get + " A: b\r\n" + host + "\r\n", get + host + "A: b\r\n c\r\n\r\n", get + host + "A : b\r\n\r\n", get + host + "A b: c\r\n\r\n", get + host + ": b\r\n\r\n",
@@ -62,25 +62,25 @@ func requests() []string {
 	}
 }
 
-// FuzzRequests compares all that can arrive with net/http's server, which is hardened against ambiguous requests.
+// FuzzRequests compares this server's responses with those of net/http's server, which is hardened against ambiguous requests.
 func FuzzRequests(f *testing.F) {
 	for _, text := range requests() {
 		f.Add(text)
 	}
 	addr, standard := start(f, settings(describe)), startStandard(f, settings(describe))
 	f.Fuzz(func(t *testing.T, text string) {
-		if len(text) > 4<<10 { // net/http's server would not read all of it, and the system then drops what it has answered
+		if len(text) > 4<<10 { // net/http's server would close with unread data, and the reset would discard its response
 			return
 		}
 		got, want := talk(t, addr, text), talk(t, standard, text)
-		// net/http's server says nothing of the last three bytes after a request.
+		// net/http's server silently ignores up to three trailing bytes after a request.
 		if !slices.Equal(got, want) && !slices.Equal(got, withRefusal(want)) {
 			t.Errorf("%.300q:\n%.500q, want\n%.500q", text, got, want)
 		}
 	})
 }
 
-// withRefusal returns the lines of an answer with those of another one, which refuses a request.
+// withRefusal adds the lines of a 400 response to lines, and sorts the result.
 func withRefusal(lines []string) []string {
 	return slices.Sorted(slices.Values(append(lines, "HTTP/1.1 400 Bad Request", "Content-Type: text/plain; charset=utf-8", "Connection: close", "400 Bad Request")))
 }

@@ -12,21 +12,21 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// shortAnswer is how much of an answer without a Content-Length waits for its end, which tells the length.
+// shortAnswer is how much of a body without a Content-Length is buffered, so that the length can be set if the body ends there.
 const shortAnswer = 2 << 10
 
-// response is the answer to a request.
+// response is the http.ResponseWriter of the fast path.
 type response struct {
 	conn    *conn
 	method  string
 	header  http.Header
 	status  int // zero until WriteHeader
 	out     output
-	head    int   // where the header in out ends, as long as it does not say how the body ends; then -1
+	head    int   // offset in out at which complete inserts the framing headers, or -1 once it has
 	length  int64 // of the body, or -1
 	written int64 // of the body
 	chunked bool
-	closes  bool // whether the connection ends with the answer
+	closes  bool // whether to close the connection after the response
 	err     error
 }
 
@@ -37,10 +37,10 @@ func newResponse(c *conn, r *http.Request) *response {
 // Header implements http.ResponseWriter.
 func (w *response) Header() http.Header { return w.header }
 
-// framing has the headers that say how a body ends. complete writes them.
+// framing lists the headers that delimit the body. complete writes them.
 var framing = map[string]bool{"Content-Length": true, "Transfer-Encoding": true, "Connection": true}
 
-// unchanged has the headers that do not belong to an answer without a body because the client has it.
+// unchanged lists the headers that are omitted from a 304 Not Modified response.
 var unchanged = map[string]bool{"Content-Length": true, "Transfer-Encoding": true, "Connection": true, "Content-Type": true}
 
 // WriteHeader implements http.ResponseWriter.
@@ -54,7 +54,7 @@ func (w *response) WriteHeader(status int) {
 	} else {
 		_ = w.header.WriteSubset(&w.out, framing)
 	}
-	if status < http.StatusOK { // another one follows
+	if status < http.StatusOK { // informational: the final response follows
 		w.out.add("\r\n")
 		w.flush()
 		return
@@ -66,12 +66,13 @@ func (w *response) WriteHeader(status int) {
 	w.closes = w.closes || w.conn.server.ended.Load() || httpguts.HeaderValuesContainsToken(w.header["Connection"], "close")
 }
 
-// bodyless reports whether answers with the status never have a body.
+// bodyless reports whether the status forbids a body.
 func (w *response) bodyless() bool {
 	return w.status == http.StatusNoContent || w.status == http.StatusNotModified
 }
 
-// complete ends the header, if it has not ended. next is what follows in the body, and whole whether nothing comes after it.
+// complete finishes the header, unless that is already done. next is the next part of the body, and whole is set if nothing
+// follows it.
 func (w *response) complete(next []byte, whole bool) {
 	if w.head < 0 {
 		return
@@ -117,7 +118,7 @@ func (w *response) appendRest(to, body []byte) []byte {
 	return append(to, "\r\n"...)
 }
 
-// appendSize appends what a chunk begins with.
+// appendSize appends a chunk-size line.
 func appendSize(to []byte, size int) []byte {
 	return append(strconv.AppendInt(to, int64(size), 16), "\r\n"...)
 }
@@ -149,7 +150,7 @@ func (w *response) Write(data []byte) (int, error) {
 	return w.send(data)
 }
 
-// send writes a part of the body after all that waits.
+// send writes a part of the body after any buffered data.
 func (w *response) send(data []byte) (int, error) {
 	var end []byte
 	if w.chunked {
@@ -168,7 +169,7 @@ func (w *response) send(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// ReadFrom implements io.ReaderFrom. The kernel moves what comes from another socket.
+// ReadFrom implements io.ReaderFrom. It splices data from another socket in the kernel when possible.
 func (w *response) ReadFrom(from io.Reader) (int64, error) {
 	socket, plain := w.conn.Conn.(*net.TCPConn)
 	part, limited := from.(*io.LimitedReader)
@@ -188,7 +189,7 @@ func isSocket(r io.Reader) bool {
 	return ok
 }
 
-// FlushError lets http.ResponseController send what was written.
+// FlushError sends buffered data. It is called by http.ResponseController.
 func (w *response) FlushError() error {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)
@@ -207,10 +208,10 @@ func (w *response) flush() {
 	w.out.free()
 }
 
-// errEnded is the result of all methods after the handler has returned.
+// errEnded is returned by writes and flushes after the handler has returned.
 var errEnded = errors.New("the answer has ended")
 
-// finish sends what is left after the handler. It reports whether the connection can have another request.
+// finish completes the response after the handler has returned. It reports whether the connection can be kept alive.
 func (w *response) finish() bool {
 	if w.status == 0 {
 		w.WriteHeader(http.StatusOK)

@@ -23,7 +23,7 @@ func write(headers string, texts ...string) http.HandlerFunc {
 
 func flush(w http.ResponseWriter) { http.NewResponseController(w).Flush() }
 
-// move returns a handler that answers with n bytes from another socket, after a text.
+// move returns a handler that writes a short text and then copies n bytes from another socket.
 func move(t *testing.T, length string, n int64) http.HandlerFunc {
 	source := listen(t)
 	t.Cleanup(func() { source.Close() })
@@ -41,7 +41,7 @@ func move(t *testing.T, length string, n int64) http.HandlerFunc {
 	}
 }
 
-// Clients get the same answers as from net/http's server.
+// Clients get the same responses as from net/http's server.
 func TestAnswers(t *testing.T) {
 	long := strings.Repeat("x", 100<<10)
 	for name, handler := range map[string]http.HandlerFunc{

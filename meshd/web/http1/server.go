@@ -1,12 +1,13 @@
-// Package http1 serves ordinary requests over HTTP/1.1 with little processor time.
+// Package http1 is a fast path for ordinary HTTP/1.1 requests, in front of net/http's server.
 //
-// While net/http's server answers a request, it reads from the connection in another goroutine to notice a client that leaves. For a short
-// answer that costs more than the rest of the server. This package answers a request in the goroutine that has read it, with one call of the
-// kernel for each, and checks whether the client has left only if the answer takes long. An idle connection has no buffers.
+// While net/http's server handles a request, a second goroutine reads from the connection to detect a client disconnect. For a
+// small response, that costs more CPU time than the rest of the server. This package handles a request in the goroutine that read
+// it, with one system call to read and one to write, and watches for a disconnect only if the response is slow. An idle
+// connection holds no buffers.
 //
-// It answers only requests that have arrived in one piece and ask for nothing special. With anything else, a connection goes to net/http's
-// server for good, together with what was read of it: a header or a body that is still on its way, a change of the protocol, HTTP/1.0 and
-// HTTP/2, and all that is not valid. So net/http decides what is refused, and deals with slow clients.
+// The fast path serves only requests that arrive in one piece and need no special handling. For anything else, the connection is
+// handed over permanently to net/http's server, along with the bytes already read: an incomplete header or body, a protocol
+// upgrade, HTTP/1.0, HTTP/2, and all invalid requests. So net/http decides what to reject, and deals with slow clients.
 package http1
 
 import (
@@ -32,8 +33,8 @@ type Server struct {
 	conns map[*conn]struct{}
 }
 
-// New returns a server with the settings of std, which may not change any more. Both ReadHeaderTimeout and IdleTimeout have to be set.
-// ConnState is called only for new, hijacked and closed connections.
+// New returns a server with the settings of std, which must not be modified afterwards. Both ReadHeaderTimeout and IdleTimeout
+// must be set. ConnState is called only for new, hijacked and closed connections.
 func New(std *http.Server) *Server {
 	s := &Server{std: std, rest: newQueue(), report: std.ConnState, encryption: std.TLSConfig.Clone(), conns: map[*conn]struct{}{}}
 	if s.report == nil {
@@ -48,10 +49,10 @@ func New(std *http.Server) *Server {
 	return s
 }
 
-// Serve serves the connections of a listener until that is closed.
+// Serve serves connections from l until l is closed.
 func (s *Server) Serve(l net.Listener) { s.accept(l, nil) }
 
-// ServeTLS does the same with TLS.
+// ServeTLS is like Serve, but with TLS.
 func (s *Server) ServeTLS(l net.Listener) { s.accept(l, s.encryption) }
 
 func (s *Server) accept(l net.Listener, encryption *tls.Config) {
@@ -72,7 +73,7 @@ func (s *Server) accept(l net.Listener, encryption *tls.Config) {
 	}
 }
 
-// track returns a new connection, or nil if the server has ended.
+// track registers a new connection. If the server is shutting down, it closes the connection and returns nil.
 func (s *Server) track(raw net.Conn) *conn {
 	c := newConn(s, raw)
 	s.mu.Lock()
@@ -91,7 +92,7 @@ func (s *Server) forget(c *conn) {
 	delete(s.conns, c)
 }
 
-// Shutdown closes idle connections, and waits until the others have answered their request. The listeners have to be closed before.
+// Shutdown closes idle connections and waits for requests in flight. The caller must close the listeners first.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.ended.Store(true)
 	err := s.std.Shutdown(ctx)
@@ -107,7 +108,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// closeIdle closes connections without a request. It reports whether there are no others.
+// closeIdle closes idle connections. It reports whether no connections remain.
 func (s *Server) closeIdle() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// accessLog writes a line for each request, as Apache and nginx do in their combined format. After that come the host, the task, and the
-// time in seconds.
+// accessLog writes one line per request in the combined log format of Apache and nginx, followed by the host, the task and the
+// duration in seconds.
 type accessLog struct {
 	path string
 
@@ -19,7 +19,7 @@ type accessLog struct {
 	err  error // why lines are lost
 }
 
-// logTo writes a line for each request to a file from now on. There is no log if path is empty.
+// logTo switches the access log to path. An empty path disables it.
 func (p *Proxy) logTo(path string) {
 	old := p.access.Load()
 	if old != nil && old.path == path || old == nil && path == "" {
@@ -36,13 +36,13 @@ func (p *Proxy) logTo(path string) {
 	}
 }
 
-// flush writes the lines that are in memory. If the file was renamed, as logrotate does, the next lines go to a new one.
+// flush writes buffered lines. If the file was renamed, for example by logrotate, it opens a new one.
 func (l *accessLog) flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.file != nil {
 		if l.err = l.w.Flush(); l.err != nil {
-			l.w.Reset(l.file) // otherwise it would fail for ever
+			l.w.Reset(l.file) // bufio.Writer errors are sticky
 		}
 		there, terr := os.Stat(l.path)
 		own, oerr := l.file.Stat()
@@ -104,7 +104,7 @@ func (l *accessLog) write(x *exchange, took time.Duration) {
 	_, _ = l.w.Write(line)
 }
 
-// appendWord appends a text without spaces, or - for an empty one.
+// appendWord appends text with spaces replaced by underscores, or "-" if text is empty.
 func appendWord(line []byte, text string) []byte {
 	if text == "" {
 		return append(line, '-')
@@ -119,7 +119,7 @@ func appendWord(line []byte, text string) []byte {
 	return line
 }
 
-// appendText appends what a client sent, so that it cannot end a quoted text or a line.
+// appendText appends untrusted text, escaped so that it cannot terminate a quoted field or a line.
 func appendText(line []byte, text string) []byte {
 	for i := range len(text) {
 		if c := text[i]; c < ' ' || c >= 0x7f || c == '"' || c == '\\' {

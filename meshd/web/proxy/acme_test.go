@@ -24,7 +24,7 @@ func portNumber(t *testing.T, address string) int {
 	return n
 }
 
-// Certificates are ordered by one node while the authority asks another one, by HTTP or by TLS. All nodes have them then.
+// One node orders certificates while the CA sends its HTTP or TLS challenge to another. Both nodes then have the certificates.
 func TestOrderedCertificates(t *testing.T) {
 	for _, challenge := range []string{"http", "tls"} {
 		t.Run(challenge, func(t *testing.T) {
@@ -85,7 +85,7 @@ func testOrder(t *testing.T, a *certificatestest.Authority, orders, asked *node)
 			}
 		}
 	}
-	// Only names that a service asked for have a certificate. Others get a page.
+	// Only routed names have a certificate. Others get an error page.
 	c := orders.client()
 	c.Transport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 	if err := post(c, "https://stranger.example"); err == nil || !strings.Contains(err.Error(), "404") {

@@ -13,8 +13,8 @@ import (
 	"github.com/meshd/meshd/meshd/web/http1"
 )
 
-// readWhole returns the answer to a request if all of it has arrived and nothing is special about it. Otherwise it reads nothing and returns
-// nil: net/http does the rest, which takes it twice the processor time.
+// readWhole is the fast path for parsing a response that is fully buffered and needs no special handling. For any other response
+// it consumes nothing and returns nil. The caller then falls back to net/http, which takes twice the CPU time.
 func readWhole(from *bufio.Reader, method string) *http.Response {
 	const end = "\r\n\r\n"
 	there, _ := from.Peek(from.Buffered())
@@ -40,7 +40,7 @@ func readWhole(from *bufio.Reader, method string) *http.Response {
 	return res
 }
 
-// statusOf returns the code in the first line of an answer, or zero.
+// statusOf returns the code in an HTTP/1.1 status line, or zero if the line is not one.
 func statusOf(line string) int {
 	code, found := strings.CutPrefix(line, "HTTP/1.1 ")
 	const digits = 3
@@ -54,7 +54,8 @@ func statusOf(line string) int {
 	return int(n)
 }
 
-// headerOf returns the header that an answer has in these lines, and the length of the body. That is -1 if net/http has to read the answer.
+// headerOf parses response header lines and returns the header and the content length. The length is -1 if net/http has to parse
+// the response.
 func headerOf(lines string) (http.Header, int) {
 	count := strings.Count(lines, "\n")
 	header, values, length := make(http.Header, count), make([]string, count), -1

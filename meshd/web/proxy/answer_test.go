@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// FuzzAnswers compares what readWhole reads itself with what net/http reads.
+// FuzzAnswers compares readWhole with http.ReadResponse.
 func FuzzAnswers(f *testing.F) {
 	const ok = "HTTP/1.1 200 OK\r\n"
 	for _, text := range []string{
@@ -49,7 +49,7 @@ func FuzzAnswers(f *testing.F) {
 	})
 }
 
-// Ordinary answers do not go through net/http.
+// Ordinary responses take the fast path.
 func TestWholeAnswer(t *testing.T) {
 	const text = "HTTP/1.1 200 OK\r\nDate: Thu, 24 Dec 2026 18:00:00 GMT\r\nConnection: keep-alive\r\ncontent-length: 2\r\n\r\nok"
 	from := bufio.NewReader(strings.NewReader(text))

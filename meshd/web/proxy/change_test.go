@@ -41,7 +41,7 @@ func (l *load) end() {
 	l.wg.Wait()
 }
 
-// run sends requests one after the other with clients of their own. POST requests may not be repeated by anybody.
+// run starts workers that each send requests in sequence with their own client. Half are POST requests, which cannot be retried.
 func (l *load) run(workers int, url string, client func() *http.Client) {
 	for range workers {
 		l.wg.Go(func() {
@@ -73,7 +73,7 @@ func post(c *http.Client, url string) error {
 
 func get(c *http.Client, url string) error { return whole(c.Get(url)) }
 
-// whole returns an error unless an answer is good and complete.
+// whole returns an error unless the response has status 200 and a complete body.
 func whole(res *http.Response, err error) error {
 	if err != nil {
 		return err
@@ -85,14 +85,14 @@ func whole(res *http.Response, err error) error {
 	return nil
 }
 
-// more waits for some more requests.
+// more waits until the given number of further requests have completed.
 func (l *load) more(requests int64) {
 	l.t.Helper()
 	from := l.sent.Load()
 	until(l.t, "further requests", func() bool { return l.t.Failed() || l.sent.Load() >= from+requests })
 }
 
-// mortal is a task that ends as the runner ends tasks: it gets no notice before the proxy has confirmed.
+// mortal is a task that is stopped as the runner stops tasks: only after the proxy has confirmed the drain.
 type mortal struct {
 	web.Task
 	server *httptest.Server
@@ -114,7 +114,7 @@ func newMortal(t *testing.T, id string) *mortal {
 
 func (m *mortal) end() {
 	m.ended.Store(true)
-	m.server.Close() // waits for the requests that it has
+	m.server.Close() // waits for requests in flight
 }
 
 // No request is lost while tasks are replaced one after the other.
@@ -205,7 +205,7 @@ func TestHandover(t *testing.T) {
 	t.Log(l.sent.Load(), "requests")
 }
 
-// Requests that can have had no effect go to another task.
+// Requests that cannot have had side effects are retried on another task.
 func TestRetries(t *testing.T) {
 	n := newNode(t)
 	closed, broken := task(t, "closed", nil), task(t, "broken", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })

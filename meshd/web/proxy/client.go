@@ -14,21 +14,21 @@ import (
 	"github.com/meshd/meshd/meshd/web/http1"
 )
 
-// client sends requests without a body over HTTP/1.1. http.Transport has two goroutines for each connection, which hand each request and
-// each answer over; without them, a small answer takes a quarter less processor time. Transport does everything else.
+// client sends fully buffered requests to a backend over HTTP/1.1. http.Transport passes each request and response through two
+// goroutines per connection; without them, a small response takes a quarter less CPU time. All other requests use http.Transport.
 type client struct {
 	dial    func(context.Context) (net.Conn, error)
-	timeout time.Duration // until an answer begins, or zero
+	timeout time.Duration // response header timeout, or zero for none
 
 	mu    sync.Mutex
-	idle  []*clientConn // the last one was used last
-	ended bool          // keeps no more connections
+	idle  []*clientConn // most recently used last
+	ended bool          // if set, connections are no longer pooled
 }
 
-// errStale means that a task had closed an idle connection before it got the request.
+// errStale means that the task closed the connection without responding, typically because it had been idle.
 var errStale = errors.New("the task has closed the connection")
 
-// roundTrip sends a request and returns the beginning of its answer.
+// roundTrip sends a request and returns once the response header has arrived. It retries safe requests on stale connections.
 func (c *client) roundTrip(r *http.Request, m *message) (*http.Response, error) {
 	for {
 		conn, reused, err := c.get(r)
@@ -53,7 +53,7 @@ func safeMethod(method string) bool {
 // get returns an idle connection or a new one.
 func (c *client) get(r *http.Request) (conn *clientConn, reused bool, err error) {
 	for conn := c.take(); conn != nil; conn = c.take() {
-		// A request that may not be repeated needs a connection that was open a moment ago.
+		// A request that cannot be retried needs a connection that is verified to be open.
 		if time.Since(conn.free) < reuseTime && (safeMethod(r.Method) || conn.open()) {
 			return conn, true, nil
 		}
@@ -82,12 +82,12 @@ func (c *client) take() *clientConn {
 	return conn
 }
 
-// put keeps a connection for the next request.
+// put returns a connection to the idle pool.
 func (c *client) put(conn *clientConn) {
 	conn.free = time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended || len(c.idle) >= maxIdle || conn.r.Buffered() > 0 { // nobody has asked for what is there
+	if c.ended || len(c.idle) >= maxIdle || conn.r.Buffered() > 0 { // buffered data is unsolicited
 		conn.Close()
 		return
 	}
@@ -106,7 +106,7 @@ func (c *client) clean() {
 	c.idle = slices.Delete(c.idle, 0, old)
 }
 
-// end closes all idle connections, and others after their request.
+// end closes all idle connections. Connections in use are closed when their request completes.
 func (c *client) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -116,7 +116,7 @@ func (c *client) end() {
 	c.idle, c.ended = nil, true
 }
 
-// try sends a request over a connection. The body of the answer gives the connection back.
+// try sends a request on conn. The connection returns to the pool when the response body has been read.
 func (c *client) try(conn *clientConn, r *http.Request, m *message) (*http.Response, error) {
 	conn.begin(r.Context(), c.timeout)
 	res, err := conn.exchange(r, m)
@@ -135,7 +135,7 @@ func (c *client) try(conn *clientConn, r *http.Request, m *message) (*http.Respo
 	return res, nil
 }
 
-// clientBody is the body of an answer. After its end the connection can be used again.
+// clientBody is a response body that releases its connection for reuse at EOF.
 type clientBody struct {
 	io.ReadCloser
 	client *client
@@ -162,13 +162,13 @@ func (b *clientBody) Close() error {
 	return nil
 }
 
-// movedSize is the length from which the kernel moves bodies, without a copy for this process.
+// movedSize is the minimum length of a body that is spliced in the kernel instead of being copied through this process.
 const movedSize = 64 << 10
 
-// moveTo writes a body of a known length to a client.
+// moveTo splices a body of known length to the client.
 func (b *clientBody) moveTo(to io.ReaderFrom, length int64) (int64, error) {
 	b.conn.watch()
-	n, err := to.ReadFrom(io.LimitReader(b.ReadCloser, int64(b.conn.r.Buffered()))) // what has come with the headers
+	n, err := to.ReadFrom(io.LimitReader(b.ReadCloser, int64(b.conn.r.Buffered()))) // the part that arrived with the header
 	if err != nil {
 		return n, err
 	}
@@ -180,7 +180,7 @@ func (b *clientBody) moveTo(to io.ReaderFrom, length int64) (int64, error) {
 	return n, err
 }
 
-// complete reports whether the last chunk of a body has arrived, so that reading the rest does not have to wait.
+// complete reports whether the last chunk of the body is buffered, so that reading the rest does not block.
 func (b *clientBody) complete() bool {
 	there, _ := b.conn.r.Peek(b.conn.r.Buffered())
 	return bytes.HasSuffix(there, []byte("0\r\n\r\n"))

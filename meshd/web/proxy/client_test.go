@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// rawTask answers each request with a text that is written as it is. It counts its connections.
+// rawTask starts a backend that responds to each request with the raw text that answer returns. It counts its connections.
 func rawTask(t *testing.T, answer func(*http.Request) string) (*backend, *atomic.Int64) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -72,7 +72,7 @@ func ask(t *testing.T, b *backend, method string) (int, string, error) {
 	return res.StatusCode, string(body), err
 }
 
-// Connections are used again exactly if their answer has ended and they stay open.
+// A connection is reused if and only if its response is complete and it stays open.
 func TestAnswersOfTasks(t *testing.T) {
 	for name, c := range map[string]struct {
 		method, answer, body string
@@ -103,7 +103,7 @@ func TestAnswersOfTasks(t *testing.T) {
 	}
 }
 
-// A request that crosses the end of an idle connection is sent again if it is safe; others find out before.
+// A safe request that races with the close of an idle connection is retried. Other requests check the connection first.
 func TestStaleConnections(t *testing.T) {
 	for _, method := range []string{"GET", "POST"} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -112,7 +112,7 @@ func TestStaleConnections(t *testing.T) {
 		}
 		defer l.Close()
 		closed := make(chan struct{}, 10)
-		go func() { // answers one request of each connection, and then closes it without a word
+		go func() { // serves one request per connection, then closes it without notice
 			for {
 				conn, err := l.Accept()
 				if err != nil {
@@ -135,7 +135,7 @@ func TestStaleConnections(t *testing.T) {
 	}
 }
 
-// A client that leaves ends its request to the task.
+// A client disconnect cancels the request to the task.
 func TestCancelledRequest(t *testing.T) {
 	asked := make(chan struct{})
 	b, _ := rawTask(t, func(r *http.Request) string {

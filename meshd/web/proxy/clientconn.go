@@ -16,17 +16,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clientConn is a connection to a task. It watches whether the request is cancelled only if it has to wait for the answer: short answers are
-// often there already when it reads them.
+// clientConn is a connection to a task. It watches for request cancellation only when a read would block, because a small
+// response has often arrived by the time it is read.
 type clientConn struct {
 	net.Conn
 	socket syscall.RawConn
-	left   io.LimitedReader // bounds the headers of answers
+	left   io.LimitedReader // limits the size of response headers
 	r      *bufio.Reader
-	free   time.Time // since when it is idle
+	free   time.Time // when it became idle
 
-	request context.Context // of the request that it has now
-	timeout time.Duration   // until the answer begins, or zero
+	request context.Context // context of the current request
+	timeout time.Duration   // response header timeout, or zero for none
 	unwatch func() bool     // nil if the request is not watched
 
 	into    []byte // for receive, which sets read and err
@@ -48,12 +48,13 @@ func newClientConn(conn net.Conn) (*clientConn, error) {
 	return c, nil
 }
 
-// begin is called before a request is sent, and end after its answer.
+// begin is called before a request is sent, and end after its response.
 func (c *clientConn) begin(request context.Context, timeout time.Duration) {
 	c.request, c.timeout = request, timeout
 }
 
-// end reports whether the connection can be used again. If the request was cancelled, its deadline may be about to change.
+// end reports whether the connection can be reused. It cannot if the request was cancelled, because its deadline may be about to
+// change.
 func (c *clientConn) end() bool {
 	c.request = nil
 	if c.unwatch == nil {
@@ -64,7 +65,7 @@ func (c *clientConn) end() bool {
 	return watched
 }
 
-// watch makes reads and writes fail when the request is cancelled, or the answer does not begin in time.
+// watch makes reads and writes fail when the request is cancelled or the response header times out.
 func (c *clientConn) watch() {
 	if c.unwatch != nil || c.request == nil {
 		return
@@ -89,7 +90,7 @@ func (c *clientConn) Read(into []byte) (int, error) {
 	return c.read, c.err
 }
 
-// readSocket reads what is there. If that is nothing, the runtime waits and calls it again.
+// readSocket is the callback for socket.Read. If the read would block, it returns false, and the runtime waits and calls it again.
 func (c *clientConn) readSocket(fd uintptr) bool {
 	n, err := unix.Read(int(fd), c.into)
 	for errors.Is(err, unix.EINTR) {
@@ -103,7 +104,7 @@ func (c *clientConn) readSocket(fd uintptr) bool {
 	return true
 }
 
-// open reports whether the other side has neither closed the connection nor sent anything.
+// open reports whether the peer has neither closed the connection nor sent anything.
 func (c *clientConn) open() bool {
 	quiet := false
 	err := c.socket.Read(func(fd uintptr) bool {
@@ -114,16 +115,16 @@ func (c *clientConn) open() bool {
 	return err == nil && quiet
 }
 
-// exchange sends a request and reads the beginning of its answer.
+// exchange sends a request and reads the response header.
 func (c *clientConn) exchange(r *http.Request, m *message) (*http.Response, error) {
 	if len(m.text) > connBuffer {
-		c.watch() // the task may not take all of it at once
+		c.watch() // the write may block
 	}
 	if _, err := c.Write(m.text); err != nil {
 		return nil, errors.Join(errStale, err)
 	}
 	c.left.N = maxAnswerHeader
-	runtime.Gosched() // if others have something to do, the answer is there after it, and one system call is enough to read it
+	runtime.Gosched() // under load, the response arrives while other goroutines run, and one system call is enough to read it
 	if _, err := c.r.Peek(1); err != nil {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			return nil, err
@@ -139,13 +140,13 @@ func (c *clientConn) exchange(r *http.Request, m *message) (*http.Response, erro
 		c.timeout = 0
 		if c.unwatch != nil {
 			_ = c.SetReadDeadline(time.Time{})
-			return res, r.Context().Err() // whose deadline this may have replaced
+			return res, r.Context().Err() // the line above may have cleared the deadline set by a cancellation
 		}
 	}
 	return res, nil
 }
 
-// response reads the headers of an answer, and those of preliminary ones before it.
+// response reads the header of the final response, and passes on any 1xx responses before it.
 func (c *clientConn) response(r *http.Request, m *message) (*http.Response, error) {
 	if res := readWhole(c.r, r.Method); res != nil {
 		return res, nil

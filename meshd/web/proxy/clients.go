@@ -13,23 +13,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clients counts connections and requests, and limits those of each client.
+// clients counts connections and requests, and enforces per-client limits.
 type clients struct {
 	requests   atomic.Int64
-	handshakes atomic.Int64 // of HTTP/3 that are not complete
+	handshakes atomic.Int64 // incomplete HTTP/3 handshakes
 
 	mu      sync.Mutex
 	all     int                // connections
 	open    map[netip.Addr]int // connections by address or network
-	streams map[netip.Addr]int // requests on connections that carry several at a time
+	streams map[netip.Addr]int // requests in flight over HTTP/2 and HTTP/3
 }
 
 func newClients() *clients {
 	return &clients{open: map[netip.Addr]int{}, streams: map[netip.Addr]int{}}
 }
 
-// track implements http.Server.ConnState. It closes connections of a client that has too many. One that changed to another protocol, such as
-// WebSocket, counts until its request ends.
+// track implements http.Server.ConnState. It closes new connections from a client that has too many. An upgraded connection, such
+// as a WebSocket, counts until its request ends.
 func (c *clients) track(conn net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
@@ -42,7 +42,8 @@ func (c *clients) track(conn net.Conn, state http.ConnState) {
 	}
 }
 
-// clientOf returns the address that a connection counts for, or the zero Addr for known proxies, whose connections have many clients.
+// clientOf returns the address that a connection is counted against. It returns the zero Addr for trusted proxies, whose
+// connections carry many clients.
 func clientOf(conn net.Conn) netip.Addr {
 	if isFront(conn) {
 		return netip.Addr{}
@@ -52,10 +53,10 @@ func clientOf(conn net.Conn) netip.Addr {
 
 var errConnections = errors.New("too many connections")
 
-// handshakeDone is the key of a function in the context of an HTTP/3 connection. It is called when the handshake is complete.
+// handshakeDone is the context key of a function to call when the handshake of an HTTP/3 connection is complete.
 type handshakeDone struct{}
 
-// trackQUIC does the same for HTTP/3, as quic.Transport.ConnContext.
+// trackQUIC implements quic.Transport.ConnContext. It is the HTTP/3 counterpart of track.
 func (c *clients) trackQUIC(ctx context.Context, from *quic.ClientInfo) (context.Context, error) {
 	client := address(from.RemoteAddr)
 	if !c.connect(client) {
@@ -71,17 +72,18 @@ func (c *clients) trackQUIC(ctx context.Context, from *quic.ClientInfo) (context
 	return context.WithValue(ctx, handshakeDone{}, complete), nil
 }
 
-// accept is called when the handshake of an HTTP/3 connection is complete, as http3.Server.ConnContext.
+// accept implements http3.Server.ConnContext, which is called when the handshake is complete.
 func (*clients) accept(ctx context.Context, _ *quic.Conn) context.Context {
 	ctx.Value(handshakeDone{}).(func())()
 	return ctx
 }
 
-// verifyAddress reports whether new clients of HTTP/3 have to prove their address, as quic.Transport.VerifySourceAddress. That takes a packet
-// each way, but anybody can forge the source of a packet, and a connection takes about 100 KB until its handshake fails after 10 seconds.
+// verifyAddress implements quic.Transport.VerifySourceAddress. It reports whether new HTTP/3 clients must validate their address.
+// Validation costs a round trip, but source addresses can be spoofed, and a connection holds about 100 KB until its handshake
+// times out after 10 seconds.
 func (c *clients) verifyAddress(net.Addr) bool { return c.handshakes.Load() >= maxHandshakes }
 
-// connect counts a connection, and reports whether the client may have so many. In any case, disconnect must follow.
+// connect counts a connection and reports whether the client is within its limit. The caller must call disconnect either way.
 func (c *clients) connect(client netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +98,7 @@ func (c *clients) disconnect(client netip.Addr) {
 	count(c.open, client, -1)
 }
 
-// begin counts a request over HTTP/2 or HTTP/3, and reports whether the client may have so many. In any case, end must follow.
+// begin counts an HTTP/2 or HTTP/3 request and reports whether the client is within its limit. The caller must call end either way.
 func (c *clients) begin(client netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,7 +111,7 @@ func (c *clients) end(client netip.Addr) {
 	count(c.streams, client, -1)
 }
 
-// count adds to the number of a client, and returns the result.
+// count adds n to a client's counter and returns the new value.
 func count(by map[netip.Addr]int, client netip.Addr, n int) int {
 	key := network(client)
 	now := by[key] + n
@@ -119,8 +121,8 @@ func count(by map[netip.Addr]int, client netip.Addr, n int) int {
 	return now
 }
 
-// most returns how many connections or requests an address may have. Other proxies have private addresses, and so have containers: theirs
-// may take a quarter of the machine's memory.
+// most returns the limit on connections or requests for an address. Private addresses belong to other proxies and to containers,
+// so they may use up to a quarter of the machine's memory.
 func most(client netip.Addr, public int) int {
 	switch {
 	case !client.IsValid(), client.IsLoopback():

@@ -87,7 +87,7 @@ func TestWebSocketsCount(t *testing.T) {
 	until(t, "no connection counts", func() bool { return connections() == 0 })
 }
 
-// deaf is a socket that passes on nothing of what it receives, as if its packets had a forged source. It counts the demands to prove the address.
+// deaf is a socket that drops everything it receives, as if its source address were spoofed. It counts QUIC Retry packets.
 type deaf struct {
 	net.PacketConn
 	retries atomic.Int64
@@ -107,7 +107,7 @@ func (d *deaf) ReadFrom(into []byte) (int, net.Addr, error) {
 	}
 }
 
-// Connections that never complete their handshake take little memory, even if each has another source.
+// Connections that never complete their handshake use little memory, even if each has a different source address.
 func TestForgedHandshakes(t *testing.T) {
 	n := newNode(t)
 	cert, _ := certificatestest.Certificate(t, "shop.example")

@@ -12,10 +12,10 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// minCompressed is the smallest answer that is compressed, in bytes. Smaller ones fit into a packet or two in any case.
+// minCompressed is the minimum size in bytes of a response to compress. Smaller ones fit into a packet or two anyway.
 const minCompressed = 1024
 
-// compress compresses the body of an answer if the client accepts that and it is worth it.
+// compress gzips a response body if the client accepts gzip and compression is worthwhile.
 func compress(r *http.Request, res *http.Response) {
 	h := res.Header
 	if !compressible(h.Get("Content-Type")) || h.Get("Content-Encoding") != "" || strings.Contains(h.Get("Cache-Control"), "no-transform") {
@@ -29,7 +29,7 @@ func compress(r *http.Request, res *http.Response) {
 	delete(h, "Content-Length")
 	delete(h, "Accept-Ranges")
 	if tag := h.Get("Etag"); strings.HasPrefix(tag, `"`) {
-		h.Set("Etag", "W/"+tag) // the same content in other bytes
+		h.Set("Etag", "W/"+tag) // same content, different bytes
 	}
 	b := &gzipBody{from: res.Body, stream: res.ContentLength < 0, writer: gzipWriters.Get().(*gzip.Writer)}
 	b.writer.Reset(&b.ready)
@@ -64,7 +64,7 @@ func acceptsGzip(h http.Header) bool {
 	return false
 }
 
-// gzipWriters has writers that are not in use. Each takes some hundred KB.
+// gzipWriters pools writers, because each takes several hundred KB.
 var gzipWriters = sync.Pool{New: func() any {
 	w, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // fails only for unknown levels
 	return w
@@ -73,7 +73,7 @@ var gzipWriters = sync.Pool{New: func() any {
 // gzipBody compresses a body while it is read.
 type gzipBody struct {
 	from   io.ReadCloser
-	stream bool // whether what has arrived must not wait for what follows
+	stream bool // whether to flush after every read
 	ready  bytes.Buffer
 	writer *gzip.Writer // nil after the end
 	err    error

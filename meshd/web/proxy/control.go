@@ -22,17 +22,17 @@ import (
 )
 
 const (
-	// relayTime is how long the process that this one has replaced may take to serve a new state.
+	// relayTime is how long the replaced process may take to apply a new state.
 	relayTime = 2 * time.Second
-	// maxState is the size of a state as JSON. One with 10,000 services has about 10 MB.
+	// maxState is the maximum size of a state as JSON. A state with 10,000 services is about 10 MB.
 	maxState = 256 << 20
-	// maintenance is the time between two looks at what may have ended or become free.
+	// maintenance is the interval between calls of maintain.
 	maintenance = time.Second
-	// endTime is how long requests may take after the process was asked to end.
+	// endTime is the grace period for requests in flight at shutdown.
 	endTime = 10 * time.Second
 )
 
-// run serves until the process is to end.
+// run serves until ctx is done or the process is no longer needed.
 func (p *Proxy) run(ctx context.Context) error {
 	confirm, err := p.takeOver(ctx)
 	if err != nil {
@@ -73,7 +73,8 @@ func (p *Proxy) run(ctx context.Context) error {
 	}
 }
 
-// maintain does what has to be done now and then. It reports whether the process is not needed any more.
+// maintain flushes the access log, closes expired backend connections and retries failed listeners. It reports whether the
+// process is no longer needed.
 func (p *Proxy) maintain() (done bool) {
 	if l := p.access.Load(); l != nil {
 		l.flush()
@@ -94,7 +95,7 @@ func (p *Proxy) maintain() (done bool) {
 	return !p.idleSince.IsZero() && time.Since(p.idleSince) > idleExit && p.clients.idle()
 }
 
-// end finishes requests and closes everything.
+// end shuts down gracefully: it stops accepting connections and waits up to endTime for requests in flight.
 func (p *Proxy) end() error {
 	ctx, cancel := context.WithTimeout(context.Background(), endTime)
 	defer cancel()
@@ -102,7 +103,7 @@ func (p *Proxy) end() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.certs.Stop()
-	defer os.Remove(p.oldSocket(os.Getpid())) // there is one if another process has taken over
+	defer os.Remove(p.oldSocket(os.Getpid())) // exists if another process has taken over
 	for _, l := range p.listeners {
 		l.refuse()
 	}
@@ -128,7 +129,7 @@ func (p *Proxy) handleState(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the state is no JSON: "+err.Error(), http.StatusBadRequest)
 		return
 	}
-	// A proxy that was replaced may still get requests by old connections. Its successor passes the state on.
+	// A replaced proxy may still get requests on existing connections, so its successor relays each state to it.
 	relayed := r.URL.Query().Has("relayed")
 	ctx, cancel := context.WithTimeout(r.Context(), relayTime)
 	defer cancel()
@@ -145,7 +146,7 @@ func (p *Proxy) handleState(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-// relay gives a state to the process that this one has replaced, if it still has connections.
+// relay sends a state to the process that this one replaced, if that process is still draining.
 func (p *Proxy) relay(ctx context.Context, body []byte) error {
 	if p.predecessor == "" {
 		return nil
@@ -173,7 +174,7 @@ func (p *Proxy) relay(ctx context.Context, body []byte) error {
 	return nil
 }
 
-// handleStatus describes everything, or with the parameters host and path only the route that such requests take.
+// handleStatus reports the proxy's status. With the host and path parameters, it includes only the matching route.
 func (p *Proxy) handleStatus(w http.ResponseWriter, r *http.Request) {
 	v, asked := p.view.Load(), r.URL.Query()
 	places := v.table.Places()

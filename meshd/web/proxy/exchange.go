@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// exchange is a request and its answer.
+// exchange is a request and its response.
 type exchange struct {
 	http.ResponseWriter
 	proxy    *Proxy
@@ -20,13 +20,13 @@ type exchange struct {
 	host     string
 	user     string
 	target   *target
-	backend  *backend // the last one that got the request
-	cookie   string   // of a sticky session
-	body     []byte   // of the request, if all of it has arrived
+	backend  *backend // the last backend that was tried
+	cookie   string   // sticky session cookie
+	body     []byte   // the request body, if it is fully buffered
 	message  *message // what relay sends, or nil
-	answered bool     // whether backend sent an answer
+	answered bool     // whether backend responded
 	stall    stallWatch
-	hijacked net.Conn // the connection if it has another protocol now
+	hijacked net.Conn // the connection after a protocol upgrade
 	status   int
 	written  int64
 }
@@ -52,7 +52,7 @@ func (x *exchange) Write(data []byte) (n int, err error) {
 	return n, err
 }
 
-// FlushError lets http.ResponseController send what was written.
+// FlushError sends buffered data. It is called by http.ResponseController.
 func (x *exchange) FlushError() (err error) {
 	x.stall.write(func() { err = http.NewResponseController(x.ResponseWriter).Flush() })
 	return err

@@ -17,18 +17,18 @@ import (
 )
 
 const (
-	// maxTries is how many tasks may break the connection before a request fails.
+	// maxTries is how many broken connections to tasks make a request fail. Failed dials do not count.
 	maxTries = 3
-	// retryPause is the time between two tries if no task takes connections.
+	// retryPause is the delay before a retry when no task accepts connections.
 	retryPause = 100 * time.Millisecond
-	// waitTime is for how long after the last task has ended requests wait for the next one. A service with one replica has none for a
-	// moment when it is updated.
+	// waitTime is how long requests wait for a new task after the last one is gone. A service with one replica briefly has none
+	// during an update.
 	waitTime = 10 * time.Second
-	// stickyCookie is the name of the cookie that leads browsers to the same task.
+	// stickyCookie is the name of the cookie that pins a browser to a task.
 	stickyCookie = "mesh-task"
 )
 
-// forward sends the request to a task and its answer to the client.
+// forward sends the request to a task and the response to the client.
 func (x *exchange) forward() {
 	if x.target.Sticky {
 		x.cookie = cookie(x.request)
@@ -40,7 +40,7 @@ func (x *exchange) forward() {
 	}
 }
 
-// reverse forwards any request.
+// reverse forwards the request with httputil.ReverseProxy. Unlike relay, it handles every kind of request.
 func (x *exchange) reverse() {
 	reverse := httputil.ReverseProxy{
 		Transport:      x,
@@ -53,7 +53,7 @@ func (x *exchange) reverse() {
 	reverse.ServeHTTP(x, x.request)
 }
 
-// rewrite makes the request that tasks get. Whatever a client says of its address is removed.
+// rewrite builds the request to the task. It replaces any forwarding headers that the client sent.
 func (x *exchange) rewrite(pr *httputil.ProxyRequest) {
 	out, h := pr.Out, pr.Out.Header
 	out.URL.Scheme, out.URL.Host, out.URL.RawQuery = "http", "task", pr.In.URL.RawQuery
@@ -68,7 +68,7 @@ func (x *exchange) rewrite(pr *httputil.ProxyRequest) {
 	setHeaders(h, x.origin())
 }
 
-// origin returns the headers that tell tasks where a request comes from.
+// origin returns the forwarding headers, which describe the client and its original request.
 func (x *exchange) origin() []route.Header {
 	proto, client, host := "http", x.client.String(), x.request.Host
 	if x.secure {
@@ -84,7 +84,8 @@ func (x *exchange) origin() []route.Header {
 	return append(all, route.Header{Name: "Forwarded", Value: "for=" + client + `;host="` + host + `";proto=` + proto})
 }
 
-// spoofed reports whether a header tells tasks where a request comes from. CGI and its successors do not tell _ and - apart.
+// spoofed reports whether name is a forwarding header, which clients must not be able to set. It treats _ as -, because CGI and
+// its successors do not distinguish them.
 func spoofed(name string) bool {
 	if strings.IndexByte(name, '_') >= 0 {
 		name = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
@@ -96,10 +97,10 @@ func spoofed(name string) bool {
 	return strings.HasPrefix(name, "X-Forwarded-")
 }
 
-// stripPrefix removes a route's path from the beginning of a URL's.
+// stripPrefix removes a route's path prefix from the path of u.
 func stripPrefix(u *url.URL, prefix string) {
 	if !strings.HasPrefix(u.Path, prefix) || u.RawPath != "" && !strings.HasPrefix(u.RawPath, prefix) {
-		u.Path, u.RawPath = route.Clean(u.Path), "" // it was written in another way, such as /x/../api
+		u.Path, u.RawPath = route.Clean(u.Path), "" // the path is not canonical, such as /x/../api
 	}
 	u.Path, u.RawPath = strings.TrimPrefix(u.Path, prefix), strings.TrimPrefix(u.RawPath, prefix)
 	if !strings.HasPrefix(u.Path, "/") {
@@ -110,13 +111,13 @@ func stripPrefix(u *url.URL, prefix string) {
 	}
 }
 
-// answer changes the answer of a task.
+// answer adjusts a task's response: it sets the route's headers and the sticky cookie, and applies compression.
 func (x *exchange) answer(res *http.Response) error {
 	if res.StatusCode == http.StatusSwitchingProtocols {
 		x.status = res.StatusCode // WriteHeader is not called
 		return nil
 	}
-	delete(res.Header, "Alt-Svc") // it would be about the task's own ports
+	delete(res.Header, "Alt-Svc") // it would advertise the task's own ports
 	setHeaders(res.Header, x.target.Headers)
 	if x.target.Sticky && x.cookie != x.backend.cookie {
 		path := x.target.Path
@@ -132,7 +133,7 @@ func (x *exchange) answer(res *http.Response) error {
 	return nil
 }
 
-// cookie returns the value of a request's cookie for sticky sessions.
+// cookie returns the value of the request's sticky session cookie, or "" if there is none.
 func cookie(r *http.Request) string {
 	if len(r.Header["Cookie"]) == 0 {
 		return ""
@@ -144,11 +145,11 @@ func cookie(r *http.Request) string {
 	return c.Value
 }
 
-// errNoTask means that a service has no task that takes requests.
+// errNoTask means that a service has no task that accepts requests.
 var errNoTask = errors.New("no task takes requests")
 
-// RoundTrip implements http.RoundTripper. It sends a request to a task, and to others if it can have had no effect: when there was no
-// connection, and when a safe request got no answer.
+// RoundTrip implements http.RoundTripper. It sends the request to a task, and retries on other tasks if the attempt cannot have
+// had side effects: when the dial failed, or when a safe request got no response.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	if x.target.Protocol == route.Proxy {
 		r = r.WithContext(x.withOrigin(r.Context()))
@@ -173,7 +174,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		x.backend = b
 		res, err := b.send(r, x.message)
 		if err == nil {
-			x.answered, x.view = true, nil // the answer may take days, and the view has a whole state
+			x.answered, x.view = true, nil // a response may stream for days, and must not keep the whole state alive
 			return res, nil
 		}
 		failed = err
@@ -191,14 +192,14 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// timedOut reports whether a task got a request and did not answer in time.
+// timedOut reports whether a task received a request and did not respond in time.
 func timedOut(err error) bool {
 	var late net.Error
 	return !errors.Is(err, errDial) && errors.As(err, &late) && late.Timeout()
 }
 
-// await waits until a request can be tried again, after all tasks were tried or if there is none. It reports whether that is worth it:
-// tasks that start take a moment until they answer, but clients should not wait for those that never do.
+// await waits before a retry when all tasks have been tried or there are none. It reports whether to retry: a starting task needs
+// a moment before it responds, but clients should not wait for tasks that never do.
 func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	t := x.target
 	since, pause := t.emptySince, waitTime
@@ -229,7 +230,7 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	return true
 }
 
-// unreadBody is the body of a request that is sent again only if no task has got a part of it.
+// unreadBody is a request body that can be resent only if none of it has been read.
 type unreadBody struct {
 	io.ReadCloser
 	read atomic.Bool

@@ -21,7 +21,7 @@ func TestLargeFrame(t *testing.T) {
 	frames := http2.NewFramer(conn, conn)
 	_, _ = conn.Write([]byte(http2.ClientPreface))
 	_ = frames.WriteSettings()
-	_, _ = conn.Write([]byte{0x10, 0, 0, byte(http2.FrameData), 0, 0, 0, 0, 1}) // the head of a frame with 1 MiB
+	_, _ = conn.Write([]byte{0x10, 0, 0, byte(http2.FrameData), 0, 0, 0, 0, 1}) // the header of a 1 MiB frame
 	for {
 		frame, err := frames.ReadFrame()
 		if err != nil {

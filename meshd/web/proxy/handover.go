@@ -18,7 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// A new process takes the listening sockets themselves from the old one, so that no connection in their queues is lost:
+// The new process inherits the listening sockets from the old one, so that no connection in their accept queues is lost:
 //
 //	new                              old
 //	POST /handover                ->
@@ -28,16 +28,16 @@ import (
 //	a byte                        ->
 //	                                 (accepts nothing more, and ends when its connections have)
 //
-// Both accept connections for a moment, with the same state. If the new process fails, the old one goes on.
+// For a moment, both accept connections with the same state. If the new process fails, the old one keeps serving.
 
 const (
-	// handoverTime limits the exchange.
+	// handoverTime is the timeout for the whole handover.
 	handoverTime = 20 * time.Second
-	// loadTime is how long a new process waits for the certificates that the old one has.
+	// loadTime is how long a new process waits to load the certificates that the old one has.
 	loadTime = 10 * time.Second
 )
 
-// inheritance is what the new process gets beside the sockets.
+// inheritance is what the new process receives along with the sockets.
 type inheritance struct {
 	PID      int
 	Bindings []binding // in the order of the sockets
@@ -74,7 +74,7 @@ func (p *Proxy) handleHandover(w http.ResponseWriter, _ *http.Request) {
 	go p.leaveQUIC()
 }
 
-// leaveQUIC ends HTTP/3, and frees its ports for the new process.
+// leaveQUIC shuts down HTTP/3 and frees its UDP ports for the new process.
 func (p *Proxy) leaveQUIC() {
 	ctx, cancel := context.WithTimeout(context.Background(), quicEnd)
 	defer cancel()
@@ -102,7 +102,7 @@ func (p *Proxy) handOver(to *net.UnixConn) error {
 		if err != nil {
 			return err
 		}
-		// The number stays valid: p.mu is held, so nobody closes the listener.
+		// The descriptor stays valid: p.mu is held, so the listener cannot be closed.
 		if err := raw.Control(func(fd uintptr) { fds = append(fds, int(fd)) }); err != nil {
 			return err
 		}
@@ -120,7 +120,8 @@ func (p *Proxy) handOver(to *net.UnixConn) error {
 	return nil
 }
 
-// takeOver gets listeners and state from the process that serves the socket, if there is one. Its result tells that process to end.
+// takeOver gets the listeners and the state from the process that serves the control socket, if there is one. Calling confirm
+// makes that process drain and exit.
 func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: p.cfg.Socket, Net: "unix"})
 	if errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ECONNREFUSED) {
@@ -140,7 +141,7 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	if _, err := io.WriteString(conn, "POST /handover HTTP/1.1\r\nHost: proxy\r\nContent-Length: 0\r\n\r\n"); err != nil {
 		return nil, err
 	}
-	const maxSockets = 253 // of one message
+	const maxSockets = 253 // the kernel's limit per message
 	first, rights := make([]byte, 4<<10), make([]byte, unix.CmsgSpace(4*maxSockets))
 	n, rn, _, _, err := conn.ReadMsgUnix(first, rights)
 	if err != nil {
@@ -164,18 +165,18 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	for _, b := range in.Bindings {
 		p.serve(b, p.listeners[b].tcp)
 	}
-	// Its socket stays reachable for new states.
+	// Keep the old control socket reachable, so that new states can be relayed to it.
 	p.predecessor = p.oldSocket(in.PID)
 	if err := os.Link(p.cfg.Socket, p.predecessor); err != nil {
 		return nil, err
 	}
 	return func() {
-		_, _ = conn.Write([]byte{'\n'}) // fails if it has ended
+		_, _ = conn.Write([]byte{'\n'}) // fails if the old process has exited
 		conn.Close()
 	}, nil
 }
 
-// adopt makes listeners from the files that came with a message.
+// adopt creates listeners from the file descriptors in a socket control message.
 func (p *Proxy) adopt(bindings []binding, rights []byte) error {
 	messages, err := unix.ParseSocketControlMessage(rights)
 	if err != nil {
@@ -204,7 +205,7 @@ func (p *Proxy) adopt(bindings []binding, rights []byte) error {
 	return nil
 }
 
-// listenControl opens the control socket. It replaces that of an earlier process at once, so that meshd always finds one.
+// listenControl opens the control socket. It atomically replaces the socket of an earlier process, so that meshd always finds one.
 func (p *Proxy) listenControl() (net.Listener, error) {
 	next := p.cfg.Socket + ".new"
 	if err := os.Remove(next); err != nil && !errors.Is(err, os.ErrNotExist) {

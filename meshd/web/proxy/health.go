@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// healthInterval is the time between two checks of a task that passes, and healthRetry of one that does not.
+	// healthInterval is the check interval after a success, and healthRetry after a failure.
 	healthInterval, healthRetry = 5 * time.Second, time.Second
-	// healthTime is how long a task may take to answer a check.
+	// healthTime is the timeout of a check.
 	healthTime = 5 * time.Second
-	// healthFailures is how many checks in a row have to fail before a task gets no requests.
+	// healthFailures is how many consecutive checks must fail before a task is marked unhealthy.
 	healthFailures = 2
 )
 
-// health asks the tasks of a route whether they are well.
+// health runs the active health checks of a route's tasks.
 type health struct {
 	host, path string
 
@@ -28,14 +28,14 @@ type health struct {
 // check is the state of one task.
 type check struct {
 	cancel context.CancelFunc
-	passes bool // false until the first good answer
+	passes bool // false until the first successful check
 }
 
 func newHealth(host, path string) *health {
 	return &health{host: host, path: path, checks: map[*backend]*check{}}
 }
 
-// set checks these tasks from now on, and no others.
+// set starts checks for new backends and stops those for backends that are not listed.
 func (h *health) set(backends []weighted) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,7 +87,7 @@ func (h *health) run(ctx context.Context, b *backend) {
 	}
 }
 
-// ask reports whether a task answers without an error.
+// ask sends one health check and reports whether the response status is below 400.
 func (h *health) ask(ctx context.Context, b *backend) bool {
 	ctx, cancel := context.WithTimeout(ctx, healthTime)
 	defer cancel()

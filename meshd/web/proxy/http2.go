@@ -7,11 +7,12 @@ import (
 	"net/http"
 )
 
-// tuneHTTP2 changes how s serves connections with HTTP/2, with or without TLS. It has set that up by itself when it calls BaseContext.
+// tuneHTTP2 reduces the cost of HTTP/2 on s, with or without TLS. It hooks into BaseContext, which s calls after it has set
+// up HTTP/2.
 //
-//   - It calls the proxy directly. Otherwise there are so many functions in between, with so much on the stack, that each request's new goroutine
-//     would have to move to a larger one. That took 6 % of the processor time of a short answer.
-//   - Each stream has a deadline from the beginning, which stallWatch moves. To set one at the end of each request took 3 %.
+//   - The server calls the proxy directly. Otherwise the functions in between use so much stack that each request's goroutine
+//     has to grow its stack, which took 6% of the CPU time of a small response.
+//   - Each stream starts with a write deadline, which stallWatch extends. Setting one at the end of each request took 3%.
 func (p *Proxy) tuneHTTP2(s *http.Server) {
 	settings := p.server()
 	settings.WriteTimeout = streamTime
@@ -26,10 +27,10 @@ func (p *Proxy) tuneHTTP2(s *http.Server) {
 // http2Handler handles the requests of a connection.
 type http2Handler struct {
 	*Proxy
-	std http.Handler // knows the connection's context
+	std http.Handler // provides the connection's context
 }
 
-// BaseContext is how net/http gives the context of a connection to its HTTP/2 server.
+// BaseContext returns the connection's context. net/http's HTTP/2 server calls it.
 func (h *http2Handler) BaseContext() context.Context {
 	return h.std.(interface{ BaseContext() context.Context }).BaseContext()
 }

@@ -21,7 +21,7 @@ func (w writes) Write(data []byte) (int, error) {
 	return len(data), nil
 }
 
-// Answers that can be ready in a moment are, before the connection writes.
+// With HTTP/2, a write yields first, so that other responses can become ready.
 func TestAnswersAreJoined(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, protocol := range []string{"h2", "http/1.1"} {
@@ -42,7 +42,7 @@ func TestAnswersAreJoined(t *testing.T) {
 			go ready.Store(true)
 			_, _ = conn.Write(nil)
 		}
-		// Once in 61 times, the scheduler lets the same goroutine go on.
+		// Once in 61 times, the scheduler resumes the same goroutine.
 		if (joined > tries/2) != (protocol == "h2") {
 			t.Errorf("%s: other answers are joined in %d of %d cases", protocol, joined, tries)
 		}

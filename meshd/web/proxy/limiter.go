@@ -8,23 +8,23 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// limiter limits the requests of each client. A client that was silent may send all requests of the period at once, then each one when its
-// share of the period has passed.
+// limiter is a per-client rate limiter. An idle client may send a burst of rate.Requests requests, and after that one request
+// every rate.Per/rate.Requests.
 type limiter struct {
 	rate route.Rate
 	mu   sync.Mutex
-	// free is when all earlier requests of a client will have been paid for, by their share of the period.
+	// free is when each client's full burst becomes available again.
 	free map[netip.Addr]time.Time
 }
 
 func newLimiter(r route.Rate) *limiter { return &limiter{rate: r, free: map[netip.Addr]time.Time{}} }
 
-// allow counts a request and returns zero if it is within the limit, else how long the client should wait.
+// allow counts a request and returns zero if it is within the limit. Otherwise it returns how long the client should wait.
 func (l *limiter) allow(client netip.Addr, now time.Time) time.Duration {
 	return l.count(client, now, true)
 }
 
-// count is allow, but leaves the request out if add is not set.
+// count is like allow, but counts the request only if add is set.
 func (l *limiter) count(client netip.Addr, now time.Time, add bool) time.Duration {
 	client = network(client)
 	share := l.rate.Per / time.Duration(l.rate.Requests)
@@ -46,7 +46,7 @@ func (l *limiter) count(client netip.Addr, now time.Time, add bool) time.Duratio
 	return 0
 }
 
-// clean removes clients that have been silent. If there are too many others, it removes some of them.
+// clean removes idle clients. If too many remain, it evicts arbitrary ones.
 func (l *limiter) clean(now time.Time) {
 	for c, free := range l.free {
 		if free.Before(now) {
@@ -61,7 +61,8 @@ func (l *limiter) clean(now time.Time) {
 	}
 }
 
-// network returns what counts as one client: an IPv4 address, or the network of an IPv6 address, of which a client can choose any.
+// network returns the key that identifies a client: its IPv4 address, or the /64 prefix of its IPv6 address, because a client can
+// choose any address in that prefix.
 func network(a netip.Addr) netip.Addr {
 	const subnet = 64
 	if a.Is6() {

@@ -20,16 +20,16 @@ type binding struct {
 	TLS     bool
 }
 
-// listener is what listens there. An address that another program uses has only an error, and is tried again.
+// listener holds the sockets of a binding. If the address is in use, only err is set, and maintain retries.
 type listener struct {
 	tcp    *net.TCPListener
 	udp    net.PacketConn // for HTTP/3, or nil
-	quic   io.Closer      // takes connections from udp
+	quic   io.Closer      // accepts connections on udp
 	err    error          // of tcp
 	udpErr error
 }
 
-// quicEnd is how long requests by HTTP/3 may take when another process takes over. Their packets would reach the new one.
+// quicEnd is the grace period for HTTP/3 requests after a handover. The new process needs their UDP port.
 const quicEnd = 5 * time.Second
 
 // portOf returns the port of the first address, or zero.
@@ -42,7 +42,7 @@ func portOf(addresses []string) int {
 	return n
 }
 
-// listen opens and closes listeners as a state asks for. p.mu is held.
+// listen opens and closes listeners to match s. The caller must hold p.mu.
 func (p *Proxy) listen(s web.State) {
 	want := map[binding]bool{}
 	if len(s.Services) > 0 {
@@ -67,7 +67,7 @@ func (p *Proxy) listen(s web.State) {
 	}
 }
 
-// open opens what is still closed.
+// open opens the sockets of l that are not open yet.
 func (p *Proxy) open(b binding, l *listener) {
 	if l.tcp == nil {
 		cfg := net.ListenConfig{Control: patience}
@@ -113,7 +113,7 @@ func (p *Proxy) serve(b binding, l *net.TCPListener) {
 	}
 }
 
-// refuse accepts no more connections. Those that are open go on.
+// refuse stops accepting connections. Existing connections stay open.
 func (l *listener) refuse() {
 	if l.tcp != nil {
 		l.tcp.Close()
@@ -130,7 +130,8 @@ func (l *listener) close() {
 	}
 }
 
-// patience makes the kernel close connections whose client takes nothing of an answer. Accepted connections inherit the option.
+// patience sets TCP_USER_TIMEOUT, so that the kernel closes connections whose client stops reading. Accepted connections inherit
+// the option.
 func patience(_, _ string, c syscall.RawConn) error {
 	var err error
 	cerr := c.Control(func(fd uintptr) {

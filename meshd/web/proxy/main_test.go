@@ -26,7 +26,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 )
 
-// The tests run this program again as the proxy, so that they use it as a process of its own.
+// The tests run this program again with proxyCommand, so that the proxy is a separate process.
 const proxyCommand = "test-proxy"
 
 func TestMain(m *testing.M) {
@@ -50,7 +50,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// deadline is for conditions that hold after milliseconds on an idle machine.
+// deadline is the timeout for conditions that take milliseconds on an idle machine.
 const deadline = 60 * time.Second
 
 // node is a proxy with the addresses on which it listens.
@@ -86,7 +86,7 @@ func newNodeWith(t *testing.T, storage string) *node {
 
 func freeAddress(t *testing.T) string { return certificatestest.FreeAddress(t) }
 
-// start starts a process and waits until it answers.
+// start starts a proxy process and waits until it responds.
 func (n *node) start(version string) {
 	n.t.Helper()
 	cmd := exec.Command("/proc/self/exe", proxyCommand, n.dir, n.storage, version)
@@ -146,7 +146,7 @@ func (n *node) put(s web.State) {
 func (n *node) try(s web.State) error {
 	s.HTTP, s.HTTPS, s.AccessLog = []string{n.http}, []string{n.https}, filepath.Join(n.dir, "access.log")
 	if s.ACME.Directory == "" {
-		s.ACME.Directory = "https://127.0.0.1:1/nobody-listens-here" // the default is a real authority
+		s.ACME.Directory = "https://127.0.0.1:1/nobody-listens-here" // the default is a real CA
 	}
 	body, err := json.Marshal(s)
 	if err != nil {
@@ -167,7 +167,7 @@ func (n *node) try(s web.State) error {
 	return nil
 }
 
-// client returns a client that finds all hosts on the node.
+// client returns a client that connects to the node for every host name.
 func (n *node) client() *http.Client {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		to := n.http
@@ -181,7 +181,7 @@ func (n *node) client() *http.Client {
 	return &http.Client{Transport: transport, Timeout: deadline, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// get returns the status and the body of an answer.
+// get returns the status, body and header of a response.
 func (n *node) get(url string, headers ...string) (int, string, http.Header) {
 	n.t.Helper()
 	req, err := http.NewRequest(http.MethodGet, url, nil)
@@ -213,12 +213,12 @@ func task(t *testing.T, id string, handler http.HandlerFunc) web.Task {
 	return web.Task{ID: id, Name: id, Weight: 1, Forwards: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(s.Listener.Addr().String())}}
 }
 
-// says returns a handler that answers with a text.
+// says returns a handler that responds with text.
 func says(text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, text) }
 }
 
-// service returns a service. labels are without their common beginning, such as "host=a.example tls=off".
+// service returns a service. labels omit the mesh.http prefix, as in "host=a.example tls=off".
 func service(id, labels string, tasks ...web.Task) web.Service {
 	s := web.Service{ID: id, Name: id, Labels: map[string]string{}, Tasks: tasks}
 	for l := range strings.SplitSeq(labels, " ") {

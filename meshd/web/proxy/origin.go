@@ -12,22 +12,23 @@ import (
 	"github.com/pires/go-proxyproto"
 )
 
-// This file finds out who sent a request, and tells tasks that ask for it by the PROXY protocol. Load balancers and proxies in front of the
-// nodes name their client in a header of that protocol, or in X-Forwarded-For. Only those that the swarm knows are believed.
+// This file determines the client's address, and passes it over the PROXY protocol to tasks that are configured for it. Load
+// balancers and proxies in front of the nodes report their client in a PROXY protocol header or in X-Forwarded-For. Only those in
+// State.Proxies are trusted.
 
-// knows reports whether an address is one of a known proxy in front of the nodes.
+// knows reports whether a is the address of a trusted proxy.
 func (v *view) knows(a netip.Addr) bool {
 	return len(v.state.Proxies) > 0 && slices.ContainsFunc(v.state.Proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// frontListener reads the headers of the PROXY protocol that known proxies send at the beginning of a connection.
+// frontListener reads the PROXY protocol header that trusted proxies may send at the start of a connection.
 type frontListener struct {
 	*net.TCPListener
 	proxy *Proxy
 	tls   bool
 }
 
-// Accept implements net.Listener. It does not wait for the header, which the first use of the connection reads.
+// Accept implements net.Listener. It does not wait for the header, which is read on first use of the connection.
 func (l frontListener) Accept() (net.Conn, error) {
 	conn, err := l.TCPListener.Accept()
 	if err != nil {
@@ -45,13 +46,13 @@ func (l frontListener) Accept() (net.Conn, error) {
 // address returns the IP address of a network address, without a zone.
 func address(a net.Addr) netip.Addr { return parsePort(a.String()).Addr() }
 
-// parsePort returns an address with a port, without a zone. It is not valid if text is none.
+// parsePort parses an address and port, and removes the zone. The result is invalid if text cannot be parsed.
 func parsePort(text string) netip.AddrPort {
 	a, _ := netip.ParseAddrPort(text)
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }
 
-// isFront reports whether a connection comes from a known proxy. Its RemoteAddr waits for the header.
+// isFront reports whether a connection comes from a trusted proxy. RemoteAddr of such a connection blocks until the header arrives.
 func isFront(conn net.Conn) bool {
 	for {
 		switch c := conn.(type) {
@@ -75,7 +76,7 @@ func (x *exchange) findOrigin() {
 	if proto := r.Header.Get("X-Forwarded-Proto"); proto != "" {
 		x.secure = proto == "https"
 	}
-	// Each proxy appends the address that it sees. The last one that is no proxy's is the client's, which may have written those before.
+	// Each proxy appends the address of its peer. The last untrusted address is the client, which may have forged those before it.
 	chain := strings.Split(strings.Join(r.Header["X-Forwarded-For"], ","), ",")
 	for _, text := range slices.Backward(chain) {
 		a, err := netip.ParseAddr(strings.TrimSpace(text))
@@ -88,7 +89,7 @@ func (x *exchange) findOrigin() {
 	}
 }
 
-// originKey is the key of a context for the header that a new connection to a task begins with.
+// originKey is the context key for the PROXY protocol header to send on a new connection to a task.
 type originKey struct{}
 
 // withOrigin adds the client's address to the context of a request to a task.
@@ -98,7 +99,8 @@ func (x *exchange) withOrigin(ctx context.Context) context.Context {
 	return context.WithValue(ctx, originKey{}, proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(from), net.TCPAddrFromAddrPort(to)))
 }
 
-// announce sends the header of the PROXY protocol over a new connection to a task. Without a client, as for health checks, it names none.
+// announce sends the PROXY protocol header on a new connection to a task. If there is no client, as for health checks, the header
+// carries no addresses.
 func announce(ctx context.Context, conn net.Conn) error {
 	header, ok := ctx.Value(originKey{}).(*proxyproto.Header)
 	if !ok {

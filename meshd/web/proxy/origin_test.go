@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 )
 
-// raw sends a text over a new connection, and returns the status and the body of the answer.
+// raw sends text on a new connection, and returns the status and body of the response.
 func (n *node) raw(text string) (int, string) {
 	n.t.Helper()
 	conn, err := net.Dial("tcp", n.http)
@@ -36,7 +36,7 @@ func (n *node) raw(text string) (int, string) {
 	return res.StatusCode, string(body)
 }
 
-// Only known proxies in front of the nodes may say who a client is.
+// Only trusted proxies may report a client's address and scheme.
 func TestProxiesInFront(t *testing.T) {
 	n := newNode(t)
 	cert, _ := certificatestest.Certificate(t, "shop.example")
@@ -58,7 +58,7 @@ func TestProxiesInFront(t *testing.T) {
 
 	state.Proxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	n.put(state)
-	silent, err := net.Dial("tcp", n.http) // nobody may have to wait for its header
+	silent, err := net.Dial("tcp", n.http) // must not block other connections while its header is pending
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func TestProxiesInFront(t *testing.T) {
 	}
 }
 
-// Tasks that ask for it get the client's address by the PROXY protocol, too.
+// Tasks with protocol=proxy also get the client's address over the PROXY protocol.
 func TestProxyProtocolForTasks(t *testing.T) {
 	n := newNode(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -64,7 +64,7 @@ func TestProtocols(t *testing.T) {
 	}
 }
 
-// gRPC needs HTTP/2 without TLS to tasks, both directions at a time, and trailers.
+// gRPC needs h2c to tasks, full-duplex streaming and trailers.
 func TestGRPC(t *testing.T) {
 	n := newNode(t)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

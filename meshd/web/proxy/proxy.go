@@ -1,10 +1,11 @@
-// Package proxy serves HTTP and HTTPS for the services that ask for it by labels. It runs as a process of its own on each node, so that
-// connections outlive restarts of meshd. meshd tells it the state of the cluster by a unix socket.
+// Package proxy serves HTTP and HTTPS for services that enable it with labels. It runs as a separate process on each node, so
+// that connections survive restarts of meshd. meshd sends it the cluster state over a unix socket.
 //
-// A new state changes neither servers nor listeners: every request looks up its route in the current view.
+// A new state does not restart servers or listeners: every request looks up its route in the current view.
 //
-// Certificates and HTTP/3 come from Caddy's libraries. Its server and reverse proxy are not used: a small answer took them about 1.5 times the
-// processor time of net/http and httputil, with four times the size of the program and three times the memory of an idle process.
+// Certificates and HTTP/3 come from the libraries that Caddy uses. Caddy's server and reverse proxy are not used: compared with
+// net/http and httputil, they took about 1.5 times the CPU time for a small response, four times the binary size and three times
+// the idle memory.
 package proxy
 
 import (
@@ -31,9 +32,9 @@ import (
 
 // Config configures a proxy.
 type Config struct {
-	// Socket is the path of the unix socket for meshd. If a proxy already serves it, the new one takes over its listeners.
+	// Socket is the path of the control socket for meshd. If a proxy already serves it, the new one takes over its listeners.
 	Socket string
-	// Storage has the certificates that are ordered, their keys, and the answers to challenges. All nodes share it.
+	// Storage holds ordered certificates, their keys and challenge responses. All nodes share it.
 	Storage certmagic.Storage
 	Version string
 	Logger  *slog.Logger
@@ -53,16 +54,16 @@ type Proxy struct {
 
 	mu          sync.Mutex // held while the state changes
 	listeners   map[binding]*listener
-	idleSince   time.Time // since when no service asks for HTTP, or zero
+	idleSince   time.Time // since when there have been no services, or zero
 	predecessor string    // the socket of the proxy that this one has replaced, or empty
 	leaving     atomic.Bool
 	left        chan struct{} // closed when another proxy has taken over
 }
 
-// idleExit is for how long there has to be no service until the process ends.
+// idleExit is how long the process keeps running without any service.
 const idleExit = time.Minute
 
-// Run serves until ctx ends, another process takes over, or no service asks for HTTP any more.
+// Run serves until ctx is done, another process takes over, or no service needs the proxy any more.
 func Run(ctx context.Context, cfg Config) error {
 	p, err := newProxy(cfg)
 	if err != nil {
@@ -82,7 +83,7 @@ func newProxy(cfg Config) (*Proxy, error) {
 
 	encryption := &tls.Config{
 		GetCertificate: p.certs.Get, GetConfigForClient: joinAnswers, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1", acmez.ACMETLS1Protocol},
-		// Without P-384 and P-521: some clients would choose them, and each handshake would take twice the processor time.
+		// Omit P-384 and P-521: some clients would choose them, which doubles the CPU time of a handshake.
 		CurvePreferences: []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256},
 	}
 	plain, secure := p.server(), p.server()
@@ -111,7 +112,7 @@ func (p *Proxy) server() *http.Server {
 	return s
 }
 
-// panics logs crashes of handlers. The server also reports each client that breaks off a handshake.
+// panics is an error log that keeps only handler panics. The server would also log every aborted handshake.
 type panics struct{ *slog.Logger }
 
 // Write implements io.Writer.
@@ -122,7 +123,7 @@ func (p panics) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// set serves a state from now on. It returns when no new request goes to tasks that are gone or draining.
+// set applies a new state. When it returns, no new request goes to a task that is gone or draining.
 func (p *Proxy) set(ctx context.Context, s web.State) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -137,7 +138,7 @@ func (p *Proxy) apply(ctx context.Context, s web.State) {
 			t.health.set(t.backends)
 		}
 	}
-	if !p.leaving.Load() { // another process listens and orders certificates now
+	if !p.leaving.Load() { // after a handover, the new process listens and orders certificates
 		p.certs.Set(now.want)
 	}
 	p.logTo(s.AccessLog)
@@ -171,7 +172,7 @@ func (p *Proxy) apply(ctx context.Context, s web.State) {
 	}
 }
 
-// advertise tells clients of HTTP/1 and HTTP/2 that there is HTTP/3.
+// advertise announces HTTP/3 to HTTP/1 and HTTP/2 clients in the Alt-Svc header.
 func (p *Proxy) advertise(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor < 3 && !p.leaving.Load() {
 		_ = p.quic.SetQUICHeaders(w.Header()) // fails while there is no listener

@@ -14,13 +14,14 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// This file does for most requests what httputil.ReverseProxy does for those with an upgrade, with a body that is still on its way, or to tasks
-// that want another protocol than HTTP/1.1. It writes the text for the task at once, without a request that has all its headers.
+// This file is the fast path for forwarding. It serializes the request for the task directly, without building a second
+// http.Request. httputil.ReverseProxy handles the rest: upgrades, bodies that are not fully buffered, and tasks that use a
+// protocol other than plain HTTP/1.1.
 
-// message is a request as a task gets it, with the body if there is one.
+// message is a serialized request to a task, including its body.
 type message struct {
 	text  []byte
-	early func(status int, h http.Header) // is called with preliminary answers
+	early func(status int, h http.Header) // called for each 1xx response
 }
 
 // simple reports whether relay can forward the request.
@@ -28,7 +29,7 @@ func (x *exchange) simple() bool {
 	return x.request.ContentLength == int64(len(x.body)) && len(x.request.Header["Upgrade"]) == 0 && x.target.Protocol == route.HTTP
 }
 
-// relay sends a request to a task and its answer to the client.
+// relay forwards a request on the fast path and writes the response to the client.
 func (x *exchange) relay() {
 	buffer := buffers{}.Get()
 	x.message = &message{text: x.appendMessage(buffer[:0]), early: x.hint}
@@ -40,7 +41,7 @@ func (x *exchange) relay() {
 		return
 	}
 	removeHops(res.Header)
-	_ = x.answer(res) // fails never
+	_ = x.answer(res) // never fails
 	h := x.Header()
 	for name, values := range res.Header {
 		if h[name] != nil {
@@ -62,17 +63,17 @@ func (x *exchange) relay() {
 		res.Body.Close()
 	}
 	if err != nil {
-		panic(http.ErrAbortHandler) // the client must not take a part for the whole
+		panic(http.ErrAbortHandler) // the client must not mistake a truncated body for a complete one
 	}
 	if len(res.Trailer) > 0 {
-		_ = x.FlushError() // HTTP/1.1 has trailers only after an answer in chunks
+		_ = x.FlushError() // forces chunked encoding, which HTTP/1.1 trailers require
 		for name, values := range res.Trailer {
 			h[http.TrailerPrefix+name] = values
 		}
 	}
 }
 
-// copyBody copies the body of an answer to the client. Parts of one whose length is not known are sent as they come.
+// copyBody copies a response body to the client. A body of unknown length is flushed as it arrives.
 func (x *exchange) copyBody(res *http.Response) error {
 	from, direct := res.Body.(*clientBody)
 	if to, ok := x.ResponseWriter.(io.ReaderFrom); ok && direct && x.request.TLS == nil && res.ContentLength >= movedSize {
@@ -109,7 +110,7 @@ func (x *exchange) copyBody(res *http.Response) error {
 	}
 }
 
-// hint passes on a preliminary answer.
+// hint forwards a 1xx response to the client.
 func (x *exchange) hint(status int, early http.Header) {
 	h := x.Header()
 	final := maps.Clone(h)
@@ -119,7 +120,7 @@ func (x *exchange) hint(status int, early http.Header) {
 	maps.Copy(h, final)
 }
 
-// appendMessage appends the request as a task gets it.
+// appendMessage appends the serialized request for the task to b.
 func (x *exchange) appendMessage(b []byte) []byte {
 	r, u := x.request, x.request.URL
 	if x.target.Strip {
@@ -150,7 +151,8 @@ func (x *exchange) appendMessage(b []byte) []byte {
 	return append(append(b, "\r\n"...), x.body...)
 }
 
-// appendHeader appends a header. The servers let none pass that has several lines, which could become other headers or requests.
+// appendHeader appends a header line. It drops values with CR or LF, which could inject headers or requests. The servers already
+// reject such values.
 func appendHeader(b []byte, name, value string) []byte {
 	if strings.IndexByte(value, '\r') >= 0 || strings.IndexByte(value, '\n') >= 0 {
 		return b
@@ -158,7 +160,7 @@ func appendHeader(b []byte, name, value string) []byte {
 	return append(append(append(append(b, name...), ": "...), value...), "\r\n"...)
 }
 
-// hop reports whether a header is about the connection that it comes by.
+// hop reports whether name is a hop-by-hop header.
 func hop(name string) bool {
 	switch name {
 	case "Connection", "Proxy-Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization", "Te", "Trailer", "Transfer-Encoding", "Upgrade":
@@ -167,7 +169,7 @@ func hop(name string) bool {
 	return false
 }
 
-// removeHops removes the headers of an answer that are about the connection to the task.
+// removeHops removes the hop-by-hop headers from a response.
 func removeHops(h http.Header) {
 	hops := h["Connection"]
 	for name := range h {

@@ -63,7 +63,7 @@ func TestRelay(t *testing.T) {
 	}
 }
 
-// forwarded returns the answer of a task to a request that was forwarded.
+// forwarded sends a request to b through forward, and returns the response.
 func forwarded(t *testing.T, b *backend, line, headers string, forward func(*exchange)) *http.Response {
 	method, path, _ := strings.Cut(line, " ")
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -103,7 +103,7 @@ func lines(h http.Header) string {
 	return strings.Join(all, "")
 }
 
-// The length of an answer is known if all of it has arrived, and large ones arrive as they are.
+// A chunked response that has fully arrived gets a Content-Length, and large responses arrive intact.
 func TestAnswersOfKnownLength(t *testing.T) {
 	large := strings.Repeat("0123456789", 100_000)
 	n := newNode(t)

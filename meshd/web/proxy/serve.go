@@ -25,7 +25,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ProtoMajor > 1 {
 		defer p.clients.end(x.client)
 		if !p.clients.begin(x.client) {
-			panic(http.ErrAbortHandler) // an answer would take memory until the client reads it
+			panic(http.ErrAbortHandler) // a response would hold memory until the client reads it
 		}
 		x.stall.begin(w)
 		defer x.stall.end(r.ProtoMajor)
@@ -48,7 +48,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // route finds the service for a request, checks whether the client may use it, and forwards the request.
 func (x *exchange) route() {
 	r := x.request
-	if r.Method == http.MethodOptions && r.RequestURI == "*" { // a question about the server
+	if r.Method == http.MethodOptions && r.RequestURI == "*" { // addressed to the server itself
 		x.WriteHeader(http.StatusOK)
 		return
 	}
@@ -56,7 +56,7 @@ func (x *exchange) route() {
 		x.page(http.StatusMethodNotAllowed, "This kind of request is not supported.")
 		return
 	}
-	// HTTP/2 and HTTP/3 allow any text. Tasks would not understand it, or see another path than the route's.
+	// HTTP/2 and HTTP/3 allow any text in these fields. A task would fail to parse it, or see a path other than the routed one.
 	if !httpguts.ValidHostHeader(r.Host) || !httpguts.ValidHeaderFieldName(r.Method) || strings.Contains(r.URL.RawQuery, " ") {
 		x.page(http.StatusBadRequest, "The host name, the method or the address is not valid.")
 		return
@@ -81,7 +81,7 @@ func (x *exchange) route() {
 		return
 	}
 	if httpguts.HeaderValuesContainsToken(r.Header["Upgrade"], "h2c") {
-		// The task would see all further requests of the client as they are: for any path, and with a forged address.
+		// After the upgrade, further requests would reach the task unchecked: for any path, and with a forged client address.
 		delete(r.Header, "Upgrade")
 	}
 	if whole, ok := r.Body.(*http1.Body); ok {
@@ -98,7 +98,7 @@ func (x *exchange) route() {
 	x.forward()
 }
 
-// choose returns the service that gets a request, by weight, or the one to whose task a cookie leads.
+// choose returns the target for a request: the one that has the sticky cookie's task, or else a weighted random one.
 func (at *place) choose(cookie string) *target {
 	if len(at.targets) == 1 {
 		return at.targets[0]
@@ -124,7 +124,7 @@ func (at *place) choose(cookie string) *target {
 	return chosen
 }
 
-// redirect sends clients to the host name with or without www, and to HTTPS. It reports whether it did.
+// redirect redirects the client to the canonical host name (with or without www) and to HTTPS. It reports whether it did.
 func (x *exchange) redirect(at *place) bool {
 	secure, host := x.secure, x.host
 	if at.Redirect != "" {
@@ -151,7 +151,7 @@ func (x *exchange) redirect(at *place) bool {
 	return true
 }
 
-// secured reports whether a request may use HTTP or HTTPS as it does. If not, it answers why.
+// secured reports whether the route can be served over the request's scheme. If not, it writes an error page.
 func (x *exchange) secured() bool {
 	t := x.target
 	switch {
@@ -168,7 +168,8 @@ func (x *exchange) secured() bool {
 	return false
 }
 
-// admit checks what the route's labels demand of clients. If it refuses the request, it answers why.
+// admit enforces the route's allowed networks, rate limit, authentication and body size limit. If it rejects the request, it
+// writes an error page and returns false.
 func (x *exchange) admit() bool {
 	t := x.target
 	if t.problem != "" {
@@ -207,7 +208,7 @@ func (x *exchange) admit() bool {
 	return true
 }
 
-// hostOf returns the host name of a Host header as routes have it.
+// hostOf normalizes a Host header for route matching: lower case, without a port or a trailing dot.
 func hostOf(host string) string {
 	if i := strings.LastIndexByte(host, ':'); i >= 0 && !strings.HasSuffix(host, "]") {
 		host = host[:i]
@@ -215,7 +216,8 @@ func hostOf(host string) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// probeBody finds out whether a request has a body. The headers of HTTP/3 do not tell, and without one it can be sent again.
+// probeBody reads one byte to find out whether a request has a body. HTTP/3 headers do not indicate that, and a request without a
+// body can be retried.
 func probeBody(r *http.Request) {
 	first := make([]byte, 1)
 	n, err := io.ReadFull(r.Body, first)
@@ -229,7 +231,7 @@ func probeBody(r *http.Request) {
 	}{io.MultiReader(bytes.NewReader(first[:n]), r.Body), r.Body}
 }
 
-// patientBody ends requests whose body stalls.
+// patientBody is a request body whose reads time out after stallTime.
 type patientBody struct {
 	io.ReadCloser
 	control *http.ResponseController
@@ -240,19 +242,19 @@ func (b *patientBody) Read(into []byte) (int, error) {
 	_ = b.control.SetReadDeadline(time.Now().Add(stallTime))
 	n, err := b.ReadCloser.Read(into)
 	if err != nil {
-		// The server goes on to read, to notice when the client leaves.
+		// Clear the deadline: the server keeps reading to detect a client disconnect.
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
 	return n, err
 }
 
-// errorPage answers a request that got no answer from a task.
+// errorPage writes the error response for a request that could not be forwarded.
 func (x *exchange) errorPage(err error) {
 	var size *http.MaxBytesError
 	var late net.Error
 	switch {
 	case x.request.Context().Err() != nil:
-		const clientClosed = 499 // as nginx logs it; nobody reads the answer
+		const clientClosed = 499 // as nginx logs it; the client never sees it
 		x.WriteHeader(clientClosed)
 	case errors.As(err, &size):
 		x.page(http.StatusRequestEntityTooLarge, fmt.Sprintf("The request is too large: at most %d bytes are allowed.", size.Limit))
@@ -266,7 +268,7 @@ func (x *exchange) errorPage(err error) {
 	}
 }
 
-// page answers with a short text.
+// page writes a short plain-text response.
 func (x *exchange) page(status int, text string) {
 	h := x.Header()
 	if x.target != nil {

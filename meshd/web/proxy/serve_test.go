@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// echo answers with the request as JSON.
+// echo responds with the request as JSON.
 func echo(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"URI": r.RequestURI, "Host": r.Host, "Header": r.Header})
 }
@@ -55,7 +55,7 @@ func TestRoutes(t *testing.T) {
 	}
 }
 
-// Tasks see the client's address, whatever the client says.
+// Tasks see the client's real address, whatever headers the client sends.
 func TestClientAddress(t *testing.T) {
 	n := newNode(t)
 	n.serve(service("shop", "host=shop.example tls=off", task(t, "shop.1", echo)))
@@ -75,7 +75,7 @@ func TestClientAddress(t *testing.T) {
 	}
 }
 
-// After a change to HTTP/2 the proxy would not see the client's further requests.
+// After an upgrade to h2c, the proxy would not see the client's further requests.
 func TestNoUpgradeToHTTP2(t *testing.T) {
 	n := newNode(t)
 	n.serve(service("shop", "host=shop.example tls=off", task(t, "shop.1", echo)))
@@ -84,7 +84,7 @@ func TestNoUpgradeToHTTP2(t *testing.T) {
 	}
 }
 
-// Requests that no task can get say nothing about the tasks. HTTP/2 allows them.
+// Malformed requests, which HTTP/2 lets through, are rejected and do not count as failures of a task.
 func TestInvalidRequests(t *testing.T) {
 	p, err := newProxy(Config{Storage: &certmagic.FileStorage{Path: t.TempDir()}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -2,11 +2,12 @@ package proxy
 
 import "context"
 
-// startWithLargerStacks makes the runtime start goroutines with 4 KiB of stack instead of 2 until ctx ends. That is enough for a request over
-// HTTP/2 and for its answer, which have a goroutine each. To grow their stacks took 5 % of the processor time of a short answer.
+// startWithLargerStacks makes the runtime start goroutines with a 4 KiB stack instead of 2 KiB, until ctx is done. That is enough
+// for the two goroutines that handle an HTTP/2 request and its response. Growing their stacks took 5% of the CPU time of a small
+// response.
 //
-// New stacks are as large as those that goroutines use on average, and this one uses much. Beside thousands of idle connections it does not
-// count, so that they keep small ones.
+// The runtime sizes new stacks by the average stack use of all goroutines, and this goroutine raises the average. With thousands
+// of idle connections its effect is negligible, so they keep small stacks.
 func startWithLargerStacks(ctx context.Context) {
 	var used [64 << 10]byte
 	<-ctx.Done()

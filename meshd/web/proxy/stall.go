@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// stallWatch ends a request whose client takes nothing of the answer for stallTime. With HTTP/1 the kernel does that (patience), and there is
-// no watch. Clients of HTTP/2 and HTTP/3 can keep a connection alive and say that there is no room for a certain answer.
+// stallWatch aborts a request whose client stops reading the response for stallTime. HTTP/1 does not need it, because the kernel
+// enforces the limit (see patience). HTTP/2 and HTTP/3 clients can keep the connection alive while they block one stream by flow
+// control.
 type stallWatch struct {
 	answer http.ResponseWriter
 	timer  *time.Timer
 
 	mu      sync.Mutex
-	writing time.Time // when the write began that goes on, or zero
-	ended   bool      // whether the request has, so that answer cannot be used any more
+	writing time.Time // start of the write in progress, or zero
+	ended   bool      // whether the handler has returned, after which answer must not be used
 }
 
 func (w *stallWatch) begin(answer http.ResponseWriter) {
@@ -22,18 +23,18 @@ func (w *stallWatch) begin(answer http.ResponseWriter) {
 	w.timer = time.AfterFunc(stallTime, w.check)
 }
 
-// end is called after the handler. From then on, the client may take another stallTime for what is left of the answer.
+// end is called after the handler. The client then has another stallTime to read the rest of the response.
 func (w *stallWatch) end(protocol int) {
 	w.timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ended = true
-	if protocol > 2 { // the server of HTTP/2 has a limit for each stream
+	if protocol > 2 { // HTTP/2 streams already have a deadline (streamTime)
 		_ = http.NewResponseController(w.answer).SetWriteDeadline(time.Now().Add(stallTime))
 	}
 }
 
-// write calls f, which writes a part of the answer.
+// write calls f, which writes part of the response, and tracks how long it blocks.
 func (w *stallWatch) write(f func()) {
 	if w.timer == nil {
 		f()
@@ -50,7 +51,8 @@ func (w *stallWatch) mark(writing time.Time) {
 	w.writing = writing
 }
 
-// check runs when a write may have taken stallTime. Otherwise it moves the limit of the stream, so that the answer can take as long as it needs.
+// check aborts a write that has been blocked for stallTime. Otherwise it extends the stream's deadline, so that a response can
+// take as long as it needs.
 func (w *stallWatch) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// full is the answer to a client that takes nothing of it.
+// full is a ResponseWriter whose client never reads.
 type full struct {
 	http.ResponseWriter
 	ended chan struct{}
@@ -59,7 +59,8 @@ func (l oneConn) Accept() (net.Conn, error) {
 func (oneConn) Close() error   { return nil }
 func (oneConn) Addr() net.Addr { return &net.TCPAddr{} }
 
-// The end of an answer is written after the handler. It does not stay for ever if the client of HTTP/2 has no room for it, and the connection does.
+// The end of a response is written after the handler returns. If HTTP/2 flow control blocks it, the stream is eventually reset,
+// and the connection stays open.
 func TestClientWithoutRoom(t *testing.T) {
 	p, err := newProxy(Config{Storage: &certmagic.FileStorage{Path: t.TempDir()}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 type stats struct {
 	classes [classes]atomic.Uint64 // by the first digit of the status
 	took    [len(bounds) + 1]atomic.Uint64
-	nanos   atomic.Uint64 // all times together
-	bytes   atomic.Uint64 // of answers
+	nanos   atomic.Uint64 // sum of all durations
+	bytes   atomic.Uint64 // of response bodies
 	retries atomic.Uint64
 	active  atomic.Int64
 	waiting atomic.Int64 // for a task
@@ -24,7 +24,7 @@ type stats struct {
 
 const classes = 6
 
-// bounds are the limits of the histogram of times.
+// bounds are the upper bounds of the latency histogram's buckets.
 var bounds = [...]time.Duration{
 	5 * time.Millisecond, 25 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, time.Second, 2500 * time.Millisecond, 10 * time.Second,
 }
@@ -41,7 +41,7 @@ func (s *stats) count(status int, took time.Duration, bytes int64) {
 	s.bytes.Add(uint64(bytes))
 }
 
-// metrics writes the numbers of all routes in the format of Prometheus.
+// metrics writes the metrics of all routes in Prometheus format.
 func (v *view) metrics(to io.Writer) error {
 	w := bufio.NewWriter(to)
 	keys := slices.Sorted(maps.Keys(v.targets))

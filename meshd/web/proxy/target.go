@@ -11,18 +11,18 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// target is a route of a service with its tasks. It does not change; each state makes new ones.
+// target is a route of a service with its backends. It is immutable; each state creates new targets.
 type target struct {
 	*route.Route
-	service  struct{ ID, Name string } // no pointer: a request of some days must not keep a whole state in memory
-	key      string                    // identifies the route in all states
+	service  struct{ ID, Name string } // a copy, so that a long-lived request does not keep the whole state alive
+	key      string                    // identifies the route across states
 	backends []weighted
 	heaviest uint32 // the largest weight
 	problem  string // why the route cannot be served, or empty
-	// emptySince is since when there is no task, or zero.
+	// emptySince is when the route lost its last available task, or zero if it has one.
 	emptySince time.Time
 
-	// These go on when the state changes.
+	// These fields carry over from state to state.
 	stats   *stats
 	limiter *limiter // nil without a limit
 	users   *users   // nil if there is no password
@@ -34,18 +34,18 @@ type weighted struct {
 	weight uint32
 }
 
-// cookieOf returns what identifies a task in cookies. It does not reveal the task's ID.
+// cookieOf returns the sticky cookie value for a task. It does not reveal the task's ID.
 func cookieOf(task string) string {
 	sum := sha256.Sum256([]byte("mesh.http.sticky " + task))
 	const length = 12
 	return hex.EncodeToString(sum[:length])
 }
 
-// attempts is how often pick tries random tasks before it looks at each one.
+// attempts is how many random backends sample tries before it scans all of them.
 const attempts = 8
 
-// pick returns the task for a request: that of the cookie, or of two random ones the one with fewer requests for its weight. It returns
-// nil if there is none but those that were tried. The caller must call send on the result.
+// pick returns the backend for a request: the one that the sticky cookie identifies, or else the less loaded of two random ones,
+// relative to weight. It returns nil if all backends have been tried. The caller must call send on the result.
 func (t *target) pick(cookie string, tried []*backend) *backend {
 	if cookie != "" {
 		for _, b := range t.backends {
@@ -64,7 +64,7 @@ func (t *target) pick(cookie string, tried []*backend) *backend {
 			best = other
 		}
 		if best.backend == nil {
-			// No task is without doubt. One that fails its health check is better than none.
+			// Every task is suspect or unhealthy. One that fails its health check is still better than none.
 			if best = t.any(func(b *backend) bool { return untried(b) && t.well(b) }); best.backend == nil {
 				best = t.any(untried)
 			}
@@ -75,7 +75,7 @@ func (t *target) pick(cookie string, tried []*backend) *backend {
 	}
 }
 
-// sample returns a random task by weight that is good and was not tried.
+// sample returns a weighted random backend that satisfies good and has not been tried.
 func (t *target) sample(tried []*backend, good func(*backend) bool) weighted {
 	use := func(b *backend) bool { return !b.closed.Load() && !slices.Contains(tried, b) && good(b) }
 	if len(t.backends) == 0 {
@@ -90,7 +90,7 @@ func (t *target) sample(tried []*backend, good func(*backend) bool) weighted {
 	return t.any(use)
 }
 
-// any returns a random task that is to be used, by weight.
+// any returns a weighted random backend that satisfies use, or the zero value if there is none.
 func (t *target) any(use func(*backend) bool) weighted {
 	var total uint32
 	var chosen weighted
@@ -113,7 +113,7 @@ func (t *target) available() bool {
 	return t.problem == "" && slices.ContainsFunc(t.backends, func(b weighted) bool { return b.weight > 0 && !b.closed.Load() })
 }
 
-// has reports whether a cookie leads to one of the tasks.
+// has reports whether a sticky cookie identifies one of the target's open backends.
 func (t *target) has(cookie string) bool {
 	return slices.ContainsFunc(t.backends, func(b weighted) bool { return b.cookie == cookie && !b.closed.Load() })
 }

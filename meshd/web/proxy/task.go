@@ -14,42 +14,43 @@ import (
 )
 
 const (
-	// dialTime is how long a connection to a task may take. The tasks are in the same cluster.
+	// dialTime is the timeout for connecting to a task. It is short because tasks are in the same cluster.
 	dialTime = 3 * time.Second
-	// reuseTime is how long a connection to a task may be idle. Application servers close idle connections after a few seconds, some
-	// after two, and a request that crosses such a close is lost unless it may be sent twice.
+	// reuseTime is how long a connection to a task may be idle. Application servers close idle connections after a few seconds,
+	// some after two, and a request that races with the close is lost unless it can be retried.
 	reuseTime = 1500 * time.Millisecond
 	// maxIdle is how many idle connections to a task are kept.
 	maxIdle = 512
-	// settleTime is how long a new state waits for the answers of tasks that drain. After that, a task has certainly read its requests.
+	// settleTime is how long a state change waits for responses from draining tasks. After that, a task is assumed to have read
+	// its requests.
 	settleTime = 500 * time.Millisecond
-	// suspectTime is how long other tasks are preferred after one did not answer.
+	// suspectTime is how long other tasks are preferred after a task has failed to respond.
 	suspectTime = 2 * time.Second
 )
 
-// backendKey identifies a backend. A task has one for each port that routes lead to.
+// backendKey identifies a backend. A task has one backend for each routed port.
 type backendKey struct {
 	task     string
 	addr     netip.AddrPort
 	protocol string
-	timeout  time.Duration // until an answer begins
+	timeout  time.Duration // response header timeout
 }
 
-// backend is a port of a task. It stays the same as long as the task does, whatever else changes.
+// backend is a port of a task. It is reused across states for as long as its key is unchanged.
 type backend struct {
 	backendKey
 	name      string // of the task
-	cookie    string // identifies it in the cookies of sticky sessions
+	cookie    string // its sticky cookie value
 	transport *http.Transport
-	client    *client // for messages, or nil
+	client    *client // for the fast path, or nil
 
-	// A request first counts itself in unanswered and then looks at closed, so none can come after closed is set unless it is counted.
+	// A request increments unanswered before it checks closed, so every request admitted before closed was set is counted.
 	closed     atomic.Bool
-	unanswered atomic.Int64 // requests of whose answer there is nothing yet
+	unanswered atomic.Int64 // requests that are waiting for a response header
 
-	active  atomic.Int64 // requests that are not yet answered completely
+	active  atomic.Int64 // requests in flight
 	suspect atomic.Int64 // the Unix time in nanoseconds until which other tasks are preferred
-	failing atomic.Int64 // the Unix time in nanoseconds of the first failure since the last answer, or zero
+	failing atomic.Int64 // the Unix time in nanoseconds of the first failure since the last response, or zero
 }
 
 func newBackend(d backendKey, name string) *backend {
@@ -58,7 +59,7 @@ func newBackend(d backendKey, name string) *backend {
 		DialContext:            b.dial,
 		MaxIdleConnsPerHost:    maxIdle,
 		IdleConnTimeout:        reuseTime,
-		DisableCompression:     true, // clients say themselves what they accept
+		DisableCompression:     true, // pass on the client's Accept-Encoding unchanged
 		ExpectContinueTimeout:  time.Second,
 		MaxResponseHeaderBytes: maxAnswerHeader,
 		ResponseHeaderTimeout:  d.timeout,
@@ -68,14 +69,14 @@ func newBackend(d backendKey, name string) *backend {
 		b.transport.Protocols = new(http.Protocols)
 		b.transport.Protocols.SetUnencryptedHTTP2(true)
 	case route.Proxy:
-		b.transport.DisableKeepAlives = true // a connection has one client
+		b.transport.DisableKeepAlives = true // a PROXY header describes only one client
 	default:
 		b.client = &client{timeout: d.timeout, dial: func(ctx context.Context) (net.Conn, error) { return b.dial(ctx, "", "") }}
 	}
 	return b
 }
 
-// errDial matches errors that occurred before a request was sent, so that any request may be sent to another task.
+// errDial matches errors that occur before a request is sent, after which any request can be retried on another task.
 var errDial = errors.New("cannot connect to the task")
 
 func (b *backend) dial(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -92,7 +93,7 @@ func (b *backend) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return conn, nil
 }
 
-// enter reports whether the task still takes requests. If so, the caller must call send.
+// enter admits a request unless the backend is closed. If it returns true, the caller must call send.
 func (b *backend) enter() bool {
 	b.unanswered.Add(1)
 	if b.closed.Load() {
@@ -102,8 +103,9 @@ func (b *backend) enter() bool {
 	return true
 }
 
-// settle waits until a closed backend has certainly got its last request, and closes its idle connections. What was written to a
-// connection may still lie in a queue of the task, which would close the connection with it when it is asked to end.
+// settle waits until a closed backend has started to respond to all its requests, or until ctx is done, and then closes its idle
+// connections. A request that was only written may still be in the task's socket queue, and would be lost when the task is
+// stopped.
 func (b *backend) settle(ctx context.Context) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -119,15 +121,15 @@ func (b *backend) settle(ctx context.Context) {
 	}
 }
 
-// doubt makes requests prefer other tasks for a moment.
+// doubt records a failure, so that requests prefer other backends for suspectTime.
 func (b *backend) doubt() {
 	now := time.Now()
 	b.suspect.Store(now.Add(suspectTime).UnixNano())
 	b.failing.CompareAndSwap(0, now.UnixNano())
 }
 
-// send sends a request that enter has admitted, in the form of m unless that is nil. After an answer, the caller takes it off active when the
-// client has all of it.
+// send sends a request that enter has admitted. It uses the fast path if m is not nil. On success, the caller must decrement
+// active when the response is complete.
 func (b *backend) send(r *http.Request, m *message) (*http.Response, error) {
 	b.active.Add(1)
 	var res *http.Response

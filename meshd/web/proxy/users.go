@@ -17,20 +17,20 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// users are the names and passwords of a secret with lines as htpasswd -B writes them.
+// users holds the basic auth credentials of a secret in the format of htpasswd -B.
 type users struct {
 	text   []byte
 	hashes map[string][]byte
 	logins *limiter
 
 	mu    sync.Mutex
-	known map[string][sha256.Size]byte // the last right password of each user, since a comparison takes about 50 ms
+	known map[string][sha256.Size]byte // hash of each user's last correct password, since bcrypt takes about 50 ms
 }
 
-// comparisons has room for one comparison at a time on half of the processors, so that passwords leave time for requests.
+// comparisons limits concurrent bcrypt comparisons to half of the CPUs, so that they do not starve requests.
 var comparisons = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
-// parseUsers returns the users of a secret. It takes those of an earlier state if the text is the same.
+// parseUsers parses the users in a secret. It returns earlier if the text is unchanged.
 func parseUsers(name string, text []byte, earlier *users) (*users, error) {
 	if earlier != nil && bytes.Equal(earlier.text, text) {
 		return earlier, nil
@@ -59,7 +59,7 @@ func parseUsers(name string, text []byte, earlier *users) (*users, error) {
 // errLogins means that a client sent too many wrong passwords.
 var errLogins = errors.New("too many wrong passwords; wait a minute")
 
-// check reports whether a name and a password are right.
+// check reports whether a user name and password are valid.
 func (u *users) check(ctx context.Context, client netip.Addr, name, password string) (bool, error) {
 	sum := sha256.Sum256([]byte(password))
 	if u.knows(name, sum) {
@@ -71,7 +71,7 @@ func (u *users) check(ctx context.Context, client netip.Addr, name, password str
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}
-	// Only now, since a client may send any number of passwords at the same time.
+	// Check the cache and the limit after waiting for a slot, because a client may send any number of passwords concurrently.
 	if u.knows(name, sum) {
 		return true, nil
 	}
@@ -80,7 +80,7 @@ func (u *users) check(ctx context.Context, client netip.Addr, name, password str
 	}
 	hash, exists := u.hashes[name]
 	if !exists {
-		for _, hash = range u.hashes { // so that the time does not tell which names exist
+		for _, hash = range u.hashes { // compare anyway, so that timing does not reveal which users exist
 			break
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-// view is what requests see of a state. It does not change; each state makes another one.
+// view is a state compiled for serving requests. It is immutable; each state creates a new view.
 type view struct {
 	state    web.State
 	table    *route.Table
@@ -32,7 +32,7 @@ type place struct {
 	targets []*target
 }
 
-// newView prepares a state. It takes over what is known of tasks and routes from the view before.
+// newView compiles a state. It carries over backends and per-route runtime state from the previous view.
 func newView(s web.State, before *view) *view {
 	if before == nil {
 		before = &view{}
@@ -92,7 +92,7 @@ func (v *view) target(of route.Target, before *view) *target {
 	return t
 }
 
-// fail notes why a route cannot be served.
+// fail records why a route cannot be served.
 func (v *view) fail(t *target, err error) {
 	t.problem = err.Error()
 	v.report(t, t.problem)
@@ -102,7 +102,7 @@ func (v *view) report(t *target, text string) {
 	v.problems = append(v.problems, route.Problem{Service: t.service.ID, Name: t.service.Name, Text: text})
 }
 
-// addBackends adds the tasks that take requests of a target.
+// addBackends adds a backend to t for each task that is not draining.
 func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 	closed := 0
 	for i := range tasks {
@@ -142,7 +142,7 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 	}
 }
 
-// forwardOf returns the address that leads to a port of a task. Port zero means the one that the service has.
+// forwardOf returns the address of the port forward to a task's port. Port zero means the task's default port.
 func forwardOf(t *web.Task, port uint16) (netip.AddrPort, bool) {
 	if port == 0 {
 		port = t.Port

@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-// parsed has secrets by name. They are parsed again only if they change.
+// parsed caches parsed secrets by name. A secret is parsed again only if it changes.
 type parsed struct {
 	certificates map[string]*certificates.Own
 	zones        map[string]*certificates.DNS
@@ -29,7 +29,7 @@ func (v *view) addCertificates(before parsed) {
 	if len(v.state.HTTPS) == 0 {
 		return
 	}
-	// Of several routes for a host name, one with access to its DNS zone decides how the certificate is ordered.
+	// If a host name has several routes, one with DNS credentials decides how the certificate is ordered.
 	orders := map[string]*target{}
 	for p := range v.table.Places() {
 		for _, t := range v.places[p].targets {
@@ -49,7 +49,7 @@ func (v *view) addCertificates(before parsed) {
 	}
 }
 
-// addOwn adds the certificate that a service brings for a host name.
+// addOwn adds a service's user-supplied certificate for a host name.
 func (v *view) addOwn(host string, t *target, before parsed) {
 	o := v.secrets.certificates[t.Certificate]
 	if o == nil {
@@ -68,7 +68,7 @@ func (v *view) addOwn(host string, t *target, before parsed) {
 	}
 }
 
-// addOrder has a certificate ordered for a host name, or reports why none can be.
+// addOrder adds a host name to the certificates to order, or reports why it cannot get one.
 func (v *view) addOrder(host string, t *target, before parsed) {
 	if t.DNS != "" {
 		zone := v.secrets.zones[t.DNS]

@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// Certificates are ordered only for names for which an authority can give one.
+// Certificates are ordered only for names that the CA can issue them for.
 func TestOrderedNames(t *testing.T) {
 	s := web.State{HTTPS: []string{":443"}, Secrets: map[string][]byte{"zone": []byte(`{"provider": "gandi", "bearer_token": "t"}`), "bad": []byte("token")}, Services: []web.Service{
 		service("a", "host=shop.example.com,*.shop.example.com,localhost"),
