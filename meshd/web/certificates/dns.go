@@ -15,18 +15,20 @@ import (
 	"github.com/mholt/acmez/v3"
 )
 
-// DNS is the access to a DNS zone in a service's secret. An authority then looks for a record in the zone instead of asking the nodes. Only
-// that works for wildcards, and for names that do not lead to the nodes.
+// DNS holds the credentials for a DNS zone, read from a service's secret. They enable the DNS-01 challenge, in which the CA
+// checks a record in the zone instead of connecting to a node. It is the only challenge that works for wildcards and for names
+// that do not resolve to the nodes.
 type DNS struct {
 	text     []byte
 	provider certmagic.DNSProvider
-	// resolvers find the zone, and show when a record is there. The default are those of the node and the zone's own servers.
+	// resolvers are used to find the zone and to check that a record has propagated. The default is the node's resolvers and the
+	// zone's authoritative servers.
 	resolvers []string
 	// Err is why the secret cannot be used.
 	Err error
 }
 
-// dnsProviders returns the providers that a secret can name, with the fields of their accounts.
+// dnsProviders returns the supported providers by name. The account fields of a secret are decoded into one of them.
 func dnsProviders() map[string]certmagic.DNSProvider {
 	return map[string]certmagic.DNSProvider{
 		"cloudflare": new(cloudflare.Provider),
@@ -36,7 +38,7 @@ func dnsProviders() map[string]certmagic.DNSProvider {
 	}
 }
 
-// ParseDNS returns the access in a secret. It takes that of an earlier state if the text is the same.
+// ParseDNS parses the credentials in a secret. It returns earlier if the text is unchanged.
 func ParseDNS(secret string, text []byte, earlier *DNS) *DNS {
 	if earlier != nil && bytes.Equal(earlier.text, text) {
 		return earlier

@@ -8,13 +8,13 @@ import (
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 )
 
-// A wildcard gets its certificate by a record in the zone, which is removed then.
+// A wildcard certificate is ordered with a DNS-01 challenge, and the record is removed afterwards.
 func TestWildcard(t *testing.T) {
 	names := certificatestest.NewDNS(t)
 	n := newNode(t.TempDir())
 	close(n.turn)
 	p := n.provider(t)
-	a := certificatestest.Start(t, names, 1, 1) // nobody answers there
+	a := certificatestest.Start(t, names, 1, 1) // nothing listens on port 1
 	secret := func(key string) *DNS {
 		text := fmt.Sprintf(`{"provider": "rfc2136", "server": %q, "key_name": %q, "key": %q, "resolvers": [%[1]q]}`, names.Address, names.KeyName, key)
 		zone := ParseDNS("zone", []byte(text), nil)

@@ -14,16 +14,16 @@ import (
 // certmagic.DNSProvider.
 type dnsUpdate struct {
 	Server string `json:"server"` // host name or address, with a port unless it is 53
-	// KeyName, KeyAlgorithm and Key are those of TSIG. The key is in base64, as tsig-keygen prints it.
+	// KeyName, KeyAlgorithm and Key configure TSIG. Key is in base64, as tsig-keygen prints it.
 	KeyName      string `json:"key_name"`
 	KeyAlgorithm string `json:"key_algorithm"` // hmac-sha256 if it is empty
 	Key          string `json:"key"`
 }
 
 const (
-	// updateTTL is how long other servers may remember a record, in seconds.
+	// updateTTL is the TTL of the records, in seconds.
 	updateTTL = 60
-	// clockSkew is how far the clocks may be apart, in seconds. RFC 8945 recommends it.
+	// clockSkew is the allowed clock difference (TSIG fudge) in seconds, as recommended by RFC 8945.
 	clockSkew = 300
 )
 

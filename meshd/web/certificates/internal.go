@@ -19,8 +19,8 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// internalAuthority is the swarm's own authority, for host names that no public one can check. Its key is in the shared storage, so all nodes
-// issue certificates of the same root. It implements certmagic.Issuer.
+// internalAuthority is the swarm's own CA, for host names that no public CA can validate. Its key is in the shared storage, so
+// all nodes issue certificates from the same root. It implements certmagic.Issuer.
 type internalAuthority struct{ storage certmagic.Storage }
 
 const (
@@ -29,7 +29,7 @@ const (
 	rootLife = 10 * 365 * 24 * time.Hour
 	// leafLife is short, since certificates are not revoked. They are renewed after two thirds of it.
 	leafLife = 30 * 24 * time.Hour
-	// clockError is how far the clocks of clients may be behind.
+	// clockError backdates certificates, for clients whose clocks are behind.
 	clockError = time.Hour
 )
 
@@ -106,5 +106,5 @@ func (a internalAuthority) rootPEM(ctx context.Context) string {
 	if block == nil {
 		return ""
 	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})) // any node can have stored headers, with any text
+	return string(pem.EncodeToMemory(&pem.Block{Type: block.Type, Bytes: block.Bytes})) // drop PEM headers: any node can write arbitrary text there
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/caddyserver/certmagic"
 )
 
-// Users see the root's certificate in a terminal, and every node can change the file.
+// Users print the root certificate to a terminal, and any node can modify the file, so PEM headers must be dropped.
 func TestRootIsACertificateOnly(t *testing.T) {
 	a := internalAuthority{&certmagic.FileStorage{Path: t.TempDir()}}
 	root := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte("root"), Headers: map[string]string{"Title": "\x1b]0;text\a"}})

@@ -7,11 +7,11 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// forwardLog gives what certmagic logs to our logger.
+// forwardLog is a zapcore.Core that forwards certmagic's log entries to a slog.Logger.
 type forwardLog struct{ to *slog.Logger }
 
-// level returns ours for an entry. certmagic says at level Info what it does in each step of an order. What it says of challenges, any client
-// can cause at any rate, with up to 64 KB of its own text.
+// level maps a certmagic log entry to a slog level. Info becomes Debug, because certmagic logs every step of an order at Info.
+// Messages about challenges are always Debug: any client can trigger them at any rate, with up to 64 KB of its own text.
 func level(e zapcore.Entry) slog.Level {
 	switch l := e.Level; {
 	case e.Message == "tls-alpn challenge", e.Message == "looking up info for HTTP challenge":

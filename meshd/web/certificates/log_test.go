@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// The log is in memory, and anybody can pretend to be an authority that checks a host.
+// The log is kept in memory, and any untrusted client can send a fake ACME challenge.
 func TestStrangersDoNotFillTheLog(t *testing.T) {
 	var log bytes.Buffer
 	p, err := New(newNode(t.TempDir()), slog.New(slog.NewTextHandler(&log, nil)))

@@ -16,11 +16,11 @@ import (
 // node is the storage of a node. All nodes of a cluster have the same directory.
 type node struct {
 	certmagic.FileStorage
-	turn    chan struct{} // closed when it is this node's turn to order
+	turn    chan struct{} // closed when this node gets the order lock
 	changes chan []string
 }
 
-// newNode returns a node without a turn.
+// newNode returns a node that does not hold the order lock.
 func newNode(dir string) *node {
 	return &node{certmagic.FileStorage{Path: dir}, make(chan struct{}), make(chan []string)}
 }
@@ -37,7 +37,7 @@ func (n *node) Changes() <-chan []string { return n.changes }
 
 func (n *node) Err() error { return nil }
 
-// provider returns the node's Provider. Its pauses after failed orders are these.
+// provider returns a Provider for the node. pauses, if given, replace its backoff schedule.
 func (n *node) provider(t *testing.T, pauses ...time.Duration) *Provider {
 	t.Helper()
 	p, err := New(n, slog.New(slog.DiscardHandler))
@@ -71,7 +71,7 @@ func served(t *testing.T, p *Provider, host string) *tls.Certificate {
 	return cert
 }
 
-// answers lets a Provider answer an authority over HTTP, and returns the port.
+// answers serves a Provider's HTTP-01 challenge responses, and returns the port.
 func answers(t *testing.T, p *Provider) int {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,24 +12,24 @@ import (
 )
 
 const (
-	// maxOrders is how many certificates are ordered at a time.
+	// maxOrders limits concurrent certificate orders.
 	maxOrders = 1000
-	// storageRetry is the wait after the certificate storage failed, which happens while meshd restarts.
+	// storageRetry is the retry delay after a storage error, which happens while meshd restarts.
 	storageRetry = 2 * time.Second
-	// lookAgain is how long a node waits for a certificate until it looks into the storage again. It usually hears of it before.
+	// lookAgain is how often a node polls the storage while it waits for a certificate. A change notification usually arrives first.
 	lookAgain = 5 * time.Second
 )
 
-// retryPauses returns the times between an order that failed and the next one. The last one stays. Let's Encrypt allows five failures in an
-// hour for each name.
+// retryPauses returns the backoff schedule for failed orders. The last delay repeats. Let's Encrypt allows five failures per name
+// per hour.
 func retryPauses() []time.Duration {
 	return []time.Duration{time.Minute, 5 * time.Minute, 15 * time.Minute, 40 * time.Minute, time.Hour}
 }
 
-// errExpired means that the stored certificate is of no use any more.
+// errExpired means that the stored certificate has expired.
 var errExpired = errors.New("the certificate has expired")
 
-// obtain loads the certificate of a name, or orders it when it is this node's turn. The cache renews it then.
+// obtain loads the certificate for a name, or orders it if this node holds the order lock. From then on, the cache renews it.
 func (p *Provider) obtain(ctx context.Context, n *name) {
 	for ctx.Err() == nil {
 		err := p.load(ctx, n)
@@ -45,7 +45,7 @@ func (p *Provider) obtain(ctx context.Context, n *name) {
 	}
 }
 
-// load takes the certificate of a name from the storage, in place of the one before.
+// load loads the certificate for a name from the storage and evicts the previous one from the cache.
 func (p *Provider) load(ctx context.Context, n *name) error {
 	cert, err := n.way.renew.CacheManagedCertificate(ctx, n.text)
 	if err != nil {
@@ -67,7 +67,7 @@ func (p *Provider) load(ctx context.Context, n *name) error {
 	return nil
 }
 
-// order orders the certificate of a name, unless an earlier order failed a short time ago.
+// order orders the certificate for a name, unless it is still backing off from a failed order.
 func (p *Provider) order(ctx context.Context, n *name) {
 	count := 0
 	if f := p.loadFailure(ctx, n.text); f != nil {
@@ -90,7 +90,7 @@ func (p *Provider) order(ctx context.Context, n *name) {
 	}
 }
 
-// wait waits for a signal, but not longer than a pause.
+// wait blocks until signal fires, pause has elapsed or ctx is done.
 func wait(ctx context.Context, signal <-chan struct{}, pause time.Duration) {
 	t := time.NewTimer(pause)
 	defer t.Stop()
@@ -101,15 +101,15 @@ func wait(ctx context.Context, signal <-chan struct{}, pause time.Duration) {
 	}
 }
 
-// errOtherNode stops an order that is not this node's.
+// errOtherNode aborts an order that this node is not responsible for.
 var errOtherNode = errors.New("another node orders the certificates, or no service asks for this one any more")
 
 func isOrderEvent(event string) bool {
 	return event == "cert_obtaining" || event == "cert_obtained" || event == "cert_failed"
 }
 
-// event is called by certmagic. It stops orders that are not this node's, and notes what becomes of renewals. Only this keeps all nodes
-// from renewing at the same time when one fails to.
+// event is certmagic's event hook. It aborts orders that this node is not responsible for, and records the results of renewals.
+// Without it, all nodes would try to renew at once when the responsible node fails to.
 func (p *Provider) event(ctx context.Context, event string, data map[string]any) error {
 	text, _ := data["identifier"].(string)
 	n := p.state.Load().names[text]
@@ -126,11 +126,11 @@ func (p *Provider) event(ctx context.Context, event string, data map[string]any)
 	return nil
 }
 
-// failure is why the last order for a name failed. It is stored, so that users find it on every node, and the next node that orders waits as long
-// as this one would.
+// failure records why the last order for a name failed. It is kept in the shared storage, so that users can see it on every node
+// and a node that takes over continues the backoff.
 type failure struct {
 	Text  string
-	Count int // of failed orders since the last certificate; zero if none was tried
+	Count int // failed orders since the last certificate; zero if none was attempted
 	At    time.Time
 }
 
@@ -146,7 +146,7 @@ func (p *Provider) explain(f *failure) string {
 	return fmt.Sprintf("%s; next attempt at %s", f.Text, p.next(f).UTC().Format("15:04 UTC"))
 }
 
-// report tells all nodes whether an order succeeded.
+// report publishes the result of an order to all nodes.
 func (p *Provider) report(ctx context.Context, n *name, err error) {
 	var serr error
 	if err == nil {

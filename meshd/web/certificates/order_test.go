@@ -65,7 +65,7 @@ func TestOneNodeOrders(t *testing.T) {
 	})
 }
 
-// After a failed order, no node may try again too early. The authority refuses names of clusters that do.
+// After a failed order, no node may retry too early. The CA blocks names that fail too often.
 func TestFailedOrders(t *testing.T) {
 	names := certificatestest.NewDNS(t)
 	names.Hide(true)
@@ -92,7 +92,7 @@ func TestFailedOrders(t *testing.T) {
 	until(t, "two failures", func() bool { return failures(p) == 2 })
 	p.Stop()
 
-	// Now the name could be ordered. Another node takes over, for which it is too early, too.
+	// The order would succeed now, but the node that takes over must continue the backoff.
 	names.Hide(false)
 	second := newNode(dir)
 	close(second.turn)

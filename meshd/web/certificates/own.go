@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// Own is the certificate in a service's secret.
+// Own is a user-supplied certificate from a service's secret.
 type Own struct {
 	text []byte
 	cert *tls.Certificate
@@ -23,7 +23,7 @@ type Own struct {
 	Err error
 }
 
-// ParseOwn returns the certificate of a secret. It takes that of an earlier state if the text is the same.
+// ParseOwn parses the certificate in a secret. It returns earlier if the text is unchanged.
 func ParseOwn(secret string, text []byte, earlier *Own) *Own {
 	if earlier != nil && bytes.Equal(earlier.text, text) {
 		return earlier
@@ -38,10 +38,10 @@ func ParseOwn(secret string, text []byte, earlier *Own) *Own {
 	return o
 }
 
-// IsFor reports whether the certificate is for a host name.
+// IsFor reports whether the certificate is valid for a host name.
 func (o *Own) IsFor(host string) bool { return o.cert.Leaf.VerifyHostname(host) == nil }
 
-// Find returns the certificate that a service brings for a host name, or nil.
+// Find returns the user-supplied certificate for a host name, or nil if there is none.
 func Find(own map[string]*Own, host string) *tls.Certificate {
 	if len(own) == 0 {
 		return nil
@@ -56,7 +56,7 @@ func Find(own map[string]*Own, host string) *tls.Certificate {
 	return o.cert
 }
 
-// selfSigned returns a certificate that no client trusts. With it, clients that go on in spite of the warning see a page.
+// selfSigned returns an untrusted fallback certificate. It lets clients that ignore the warning see an error page.
 func selfSigned() (tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package certificates provides the certificate of each TLS connection: one that a service brings, or one that is ordered by ACME. All nodes
-// share what is ordered, and the answers to the authority, through a storage.
+// Package certificates selects the certificate for each TLS connection: either one that a service supplies, or one ordered
+// through ACME. Nodes share ordered certificates and challenge responses through a common storage.
 package certificates
 
 import (
@@ -24,8 +24,8 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// renewalInterval is the time between two looks for certificates that have to be renewed. A renewal that fails is tried again as often, and
-// Let's Encrypt allows five failures in an hour for each name.
+// renewalInterval is how often certificates are checked for renewal. A failed renewal is retried at the same interval, and Let's
+// Encrypt allows five failures per name per hour.
 const renewalInterval = 15 * time.Minute
 
 // Provider chooses certificates. It is safe for concurrent use.
@@ -34,9 +34,9 @@ type Provider struct {
 	logger   *zap.Logger
 	cache    *certmagic.Cache
 	fallback tls.Certificate // self-signed
-	slots    chan struct{}   // limits the orders at a time
-	pauses   []time.Duration // after failed orders
-	// turn is closed while this node orders the certificates. It is nil if the storage is not shared.
+	slots    chan struct{}   // limits concurrent orders
+	pauses   []time.Duration // backoff schedule for failed orders
+	// turn is closed while this node holds the order lock. It is nil if the storage is not shared.
 	turn atomic.Pointer[chan struct{}]
 	stop context.CancelFunc
 
@@ -44,18 +44,19 @@ type Provider struct {
 	state atomic.Pointer[state]
 }
 
-// Want is what services need.
+// Want describes the certificates that services need.
 type Want struct {
 	ACME web.ACME
-	// HTTPPort and HTTPSPort are the ports on which an authority's questions arrive.
+	// HTTPPort and HTTPSPort are the ports on which ACME challenges arrive.
 	HTTPPort, HTTPSPort int
-	// Order has the host names and wildcards for which certificates are ordered. The value is nil if the nodes themselves answer the authority.
+	// Order lists the host names and wildcards to order certificates for. A nil value selects the HTTP-01 and TLS-ALPN-01
+	// challenges instead of DNS-01.
 	Order map[string]*DNS
-	// Own has the certificates that services bring, by host name or wildcard.
+	// Own holds the user-supplied certificates, by host name or wildcard.
 	Own map[string]*Own
 }
 
-// state is a Want with what has become of it. It does not change.
+// state is a Want together with its issuers and orders. It is immutable.
 type state struct {
 	Want
 	ways  map[*DNS]*way
@@ -68,7 +69,7 @@ type name struct {
 	way     *way
 	cancel  context.CancelFunc
 	ready   atomic.Bool
-	stored  chan struct{} // gets a value when a node has stored something for the name
+	stored  chan struct{} // signaled when any node stores a file for this name
 	failure atomic.Pointer[failure]
 }
 
@@ -89,7 +90,7 @@ func New(storage certmagic.Storage, logger *slog.Logger) (*Provider, error) {
 	return p, nil
 }
 
-// Set provides these certificates from now on. It orders those that are missing, and forgets those of other names.
+// Set replaces the set of wanted certificates. It orders missing ones and drops those that are no longer wanted.
 func (p *Provider) Set(w Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,7 +103,7 @@ func (p *Provider) Set(w Want) {
 	for text, dns := range next.Order {
 		n := before.names[text]
 		if n == nil || n.way != next.ways[dns] {
-			ready := n != nil && n.ready.Load() // the old certificate is used until there is another one
+			ready := n != nil && n.ready.Load() // keep serving the old certificate until there is a new one
 			ctx, cancel := context.WithCancel(context.Background())
 			n = &name{text: text, way: next.ways[dns], cancel: cancel, stored: make(chan struct{}, 1)}
 			n.ready.Store(ready)
@@ -124,11 +125,11 @@ func (p *Provider) Set(w Want) {
 	}
 }
 
-// findWays sets the ways in which the names of a state get their certificates. It keeps those of the state before.
+// findWays fills next.ways. It reuses the entries of before if the ACME settings are unchanged.
 func (p *Provider) findWays(next, before *state) {
 	same := before.ACME.Directory == next.ACME.Directory && before.ACME.Email == next.ACME.Email && bytes.Equal(before.ACME.Roots, next.ACME.Roots) &&
 		before.HTTPPort == next.HTTPPort && before.HTTPSPort == next.HTTPSPort
-	used := append(slices.Collect(maps.Values(next.Order)), nil) // without access to a zone, it answers for other nodes, too
+	used := append(slices.Collect(maps.Values(next.Order)), nil) // the nil entry also solves challenges for other nodes' orders
 	for _, dns := range used {
 		if same {
 			next.ways[dns] = before.ways[dns]
@@ -139,7 +140,7 @@ func (p *Provider) findWays(next, before *state) {
 	}
 }
 
-// Stop ends all orders. Certificates that are there stay in use.
+// Stop cancels all orders. Loaded certificates stay in use.
 func (p *Provider) Stop() {
 	p.stop()
 	for _, n := range p.state.Load().names {
@@ -147,7 +148,7 @@ func (p *Provider) Stop() {
 	}
 }
 
-// Ordered returns the names for which there is an ordered certificate.
+// Ordered returns the names whose ordered certificates are loaded.
 func (p *Provider) Ordered() []string {
 	var names []string
 	for text, n := range p.state.Load().names {
@@ -158,10 +159,10 @@ func (p *Provider) Ordered() []string {
 	return names
 }
 
-// loadTick is the time between two looks of Await.
+// loadTick is the polling interval of Await.
 const loadTick = 5 * time.Millisecond
 
-// Await waits until the certificates for some names are loaded, or until ctx ends.
+// Await waits until the certificates for the given names are loaded, or until ctx is done.
 func (p *Provider) Await(ctx context.Context, names []string) {
 	tick := time.NewTicker(loadTick)
 	defer tick.Stop()
@@ -185,7 +186,7 @@ func (p *Provider) Ready(host string) bool {
 
 func (n *name) isReady() bool { return n != nil && n.ready.Load() }
 
-// Describe returns the state of the certificate for a route's host, and what is wrong with it.
+// Describe returns the state of the certificate for a route's host, and its problem, if any.
 func (p *Provider) Describe(host string) (web.Certificate, string) {
 	s := p.state.Load()
 	n := s.names[host]
@@ -210,8 +211,8 @@ func (p *Provider) Describe(host string) (web.Certificate, string) {
 	return web.CertificateOrdered, problem
 }
 
-// Get implements tls.Config.GetCertificate. Clients that ask for a name without a certificate get a self-signed one, so that a page can
-// tell them what is missing.
+// Get implements tls.Config.GetCertificate. For a name without a certificate it returns a self-signed one, so that an error page
+// can explain what is missing.
 func (p *Provider) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	s := p.state.Load()
 	direct := s.ways[nil]
@@ -232,13 +233,13 @@ func (p *Provider) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return &p.fallback, nil
 }
 
-// Answer answers an authority that asks by HTTP whether a name leads to this node. It returns false for all other requests.
+// Answer responds to an ACME HTTP-01 challenge. It returns false for all other requests.
 func (p *Provider) Answer(w http.ResponseWriter, r *http.Request) bool {
 	direct := p.state.Load().ways[nil]
 	return direct != nil && direct.issuer.HandleHTTPChallenge(w, r)
 }
 
-// Root returns the certificate of the swarm's own authority, which clients have to trust, or "" if there is none.
+// Root returns the PEM certificate of the swarm's own CA, which clients have to trust, or "" if there is none.
 func (p *Provider) Root(ctx context.Context) string {
 	if p.state.Load().ACME.Directory != web.Internal {
 		return ""

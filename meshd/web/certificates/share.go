@@ -13,12 +13,12 @@ import (
 	"go.uber.org/zap"
 )
 
-// All nodes hear of a new host at the same time. If each of them tried to order its certificate, they would wait for the same lock one after
-// the other. So one node orders and renews all certificates, and the others load what it stores.
+// All nodes learn of a new host at the same time. If each tried to order its certificate, they would queue on the same lock.
+// Instead, the node that holds orderLock orders and renews all certificates, and the others load them from the storage.
 
-// sharedStorage is a certificate storage that all nodes of a cluster have in common. Package storage implements it.
+// sharedStorage is a certificate storage that all nodes of a cluster share. Package storage implements it.
 type sharedStorage interface {
-	// Lead calls work while this process has a lock. It returns when ctx ends.
+	// Lead calls work while this process holds the lock. It returns when ctx is done.
 	Lead(ctx context.Context, lock string, work func(context.Context))
 	// Changes returns a channel with the keys of files that any node has stored or removed.
 	Changes() <-chan []string
@@ -30,11 +30,11 @@ const (
 	orderLock = "order certificates"
 	// failureDir has a file for each name whose last order failed.
 	failureDir = "failures"
-	// cleanInterval is the time between two removals of certificates that expired more than expiredFor ago.
+	// Every cleanInterval, certificates that expired more than expiredFor ago are removed.
 	cleanInterval, expiredFor = 24 * time.Hour, 14 * 24 * time.Hour
 )
 
-// share orders certificates while it is this node's turn, until ctx ends.
+// share starts goroutines that compete for the order lock and follow changes to the storage, until ctx is done.
 func (p *Provider) share(ctx context.Context, s sharedStorage) {
 	p.turn.Store(new(make(chan struct{})))
 	go s.Lead(ctx, orderLock, func(ctx context.Context) {
@@ -69,7 +69,7 @@ func (p *Provider) isTurn() bool {
 	}
 }
 
-// awaitTurn waits until this node may order a certificate, or until another one may have stored it. It reports which.
+// awaitTurn waits until this node may order a certificate (true), or until another node may have stored it (false).
 func (p *Provider) awaitTurn(ctx context.Context, n *name) (order bool) {
 	if p.isTurn() {
 		return true
@@ -87,8 +87,8 @@ func (p *Provider) awaitTurn(ctx context.Context, n *name) (order bool) {
 	return false
 }
 
-// stored handles files that any node has stored. It loads renewed certificates, and wakes those that wait for one. The files of a certificate are
-// in a directory with its name, and a failure is in a file with the name.
+// stored handles keys that any node has changed. It reloads renewed certificates and wakes goroutines that wait for a first one.
+// A certificate's files are in a directory named after the host, and a failure is in a file named after the host.
 func (p *Provider) stored(ctx context.Context, keys []string) {
 	names, changed := p.state.Load().names, map[*name]bool{}
 	for _, key := range keys {
@@ -102,7 +102,7 @@ func (p *Provider) stored(ctx context.Context, keys []string) {
 	}
 	for n := range changed {
 		if n.ready.Load() {
-			if err := p.load(ctx, n); err != nil { // its other files follow
+			if err := p.load(ctx, n); err != nil { // its other files may not have arrived yet
 				p.logger.Debug("renewed certificate not loaded", zap.String("name", n.text), zap.Error(err))
 			}
 			continue
@@ -136,7 +136,7 @@ func (p *Provider) storeFailure(ctx context.Context, text string, f *failure) er
 	return p.storage.Store(ctx, failureKey(text), data)
 }
 
-// clean removes expired certificates until ctx ends. Those are of hosts that no service has any more.
+// clean periodically removes expired certificates until ctx is done. They belong to hosts that no service uses any more.
 func (p *Provider) clean(ctx context.Context) {
 	for {
 		err := certmagic.CleanStorage(ctx, p.storage, certmagic.CleanStorageOptions{
@@ -152,7 +152,7 @@ func (p *Provider) clean(ctx context.Context) {
 	}
 }
 
-// cleanFailures removes the failures of names that no service has any more.
+// cleanFailures removes failure records older than expiredFor. They belong to names that no service uses any more.
 func (p *Provider) cleanFailures(ctx context.Context) error {
 	keys, err := p.storage.List(ctx, failureDir, false)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -9,17 +9,17 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// way is how certificates are ordered: the authority, and how it finds out who has a name. Its configurations differ only in what they do
-// when a certificate is missing or old.
+// way is a method of obtaining certificates: a CA and a challenge type. Its configs differ only in how they handle a missing or
+// expiring certificate.
 type way struct {
 	order  *certmagic.Config // tries once
 	renew  *certmagic.Config // for the node that renews
-	follow *certmagic.Config // for the others, which load what that one stores
+	follow *certmagic.Config // for the other nodes, which load the renewed certificate from the storage
 	issuer *certmagic.ACMEIssuer
 }
 
-// lateRenewal is the share of a certificate's life that is left when a node that does not renew would look whether that was forgotten. It
-// is certmagic's own limit, which no setting lowers.
+// lateRenewal is the remaining fraction of a certificate's lifetime at which the other nodes check for a missed renewal. It is
+// certmagic's built-in minimum, which no setting can lower.
 const lateRenewal = 1.0 / 50
 
 func (p *Provider) newWay(w Want, dns *DNS) *way {
@@ -34,11 +34,11 @@ func (p *Provider) newWay(w Want, dns *DNS) *way {
 	}
 	if len(w.ACME.Roots) > 0 {
 		template.TrustedRoots = x509.NewCertPool()
-		template.TrustedRoots.AppendCertsFromPEM(w.ACME.Roots) // the API has checked them; without a certificate, no directory is trusted
+		template.TrustedRoots.AppendCertsFromPEM(w.ACME.Roots) // validated by the API; an empty pool trusts no ACME server
 	}
 	common := certmagic.Config{
 		Storage: p.storage, Logger: p.logger, OnEvent: p.event, ShouldEmitFunc: isOrderEvent,
-		DisableStorageCheck: true, // before each order it would store 10 KB and remove them again
+		DisableStorageCheck: true, // the check would write and delete 10 KB before each order
 	}
 	out := &way{order: certmagic.New(p.cache, common), renew: certmagic.New(p.cache, common)}
 	common.DisableARI, common.RenewalWindowRatio = true, lateRenewal
@@ -54,7 +54,7 @@ func (p *Provider) newWay(w Want, dns *DNS) *way {
 	return out
 }
 
-// configOf returns how certmagic keeps a certificate up to date.
+// configOf returns the config that certmagic uses to maintain a certificate.
 func (p *Provider) configOf(cert certmagic.Certificate) (*certmagic.Config, error) {
 	s := p.state.Load()
 	w := s.ways[nil]
@@ -67,13 +67,14 @@ func (p *Provider) configOf(cert certmagic.Certificate) (*certmagic.Config, erro
 	return w.follow, nil
 }
 
-// once makes certmagic try an order only once. Its own repetitions would begin anew on each node that takes over.
+// once makes certmagic try an order only once. Its built-in backoff would restart on each node that takes over.
 type once struct{ *certmagic.ACMEIssuer }
 
-// failuresKey is the key of a context for the number of earlier failures, an *int.
+// failuresKey is the context key for the number of earlier failures, an *int.
 type failuresKey struct{}
 
-// Issue implements certmagic.Issuer. After a failure, certmagic asks the test authority of Let's Encrypt first, whose limits are higher.
+// Issue implements certmagic.Issuer. After a failure, certmagic first tries the Let's Encrypt staging CA, which has higher rate
+// limits.
 func (o once) Issue(ctx context.Context, request *x509.CertificateRequest) (*certmagic.IssuedCertificate, error) {
 	cert, err := o.ACMEIssuer.Issue(context.WithValue(ctx, certmagic.AttemptsCtxKey, ctx.Value(failuresKey{})), request)
 	if err != nil {

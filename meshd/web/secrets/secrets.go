@@ -1,4 +1,5 @@
-// Package secrets gives the HTTP proxy of each node the secrets that labels of services name: certificates with their keys, and passwords.
+// Package secrets delivers to each node's HTTP proxy the secrets that service labels refer to: certificates with their keys, DNS
+// credentials and passwords.
 package secrets
 
 import (
@@ -16,29 +17,29 @@ import (
 )
 
 const (
-	// refresh is how old a secret may be. A service can get another one under the same name only if it was removed and created again.
+	// refresh is how long secrets are cached. A secret's content changes only if it is removed and recreated under the same name.
 	refresh = time.Minute
 	// retry is the pause after a failed request.
 	retry = 2 * time.Second
-	// answerTime limits a request.
+	// answerTime is the timeout for fetching the secrets.
 	answerTime = 10 * time.Second
 )
 
 // Config configures a Cache.
 type Config struct {
-	// Connect returns how to call a manager. It waits until there is one.
+	// Connect returns an RPC client and the address of a manager. It waits until there is one.
 	Connect func(context.Context) (client *rpc.Client, manager string, err error)
-	// Changed is called when Of would return something else.
+	// Changed is called when the result of Of has changed.
 	Changed func()
 	Logger  *slog.Logger
 }
 
-// Cache has the secrets that this node's proxy needs.
+// Cache holds the secrets that this node's proxy needs.
 type Cache struct {
 	cfg Config
 
 	mu      sync.Mutex
-	names   []string // that services name
+	names   []string // the secrets that services refer to
 	data    map[string][]byte
 	fetched time.Time
 	asking  bool
@@ -47,7 +48,7 @@ type Cache struct {
 // New returns a Cache.
 func New(cfg Config) *Cache { return &Cache{cfg: cfg} }
 
-// Of returns the secrets that labels of the services name, as far as they are known. It returns at once, and requests the others.
+// Of returns the cached secrets that the services' labels refer to. It does not block; missing secrets are fetched in the background.
 func (c *Cache) Of(services []web.Service) map[string][]byte {
 	var names []string
 	for _, s := range services {
@@ -68,7 +69,7 @@ func (c *Cache) Of(services []web.Service) map[string][]byte {
 	return maps.Clone(c.data)
 }
 
-// fetch requests the secrets until there is an answer for the current names.
+// fetch retries until it has a reply for the current list of names.
 func (c *Cache) fetch() {
 	for {
 		c.mu.Lock()

@@ -23,7 +23,7 @@ func secret(name string) *store.Secret {
 	return &store.Secret{Secret: swarm.Secret{ID: name, Spec: swarm.SecretSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte(name)}}}
 }
 
-// Every node may ask, so a manager gives only what labels of services name for HTTP.
+// Any node may request secrets, so a manager returns only those that a service's HTTP labels refer to.
 func TestOnlyNamedSecretsLeaveTheManagers(t *testing.T) {
 	s, p := storetest.New()
 	service := &store.Service{Service: swarm.Service{ID: "s1", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{
@@ -38,7 +38,7 @@ func TestOnlyNamedSecretsLeaveTheManagers(t *testing.T) {
 	})
 }
 
-// ask sends a request of a node to a manager.
+// ask calls a manager's handler on behalf of a node.
 func ask(t *testing.T, h http.HandlerFunc, node string, names []string) (status int, out reply) {
 	t.Helper()
 	body, err := json.Marshal(request{names})

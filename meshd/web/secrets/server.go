@@ -18,19 +18,19 @@ const Path = "/v1/http-secrets"
 const (
 	// callsPerSecond and callsBurst limit the requests of each node.
 	callsPerSecond, callsBurst = 1, 20
-	// maxReply is the size of the data in bytes after which a reply gets no more secrets. It must fit into an answer of package rpc as JSON.
-	// The node asks again for the rest.
+	// maxReply is the data size in bytes after which no more secrets are added to a reply. As JSON, the reply must fit the size
+	// limit of package rpc. The node requests the rest separately.
 	maxReply = 2 << 20
 )
 
 type request struct{ Names []string }
 
 type reply struct {
-	// Data has the secrets by name. It leaves out those that do not exist or that no service names.
+	// Data holds the secrets by name. It omits those that do not exist or that no service refers to.
 	Data map[string][]byte
 }
 
-// Register adds the handler for requests of nodes to a manager's server.
+// Register adds the handler for secret requests to a manager's server.
 func Register(server *rpc.Server, s *store.Store) {
 	server.Handle(Path, handler(s), certs.RoleManager, certs.RoleWorker)
 }
@@ -48,7 +48,7 @@ func handler(s *store.Store) http.HandlerFunc {
 		var services []*store.Service
 		var secrets []*store.Secret
 		s.View(func(v *store.View) { known, services, secrets = v.Node(node) != nil, v.Services(), v.Secrets() })
-		if err == nil && !known { // it has left before its first session, and keeps its certificate
+		if err == nil && !known { // a node that leaves before its first session keeps a valid certificate
 			err = rpc.Errorf(errdefs.ErrPermissionDenied, "node %s is not in the swarm", node)
 		}
 		if err != nil {
@@ -59,7 +59,7 @@ func handler(s *store.Store) http.HandlerFunc {
 	}
 }
 
-// find returns those of the secrets that labels of services name for HTTP. Every node may have them, and no others.
+// find returns the requested secrets that a service's HTTP labels refer to. Any node may read those, but no others.
 func find(services []*store.Service, secrets []*store.Secret, names []string) map[string][]byte {
 	named, asked := map[string]bool{}, map[string]bool{}
 	for _, name := range names {

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	// answerTime is how long an answer may take in addition to LockRequest.Wait.
+	// answerTime is how long a reply may take in addition to LockRequest.Wait.
 	answerTime = 3 * time.Second
 	// requestPause is the shortest time between two requests for locks.
 	requestPause = 50 * time.Millisecond
-	// farewell is how long the release of the locks may take when the process ends.
+	// farewell is the timeout for releasing the locks at shutdown.
 	farewell = 2 * time.Second
 )
 
@@ -51,7 +51,7 @@ func (s *Storage) claim(ctx context.Context) {
 	}
 }
 
-// requestLocks sends a request. It ends early if there is a change that the leader has to hear of.
+// requestLocks sends a request. It is interrupted if the local claims change, so that the leader learns of the change at once.
 func (s *Storage) requestLocks(ctx context.Context, req message.LockRequest) (reply message.LockReply, interrupted bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, req.Wait+answerTime)
 	defer cancel()
@@ -99,7 +99,7 @@ func (l *locks) releaseAll() {
 	}
 }
 
-// request returns the next request and the claims that it releases. Locks whose leases have ended are lost.
+// request returns the next request and the claims that it releases. It drops locks whose leases have expired.
 func (l *locks) request(now time.Time) (req message.LockRequest, released []*claim) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -131,7 +131,7 @@ func (l *locks) request(now time.Time) (req message.LockRequest, released []*cla
 	return req, released
 }
 
-// apply handles the answer to a request that was sent at a time.
+// apply processes the reply to req, which was sent at the time sent.
 func (l *locks) apply(req message.LockRequest, reply message.LockReply, released []*claim, sent time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

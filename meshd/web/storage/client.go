@@ -19,7 +19,7 @@ import (
 // errRetry means that meshd or the managers cannot handle a request at the moment.
 var errRetry = errors.New("try again")
 
-// errBehind means that a manager does not have all changes that the copy of the files has.
+// errBehind means that a manager is missing changes that the local replica already has.
 var errBehind = errors.New("the manager is behind")
 
 func newClient(dial func(context.Context) (net.Conn, error)) *http.Client {
@@ -32,7 +32,7 @@ func newClient(dial func(context.Context) (net.Conn, error)) *http.Client {
 // maxError is the maximum size of an error's text in bytes.
 const maxError = 64 << 10
 
-// open sends a request to meshd and returns the body of the answer.
+// open sends a request to meshd and returns the response body.
 func (s *Storage) open(ctx context.Context, path string, in any) (io.ReadCloser, error) {
 	data, err := json.Marshal(in)
 	if err != nil {
@@ -44,7 +44,7 @@ func (s *Storage) open(ctx context.Context, path string, in any) (io.ReadCloser,
 	}
 	resp, err := s.client.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", err, errRetry) // meshd restarts
+		return nil, fmt.Errorf("%w: %w", err, errRetry) // meshd may be restarting
 	}
 	if resp.StatusCode == http.StatusOK {
 		return resp.Body, nil
@@ -83,10 +83,10 @@ type backoff struct{ pause time.Duration }
 
 const firstPause, maxPause = 100 * time.Millisecond, 5 * time.Second
 
-// wait returns false if ctx has ended.
+// wait sleeps for the next pause. It returns false if ctx is done first.
 func (b *backoff) wait(ctx context.Context) bool {
 	b.pause = min(max(2*b.pause, firstPause), maxPause)
-	t := time.NewTimer(b.pause/2 + rand.N(b.pause/2)) // not all nodes at the same time
+	t := time.NewTimer(b.pause/2 + rand.N(b.pause/2)) // jitter, so that nodes do not retry in step
 	defer t.Stop()
 	select {
 	case <-t.C:
@@ -96,11 +96,11 @@ func (b *backoff) wait(ctx context.Context) bool {
 	}
 }
 
-// maxBehind is how many managers may be behind one after the other. Then the copy is from another cluster, or from changes that were lost
-// with their managers.
+// maxBehind is the number of consecutive errBehind results after which the replica is reloaded in full. It must then be from
+// another cluster, or contain changes that were lost with their managers.
 const maxBehind = 4
 
-// watch keeps the copy of the files up to date until ctx ends.
+// watch keeps the replica up to date until ctx is done.
 func (s *Storage) watch(ctx context.Context) {
 	behind := 0
 	for pause := (backoff{}); ; {
@@ -158,5 +158,5 @@ func (s *Storage) notify(keys []string) {
 		keys = slices.Compact(keys)
 	default:
 	}
-	s.changes <- keys // has room, because nobody else sends
+	s.changes <- keys // never blocks: this is the only sender
 }

@@ -12,28 +12,29 @@ import (
 	"github.com/meshd/meshd/meshd/web/storage/message"
 )
 
-// locks has the locks that this process holds or wants. One request at a time tells the leader of all.
+// locks tracks the locks that this process holds or waits for. Each request to the leader carries all of them, and only one
+// request is in flight at a time.
 type locks struct {
 	mu       sync.Mutex
 	claims   []*claim
 	released []*claim
-	// changed gets a value when the leader has to hear of a change.
+	// changed is signaled when there is a change to send to the leader.
 	changed chan struct{}
 }
 
 // claim is one call of Lock.
 type claim struct {
 	name, token string
-	// once is set if the claim ends with the next answer, for TryLock.
+	// once is set for TryLock: the claim is dropped unless the next reply grants it.
 	once bool
-	// answered is closed when the claim has got the lock, or was refused. held is valid then.
+	// answered is closed when the lock is granted or refused. held is valid from then on.
 	answered chan struct{}
 	held     bool
 	// until is when the lease ends unless it is renewed.
 	until time.Time
 	// ended is closed when the lock was lost or released.
 	ended chan struct{}
-	// told is closed when the leader has heard of the release.
+	// told is closed when the leader has acknowledged the release.
 	told chan struct{}
 }
 
@@ -58,7 +59,7 @@ func (l *locks) add(name string, once bool) *claim {
 	return c
 }
 
-// release gives up a claim, whether it has the lock or not.
+// release gives up a claim, whether or not it holds the lock.
 func (l *locks) release(c *claim) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,7 +77,7 @@ func (l *locks) releaseLocked(c *claim) {
 	l.signal()
 }
 
-// holder returns the claim that has a lock, or nil.
+// holder returns the claim that holds the named lock, or nil.
 func (l *locks) holder(name string) *claim {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,7 +89,7 @@ func (l *locks) holder(name string) *claim {
 	return nil
 }
 
-// Lock implements certmagic.Locker. At most one process in the cluster has the lock.
+// Lock implements certmagic.Locker. At most one process in the cluster holds the lock.
 func (s *Storage) Lock(ctx context.Context, name string) error {
 	_, err := s.lock(ctx, name, false)
 	return err
@@ -128,7 +129,7 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 		return fmt.Errorf("unlock %s: %w", name, errNotHeld)
 	}
 	s.locks.release(c)
-	ctx, cancel := context.WithTimeout(ctx, message.Lease) // then the lock is free in any case
+	ctx, cancel := context.WithTimeout(ctx, message.Lease) // by then the lease has expired anyway
 	defer cancel()
 	select {
 	case <-c.told:
@@ -137,7 +138,8 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 	return nil
 }
 
-// RenewLockLease implements certmagic.LockLeaseRenewer. Leases are renewed all the time, so it only reports whether the lock was lost.
+// RenewLockLease implements certmagic.LockLeaseRenewer. Leases are renewed in the background, so it only reports whether the lock
+// was lost.
 func (s *Storage) RenewLockLease(_ context.Context, name string, _ time.Duration) error {
 	if s.locks.holder(name) == nil {
 		return fmt.Errorf("renew %s: %w", name, errNotHeld)
@@ -145,8 +147,9 @@ func (s *Storage) RenewLockLease(_ context.Context, name string, _ time.Duration
 	return nil
 }
 
-// Lead calls work while this process has a lock. So one node at a time does the work, and another one takes over when it dies. The context
-// of work ends when the lock is lost; Lead then waits for it again. Lead returns when ctx ends, or when work returns earlier.
+// Lead calls work while this process holds the named lock, so that one node at a time does the work and another takes over if it
+// dies. If the lock is lost, Lead cancels the context of work and waits for the lock again. It returns when ctx is done, or when
+// work returns on its own.
 func (s *Storage) Lead(ctx context.Context, name string, work func(context.Context)) {
 	for ctx.Err() == nil {
 		c, err := s.lock(ctx, name, false)

@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/storage/message"
 )
 
-// replica is the copy of all files.
+// replica is the local copy of all files.
 type replica struct {
 	mu    sync.Mutex
 	files map[string]message.File
@@ -18,7 +18,7 @@ type replica struct {
 	keys []string
 	// index is the raft index up to which the copy has all changes. It is zero before the first listing.
 	index uint64
-	// since is the same, or zero if the next listing must have all values.
+	// since equals index, or is zero if the next listing must include all values.
 	since   uint64
 	updated chan struct{} // closed when index changes
 	// listing collects the files of a new listing.
@@ -27,7 +27,7 @@ type replica struct {
 
 func newReplica() *replica { return &replica{updated: make(chan struct{})} }
 
-// errMismatch means that the managers and the copy have different histories, so that the copy needs all files again.
+// errMismatch means that the replica has diverged from the managers and must be reloaded in full.
 var errMismatch = errors.New("the copy of the certificate storage is from another history")
 
 // begin prepares for a new stream of Updates, and returns its WatchRequest.Since.
@@ -154,7 +154,7 @@ func (r *replica) below(dir string) []message.File {
 	return out
 }
 
-// children returns the keys of files below a directory, and those of the directories between them.
+// children returns the keys of the files and directories in dir, and of their descendants if recursive is set.
 func children(dir string, files []message.File, recursive bool) []string {
 	if dir != "" {
 		dir += "/"

@@ -1,8 +1,9 @@
 // Package storage keeps certificates, their keys, ACME accounts, challenges and locks in the cluster's own store. It implements
 // certmagic.Storage for the proxy of each node.
 //
-// A Storage has a copy of all files, which the managers keep up to date. So reading takes microseconds, also while meshd restarts or the
-// managers do not answer. Changes go through meshd's unix socket to the managers. See package server for their side.
+// A Storage has a replica of all files, which the managers keep up to date. Reads therefore take microseconds, and work while
+// meshd restarts or the managers are unreachable. Writes go through meshd's unix socket to the managers. See package server for
+// their side.
 //
 // | goroutine | owns                       | ends with     |
 // |-----------|----------------------------|---------------|
@@ -36,7 +37,7 @@ type Storage struct {
 	files   *replica
 	locks   *locks
 	changes chan []string
-	problem atomic.Pointer[error] // of the last request that runs all the time, or nil
+	problem atomic.Pointer[error] // last error of the watch or lock loop, or nil
 }
 
 var (
@@ -72,11 +73,11 @@ func (s *Storage) Run(ctx context.Context) {
 	all.Wait()
 }
 
-// Changes returns a channel with the keys of files that were stored or removed by any node since the last value. The first value lists
-// all files. Only one goroutine may use it.
+// Changes returns a channel that delivers the keys that any node has stored or removed since the previous receive. The first
+// value lists all files. Only one goroutine may use it.
 func (s *Storage) Changes() <-chan []string { return s.changes }
 
-// Err returns why the managers do not keep this copy up to date at the moment, or grant no locks. It returns nil if they do.
+// Err returns the error that currently prevents replication or locking, or nil if there is none.
 func (s *Storage) Err() error {
 	if err := s.problem.Load(); err != nil {
 		return *err
@@ -88,17 +89,17 @@ func (s *Storage) Err() error {
 func (s *Storage) String() string { return "certificate storage of the swarm" }
 
 const (
-	// readTimeout limits how long a read waits for the first copy of the files, and writeTimeout how long a change is repeated.
+	// readTimeout limits how long a read waits for the first listing, and writeTimeout how long a write is retried.
 	readTimeout, writeTimeout = 30 * time.Second, time.Minute
-	// catchUp is how long a method waits until the copy has a change that the managers have stored. It usually takes milliseconds.
+	// catchUp limits the wait for a committed change to reach the replica. That usually takes milliseconds.
 	catchUp = 5 * time.Second
-	// spread is how long a change usually takes to all nodes at most. Managers learn of a commit within 40 ms.
+	// spread is the usual upper bound on the time for a change to reach all nodes. Managers learn of a commit within 40 ms.
 	spread = 100 * time.Millisecond
-	// challenges is the name of certmagic's directories for the answers to challenges.
+	// challenges is the name of certmagic's directories for challenge responses.
 	challenges = "challenge_tokens"
 )
 
-// ready waits until there is a copy of the files.
+// ready waits until the replica has received its first listing.
 func (s *Storage) ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -108,7 +109,7 @@ func (s *Storage) ready(ctx context.Context) error {
 	return nil
 }
 
-// settle waits until the copy has all changes up to an index. If that takes too long, the change will follow.
+// settle waits until the replica has reached index. On a timeout it only logs a warning, since the change will arrive later.
 func (s *Storage) settle(ctx context.Context, index uint64) {
 	ctx, cancel := context.WithTimeout(ctx, catchUp)
 	defer cancel()
@@ -121,7 +122,7 @@ func (s *Storage) settle(ctx context.Context, index uint64) {
 func (s *Storage) Store(ctx context.Context, key string, value []byte) error {
 	err := s.write(ctx, message.WriteRequest{Key: clean(key), Value: value})
 	if err == nil && path.Base(path.Dir(key)) == challenges {
-		select { // the authority may ask another node at once
+		select { // the CA may send the challenge to another node immediately
 		case <-time.After(spread):
 		case <-ctx.Done():
 		}

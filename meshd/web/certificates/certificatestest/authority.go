@@ -26,8 +26,9 @@ type Authority struct {
 // startTime is how long a server may take to start.
 const startTime = time.Minute
 
-// Start starts an ACME server that refuses a fifth of all requests at first. It asks for names at these ports of this machine.
-// `make acme-server` builds it, for packages that are as deep in the tree as this one's parent.
+// Start starts an ACME server (Pebble) that rejects 20% of nonces, and validates challenges on the given local ports. `make
+// acme-server` builds the binary. Its path is relative, so the calling package must be three directories below the repository
+// root.
 func Start(t testing.TB, names *DNS, httpPort, httpsPort int) *Authority {
 	t.Helper()
 	program, err := filepath.Abs("../../../build/acme/pebble")
@@ -93,7 +94,7 @@ func (a *Authority) Roots(t testing.TB) *x509.CertPool {
 	return pool
 }
 
-// FreeAddress returns an address of this machine on which nobody listens.
+// FreeAddress returns an unused loopback address and port.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -1,4 +1,4 @@
-// Package certificatestest has certificates, an authority with ACME and a DNS server for tests.
+// Package certificatestest provides certificates, an ACME server and a DNS server for tests.
 package certificatestest
 
 import (

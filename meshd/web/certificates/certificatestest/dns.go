@@ -12,11 +12,11 @@ import (
 	"github.com/miekg/dns"
 )
 
-// DNS is a server for all names below example., which is its only zone. They are on this machine.
+// DNS is a name server for the zone "example.". It resolves every name to 127.0.0.1.
 type DNS struct {
-	// Address is where the server listens, by UDP and TCP.
+	// Address is the server's UDP and TCP address.
 	Address string
-	// KeyName and Key are what updates are signed with, in the form that secrets have.
+	// KeyName and Key are the TSIG credentials for updates, in the format used in secrets.
 	KeyName, Key string
 
 	mu      sync.Mutex
@@ -55,14 +55,14 @@ func NewDNS(t testing.TB) *DNS {
 	return d
 }
 
-// Hide makes names lead nowhere, or back to this machine.
+// Hide sets whether A queries get an empty response.
 func (d *DNS) Hide(hidden bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.hidden = hidden
 }
 
-// Lookups returns how often somebody has asked for the address of a name.
+// Lookups returns the number of A queries for a name.
 func (d *DNS) Lookups(name string) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,7 +95,7 @@ func (d *DNS) serve(w dns.ResponseWriter, r *dns.Msg) {
 	_ = w.WriteMsg(m)
 }
 
-// update changes TXT records, and returns the code of the answer.
+// update applies changes to TXT records and returns the response code.
 func (d *DNS) update(w dns.ResponseWriter, r *dns.Msg) int {
 	if r.IsTsig() == nil || w.TsigStatus() != nil || r.Question[0].Name != zone {
 		return dns.RcodeNotAuth

@@ -1,5 +1,5 @@
-// Package message has the requests by which the HTTP proxies of all nodes use the certificate storage. A proxy sends them to the meshd of
-// its node over a unix socket, and meshd passes them on to a manager.
+// Package message defines the protocol between the HTTP proxies and the certificate storage. A proxy sends requests to its node's
+// meshd over a unix socket, and meshd forwards them to a manager.
 package message
 
 import (
@@ -9,11 +9,11 @@ import (
 
 // Paths of the requests, on the unix socket and on the control port of managers.
 const (
-	// PathWatch answers a WatchRequest with a stream of Updates.
+	// PathWatch takes a WatchRequest and returns a stream of Updates.
 	PathWatch = "/v1/web/storage/watch"
-	// PathWrite answers a WriteRequest with a WriteReply.
+	// PathWrite takes a WriteRequest and returns a WriteReply.
 	PathWrite = "/v1/web/storage/write"
-	// PathLock answers a LockRequest with a LockReply.
+	// PathLock takes a LockRequest and returns a LockReply.
 	PathLock = "/v1/web/storage/lock"
 )
 
@@ -25,7 +25,7 @@ const (
 	MaxValue = 128 << 10
 	// MaxClaims is the maximum number of locks that a node may hold or wait for. certmagic handles up to 1,000 certificates at a time.
 	MaxClaims = 2000
-	// MaxName and MaxToken are the maximum lengths of a Claim's texts.
+	// MaxName and MaxToken are the maximum lengths of Claim.Name and Claim.Token.
 	MaxName, MaxToken = 512, 64
 )
 
@@ -79,29 +79,29 @@ type LockRequest struct {
 	Claims []Claim
 	// Release lists locks that the node does not need any more.
 	Release []Claim `json:",omitempty"`
-	// Wait is how long the leader may wait until the node gets another lock.
+	// Wait is how long the leader may delay its reply while no further lock is granted (long polling).
 	Wait time.Duration `json:",omitempty"`
 }
 
 // Claim is a lock that a node holds or wants.
 type Claim struct {
 	Name string
-	// Token is a random text that identifies the holder.
+	// Token is a random string that identifies the holder.
 	Token string
 	// Held is set if the node has the lock according to the last reply.
 	Held bool `json:",omitempty"`
 }
 
-// LockReply lists the locks that the node has now.
+// LockReply lists the locks that the node now holds.
 type LockReply struct {
-	// Held are the tokens of the claims.
+	// Held lists the tokens of the granted claims.
 	Held []string
 	// Index is the index of an Update that includes all changes that former holders of the locks made.
 	Index uint64
 }
 
 const (
-	// Lease is how long a lock stays with its holder without a renewal.
+	// Lease is how long a lock stays valid without a renewal.
 	Lease = 15 * time.Second
 	// Renewal is the time between two renewals.
 	Renewal = 4 * time.Second

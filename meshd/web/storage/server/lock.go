@@ -29,7 +29,8 @@ func (s *Server) Lead(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// firstLeader reports whether nobody can have granted a lock before. Then the first certificates of a new swarm need not wait.
+// firstLeader reports whether no lock can have been granted before. If so, a new swarm's first certificates need not wait for old
+// leases to expire.
 func (s *Server) firstLeader() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +111,7 @@ func (s *Server) lock(ctx context.Context, req message.LockRequest) (reply messa
 	}
 	if len(reply.Held) > 0 {
 		err = s.awaitIndex(ctx, reply.Index, answerTime)
-		reply.Index = s.changed() // of this manager, which sends the Updates
+		reply.Index = s.changed() // use this manager's index, since it sends the Updates
 	}
 	return reply, err
 }
@@ -120,7 +121,7 @@ func (s *Server) grant(ctx context.Context, l *locks, req message.LockRequest) (
 	if reply.Held, err = l.claim(ctx, req.Node, req); err != nil || len(reply.Held) == 0 {
 		return reply, err
 	}
-	// Another manager may have become the leader. It waits until the leases end that were granted before that.
+	// Another manager may have become the leader. It waits only for leases that were granted before its election.
 	if err := s.cfg.Confirm(ctx); err != nil {
 		return message.LockReply{}, err
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/meshd/meshd/overlay/tick"
 )
 
-// locks has the locks of the cluster. It exists on the leader, for one term.
+// locks is the cluster's lock table. It exists on the leader, for one term.
 type locks struct {
-	// since is when the table is complete: the leases that an earlier leader granted have ended by then.
+	// since is when the table becomes authoritative: all leases of an earlier leader have expired by then.
 	since time.Time
 	ended chan struct{}
 
 	mu      sync.Mutex // protects the fields below
 	holders map[string]*holder
-	// waiting has the requests that wait for a lock, by its name, in the order of their arrival.
+	// waiting holds the waiters of each lock, by name, in order of arrival.
 	waiting map[string][]*waiter
 	// held is the number of locks of each node.
 	held map[string]int
@@ -35,7 +35,7 @@ type holder struct {
 // waiter is a claim that waits for a lock.
 type waiter struct {
 	node, token string
-	granted     chan<- struct{} // has room for one value
+	granted     chan<- struct{} // buffered, with capacity one
 }
 
 func newLocks() *locks {
@@ -45,10 +45,10 @@ func newLocks() *locks {
 	}
 }
 
-// sweepInterval is the time between two checks for ended leases.
+// sweepInterval is the interval between checks for expired leases.
 const sweepInterval = time.Second
 
-// run grants locks whose leases have ended to others, until ctx ends.
+// run passes expired locks on to their waiters until ctx is done.
 func (l *locks) run(ctx context.Context) {
 	defer close(l.ended)
 	for tick.Wait(ctx, sweepInterval) {
@@ -70,8 +70,8 @@ func (l *locks) sweep() {
 	}
 }
 
-// claim releases and renews locks and requests new ones. It returns the tokens of the locks that the node has. If it gets no lock at
-// once, it waits.
+// claim releases, renews and requests locks, and returns the tokens of those that the node holds. If nothing changes at once, it
+// waits up to req.Wait for a grant.
 func (l *locks) claim(ctx context.Context, node string, req message.LockRequest) ([]string, error) {
 	granted := make(chan struct{}, 1)
 	if l.begin(node, req, granted) {
@@ -86,12 +86,12 @@ func (l *locks) claim(ctx context.Context, node string, req message.LockRequest)
 	case <-l.ended:
 		return nil, rpc.Errorf(errdefs.ErrUnavailable, "the leader changed")
 	case <-ctx.Done():
-		return nil, ctx.Err() // the node repeats the request with the same tokens, or the leases end
+		return nil, ctx.Err() // the node retries with the same tokens, or the leases expire
 	}
 	return l.renew(req), nil
 }
 
-// begin handles the request except for its wait. It reports whether the node has to hear of a change.
+// begin processes a request without waiting. It reports whether there is a change to report to the node.
 func (l *locks) begin(node string, req message.LockRequest, granted chan<- struct{}) (changed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +112,7 @@ func (l *locks) begin(node string, req message.LockRequest, granted chan<- struc
 	return changed
 }
 
-// takeLocked renews a lock, or grants it if it is free. It reports whether the claim has the lock.
+// takeLocked renews a lock, or grants it if it is free. It reports whether the claim holds the lock.
 func (l *locks) takeLocked(node string, c message.Claim) bool {
 	now := time.Now()
 	h := l.holders[c.Name]
@@ -181,7 +181,7 @@ func (l *locks) forget(req message.LockRequest, granted chan<- struct{}) {
 	}
 }
 
-// renew renews the locks that claims have, and returns their tokens.
+// renew renews the locks that the request's claims hold, and returns their tokens.
 func (l *locks) renew(req message.LockRequest) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

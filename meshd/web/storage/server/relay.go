@@ -25,7 +25,7 @@ type Session struct {
 	AwaitLoss func(context.Context)
 }
 
-// Relay passes the requests of this node's proxy to a manager. Only root can use its socket.
+// Relay forwards the requests of this node's proxy to a manager. Only root can use its socket.
 type Relay struct {
 	// Connect returns the node's session with a manager. It waits until there is one.
 	Connect func(context.Context) (Session, error)
@@ -88,7 +88,7 @@ func (r *Relay) call(w http.ResponseWriter, req *http.Request) {
 	rpc.Reply(w, reply)
 }
 
-// stream passes on the messages of a manager until the node has another one.
+// stream relays a manager's stream of Updates until it fails or the node loses its session with that manager.
 func (r *Relay) stream(w http.ResponseWriter, req *http.Request) {
 	session, body, err := r.open(req)
 	if err != nil {

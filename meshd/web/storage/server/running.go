@@ -8,11 +8,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc"
 )
 
-// maxRunning is the number of streams, and of requests for locks, of one node at a time. A node has two proxies while one replaces the other.
-// Requests for locks wait for up to message.MaxWait, also on the leader. There they use the memory that all requests of the other manager share.
+// maxRunning limits the concurrent streams of one node and, separately, its concurrent lock requests. A node has two proxies
+// during a handover. A lock request waits for up to message.MaxWait. If it was forwarded to the leader, it uses memory there that
+// all requests of the forwarding manager share.
 const maxRunning = 4
 
-// running counts the requests of each node that are being handled.
+// running counts each node's requests in flight.
 type running struct {
 	mu    sync.Mutex
 	nodes map[string]int

@@ -20,7 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-// Requests that wait for locks use memory of the leader that other requests of the same manager need, too.
+// Waiting lock requests use memory on the leader that other requests from the same manager also need.
 func TestWaitingRequestsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, st, p := newTestServer(t)
@@ -58,7 +58,7 @@ func TestWaitingRequestsAreLimited(t *testing.T) {
 	})
 }
 
-// The end of a request must not take long while the table of locks is locked.
+// Cleaning up after a request must be fast, because it holds the mutex of the lock table.
 func TestManyClaimsForOneLock(t *testing.T) {
 	l := newLocks()
 	req := message.LockRequest{Claims: slices.Repeat([]message.Claim{{Name: "lock", Token: "t"}}, message.MaxClaims)}
@@ -79,7 +79,7 @@ func TestManyClaimsForOneLock(t *testing.T) {
 	}
 }
 
-// The store is locked while a manager goes through all files.
+// The store is locked while a manager scans all files.
 func TestRequestsForAllFilesAreLimited(t *testing.T) {
 	const first = callsBurst / allFilesCost
 	for name, send := range map[string]func(t *testing.T, s *Server, i int) int{

@@ -25,9 +25,9 @@ const (
 	maxBytes = 256 << 20
 )
 
-// Limits of one node. The node that orders the certificates writes about 20 KB for each.
+// Per-node limits. The node that orders the certificates writes about 20 KB for each.
 const (
-	// callsPerSecond limits the requests after an initial callsBurst. One that goes through all files counts as allFilesCost requests.
+	// callsPerSecond limits requests after an initial callsBurst. A request that scans all files counts as allFilesCost requests.
 	callsPerSecond, callsBurst = 100, 1000
 	allFilesCost               = 100
 	// bytesPerSecond limits what a node stores after an initial bytesBurst. Each write counts writeCost bytes more.
@@ -56,7 +56,7 @@ type Server struct {
 	feed  feed
 	calls *rpc.RateLimiter
 	bytes *rpc.RateLimiter
-	// watching and locking are the requests of nodes that last.
+	// watching and locking count the long-running requests of each node.
 	watching, locking running
 
 	mu    sync.Mutex
@@ -79,7 +79,7 @@ func (s *Server) Register(to *rpc.Server) {
 // Run sends the changes of files to the streams of handleWatch until ctx ends.
 func (s *Server) Run(ctx context.Context) error { return s.feed.run(ctx, s.cfg.Store) }
 
-// admit returns an error if the caller may not send another request now. cost is how many requests it counts as.
+// admit checks that the caller is in the swarm and applies its rate limit. The request counts as cost requests.
 func (s *Server) admit(ctx context.Context, cost int) error {
 	node := rpc.Peer(ctx).NodeID
 	if !s.knows(node) {
@@ -88,7 +88,8 @@ func (s *Server) admit(ctx context.Context, cost int) error {
 	return s.calls.Wait(ctx, node, cost)
 }
 
-// knows reports whether a node is in the swarm. One that leaves before its first session keeps its certificate.
+// knows reports whether a node is in the swarm. The TLS handshake does not prove that: a node that leaves before its first
+// session keeps a valid certificate.
 func (s *Server) knows(node string) (known bool) {
 	s.cfg.Store.View(func(v *store.View) { known = v.Node(node) != nil })
 	return known
@@ -187,7 +188,7 @@ func (s *Server) removeDirectory(ctx context.Context, key string) error {
 	return nil
 }
 
-// awaitIndex waits until the store has the change with an index.
+// awaitIndex waits until the store has reached the raft index.
 func (s *Server) awaitIndex(ctx context.Context, index uint64, timeout time.Duration) error {
 	reached := false
 	if s.cfg.Store.View(func(v *store.View) { reached = v.Index() >= index }); reached {

@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	// partSize is the approximate size of the values in one message of a listing, in bytes, and partFiles the number of its files.
+	// partSize is the approximate size in bytes of the values in one message of a listing, and partFiles its maximum number of files.
 	partSize, partFiles = 1 << 20, 5000
-	// maxListings is the number of nodes that get all files at a time. Others wait.
+	// maxListings limits concurrent full listings. Further nodes wait.
 	maxListings = 16
-	// behind is how long a node waits for a manager that does not have all changes which the node knows.
+	// behind is how long a watch waits for this manager to catch up with the node's replica.
 	behind = 3 * time.Second
-	// maxUnsent is the size of the changes in bytes that wait for a slow node. Then its stream ends, and it begins again with all files.
+	// maxUnsent is the maximum backlog of a slow node, in bytes. Beyond it, the stream is closed and the node starts over with a
+	// listing.
 	maxUnsent = 64 << 20
 )
 
@@ -31,13 +32,13 @@ var (
 	errLost = errors.New("changes were lost")
 )
 
-// feed has the changes of files for all streams. They form a list, in which each stream has its own position. Nothing else refers to a
-// change that all streams have sent.
+// feed distributes file changes to all streams. The changes form a linked list in which each stream has its own position, so a
+// change is garbage collected once all streams have sent it.
 type feed struct {
-	listings chan struct{} // limits the listings at a time
+	listings chan struct{} // limits concurrent listings
 
 	mu sync.Mutex
-	// next is the place of the next change. It is nil while there is no watcher.
+	// next is the placeholder for the next change. It is nil while the feed is not watching the store.
 	next *change
 }
 
@@ -48,7 +49,7 @@ type change struct {
 	index uint64
 	next  *change
 
-	before int // size of all earlier lines in bytes; set at the start
+	before int // total size of all earlier lines in bytes; set at creation
 }
 
 func newFeed() feed { return feed{listings: make(chan struct{}, maxListings)} }
@@ -64,7 +65,7 @@ func (f *feed) run(ctx context.Context, s *store.Store) error {
 	return nil
 }
 
-// reset ends all streams, and sets the place of the next change for new ones.
+// reset ends all streams and sets the placeholder at which new streams start.
 func (f *feed) reset(next *change) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,7 +93,7 @@ func (f *feed) follow(ctx context.Context, w *store.Watcher) {
 			}
 			u, err := updateOf(c)
 			if err != nil {
-				return // the streams begin again with all files
+				return // the streams restart with a full listing
 			}
 			if u.Index != 0 && !f.publish(u) {
 				return
@@ -101,7 +102,7 @@ func (f *feed) follow(ctx context.Context, w *store.Watcher) {
 	}
 }
 
-// checkSpeed returns errSlow if too many changes wait for a stream, which keeps them in memory. at is its position.
+// checkSpeed returns errSlow if the stream at position at has too large a backlog, which it keeps in memory.
 func (f *feed) checkSpeed(at *change) error {
 	if next := f.current(); next != nil && next.before-at.before > maxUnsent {
 		return errSlow
@@ -142,7 +143,7 @@ func updateOf(c store.Commit) (u message.Update, err error) {
 	return u, nil
 }
 
-// messageOf returns a file without its value if it has not changed since an index.
+// messageOf converts a file to a message. It omits the value if the file has not changed after the index since.
 func messageOf(f store.File, since uint64) (message.File, error) {
 	out := message.File{Key: f.Key, Version: f.Version, Modified: f.Modified, Known: f.Version <= since}
 	if out.Known {
@@ -169,7 +170,7 @@ func (s *Server) handleWatch(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer end()
-	if s.awaitIndex(r.Context(), req.Since, behind) != nil { // after some attempts the client asks for all files instead
+	if s.awaitIndex(r.Context(), req.Since, behind) != nil { // after maxBehind attempts, the client requests all files instead
 		rpc.Fail(w, rpc.Errorf(errdefs.ErrFailedPrecondition, "this manager does not have the changes up to %d", req.Since))
 		return
 	}
@@ -185,7 +186,7 @@ func (s *Server) handleWatch(w http.ResponseWriter, r *http.Request) {
 	s.cfg.Logger.Debug("certificate storage disconnected", "node", node, "reason", err)
 }
 
-// follow sends the changes from a position on that are newer than an index.
+// follow streams changes, starting at position at and skipping those up to index.
 func (s *Server) follow(ctx context.Context, to *rpc.Sender, index uint64, at *change) error {
 	for ; ; at = at.next {
 		select {
@@ -207,10 +208,10 @@ func (s *Server) follow(ctx context.Context, to *rpc.Sender, index uint64, at *c
 	}
 }
 
-// list sends all files, without the values that the receiver knows. It returns the index of this state, and the position from which on the feed has all later
-// changes.
+// list sends all files, omitting values that the receiver already has. It returns the index of the listing, and a feed position
+// that precedes all later changes.
 func (s *Server) list(ctx context.Context, to *rpc.Sender, since uint64) (index uint64, at *change, err error) {
-	if err := to.Send(message.Update{All: true}); err != nil { // the caller waits for the beginning of the answer
+	if err := to.Send(message.Update{All: true}); err != nil { // the caller is waiting for the response to start
 		return 0, nil, err
 	}
 	select {
@@ -219,7 +220,7 @@ func (s *Server) list(ctx context.Context, to *rpc.Sender, since uint64) (index 
 	case <-ctx.Done():
 		return 0, nil, ctx.Err()
 	}
-	if at = s.feed.current(); at == nil { // read before the files, so that no change is between the two
+	if at = s.feed.current(); at == nil { // read before the files, so that no change is missed
 		return 0, nil, errLost
 	}
 	var files []store.File
