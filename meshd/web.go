@@ -16,8 +16,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc"
 )
 
-// listenStorage opens the socket by which this node's HTTP proxy uses the cluster's certificate storage. Only root may use it, because it
-// gives access to private keys.
+// listenStorage opens the socket through which this node's HTTP proxy accesses the cluster's certificate storage. Only root may
+// use it, because it gives access to private keys.
 func listenStorage(runDir string) (net.Listener, error) {
 	l, err := sockets.Listen(message.Socket(runDir), "")
 	if err != nil {
@@ -43,7 +43,7 @@ func (d *Daemon) connectStorage(ctx context.Context) (s server.Session, err erro
 	return s, nil
 }
 
-// openWeb prepares the node's HTTP proxy, which runs only while a service asks for it.
+// openWeb prepares the node's HTTP proxy, which runs only while a service needs it.
 func (d *Daemon) openWeb(cfg Config) *dataplane.Web {
 	changed := func() { d.data.Refresh() }
 	d.proxy = launch.New(launch.Config{
@@ -55,7 +55,7 @@ func (d *Daemon) openWeb(cfg Config) *dataplane.Web {
 	}
 }
 
-// askManager returns how to send a request to a manager of the swarm.
+// askManager returns an RPC client and the address of a manager.
 func (d *Daemon) askManager(ctx context.Context) (*rpc.Client, string, error) {
 	s, err := d.connectStorage(ctx)
 	return s.Client, s.Manager, err

@@ -1,5 +1,5 @@
-// Command meshd-http is the HTTP proxy of a node. meshd starts it when a service asks for HTTP by host name. It is a program of its own,
-// so that nodes that serve no HTTP do not load its code.
+// Command meshd-http is a node's HTTP proxy. meshd starts it when a service is routed by host name. It is a separate program so
+// that nodes that serve no HTTP do not load its code.
 package main
 
 import (
@@ -22,8 +22,8 @@ import (
 	"github.com/meshd/meshd/meshd/web/storage"
 )
 
-// ballast is the size of memory that is never used, and so takes none of the machine's. The garbage collector runs when the heap has doubled.
-// That of a busy proxy is so small that it would run dozens of times a second.
+// ballast is the size of an allocation that is never touched, and so uses no physical memory. The garbage collector runs when the
+// heap has doubled. A busy proxy's heap is so small that, without the ballast, it would run dozens of times a second.
 const ballast = 16 << 20
 
 func main() {
@@ -65,7 +65,7 @@ func run(args []string, out io.Writer) error {
 	return proxy.Run(ctx, cfg)
 }
 
-// openStorage opens the storage for certificates. It works until it is closed, also while the proxy ends its last connections.
+// openStorage opens the certificate storage. It stays usable until closeStorage is called, including while the proxy drains.
 func openStorage(cfg *proxy.Config, path string) (closeStorage func()) {
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		cfg.Storage = &certmagic.FileStorage{Path: path}

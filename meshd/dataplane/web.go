@@ -14,22 +14,22 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// Web tells the node's HTTP proxy what to serve.
+// Web configures the node's HTTP proxy.
 type Web struct {
-	// Proxy is the proxy.
+	// Proxy receives the desired state.
 	Proxy interface{ Set(web.State) error }
-	// ForwardsFile stores which ports lead to which tasks, since the proxy goes on while meshd restarts.
+	// ForwardsFile persists the port forward of each task, because the proxy keeps running while meshd restarts.
 	ForwardsFile string
-	// HTTP and HTTPS are the addresses on which it listens.
+	// HTTP and HTTPS are the proxy's listen addresses.
 	HTTP, HTTPS []string
-	// AccessLog is a file for a line for each request, or empty.
+	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
-	// Secrets returns the secrets that labels of services name. It is optional.
+	// Secrets returns the secrets that the services' labels refer to. It is optional.
 	Secrets func([]web.Service) map[string][]byte
 
 	mu       sync.Mutex
-	forwards map[string]uint16 // those that the proxy may use
-	idle     bool              // whether the proxy knows that it has nothing to serve
+	forwards map[string]uint16 // the port forwards that the proxy may be using
+	idle     bool              // whether the proxy has been given an empty state
 }
 
 // known returns the port forwards that the proxy may use.
@@ -42,13 +42,14 @@ func (w *Web) known() map[string]uint16 {
 	if w.forwards == nil {
 		w.forwards = map[string]uint16{}
 		if text, err := os.ReadFile(w.ForwardsFile); err == nil {
-			_ = json.Unmarshal(text, &w.forwards) // a file that cannot be read is like none
+			_ = json.Unmarshal(text, &w.forwards) // a corrupt file is treated as missing
 		}
 	}
 	return w.forwards
 }
 
-// set returns when the proxy has the services of a plan. Its error is about the mesh network only: others do not wait for HTTP.
+// set sends a plan's services to the proxy and waits until it has applied them. An error is attributed to the mesh network only,
+// so that other networks do not wait for HTTP.
 func (w *Web) set(out plan.Output) error {
 	if w == nil || len(out.Web) == 0 && w.isIdle() {
 		return nil

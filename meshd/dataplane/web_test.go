@@ -55,7 +55,7 @@ func TestForwardsAreKeptUntilTheProxyLeavesThem(t *testing.T) {
 	}
 }
 
-// The proxy of an earlier daemon learns that there is nothing left to serve. After that it costs nothing.
+// A proxy left by an earlier daemon is sent the empty state once. Later empty states are not sent.
 func TestNothingToServe(t *testing.T) {
 	proxy := &fakeProxy{}
 	w := &Web{Proxy: proxy, ForwardsFile: filepath.Join(t.TempDir(), "forwards.json")}

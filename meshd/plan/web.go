@@ -18,20 +18,22 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// This file decides which tasks the node's HTTP proxy reaches, and how. Each port of each task has a port forward: a port of the node's address on the
-// mesh network that only processes of the node can use. So the proxy chooses the task, and reaches those of all nodes in the same way.
+// This file decides which tasks the node's HTTP proxy can reach, and how. Each task port gets a port forward: a port on the
+// node's mesh network address that only local processes can use. This lets the proxy choose the task, and reach local and remote
+// tasks in the same way.
 
-// The range of port forwards. It lies below the ports of outgoing connections (net.ipv4.ip_local_port_range) and those that managers choose for services.
+// The port range for port forwards. It lies below the ephemeral ports (net.ipv4.ip_local_port_range) and below the ports that
+// managers assign to services.
 const (
 	firstForward = 10000
 	lastForward  = 29999
 	maxForwards  = lastForward - firstForward + 1
 )
 
-// served is a service that nodes serve by host name, with all but the port forwards of its tasks.
+// served is a service that is routed by host name, before port forwards are assigned to its tasks.
 type served struct {
 	service web.Service
-	routed  []uint16 // route.Ports of its labels, which takes milliseconds for many host names
+	routed  []uint16 // cached route.Ports of its labels, which takes milliseconds with many host names
 	tasks   []servedTask
 }
 
@@ -41,7 +43,7 @@ type servedTask struct {
 	ports []uint16
 }
 
-// servedByHost returns the services of the mesh network that nodes serve by host name. Endpoints that are still starting are left out.
+// servedByHost returns the mesh network's services that are routed by host name. It omits endpoints that are still starting.
 func servedByHost(n protocol.Network, nodes map[string]node, self string) []served {
 	var out []served
 	at := map[string]int{}
@@ -90,10 +92,10 @@ func ipv4(addrs []netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// httpPorts returns the ports of a task that routes lead to, without duplicates. routed is what route.Ports returns for its service.
+// httpPorts returns the task ports that routes forward to, without duplicates. routed is the result of route.Ports for the service.
 func httpPorts(routed []uint16, published []swarm.PortConfig, exposed []uint16) []uint16 {
 	out := slices.Clone(routed)
-	if len(out) > 0 && out[0] == 0 { // a route names no port
+	if len(out) > 0 && out[0] == 0 { // a route specifies no port
 		if out = out[1:]; defaultPort(published, exposed) != 0 {
 			out = append(out, defaultPort(published, exposed))
 		}
@@ -102,8 +104,8 @@ func httpPorts(routed []uint16, published []swarm.PortConfig, exposed []uint16) 
 	return slices.Compact(out)
 }
 
-// defaultPort returns where routes lead that name no port: of the TCP ports that the service publishes, else of those that the image names,
-// port 80 or the lowest. It returns zero if there is none.
+// defaultPort returns the port for routes that specify none, or zero if there is none. The candidates are the target ports of the
+// service's published TCP ports or, failing that, the ports that the image exposes. Port 80 is preferred, then the lowest.
 func defaultPort(published []swarm.PortConfig, exposed []uint16) uint16 {
 	var ports []uint16
 	for _, p := range published {
@@ -126,8 +128,9 @@ func defaultPort(published []swarm.PortConfig, exposed []uint16) uint16 {
 // forwardKey identifies the port forward of a task's port.
 func forwardKey(task string, port uint16) string { return task + "/" + strconv.Itoa(int(port)) }
 
-// assignForwards gives each port of each task a port forward. It keeps those in old, and uses none of them for another task: the proxy may not know yet
-// that the former one has gone. Tasks for which there is no port forward are left out.
+// assignForwards assigns a port forward to each port of each task. It keeps the assignments in old, and reuses none of those
+// ports for another task, because the proxy may not know yet that the previous task is gone. If the range is exhausted, the
+// remaining tasks are omitted.
 func assignForwards(all []served, old map[string]uint16) map[string]uint16 {
 	taken := make(map[uint16]bool, len(old))
 	for _, d := range old {
@@ -152,7 +155,8 @@ func assignForwards(all []served, old map[string]uint16) map[string]uint16 {
 	return out
 }
 
-// freeForward returns the first free port forward after a place that depends on the key. So a port forward that became free is rarely used again soon.
+// freeForward returns a free port, or zero if there is none. The search starts at a hash of the key, so a port that was just
+// released is rarely reused soon.
 func freeForward(key string, taken map[uint16]bool) uint16 {
 	h := fnv.New32a()
 	h.Write([]byte(key))
@@ -165,7 +169,7 @@ func freeForward(key string, taken map[uint16]bool) uint16 {
 	return 0
 }
 
-// assembleWeb returns the services for the node's proxy with their port forwards, and what the load balancer needs for the port forwards.
+// assembleWeb returns the services for the node's proxy, and the load balancer entries that implement their port forwards.
 func assembleWeb(all []served, forwards map[string]uint16, mesh uint32, own netip.Addr) (services []web.Service, balanced []ipvs.Service) {
 	for _, s := range all {
 		out := s.service

@@ -18,7 +18,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// servedFixture is fixture with a service that is served by host name and publishes no port. Its image names port 8000.
+// servedFixture is fixture with a service that is routed by host name and publishes no port. Its image exposes port 8000.
 func servedFixture() Input {
 	in := fixture()
 	labels := map[string]string{"mesh.http.host": "shop.example.com", "mesh.http.api.host": "api.example.com", "mesh.http.api.port": "9000", "team": "a"}
@@ -71,7 +71,7 @@ func TestTasksServedByHost(t *testing.T) {
 	}
 }
 
-// The task's own node lets requests in before managers know its ports.
+// A task's own node accepts requests for it before the managers know its ports.
 func TestPortsOfATaskThatStarts(t *testing.T) {
 	in := servedFixture()
 	in.Networks[0].Endpoints[0].Exposed, in.Networks[0].Endpoints[0].State = nil, protocol.EndpointStarting
@@ -120,7 +120,7 @@ func TestForwardsStay(t *testing.T) {
 	}
 }
 
-// One service with many tasks and host names must not keep all nodes busy. Without care, this takes ten minutes.
+// One service with many tasks and host names must not keep all nodes busy. A naive implementation takes ten minutes here.
 func TestManyTasksServedByHost(t *testing.T) {
 	in := servedFixture()
 	var hosts []string

@@ -1,4 +1,5 @@
-// Package web declares what meshd tells the HTTP proxy of its node. Both programs import it, so it depends only on the standard library.
+// Package web defines the messages between meshd and its node's HTTP proxy. Both programs import it, so it depends only on the
+// standard library.
 package web
 
 import (
@@ -6,23 +7,24 @@ import (
 	"time"
 )
 
-// State is all that a node's proxy serves. Each State replaces the one before.
+// State is the complete configuration of a node's proxy. Each State replaces the previous one.
 type State struct {
 	// HTTP and HTTPS are the addresses to listen on, such as ":80" and ":443".
 	HTTP, HTTPS []string
 	Services    []Service // sorted by ID
-	// Secrets are those that the labels of services name, by name: certificates with their keys, and htpasswd lines.
+	// Secrets holds the secrets that service labels refer to, by name: certificates with their keys, DNS credentials and htpasswd
+	// lines.
 	Secrets map[string][]byte
 	ACME    ACME
-	// Proxies are the networks of load balancers and proxies in front of the nodes. What they say of a client is believed.
+	// Proxies are the networks of trusted load balancers and proxies in front of the nodes, which may report a client's address.
 	Proxies []netip.Prefix
-	// AccessLog is a file that gets a line for each request, or empty.
+	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
 }
 
-// Values of ACME.Directory that are no URL.
+// Special values of ACME.Directory.
 const (
-	Internal = "internal" // the swarm's own authority, which clients have to be told to trust
+	Internal = "internal" // the swarm's own CA, which clients must be configured to trust
 	Off      = "off"
 )
 
@@ -30,7 +32,7 @@ const (
 type ACME struct {
 	Directory string // URL, Internal or Off
 	Email     string // for the account, may be empty
-	Roots     []byte // PEM certificates that the directory's own certificate is checked with, or empty for those of the system
+	Roots     []byte // PEM roots to verify the ACME server with, or empty for the system roots
 }
 
 // Service is a service with labels for HTTP.
@@ -44,12 +46,12 @@ type Service struct {
 // Task is a running task of a service.
 type Task struct {
 	ID, Name string
-	Draining bool   // gets no new request; those that it has may end
+	Draining bool   // gets no new requests; those in flight may finish
 	Local    bool   // whether it is on this node
 	Weight   uint16 // the share of requests it gets, compared with the service's other tasks
-	// Port is where routes lead that name no port, or zero if the task has none.
+	// Port is the default port for routes that specify none, or zero if the task has none.
 	Port uint16
-	// Forwards are the addresses that lead to the task from this node, by the port on which the task listens.
-	// The name in JSON is what proxies of earlier versions read.
+	// Forwards maps each port of the task to the local address that forwards to it. The JSON name is kept for proxies of earlier
+	// versions.
 	Forwards map[uint16]netip.AddrPort `json:"Doors"`
 }

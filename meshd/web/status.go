@@ -2,14 +2,14 @@ package web
 
 import "net/netip"
 
-// Status is what the proxy of a node says of itself.
+// Status is the status that a node's proxy reports.
 type Status struct {
 	Version   string
 	PID       int
 	Listeners []Listener
 	Routes    []Route   // sorted by host and path
-	Problems  []Problem // of the labels of services
-	// Root is the certificate of the swarm's own authority as PEM, if certificates come from there.
+	Problems  []Problem // mostly problems with service labels
+	// Root is the PEM certificate of the swarm's own CA, if that CA is in use.
 	Root string `json:",omitempty"`
 }
 
@@ -20,11 +20,11 @@ type Listener struct {
 	Problem string `json:",omitempty"` // why it is closed
 }
 
-// Route is a host and path that lead to a service.
+// Route is a host and path that are routed to a service.
 type Route struct {
 	Host, Path string
 	Redirect   string `json:",omitempty"` // the host name to which clients are redirected, with or without www
-	// Service is an ID. Name is that of the route in labels, and empty for labels without one.
+	// Service is the service's ID. Name is the route's name in the labels, or empty for the unnamed route.
 	Service, ServiceName, Name string
 	Weight                     int    `json:",omitempty"`
 	Problem                    string `json:",omitempty"`
@@ -39,7 +39,7 @@ type Certificate string
 // The states of certificates.
 const (
 	CertificateNone    Certificate = "none"    // HTTP only
-	CertificateOwn     Certificate = "own"     // a secret of the service has it
+	CertificateOwn     Certificate = "own"     // supplied in a secret of the service
 	CertificateOrdered Certificate = "ordered" // HTTP does not redirect to HTTPS yet
 	CertificateReady   Certificate = "ready"
 )
@@ -49,10 +49,10 @@ type RouteTask struct {
 	Name     string
 	Address  netip.AddrPort
 	Well     bool  // whether it passes its health check, if there is one
-	Requests int64 // that it has not yet answered
+	Requests int64 // in flight
 }
 
-// Problem is why a service, or a part of it, is not reached over HTTP.
+// Problem describes why a service, or one of its routes, is not served.
 type Problem struct {
 	Service, Name string // ID and name, or empty for a problem of the node
 	Text          string

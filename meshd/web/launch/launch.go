@@ -1,5 +1,5 @@
-// Package launch runs the HTTP proxy of this node as a process of its own, and tells it what to serve. The proxy goes on while meshd
-// restarts, and there is none as long as no service asks for it.
+// Package launch runs this node's HTTP proxy as a separate process and sends it the desired state. The proxy keeps running while
+// meshd restarts, and is not started until a service needs it.
 package launch
 
 import (
@@ -27,11 +27,11 @@ import (
 )
 
 const (
-	// answerTime limits the wait until the proxy serves a new state. Meanwhile the node acknowledges no change of a service.
+	// answerTime limits the wait for the proxy to apply a new state. Until then, the node acknowledges no service change.
 	answerTime = 5 * time.Second
-	// startTime limits the wait for a new proxy.
+	// startTime limits the wait for a new proxy to start.
 	startTime = 30 * time.Second
-	// restartPause is the shortest time between the ends of two proxies after which the next one starts.
+	// restartPause is the delay between the exit of a proxy and its restart.
 	restartPause = time.Second
 )
 
@@ -39,13 +39,13 @@ const (
 type Config struct {
 	// Program is the path of meshd-http.
 	Program string
-	// Dir is a directory for its socket, which survives a restart of meshd but not of the machine.
+	// Dir is the directory for the proxy's socket. It survives a restart of meshd, but not a reboot.
 	Dir string
-	// Args are further arguments of Program.
+	// Args are additional arguments for Program.
 	Args []string
-	// Version is that of Program. A proxy of another version is replaced; the new one takes over its connections.
+	// Version is the version of Program. A running proxy of another version is replaced, and the new one takes over its listeners.
 	Version string
-	// Ready is called when Set should be called again: a new proxy waits for its first state, or one has ended.
+	// Ready is called when Set should be called again: a new proxy is waiting for its first state, or the proxy has exited.
 	Ready  func()
 	Logger *slog.Logger
 }
@@ -57,11 +57,11 @@ type Proxy struct {
 
 	mu       sync.Mutex
 	starting bool
-	current  bool   // whether the proxy runs, and has the version in the config
-	failure  string // of the last start, which is logged once
+	current  bool   // whether the proxy is running and has the configured version
+	failure  string // error of the last start, kept so that it is logged only once
 }
 
-// New returns a Proxy. It starts no process before a service asks for one.
+// New returns a Proxy. It starts no process until a service needs one.
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg}
 	p.client = &http.Client{Transport: &http.Transport{
@@ -74,8 +74,8 @@ func New(cfg Config) *Proxy {
 
 func (p *Proxy) socket() string { return filepath.Join(p.cfg.Dir, "http.sock") }
 
-// Set tells the proxy what to serve. It returns when no new request goes to a task that drains or is gone. If there is no proxy, it starts
-// one in the background, and returns no error, since nobody sends requests to tasks then.
+// Set sends the desired state to the proxy. When it returns, no new request goes to a task that is draining or gone. If no proxy
+// is running, Set starts one in the background and returns nil, since no requests reach tasks in that case.
 func (p *Proxy) Set(s web.State) error {
 	ctx, cancel := context.WithTimeout(context.Background(), answerTime)
 	defer cancel()
@@ -93,7 +93,7 @@ func (p *Proxy) Set(s web.State) error {
 	return err
 }
 
-// isCurrent reports whether the proxy has the wanted version. It asks once.
+// isCurrent reports whether the proxy has the configured version. A positive result is cached until the process exits.
 func (p *Proxy) isCurrent(ctx context.Context) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,8 +106,8 @@ func (p *Proxy) isCurrent(ctx context.Context) bool {
 	return p.current
 }
 
-// Status returns what the proxy says of its routes, or an error that matches os.ErrNotExist if there is no proxy. With a URL it returns
-// only the route that its requests take.
+// Status returns the proxy's status, or an error that matches os.ErrNotExist if there is no proxy. If of is not nil, the status
+// includes only the route that matches that URL.
 func (p *Proxy) Status(ctx context.Context, of *url.URL) (web.Status, error) {
 	var out web.Status
 	path := "/status"
@@ -121,7 +121,7 @@ func (p *Proxy) Status(ctx context.Context, of *url.URL) (web.Status, error) {
 	return out, err
 }
 
-// Metrics returns what the proxy counts, in the format of Prometheus, or an error that matches os.ErrNotExist if there is no proxy.
+// Metrics returns the proxy's metrics in Prometheus format, or an error that matches os.ErrNotExist if there is no proxy.
 func (p *Proxy) Metrics(ctx context.Context) (text []byte, err error) {
 	if err = p.call(ctx, http.MethodGet, "/metrics", nil, &text); absent(err) {
 		err = os.ErrNotExist
@@ -184,7 +184,7 @@ func (p *Proxy) start() {
 	}()
 }
 
-// run starts the process and waits until it serves its socket, which another one may have served before.
+// run starts the process and waits until it serves the control socket, which a previous process may still be serving.
 func (p *Proxy) run() error {
 	log, err := os.OpenFile(filepath.Join(p.cfg.Dir, "http.log"), os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -216,11 +216,11 @@ func (p *Proxy) run() error {
 	}
 }
 
-// watch waits for the end of a process in the background, whoever started it.
+// watch waits in the background for a process to exit. The process need not be a child of this one.
 func (p *Proxy) watch(pid int) {
 	process, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
-		return // it has ended, and Set finds out at the next regular check
+		return // already exited; the next periodic Set notices
 	}
 	go func() {
 		defer unix.Close(process)

@@ -38,11 +38,11 @@ func TestMain(m *testing.M) {
 	})
 	time.AfterFunc(time.Minute, func() { os.Exit(1) }) // the test has ended early
 	s := &http.Server{Handler: mux}
-	s.SetKeepAlivesEnabled(false) // as the proxy's, because the next request may be for another process
+	s.SetKeepAlivesEnabled(false) // like the real proxy, because the next request may be for another process
 	_ = s.Serve(l)
 }
 
-// start returns a Proxy whose Set is called again when it asks for that, until stop is called.
+// start returns a Proxy whose Set is called again on every Ready callback, until stop is called.
 func start(t *testing.T, dir, version string) (p *Proxy, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -65,7 +65,7 @@ func start(t *testing.T, dir, version string) (p *Proxy, stop func()) {
 	return p, cancel
 }
 
-// await waits until a proxy that fits is watched, and returns its process.
+// await waits until p watches a proxy whose status satisfies fits, and returns its PID.
 func await(t *testing.T, p *Proxy, fits func(web.Status) bool) int {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
@@ -101,7 +101,7 @@ func TestProxyRunsWhileItIsNeeded(t *testing.T) {
 	second := await(t, p, func(s web.Status) bool { return s.PID != first })
 	stop()
 
-	// Another meshd of the same version uses the process, and watches it. One of another version replaces it.
+	// A new meshd of the same version adopts and watches the process. A meshd of another version replaces it.
 	p, stop = start(t, dir, "one")
 	if pid := await(t, p, func(web.Status) bool { return true }); pid != second {
 		t.Errorf("process %d, want %d", pid, second)

@@ -1,5 +1,5 @@
-// Package route reads the labels by which services are reached over HTTP, and finds the route that a URL takes. It decides nothing about
-// tasks and opens no connection, so that the API, the plan, meshctl and the proxy can all use it.
+// Package route parses the HTTP routing labels of services and matches URLs to routes. It does not select tasks or open
+// connections, so that the API, the plan, meshctl and the proxy can all use it.
 package route
 
 import (
@@ -18,29 +18,29 @@ import (
 const (
 	HTTP = "http"
 	H2C  = "h2c" // HTTP/2 without TLS
-	// Proxy is HTTP after a header of the PROXY protocol, which has the client's address.
+	// Proxy is HTTP preceded by a PROXY protocol header, which carries the client's address.
 	Proxy = "proxy"
 )
 
-// Route is one way by which a service is reached.
+// Route is a set of host names and a path prefix that are forwarded to a service, with their settings.
 type Route struct {
-	// Name tells the routes of a service apart. It is empty for that of the labels without a name.
+	// Name distinguishes the routes of a service. It is empty for the route of the unnamed labels.
 	Name  string
-	Hosts []string // lower case, sorted; *.example.com stands for names with one part more
-	// Redirects are host names that redirect to the one of Hosts with or without www.
+	Hosts []string // lower case, sorted; *.example.com matches exactly one more label
+	// Redirects are host names that redirect to their counterpart in Hosts, with or without www.
 	Redirects []string
-	Path      string // without a slash at its end, so it is empty for all paths
-	Strip     bool   // whether tasks see the path without Path
-	Port      uint16 // zero means the only port that the service has
+	Path      string // prefix without a trailing slash; empty matches all paths
+	Strip     bool   // whether Path is removed before forwarding
+	Port      uint16 // zero means the service's default port
 	Protocol  string // HTTP, H2C or Proxy
 	Plain     bool   // HTTP only, and no certificate
 	// Certificate, DNS and Auth are names of secrets, or empty.
 	Certificate, DNS, Auth string
 	Allow                  []netip.Prefix // empty means all clients
 	MaxBody                int64          // bytes, or zero for no limit
-	Timeout                time.Duration  // until an answer begins, or zero for no limit
+	Timeout                time.Duration  // response header timeout, or zero for no limit
 	Rate                   Rate
-	Headers                []Header // of answers, sorted by name
+	Headers                []Header // set on responses, sorted by name
 	Compress, Sticky       bool
 	Weighted               bool // whether the route shares its hosts and path with those of other services
 	Weight                 int  // its share
@@ -53,11 +53,12 @@ type Rate struct {
 	Per      time.Duration
 }
 
-// Header is a header of answers.
+// Header is a response header.
 type Header struct{ Name, Value string }
 
-// Parse returns the routes that a service's labels ask for, sorted by name, and an error that lists all wrong and unknown labels. It leaves
-// routes with such labels out: one whose label for allowed networks cannot be read must not be open to everybody.
+// Parse returns the routes that a service's labels define, sorted by name, and an error that lists all invalid and unknown
+// labels. It omits routes with invalid values: a route whose list of allowed networks cannot be parsed must not be open to
+// everyone.
 func Parse(labels map[string]string) ([]Route, error) {
 	var problems []error
 	common, named := map[string]string{}, map[string]map[string]string{}
@@ -108,8 +109,8 @@ func Parse(labels map[string]string) ([]Route, error) {
 	return routes, errors.Join(problems...)
 }
 
-// inherit returns the settings of a named route. Those that it does not have itself come from the labels without a name: a password or a
-// list of allowed networks protects all routes of a service unless one says otherwise.
+// inherit returns the settings of a named route, with the unnamed labels as defaults. So a password or a list of allowed networks
+// protects all routes of a service, unless a route overrides it.
 func inherit(own, common map[string]string) map[string]string {
 	all := maps.Clone(common)
 	delete(all, pathSetting)
@@ -118,7 +119,7 @@ func inherit(own, common map[string]string) map[string]string {
 	return all
 }
 
-// unknown returns the error for a label that is none of ours.
+// unknown returns the error for an unknown label.
 func unknown(l, name, setting string) error {
 	if setting == "" || !routeName.MatchString(name) {
 		return fmt.Errorf("unknown label %s: there are %s.%s; further routes have a name of lower-case letters, digits and - before that, such as %s.api.host",
@@ -150,8 +151,7 @@ func key(name, setting string) string {
 	return label.HTTP + "." + name + "." + setting
 }
 
-// Ports returns the ports that the routes of a service lead to, sorted. It begins with zero if a route names none and takes the only one
-// that the service has.
+// Ports returns the sorted ports that a service's routes forward to. The first is zero if a route uses the default port.
 func Ports(labels map[string]string) []uint16 {
 	routes, _ := Parse(labels)
 	var ports []uint16

@@ -94,7 +94,7 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-// parseLabels reads labels without their common beginning, such as "host=a.example port=80".
+// parseLabels parses labels without the mesh.http prefix, such as "host=a.example port=80".
 func parseLabels(text string) map[string]string {
 	labels := map[string]string{}
 	for l := range strings.SplitSeq(text, " ") {

@@ -21,20 +21,21 @@ import (
 
 // Limits of a route. The proxy of every node has all routes in memory, and each host name may need a certificate.
 const (
-	// MaxHosts is how many host names a route may have.
+	// MaxHosts is the maximum number of host names of a route.
 	MaxHosts = 1000
-	// MaxPath is the length of a route's path in bytes.
+	// MaxPath is the maximum length of a route's path in bytes.
 	MaxPath = 1024
-	// MaxHeaders is the size of the headers that a route adds to answers, in bytes. Many clients refuse more than 8 KiB.
+	// MaxHeaders is the maximum total size in bytes of the headers that a route adds to responses. Many clients reject more than
+	// 8 KiB.
 	MaxHeaders = 4 << 10
 	// MaxWeight is the largest weight, as for load balancing elsewhere.
 	MaxWeight = 256
 )
 
-// maxTime is the longest time that labels may name.
+// maxTime is the longest duration that a label may specify.
 const maxTime = 24 * time.Hour
 
-// What labels set, without the name of the route before it. The header's has a dot and a name behind it.
+// Setting names: labels without the common prefix and the route name. headerSetting is followed by a dot and the header's name.
 var (
 	hostSetting   = setting(label.HTTPHost)
 	pathSetting   = setting(label.HTTPPath)
@@ -51,7 +52,7 @@ var (
 	secretName = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._-]*[a-zA-Z0-9])?$`)
 )
 
-// settings returns how the value of each label is read. A value that is not empty is valid if there is no error.
+// settings returns the parser for each setting. Parsers are called only with non-empty values.
 func settings() map[string]func(r *Route, v string) error {
 	return map[string]func(r *Route, v string) error{
 		hostSetting:                    (*Route).setHosts,
@@ -75,20 +76,20 @@ func settings() map[string]func(r *Route, v string) error {
 	}
 }
 
-// readers is settings, made once.
+// readers caches the result of settings.
 var readers = settings()
 
-// words returns all settings, for messages.
+// words returns the names of all settings, for error messages.
 func words() []string {
 	return slices.Sorted(slices.Values(append(slices.Collect(maps.Keys(readers)), headerSetting+".NAME")))
 }
 
-// known reports whether a label may end with a setting.
+// known reports whether setting is a valid setting name.
 func known(setting string) bool {
 	return readers[setting] != nil || setting == headerSetting || strings.HasPrefix(setting, headerSetting+".")
 }
 
-// parse reads the settings of one route. An empty value means that the label does not matter.
+// parse parses the settings of one route. A label with an empty value is ignored.
 func parse(name string, values map[string]string) (Route, error) {
 	r := Route{Name: name, Protocol: HTTP}
 	var problems []error
@@ -146,7 +147,7 @@ func (r *Route) setHosts(v string) error {
 	return nil
 }
 
-// ParseHost returns a host name, or a wildcard for host names, as certificates and clients write it.
+// ParseHost validates a host name or wildcard and returns it in lower-case ASCII (Punycode), as certificates and clients use it.
 func ParseHost(h string) (string, error) {
 	ascii := strings.TrimSuffix(strings.ToLower(h), ".")
 	if strings.ContainsFunc(ascii, func(c rune) bool { return c > '~' }) {
@@ -166,7 +167,7 @@ func ParseHost(h string) (string, error) {
 	return ascii, nil
 }
 
-// redirectWWW makes hosts redirect to those with www, or to those without.
+// redirectWWW splits the hosts into canonical names and redirects. v is "add" if the canonical names have www, or "remove".
 func (r *Route) redirectWWW(v string) error {
 	if v != "add" && v != "remove" {
 		return errors.New("must be add or remove")
@@ -225,7 +226,7 @@ func (r *Route) setAllow(v string) (err error) {
 	return err
 }
 
-// ParseNetworks reads a list of networks and addresses.
+// ParseNetworks parses a comma-separated list of networks and addresses.
 func ParseNetworks(v string) (out []netip.Prefix, err error) {
 	if v == "" {
 		return nil, nil
@@ -280,7 +281,7 @@ func (r *Route) setHealth(v string) error {
 	return nil
 }
 
-// oneOf sets *into for the first value, and refuses all but the second one.
+// oneOf sets *into to true if v is yes and to false if v is no. Any other value is an error.
 func oneOf(v string, into *bool, yes, no string) error {
 	if v != yes && v != no {
 		return fmt.Errorf("must be %s or %s", yes, no)
@@ -316,7 +317,7 @@ func parseHeader(s, v string) (Header, error) {
 		return Header{}, errors.New("is no valid header")
 	}
 	name = textproto.CanonicalMIMEHeaderKey(name)
-	// These belong to a connection or a body, and the proxy sets them itself.
+	// These are hop-by-hop headers or describe the body's encoding, and the proxy sets them itself.
 	if slices.Contains([]string{"Connection", "Content-Encoding", "Content-Length", "Keep-Alive", "Proxy-Connection", "Te", "Trailer", "Transfer-Encoding", "Upgrade"}, name) {
 		return Header{}, fmt.Errorf("header %s cannot be set", name)
 	}

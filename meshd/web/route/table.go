@@ -12,19 +12,19 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// Table has the routes of all services. It does not change, so it can be used by several goroutines.
+// Table holds the routes of all services. It is immutable, and so safe for concurrent use.
 type Table struct {
 	hosts    map[string]*site // by host name or wildcard
 	problems []Problem
 }
 
-// site is what a host name leads to.
+// site holds the routes of one host name.
 type site struct {
 	places  map[string]*Place // by path
 	longest int               // the length of the longest path
 }
 
-// Place is a host and path, and what requests for it get.
+// Place is a host and path prefix, with the targets that serve it.
 type Place struct {
 	Host, Path string
 	// Redirect is the host to which requests are redirected, or empty.
@@ -39,10 +39,11 @@ type Target struct {
 	Route   *Route
 }
 
-// Problem is why a service, or a part of it, is not reached over HTTP.
+// Problem describes why a service, or one of its routes, is not served.
 type Problem = web.Problem
 
-// NewTable returns the table of all routes. The older service keeps a host and path that two ask for, then the one with the smaller ID.
+// NewTable returns the table of all routes. If two services claim the same host and path, the older one wins, then the one with
+// the smaller ID.
 func NewTable(services []web.Service) *Table {
 	t := &Table{hosts: map[string]*site{}}
 	order := make([]*web.Service, len(services))
@@ -78,7 +79,7 @@ func (t *Table) report(s *web.Service, text string) {
 	t.problems = append(t.problems, Problem{Service: s.ID, Name: s.Name, Text: text})
 }
 
-// add gives a place to a target, unless another service has it.
+// add assigns a host and path to a target. It reports a problem if another service has them and the two cannot share by weight.
 func (t *Table) add(host, redirect string, target Target) {
 	at := t.hosts[host]
 	if at == nil {
@@ -118,7 +119,7 @@ func (t *Table) Places() iter.Seq[*Place] {
 	}
 }
 
-// HasHost reports whether a service asked for a host name, itself or by a wildcard.
+// HasHost reports whether any route matches a host name, exactly or by wildcard.
 func (t *Table) HasHost(host string) bool {
 	return t.hosts[host] != nil || t.hosts[Wildcard(host)] != nil
 }
@@ -129,8 +130,8 @@ func Wildcard(host string) string {
 	return "*." + parent
 }
 
-// Match returns where a request leads, or nil if nowhere: to the longest path of the host name, else to that of its wildcard. host is in
-// lower case and without a port; path is decoded.
+// Match returns the place with the longest matching path prefix, or nil if there is none. It tries the exact host name first,
+// then its wildcard. host must be in lower case and without a port, and path must be decoded.
 func (t *Table) Match(host, path string) *Place {
 	path = Clean(path)
 	if at := t.hosts[host]; at != nil {
@@ -144,8 +145,8 @@ func (t *Table) Match(host, path string) *Place {
 	return nil
 }
 
-// Crosses reports whether .. in a path leads from one place to another, such as /admin/../x. Many applications do not resolve it, and would take
-// the first place, when the proxy has checked who may use the second. Browsers never send such paths.
+// Crosses reports whether ".." moves a path from one place to another, as in /admin/../x. Many applications do not resolve "..",
+// and would serve the first place although the proxy checked access to the second. Browsers never send such paths.
 func (t *Table) Crosses(host, path string) bool {
 	if !strings.Contains(path, "..") {
 		return false
@@ -155,10 +156,10 @@ func (t *Table) Crosses(host, path string) bool {
 	return i >= 0 && t.Match(host, strings.Join(parts[:i], "/")) != t.Match(host, path)
 }
 
-// match tries all beginnings of a path that end before a slash.
+// match returns the place with the longest prefix of path that ends at a segment boundary.
 func (s *site) match(path string) *Place {
 	if len(path) > s.longest {
-		// What is longer than all routes is cut, so that a long path costs no more than a short one.
+		// Truncate to the longest route, so that a long path costs no more than a short one.
 		end := strings.LastIndexByte(path[:s.longest+1], '/')
 		path = path[:max(end, 0)]
 	}
@@ -170,8 +171,9 @@ func (s *site) match(path string) *Place {
 	}
 }
 
-// Clean returns a path as routes see it: without parameters, without empty, . and .. parts. Otherwise /x/../admin or /admin;x would
-// take another route than /admin, perhaps one without a password, and many applications treat them alike.
+// Clean normalizes a path for matching: it removes ;parameters and resolves empty, "." and ".." segments. Otherwise /x/../admin
+// or /admin;x could match a different route than /admin, perhaps one without a password, although many applications treat them
+// alike.
 func Clean(p string) string {
 	if !strings.Contains(p, "//") && !strings.Contains(p, "/.") && !strings.ContainsAny(p, ";\\") {
 		return p
@@ -183,7 +185,7 @@ func Clean(p string) string {
 	return clean
 }
 
-// split returns the parts of a path without their parameters.
+// split returns the segments of a path without their parameters. It treats a backslash as a slash.
 func split(p string) []string {
 	parts := strings.Split(strings.ReplaceAll(p, `\`, "/"), "/")
 	for i, part := range parts {

@@ -11,7 +11,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// service returns a service with labels as parseLabels reads them. Those with a smaller age are older.
+// service returns a service with labels in the format of parseLabels. age is its creation time, so smaller means older.
 func service(id string, age int, labels string) web.Service {
 	return web.Service{ID: id, Name: id, Created: time.Unix(int64(age), 0), Labels: parseLabels(labels)}
 }

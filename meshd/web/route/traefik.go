@@ -12,11 +12,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-// traefikRoute begins the names of routes that come from labels for Traefik.
+// traefikRoute is the name prefix of routes that are translated from Traefik labels.
 const traefikRoute = "traefik-"
 
-// FromTraefik returns labels with those added that do the same as labels for Traefik, and what is not understood. It replaces what it added
-// before. A router is left out if its rule, or what restricts its clients, is not understood.
+// FromTraefik translates Traefik labels. It returns labels with the equivalent routes added, and a list of what it could not
+// translate. It replaces the routes of an earlier translation. It skips a router whose rule or access restrictions are not
+// supported.
 func FromTraefik(labels map[string]string) (map[string]string, []string) {
 	own := maps.Clone(labels)
 	maps.DeleteFunc(own, func(l, _ string) bool { return strings.HasPrefix(l, label.HTTP+"."+traefikRoute) })
@@ -42,10 +43,10 @@ func FromTraefik(labels map[string]string) (map[string]string, []string) {
 	return out, problems
 }
 
-// traefik has a service's labels for Traefik, with names in lower case.
+// traefik holds a service's Traefik labels, with keys in lower case.
 type traefik map[string]string
 
-// router is what requests for some hosts and a path get.
+// router is a translated Traefik router: hosts, a path and their settings.
 type router struct {
 	place
 	tls     bool
@@ -67,7 +68,7 @@ func (r router) settings() map[string]string {
 	return out
 }
 
-// names returns the names that labels have behind a prefix.
+// names returns the distinct key segments that follow prefix, sorted.
 func (t traefik) names(prefix string) []string {
 	found := map[string]bool{}
 	for l := range t {
@@ -79,7 +80,8 @@ func (t traefik) names(prefix string) []string {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// routers returns the routers that are understood. Often two have the same rule, one for HTTP that redirects and one for HTTPS; they become one.
+// routers returns the supported routers. It merges routers with the same rule, which is common: one redirects HTTP, and one
+// serves HTTPS.
 func (t traefik) routers() (out []router, problems []string) {
 	for _, name := range t.names("traefik.http.routers.") {
 		prefix := "traefik.http.routers." + name + "."
@@ -112,7 +114,7 @@ func (t traefik) routers() (out []router, problems []string) {
 	return out, problems
 }
 
-// service returns the settings of a service of Traefik. If there is only one, routers need not name it.
+// service returns the settings of a Traefik service. If only one is defined, it is used regardless of name.
 func (t traefik) service(name string) (map[string]string, error) {
 	out := map[string]string{}
 	name, _, _ = strings.Cut(strings.ToLower(name), "@")
@@ -152,7 +154,7 @@ func (t traefik) middlewares(list string, settings map[string]string, places []p
 		}
 		for _, kind := range kinds {
 			switch kind {
-			case "redirectscheme": // happens anyway
+			case "redirectscheme": // the proxy redirects to HTTPS by default
 			case "compress":
 				settings[setting(label.HTTPCompress)] = "on"
 			case "ipallowlist", "ipwhitelist":
@@ -211,7 +213,7 @@ func (r *ruleReader) unknown() error {
 	return fmt.Errorf("only Host and PathPrefix are understood in rules, not %q", strings.TrimSpace(r.rest))
 }
 
-// next returns the next token, or nil. It stays if the token is not one of the operators that are wanted.
+// next consumes and returns the next token if it is one of operators or, with no operators given, a matcher. Otherwise it returns nil.
 func (r *ruleReader) next(operators ...string) []string {
 	m := ruleToken.FindStringSubmatch(r.rest)
 	if m == nil || (len(operators) > 0) != (m[1] != "") || len(operators) > 0 && !slices.Contains(operators, m[1]) {
@@ -221,7 +223,7 @@ func (r *ruleReader) next(operators ...string) []string {
 	return m
 }
 
-// alternatives reads what || joins.
+// alternatives parses terms joined by ||.
 func (r *ruleReader) alternatives() ([]place, error) {
 	out, err := r.both()
 	for err == nil && r.next("||") != nil {
@@ -232,7 +234,7 @@ func (r *ruleReader) alternatives() ([]place, error) {
 	return out, err
 }
 
-// both reads what && joins.
+// both parses terms joined by &&.
 func (r *ruleReader) both() ([]place, error) {
 	out, err := r.one()
 	for err == nil && r.next("&&") != nil {
@@ -251,7 +253,7 @@ func (r *ruleReader) both() ([]place, error) {
 	return out, err
 }
 
-// one reads a function or what is in parentheses.
+// one parses a matcher or a parenthesized expression.
 func (r *ruleReader) one() ([]place, error) {
 	if r.next("(") != nil {
 		out, err := r.alternatives()
