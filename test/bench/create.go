@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
@@ -49,7 +50,7 @@ func benchCreate(ctx context.Context, l *lab.Lab, rounds int) error {
 			if err != nil {
 				return fmt.Errorf("service of %d: %w", n, err)
 			}
-			b, err := c.raw(ctx, n)
+			b, err := c.raw(ctx, n, network.NetworkNone)
 			if err != nil {
 				return fmt.Errorf("%d containers: %w", n, err)
 			}
@@ -88,20 +89,12 @@ func (c *creator) measure(ctx context.Context, n int, start func() error) (cost,
 }
 
 func newCreator(ctx context.Context, l *lab.Lab) (*creator, error) {
-	c := &creator{lab: l}
-	nodes, err := l.Ls(ctx)
+	engines, err := enginesOf(ctx, l)
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range nodes {
-		e, err := l.EngineClient(n.Name)
-		if err != nil {
-			return nil, err
-		}
-		c.engines = append(c.engines, e)
-	}
-	c.cluster, err = l.MeshdClient(nodes[0].Name)
-	return c, err
+	cluster, err := l.MeshdClient("node1")
+	return &creator{lab: l, cluster: cluster, engines: engines}, err
 }
 
 // service returns the cost from the request until the API reports that all tasks run.
@@ -156,18 +149,22 @@ func (c *creator) empty(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// raw returns the cost of n containers without a network that start at the same time, distributed over the engines.
-func (c *creator) raw(ctx context.Context, n int) (cost, error) {
+// rawAtOnce is how many containers are started through the engines at the same time.
+const rawAtOnce = 8
+
+// raw returns the cost of n containers on a network of the engines, distributed over the engines.
+func (c *creator) raw(ctx context.Context, n int, on string) (cost, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	ids := make([]string, n)
 	var g errgroup.Group
+	g.SetLimit(rawAtOnce)
 	all, err := c.measure(ctx, n, func() error {
 		for i := range n {
 			g.Go(func() error {
 				e := c.engines[i%len(c.engines)]
 				r, err := e.ContainerCreate(ctx, client.ContainerCreateOptions{
-					Config: &container.Config{Image: benchImage}, HostConfig: &container.HostConfig{NetworkMode: "none"},
+					Config: &container.Config{Image: benchImage}, HostConfig: &container.HostConfig{NetworkMode: container.NetworkMode(on)},
 				})
 				if err != nil {
 					return err

@@ -20,7 +20,8 @@ func goals() map[string]float64 {
 	return map[string]float64{
 		created(one): 0.5, created(10): 0.6, created(many): 0.6,
 		"rolling update": 0.2, "container killed to replaced": 0.6,
-		"idle manager: daemons'": 1, "idle worker: daemons'": 1,
+		"idle manager: daemons' memory,": 1, "idle worker: daemons' memory,": 1,
+		"idle manager: daemons' CPU": 1, "idle worker: daemons' CPU": 1,
 		"name of a service": 5,
 	}
 }
@@ -89,4 +90,32 @@ func ratiosIn(table string) map[string]float64 {
 		}
 	}
 	return out
+}
+
+// regressions returns an error for each way with a goal whose ratio is clearly worse than in the text of benchmarksPage.
+func (b *netBench) regressions(ways []way, results map[string][]float64, page string) error {
+	var errs []error
+	for _, w := range ways {
+		if w.goal == 0 {
+			continue
+		}
+		for i, was := range publishedShares(page, w.name) {
+			unit := b.modes[i].unit
+			if now := median(ratios(results[unit+w.name], results[unit+w.against[0]])); now*worse < was {
+				errs = append(errs, fmt.Errorf("%s, %s: the ratio is %.2f, and %.2f in %s", w.name, unit, now, was, benchmarksPage))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// publishedShares returns a way's ratios to the bare path in the text of benchmarksPage, one for each of netModes, or nil if there are none.
+func publishedShares(page, way string) (shares []float64) {
+	const cell = ` [^|]*\((\d\.\d+)\) \|`
+	row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(way) + ` \|` + strings.Repeat(cell, len(netModes()))).FindStringSubmatch(page)
+	for i := 1; i < len(row); i++ {
+		share, _ := strconv.ParseFloat(row[i], 64) // the pattern matches only numbers
+		shares = append(shares, share)
+	}
+	return shares
 }

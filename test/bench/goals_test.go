@@ -38,3 +38,25 @@ func TestRegressions(t *testing.T) {
 		t.Errorf("%v; want the two that are clearly worse", err)
 	}
 }
+
+func TestNetworkRegressions(t *testing.T) {
+	page, err := os.ReadFile("../../" + benchmarksPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := netBench{modes: netModes()}
+	for _, name := range []string{acrossNodes, farPort} {
+		shares := publishedShares(string(page), name)
+		if len(shares) != len(b.modes) {
+			t.Fatalf("%s: the page has the ratios %v", name, shares)
+		}
+		results := map[string][]float64{}
+		for i, factor := range []float64{0.9, 0.8, 1.1} {
+			results[b.modes[i].unit+name], results[b.modes[i].unit+"bare"] = []float64{shares[i] * factor}, []float64{1}
+		}
+		err := b.regressions([]way{{name: name, against: []string{"bare"}, goal: 1}}, results, string(page))
+		if err == nil || strings.Contains(err.Error(), "\n") || !strings.Contains(err.Error(), "round trips/s") {
+			t.Errorf("%v; want only the round trips of %s", err, name)
+		}
+	}
+}

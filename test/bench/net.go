@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
@@ -21,7 +18,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 )
 
 const (
@@ -59,7 +55,10 @@ type way struct {
 	name   string
 	node   string // node of the client, or lab.Client
 	pid    int    // process of the client's container; 0 for the node itself
+	netns  string // network namespace of the client on its node, if it is in no container
 	target string
+	// goal is the ratio to the first of against that meshd aims at, or zero if there is none.
+	goal float64
 	// against names the ways to which this one is compared.
 	against []string
 	// again requests another measurement after many services have been added.
@@ -114,12 +113,17 @@ func (b *netBench) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	plain, stopPlain, err := b.plainWays()
+	defer func() { err = errors.Join(err, stopPlain()) }()
+	if err != nil {
+		return err
+	}
 	theirs, end, err := b.besideSwarm(ctx)
 	defer func() { err = errors.Join(err, end()) }()
 	if err != nil {
 		return err
 	}
-	ways = append(ways, theirs...)
+	ways = slices.Concat(ways, plain, theirs)
 	results := map[string][]float64{}
 	if err := b.measure(ctx, ways, results); err != nil {
 		return err
@@ -135,12 +139,20 @@ func (b *netBench) run(ctx context.Context) (err error) {
 		ways = append(ways, more...)
 	}
 	b.print(ways, results)
-	return nil
+	page, err := os.ReadFile(benchmarksPage)
+	if err != nil {
+		return err
+	}
+	return b.regressions(ways, results, string(page))
 }
 
 // serveOn runs the server on a node itself, at one of its addresses, until stop is called.
 func (b *netBench) serveOn(node, addr string) (stop func() error) {
-	cmd := exec.Command(b.sample, "bench-serve", "-listen", at(addr, netPort))
+	return b.background(node, exec.Command(b.sample, "bench-serve", "-listen", at(addr, netPort)))
+}
+
+// background runs a command on a node until stop is called.
+func (b *netBench) background(node string, cmd *exec.Cmd) (stop func() error) {
 	done := make(chan error, 1)
 	started := make(chan struct{})
 	go func() {
@@ -203,14 +215,14 @@ func (b *netBench) deploy(ctx context.Context) ([]way, error) {
 	}
 	return []way{
 		{name: bareNodes, again: true, node: "node1", target: at(b.address["node2"], netPort)},
-		{name: acrossNodes, again: true, node: "node1", pid: caller.pid, target: at(far.addr, netPort), against: []string{bareNodes}},
+		{name: acrossNodes, again: true, node: "node1", pid: caller.pid, target: at(far.addr, netPort), against: []string{bareNodes}, goal: 0.95},
 		{name: byVXLAN, node: "node1", pid: caller.pid, target: at(tunnelled.addr, netPort), against: []string{bareNodes, acrossNodes}},
 		{name: "container to container, same node", node: "node1", pid: caller.pid, target: at(near.addr, netPort), against: []string{bareNodes}},
 		{name: "VIP, across nodes", again: true, node: "node1", pid: caller.pid, target: at(far.vip, netPort), against: []string{acrossNodes}},
 		{name: bareOutside, again: true, node: lab.Client, target: at(b.address["node2"], netPort)},
 		{name: hostMode, node: lab.Client, target: at(b.address["node2"], onHost), against: []string{bareOutside}},
 		{name: "published port, task on the entry node", node: lab.Client, target: at(b.address["node2"], published), against: []string{bareOutside, hostMode}},
-		{name: farPort, again: true, node: lab.Client, target: at(b.address["node1"], published), against: []string{bareOutside, hostMode}},
+		{name: farPort, again: true, node: lab.Client, target: at(b.address["node1"], published), against: []string{bareOutside, hostMode}, goal: 0.85},
 		{
 			name: "published port, task on another node, mesh.ingress=dsr", node: lab.Client, target: at(b.address["node1"], returning),
 			against: []string{bareOutside, farPort},
@@ -229,95 +241,6 @@ const (
 	hostMode    = "published in mode host"
 	farPort     = "published port, task on another node"
 )
-
-// instance is a service with one task.
-type instance struct {
-	addr, vip string
-	pid       int
-}
-
-// replicas returns the spec of a service with n tasks on the current network.
-func (b *netBench) replicas(name string, n int, args ...string) swarm.ServiceSpec {
-	count := uint64(n)
-	return swarm.ServiceSpec{
-		Annotations: swarm.Annotations{Name: name},
-		TaskTemplate: swarm.TaskSpec{
-			ContainerSpec: &swarm.ContainerSpec{Image: benchImage, Args: args},
-			Networks:      []swarm.NetworkAttachmentConfig{{Target: b.network}},
-		},
-		Mode: swarm.ServiceMode{Replicated: &swarm.ReplicatedService{Replicas: &count}},
-	}
-}
-
-func (b *netBench) service(ctx context.Context, name, node string, args ...string) (instance, error) {
-	spec := b.replicas(name, 1, args...)
-	switch name {
-	case "returning":
-		spec.Labels = map[string]string{"mesh.ingress": "dsr"}
-		spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{Protocol: network.TCP, TargetPort: netPort, PublishedPort: returning}}}
-	case "far":
-		spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{
-			{Protocol: network.TCP, TargetPort: netPort, PublishedPort: published},
-			{Protocol: network.TCP, TargetPort: netPort, PublishedPort: onHost, PublishMode: swarm.PortConfigPublishModeHost},
-		}}
-	}
-	return b.start(ctx, spec, node)
-}
-
-// start creates a service with one task on the given node and waits until it runs.
-func (b *netBench) start(ctx context.Context, spec swarm.ServiceSpec, node string) (instance, error) {
-	name := spec.Name
-	spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.hostname==" + node}}
-	created, err := b.api.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec})
-	if err != nil {
-		return instance{}, fmt.Errorf("service %s: %w", name, err)
-	}
-	var out instance
-	var seen swarm.TaskStatus
-	limited, cancel := context.WithTimeout(ctx, slowness.Stretch(limit))
-	defer cancel()
-	err = untilEvery(limited, relaxed, func() (bool, error) {
-		r, err := b.api.TaskList(limited, client.TaskListOptions{Filters: make(client.Filters).Add("service", created.ID)})
-		i := slices.IndexFunc(r.Items, func(t swarm.Task) bool { return t.DesiredState == swarm.TaskStateRunning }) // skips earlier tasks that failed
-		if err != nil || i < 0 {
-			return false, err
-		}
-		task := r.Items[i]
-		if seen = task.Status; seen.State != swarm.TaskStateRunning {
-			return false, nil
-		}
-		for _, a := range task.NetworksAttachments {
-			if a.Network.ID == b.network {
-				out.addr = a.Addresses[0].Addr().String()
-			}
-		}
-		out.pid, err = b.pid(limited, node, seen.ContainerStatus.ContainerID)
-		return true, err
-	})
-	if err != nil {
-		return out, fmt.Errorf("service %s: %w; the state of its task is %s: %s", name, err, seen.State, cmp.Or(seen.Err, seen.Message))
-	}
-	r, err := b.api.ServiceInspect(ctx, created.ID, client.ServiceInspectOptions{})
-	for _, v := range r.Service.Endpoint.VirtualIPs {
-		if v.NetworkID == b.network {
-			out.vip = v.Addr.Addr().String()
-		}
-	}
-	return out, err
-}
-
-func (b *netBench) pid(ctx context.Context, node, container string) (int, error) {
-	engine, err := b.lab.EngineClient(node)
-	if err != nil {
-		return 0, err
-	}
-	defer engine.Close()
-	c, err := engine.ContainerInspect(ctx, container, client.ContainerInspectOptions{})
-	if err != nil {
-		return 0, err
-	}
-	return c.Container.State.Pid, nil
-}
 
 // manyServices adds services without tasks to the network and returns the ways to measure again.
 func (b *netBench) manyServices(ctx context.Context, ways []way) ([]way, error) {
@@ -362,79 +285,4 @@ func (b *netBench) idleService(ctx context.Context, i int) error {
 	spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{port}}
 	_, err := b.api.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec})
 	return err
-}
-
-// measure measures the ways alternately, so that other load on the machine affects all of them alike.
-func (b *netBench) measure(ctx context.Context, ways []way, results map[string][]float64) error {
-	for round := range b.rounds + 1 {
-		for _, w := range ways {
-			for _, m := range b.modes {
-				value, err := b.once(w, m)
-				if err != nil {
-					return fmt.Errorf("%s, %s: %w", w.name, m.unit, err)
-				}
-				if err := ctx.Err(); err != nil {
-					return err
-				}
-				fmt.Fprintf(os.Stderr, "round %d: %s: %.2f %s\n", round, w.name, value, m.unit)
-				if round > 0 { // the first round fills the caches
-					results[m.unit+w.name] = append(results[m.unit+w.name], value)
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// once makes one measurement and returns the result in the unit of the mode.
-func (b *netBench) once(w way, m mode) (float64, error) {
-	args := []string{b.sample}
-	if w.pid != 0 {
-		args = []string{"nsenter", "-t", strconv.Itoa(w.pid), "-n", "-m", "/bin/sample"}
-	}
-	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", netTime.String(), w.target)
-	cmd := exec.Command(args[0], args[1:]...)
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaint
-	in := b.lab
-	if w.lab != nil {
-		in = w.lab
-	}
-	if err := in.Exec(w.node, cmd); err != nil {
-		return 0, fmt.Errorf("%w: %s", err, bytes.TrimSpace(complaint.Bytes()))
-	}
-	value, err := strconv.ParseFloat(strings.TrimSpace(out.String()), 64)
-	return value * m.per, err
-}
-
-func (b *netBench) print(ways []way, results map[string][]float64) {
-	for _, m := range b.modes {
-		fmt.Printf("\n| %s | median (range) | ratio (median of rounds) | to |\n|---|---|---|---|\n", m.unit)
-		for _, w := range ways {
-			v := results[m.unit+w.name]
-			if len(w.against) == 0 {
-				fmt.Printf("| %s | %s (%s-%s) |  |  |\n", w.name, short(median(v)), short(slices.Min(v)), short(slices.Max(v)))
-			}
-			for _, to := range w.against {
-				ratio := median(ratios(v, results[m.unit+to]))
-				fmt.Printf("| %s | %s (%s-%s) | %.2f | %s |\n", w.name, short(median(v)), short(slices.Min(v)), short(slices.Max(v)), ratio, to)
-			}
-		}
-	}
-}
-
-func ratios(v, to []float64) []float64 {
-	out := make([]float64, len(v))
-	for i := range v {
-		out[i] = v[i] / to[i]
-	}
-	return out
-}
-
-// short formats a number with three significant digits.
-func short(v float64) string {
-	if v >= 100 {
-		return strconv.FormatFloat(v, 'f', 0, 64)
-	}
-	return strconv.FormatFloat(v, 'g', 3, 64)
 }

@@ -30,6 +30,9 @@ type rival struct {
 	server, caller instance // on node2 and node1; the server answers bench-client
 }
 
+// Names of the rivals.
+const dockerSwarm, ourName = "Docker Swarm", "meshd"
+
 type rivalOptions struct {
 	netOptions
 	tasks   int    // number of tasks of the service web
@@ -59,8 +62,8 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 		return err
 	}
 	rivals := []*rival{
-		{netBench: theirs, name: "Docker Swarm", daemons: []string{lab.Engine, "containerd"}},
-		{netBench: ours, name: "meshd", daemons: []string{lab.Engine, "containerd", lab.Meshd}},
+		{netBench: theirs, name: dockerSwarm, daemons: []string{lab.Engine, "containerd"}},
+		{netBench: ours, name: ourName, daemons: []string{lab.Engine, "containerd", lab.Meshd}},
 	}
 	t := newTable(rivals[0].name, rivals[1].name, created(one), created(o.tasks), created(many))
 	vips := hasIPVS()
@@ -79,6 +82,7 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 		slices.Reverse(rivals) // the first measurement may affect the second
 	}
 	t.print(os.Stdout)
+	printBare(os.Stdout, t)
 	page, err := os.ReadFile(benchmarksPage)
 	if err != nil {
 		return err
@@ -158,6 +162,7 @@ type step struct {
 func allSteps() []step {
 	return []step{
 		{"create", false, inTurn((*rival).create)},
+		{"engine", false, bareEngines},
 		{web, true, inTurn((*rival).createWeb)},
 		{"idle", false, idle},
 		{"requests", false, inTurn((*rival).requests)},
@@ -193,7 +198,7 @@ func chooseSteps(names string) (chosen []step, err error) {
 	}
 	for name := range wanted {
 		if name != "" {
-			return nil, fmt.Errorf("unknown figures %q: use create, idle, requests, update, container or worker", name)
+			return nil, fmt.Errorf("unknown figures %q: use create, engine, idle, requests, update, container or worker", name)
 		}
 	}
 	return chosen, nil

@@ -63,18 +63,17 @@ func idle(ctx context.Context, rivals []*rival, t *table) error {
 	}
 	for _, r := range rivals {
 		for _, role := range []string{"manager", "worker"} {
-			var memory, cpu float64
+			var all use
 			for _, d := range r.daemons {
 				k := daemon{r.name, role, d}
-				m, c := after[k].memory, (after[k].cpu-before[k].cpu)/idleTime.Seconds()
+				u := after[k]
+				u.cpu, u.wakeUps = u.cpu-before[k].cpu, u.wakeUps-before[k].wakeUps
 				if d == lab.Meshd {
-					t.add("idle "+role+": meshd's memory, MiB", r.name, m)
-					t.add("idle "+role+": meshd's CPU, % of a core", r.name, 100*c)
+					u.note(t, "idle "+role+": meshd's", r.name)
 				}
-				memory, cpu = memory+m, cpu+c
+				all = all.plus(u, 1)
 			}
-			t.add("idle "+role+": daemons' memory, MiB", r.name, memory)
-			t.add("idle "+role+": daemons' CPU, % of a core", r.name, 100*cpu)
+			all.note(t, "idle "+role+": daemons'", r.name)
 		}
 	}
 	return nil
@@ -83,8 +82,26 @@ func idle(ctx context.Context, rivals []*rival, t *table) error {
 // daemon identifies a daemon. The workers of a rival share one entry with their average.
 type daemon struct{ rival, role, name string }
 
-// use is the resident memory of a daemon in MiB and its CPU time in seconds.
-type use struct{ memory, cpu float64 }
+// use is what daemons take of a machine.
+type use struct {
+	memory    float64 // resident, in MiB
+	anonymous float64 // the part of memory that is not pages of files
+	cpu       float64 // in seconds
+	wakeUps   float64 // how often a thread went to sleep
+}
+
+// plus returns the sum of u and a share of v.
+func (u use) plus(v use, share float64) use {
+	return use{u.memory + share*v.memory, u.anonymous + share*v.anonymous, u.cpu + share*v.cpu, u.wakeUps + share*v.wakeUps}
+}
+
+// note adds rows for the use during idleTime.
+func (u use) note(t *table, whose, column string) {
+	t.add(whose+" memory, MiB", column, u.memory)
+	t.add(whose+" memory without files, MiB", column, u.anonymous)
+	t.add(whose+" CPU, % of a core", column, 100*u.cpu/idleTime.Seconds())
+	t.add(whose+" wake-ups a second", column, u.wakeUps/idleTime.Seconds())
+}
 
 func useOf(rivals []*rival) (map[daemon]use, error) {
 	all := map[daemon]use{}
@@ -100,7 +117,7 @@ func useOf(rivals []*rival) (map[daemon]use, error) {
 					return nil, fmt.Errorf("%s: %s on %s: %w", r.name, d, node, err)
 				}
 				k := daemon{r.name, role, d}
-				all[k] = use{all[k].memory + share*u.memory, all[k].cpu + share*u.cpu}
+				all[k] = all[k].plus(u, share)
 			}
 		}
 	}
@@ -113,15 +130,34 @@ func (r *rival) useOn(node, name string) (u use, err error) {
 		return u, err
 	}
 	for _, pid := range pids {
-		p, err := procfs.NewProc(pid)
+		one, err := useOfProcess(pid)
 		if err != nil {
 			return u, err
 		}
-		s, err := p.Stat()
+		u = u.plus(one, 1)
+	}
+	return u, nil
+}
+
+// useOfProcess adds up the threads of a process. Their statistics count nanoseconds, while those of the process count hundredths
+// of a second, of which an idle daemon takes only a few. Go keeps idle threads, so none is missing from a later sum.
+func useOfProcess(pid int) (u use, err error) {
+	threads, err := procfs.AllThreads(pid)
+	if err != nil {
+		return u, err
+	}
+	for _, thread := range threads {
+		status, err := thread.NewStatus()
 		if err != nil {
 			return u, err
 		}
-		u.memory, u.cpu = u.memory+float64(s.ResidentMemory())/(1<<20), u.cpu+s.CPUTime()
+		times, err := thread.Schedstat()
+		if err != nil {
+			return u, err
+		}
+		u.memory, u.anonymous = float64(status.VmRSS)/(1<<20), float64(status.RssAnon)/(1<<20)
+		u.cpu += time.Duration(times.RunningNanoseconds).Seconds()
+		u.wakeUps += float64(status.VoluntaryCtxtSwitches)
 	}
 	return u, nil
 }

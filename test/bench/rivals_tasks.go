@@ -64,7 +64,7 @@ func (r *rival) createOf(ctx context.Context, t *table, n int) error {
 	if err != nil {
 		return err
 	}
-	t.add(fmt.Sprintf("processor time for each of %d tasks, ms", n), r.name, (after-before)/float64(n))
+	t.add(spentFor(n), r.name, (after-before)/float64(n))
 	return nil
 }
 
@@ -72,6 +72,9 @@ func (r *rival) createOf(ctx context.Context, t *table, n int) error {
 func created(tasks int) string {
 	return fmt.Sprintf("create to all running, tasks: %d, s", tasks)
 }
+
+// spentFor returns the name of the row with the processor time of that many tasks.
+func spentFor(tasks int) string { return fmt.Sprintf("processor time for each of %d tasks, ms", tasks) }
 
 // all waits until exactly n tasks of web run and all of them satisfy wanted.
 func (r *rival) all(ctx context.Context, n int, wanted func(swarm.Task) bool) error {

@@ -1,0 +1,92 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+)
+
+// measure measures the ways alternately, so that other load on the machine affects all of them alike.
+func (b *netBench) measure(ctx context.Context, ways []way, results map[string][]float64) error {
+	for round := range b.rounds + 1 {
+		for _, w := range ways {
+			for _, m := range b.modes {
+				value, err := b.once(w, m)
+				if err != nil {
+					return fmt.Errorf("%s, %s: %w", w.name, m.unit, err)
+				}
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				fmt.Fprintf(os.Stderr, "round %d: %s: %.2f %s\n", round, w.name, value, m.unit)
+				if round > 0 { // the first round fills the caches
+					results[m.unit+w.name] = append(results[m.unit+w.name], value)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// once makes one measurement and returns the result in the unit of the mode.
+func (b *netBench) once(w way, m mode) (float64, error) {
+	args := []string{b.sample}
+	if w.pid != 0 {
+		args = []string{"nsenter", "-t", strconv.Itoa(w.pid), "-n", "-m", "/bin/sample"}
+	}
+	if w.netns != "" {
+		args = inNetns(w.netns, b.sample)
+	}
+	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", netTime.String(), w.target)
+	cmd := exec.Command(args[0], args[1:]...)
+	var out, complaint bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &complaint
+	in := b.lab
+	if w.lab != nil {
+		in = w.lab
+	}
+	if err := in.Exec(w.node, cmd); err != nil {
+		return 0, fmt.Errorf("%w: %s", err, bytes.TrimSpace(complaint.Bytes()))
+	}
+	value, err := strconv.ParseFloat(strings.TrimSpace(out.String()), 64)
+	return value * m.per, err
+}
+
+func (b *netBench) print(ways []way, results map[string][]float64) {
+	for _, m := range b.modes {
+		fmt.Printf("\n| %s | median (range) | ratio (median of rounds) | to | goal |\n|---|---|---|---|---|\n", m.unit)
+		for _, w := range ways {
+			v := results[m.unit+w.name]
+			if len(w.against) == 0 {
+				fmt.Printf("| %s | %s |  |  |  |\n", w.name, cell(v))
+			}
+			for i, to := range w.against {
+				goal := ""
+				if i == 0 && w.goal != 0 {
+					goal = fmt.Sprint(w.goal)
+				}
+				fmt.Printf("| %s | %s | %s | %s | %s |\n", w.name, cell(v), ratioOf(v, results[m.unit+to]), to, goal)
+			}
+		}
+	}
+}
+
+func ratios(v, to []float64) []float64 {
+	out := make([]float64, len(v))
+	for i := range v {
+		out[i] = v[i] / to[i]
+	}
+	return out
+}
+
+// short formats a number with three significant digits.
+func short(v float64) string {
+	if v >= 100 {
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	}
+	return strconv.FormatFloat(v, 'g', 3, 64)
+}
