@@ -48,6 +48,7 @@ type traefik map[string]string
 
 // router is a translated Traefik router: hosts, a path and their settings.
 type router struct {
+	name string
 	place
 	tls     bool
 	service map[string]string // settings
@@ -83,35 +84,72 @@ func (t traefik) names(prefix string) []string {
 // routers returns the supported routers. It merges routers with the same rule, which is common: one redirects HTTP, and one
 // serves HTTPS.
 func (t traefik) routers() (out []router, problems []string) {
+	var guards []router
 	for _, name := range t.names("traefik.http.routers.") {
 		prefix := "traefik.http.routers." + name + "."
 		places, err := parseRule(t[prefix+"rule"])
 		var service map[string]string
-		if err == nil {
-			service, err = t.service(cmp.Or(t[prefix+"service"], name))
-		}
-		if err == nil {
+		if err != nil {
+			places = []place{{}}
+		} else if service, err = t.service(cmp.Or(t[prefix+"service"], name)); err == nil {
 			err = t.middlewares(t[prefix+"middlewares"], service, places)
 		}
 		if err != nil {
 			problems = append(problems, fmt.Sprintf("router %s of the labels for Traefik is left out: %v", name, err))
-			continue
-		}
-		entry := t[prefix+"entrypoints"]
-		tls := strings.Contains(entry, "secure") || strings.Contains(entry, "https")
-		for l, v := range t {
-			tls = tls || l == prefix+"tls" && v != "false" || strings.HasPrefix(l, prefix+"tls.")
 		}
 		for _, p := range places {
-			i := slices.IndexFunc(out, func(r router) bool { return r.path == p.path && slices.Equal(r.hosts, p.hosts) })
-			if i < 0 {
-				out = append(out, router{p, tls, service})
-			} else if tls && !out[i].tls {
-				out[i] = router{p, tls, service}
+			r := router{name, p, t.hasTLS(prefix), service}
+			if err == nil {
+				out = withRouter(out, r)
+			} else if t[prefix+"middlewares"] != "" {
+				guards = append(guards, r)
 			}
 		}
 	}
+	out = slices.DeleteFunc(out, func(r router) bool {
+		i := slices.IndexFunc(guards, r.bypasses)
+		if i >= 0 {
+			problems = append(problems, fmt.Sprintf("router %s of the labels for Traefik is left out: it would serve the requests of router %s without its middlewares",
+				r.name, guards[i].name))
+		}
+		return i >= 0
+	})
 	return out, problems
+}
+
+// hasTLS reports whether the router whose labels begin with prefix serves HTTPS.
+func (t traefik) hasTLS(prefix string) bool {
+	entry := t[prefix+"entrypoints"]
+	tls := strings.Contains(entry, "secure") || strings.Contains(entry, "https")
+	for l, v := range t {
+		tls = tls || l == prefix+"tls" && v != "false" || strings.HasPrefix(l, prefix+"tls.")
+	}
+	return tls
+}
+
+// withRouter adds a router to a list. Of two with the same rule it keeps the one with TLS, or else the one that restricts clients.
+func withRouter(list []router, r router) []router {
+	i := slices.IndexFunc(list, func(o router) bool { return o.path == r.path && slices.Equal(o.hosts, r.hosts) })
+	if i < 0 {
+		return append(list, r)
+	}
+	allow := setting(label.HTTPAllow)
+	if other := list[i]; r.tls && !other.tls || r.tls == other.tls && other.service[allow] == "" && r.service[allow] != "" {
+		list[i] = r
+	}
+	return list
+}
+
+// bypasses reports whether r would get requests that Traefik gives to guard, a router that is left out although its middlewares may
+// ask for a password. A guard without hosts has an unsupported rule, and may match any request.
+func (r router) bypasses(guard router) bool {
+	if r.tls && !guard.tls {
+		return false // r redirects HTTP, and Traefik does not apply guard to HTTPS either
+	}
+	sameHost := slices.ContainsFunc(guard.hosts, func(h string) bool {
+		return slices.ContainsFunc(r.hosts, func(own string) bool { return strings.EqualFold(own, h) })
+	})
+	return len(guard.hosts) == 0 || sameHost && strings.HasPrefix(guard.path, strings.TrimSuffix(r.path, "/"))
 }
 
 // service returns the settings of a Traefik service. If only one is defined, it is used regardless of name.
@@ -158,7 +196,11 @@ func (t traefik) middlewares(list string, settings map[string]string, places []p
 			case "compress":
 				settings[setting(label.HTTPCompress)] = "on"
 			case "ipallowlist", "ipwhitelist":
-				settings[setting(label.HTTPAllow)] = t[prefix+kind+".sourcerange"]
+				ranges := strings.Trim(t[prefix+kind+".sourcerange"], ", ")
+				if ranges == "" || len(t.names(prefix+kind+".")) > 1 || settings[setting(label.HTTPAllow)] != "" {
+					return fmt.Errorf("middleware %s must have a sourcerange and no other option, and be the router's only list of clients", name)
+				}
+				settings[setting(label.HTTPAllow)] = ranges
 			case "stripprefix":
 				for _, p := range places {
 					if t[prefix+"stripprefix.prefixes"] != p.path {

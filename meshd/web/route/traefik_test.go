@@ -37,8 +37,25 @@ traefik.http.services.shop.loadbalancer.server.port=8080`, "1.host=shop.example 
 		"negation":             {"traefik.http.routers.a.rule=!Host(`a.example`)", "", "only Host and PathPrefix"},
 		"a password":           {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=p\ntraefik.http.middlewares.p.basicauth.users=a:b", "", "of the kind basicauth"},
 		"a middleware in file": {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=auth@file", "", "no middleware auth"},
-		"HTTPS to tasks":       {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.services.a.loadbalancer.server.scheme=https", "", "by https"},
-		"a wrong host":         {"traefik.http.routers.a.rule=Host(`a..example`)", "", "no host name"},
+		"a password behind a redirect": {"traefik.http.routers.plain.rule=Host(`a.example`)\ntraefik.http.routers.plain.middlewares=r\ntraefik.http.middlewares.r.redirectscheme.scheme=https\n" +
+			"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.tls=true\ntraefik.http.routers.a.middlewares=auth@file", "", "requests of router a without"},
+		"a redirect in a file": {"traefik.http.routers.plain.rule=Host(`a.example`)\ntraefik.http.routers.plain.middlewares=redirect@file\n" +
+			"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.tls=true", "1.host=a.example 1.path=", "no middleware redirect"},
+		"a password for a path": {"traefik.http.routers.a.rule=Host(`A.example`)\ntraefik.http.routers.b.rule=Host(`b.example`)\n" +
+			"traefik.http.routers.admin.rule=Host(`a.example`) && PathPrefix(`/admin`)\ntraefik.http.routers.admin.middlewares=auth@file",
+			"1.host=b.example 1.path= 1.tls=off", "requests of router admin without"},
+		"a public path beside a password": {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=auth@file\n" +
+			"traefik.http.routers.b.rule=Host(`a.example`) && PathPrefix(`/public`)", "1.host=a.example 1.path=/public 1.tls=off", "no middleware auth"},
+		"a password for a method": {"traefik.http.routers.a.rule=Host(`a.example`)\n" +
+			"traefik.http.routers.write.rule=Host(`a.example`) && Method(`POST`)\ntraefik.http.routers.write.middlewares=auth@file", "", "requests of router write without"},
+		"a list of clients on one of two routers": {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.b.rule=Host(`a.example`)\ntraefik.http.routers.b.middlewares=n\n" +
+			"traefik.http.middlewares.n.ipallowlist.sourcerange=10.0.0.0/8", "1.allow=10.0.0.0/8 1.host=a.example 1.path= 1.tls=off", ""},
+		"a misspelt list of clients": {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=n\ntraefik.http.middlewares.n.ipallowlist.sourceranges=10.0.0.0/8",
+			"", "must have a sourcerange"},
+		"two lists of clients": {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=n,m\n" +
+			"traefik.http.middlewares.n.ipallowlist.sourcerange=10.0.0.0/24\ntraefik.http.middlewares.m.ipallowlist.sourcerange=10.0.0.0/8", "", "only list of clients"},
+		"HTTPS to tasks": {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.services.a.loadbalancer.server.scheme=https", "", "by https"},
+		"a wrong host":   {"traefik.http.routers.a.rule=Host(`a..example`)", "", "no host name"},
 	} {
 		labels := map[string]string{"mesh.http.traefik-9.host": "of.an.earlier.version"}
 		for l := range strings.SplitSeq(c.labels, "\n") {
