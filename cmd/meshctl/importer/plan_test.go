@@ -294,3 +294,22 @@ func TestMissingLabelsCanBeExtended(t *testing.T) {
 		t.Errorf("%v, want the new label only", labels)
 	}
 }
+
+// Several ports may have the same target. Each keeps a published port of its own.
+func TestChosenPortsStay(t *testing.T) {
+	ports := func(published ...uint32) (out []swarm.PortConfig) {
+		for _, p := range published {
+			out = append(out, swarm.PortConfig{Protocol: network.TCP, TargetPort: 80, PublishedPort: p})
+		}
+		return out
+	}
+	web := service("web", "shop", func(s *swarm.ServiceSpec) { s.EndpointSpec = &swarm.EndpointSpec{Ports: ports(0, 0, 8080)} })
+	web.Endpoint.Ports = ports(8080, 30000, 30001)
+	p, err := NewPlan(Swarm{Nodes: machines("old", 1), Services: []swarm.Service{web}}, Swarm{Nodes: machines("new", 1)}, Selection{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := p.Services[0].Spec.EndpointSpec.Ports, ports(30000, 30001, 8080); !slices.Equal(got, want) {
+		t.Errorf("ports %v, want %v", got, want)
+	}
+}

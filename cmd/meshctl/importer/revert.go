@@ -42,7 +42,7 @@ func wantedTasks(s swarm.Service) int {
 // revert removes services from the new cluster, then restarts those that the import stopped in the Docker swarm.
 func (m Mover) revert(ctx context.Context, services []Service) error {
 	var errs error
-	removed := map[string]string{}
+	removed, remains := map[string]string{}, map[string]bool{}
 	for _, s := range services {
 		here, err := m.To.ServiceInspect(ctx, s.Name(), client.ServiceInspectOptions{})
 		if errdefs.IsNotFound(err) {
@@ -53,10 +53,14 @@ func (m Mover) revert(ctx context.Context, services []Service) error {
 			_, err = m.To.ServiceRemove(ctx, here.Service.ID, client.ServiceRemoveOptions{})
 		}
 		if err != nil {
+			remains[s.Old.ID] = true
 			errs = errors.Join(errs, fmt.Errorf("remove service %s here: %w", s.Name(), err))
 		}
 	}
 	for _, s := range services {
+		if remains[s.Old.ID] {
+			continue // otherwise both would write to its data
+		}
 		if err := m.startOld(ctx, s, removed[s.Old.ID]); err != nil {
 			errs = errors.Join(errs, fmt.Errorf("service %s in the Docker swarm: %w", s.Name(), err))
 		}

@@ -179,13 +179,18 @@ func (b *builder) keepPorts(s *Service) {
 	if s.Spec.EndpointSpec == nil {
 		return
 	}
-	for i, p := range s.Spec.EndpointSpec.Ports {
+	ports := s.Spec.EndpointSpec.Ports
+	for i, p := range ports {
 		if p.PublishedPort != 0 || p.PublishMode == swarm.PortConfigPublishModeHost {
 			continue
 		}
 		for _, chosen := range s.Old.Endpoint.Ports {
-			if chosen.TargetPort == p.TargetPort && chosen.Protocol == p.Protocol {
-				s.Spec.EndpointSpec.Ports[i].PublishedPort = chosen.PublishedPort
+			taken := slices.ContainsFunc(ports, func(o swarm.PortConfig) bool {
+				return o.PublishedPort == chosen.PublishedPort && o.Protocol == chosen.Protocol
+			})
+			if chosen.TargetPort == p.TargetPort && chosen.Protocol == p.Protocol && !taken {
+				ports[i].PublishedPort = chosen.PublishedPort
+				break
 			}
 		}
 	}
