@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -49,7 +50,7 @@ func (r Reader) failureOf(s *store.Service, t *store.Task) failure {
 		template = &v.Template
 	}
 	if c := template.ContainerSpec; c != nil {
-		f.image, f.command = c.Image, append(c.Command, c.Args...)
+		f.image, f.command = c.Image, slices.Concat(c.Command, c.Args)
 	}
 	if l := template.Resources; l != nil && l.Limits != nil {
 		f.memory = l.Limits.MemoryBytes

@@ -74,7 +74,7 @@ func Listen(ctx context.Context, k *certs.Keeper, addr string, found func(nodeID
 	slots := make(chan struct{}, maxCalls)
 	for {
 		c, err := l.Accept()
-		if ctx.Err() != nil {
+		if err != nil && ctx.Err() != nil {
 			return nil
 		}
 		if err != nil {

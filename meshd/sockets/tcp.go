@@ -170,7 +170,7 @@ func (t TLS) Trusts(chain []*x509.Certificate) error {
 // files cannot be read, it uses the previous ones.
 func (t TLS) server(log *slog.Logger) *tls.Config {
 	var mu sync.Mutex
-	var good *tls.Config
+	good, _ := t.load()                           // Check has reported errors; without a configuration, handshakes fail
 	warn := rate.Sometimes{Interval: time.Minute} // unauthenticated clients can trigger the warning
 	return &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		now, err := t.load()

@@ -309,3 +309,15 @@ func ownLoopback() string {
 	pid := os.Getpid()
 	return fmt.Sprintf("tcp://127.%d.%d.%d:23760", 1+pid>>16, pid>>8&255, pid&255)
 }
+
+// Files may be in the middle of a renewal when the first client connects.
+func TestFirstClientFindsNoFiles(t *testing.T) {
+	files := tlsFiles(apiCA(t, "server"), "server")
+	server := files.server(slog.New(slog.DiscardHandler))
+	if err := os.Remove(files.Key); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := server.GetConfigForClient(nil); err != nil || got == nil || len(got.Certificates) != 1 {
+		t.Errorf("got no certificate (%v), want the one from the start", err)
+	}
+}

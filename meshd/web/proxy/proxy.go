@@ -57,7 +57,6 @@ type Proxy struct {
 	idleSince   time.Time // since when there have been no services, or zero
 	predecessor string    // the socket of the proxy that this one has replaced, or empty
 	leaving     atomic.Bool
-	left        chan struct{} // closed when another proxy has taken over
 }
 
 // idleExit is how long the process keeps running without any service.
@@ -73,7 +72,7 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 func newProxy(cfg Config) (*Proxy, error) {
-	p := &Proxy{cfg: cfg, clients: newClients(), listeners: map[binding]*listener{}, left: make(chan struct{}), idleSince: time.Now()}
+	p := &Proxy{cfg: cfg, clients: newClients(), listeners: map[binding]*listener{}, idleSince: time.Now()}
 	var err error
 	if p.certs, err = certificates.New(cfg.Storage, cfg.Logger); err != nil {
 		return nil, err

@@ -69,12 +69,16 @@ func (c *Cache) Of(services []web.Service) map[string][]byte {
 	return maps.Clone(c.data)
 }
 
-// fetch retries until it has a reply for the current list of names.
+// fetch retries until it has a reply for the current list of names, or the list is empty.
 func (c *Cache) fetch() {
 	for {
 		c.mu.Lock()
 		names := c.names
+		c.asking = len(names) > 0
 		c.mu.Unlock()
+		if len(names) == 0 {
+			return
+		}
 		data, err := c.ask(names)
 		if err != nil {
 			c.cfg.Logger.Warn("cannot get secrets for HTTP from a manager", "error", err)

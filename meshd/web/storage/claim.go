@@ -23,6 +23,7 @@ func (s *Storage) claim(ctx context.Context) {
 	for pause := (backoff{}); ctx.Err() == nil; {
 		req, released := s.locks.request(time.Now())
 		if len(req.Claims)+len(req.Release) == 0 {
+			s.lockErr.Store(nil)
 			select {
 			case <-s.locks.changed:
 			case <-ctx.Done():
@@ -37,10 +38,10 @@ func (s *Storage) claim(ctx context.Context) {
 				s.settle(ctx, reply.Index) // before the new holders continue
 			}
 			s.locks.apply(req, reply, released, began)
-			s.problem.Store(nil)
+			s.lockErr.Store(nil)
 			pause = backoff{}
 		case !interrupted:
-			s.problem.Store(&err)
+			s.lockErr.Store(&err)
 			s.log.Debug("locks not renewed", "error", err)
 			pause.wait(ctx)
 		}

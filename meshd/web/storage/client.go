@@ -106,7 +106,7 @@ func (s *Storage) watch(ctx context.Context) {
 	for pause := (backoff{}); ; {
 		began := time.Now()
 		err := s.follow(ctx)
-		s.problem.Store(&err)
+		s.watchErr.Store(&err)
 		if behind++; !errors.Is(err, errBehind) {
 			behind = 0
 		}
@@ -141,7 +141,7 @@ func (s *Storage) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.problem.Store(nil)
+		s.watchErr.Store(nil)
 		s.notify(changed)
 	}
 }

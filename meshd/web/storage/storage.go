@@ -37,7 +37,8 @@ type Storage struct {
 	files   *replica
 	locks   *locks
 	changes chan []string
-	problem atomic.Pointer[error] // last error of the watch or lock loop, or nil
+	// watchErr and lockErr are the last errors of the two loops, or nil.
+	watchErr, lockErr atomic.Pointer[error]
 }
 
 var (
@@ -79,7 +80,7 @@ func (s *Storage) Changes() <-chan []string { return s.changes }
 
 // Err returns the error that currently prevents replication or locking, or nil if there is none.
 func (s *Storage) Err() error {
-	if err := s.problem.Load(); err != nil {
+	if err := cmp.Or(s.watchErr.Load(), s.lockErr.Load()); err != nil {
 		return *err
 	}
 	return nil
