@@ -27,7 +27,7 @@ type failure struct {
 }
 
 // taskProblem explains the newest error of a slot.
-func (r Reader) taskProblem(s *store.Service, t *trouble, level Level) *Problem {
+func (r Reader) taskProblem(s *store.Service, t *slotFailures, level Level) *Problem {
 	p := &Problem{Level: level, Task: t.last.ID, Since: t.since}
 	p.Says, p.Advice = explain(r.failureOf(s, t.last))
 	if t.crashes >= crashes {

@@ -35,8 +35,8 @@ func slotOf(t *store.Task) slot {
 	return slot{node: t.NodeID}
 }
 
-// trouble summarizes the failures in a slot.
-type trouble struct {
+// slotFailures summarizes the failures in a slot.
+type slotFailures struct {
 	last    *store.Task // the newest task with an error
 	since   time.Time   // time of the first error in this version of the service
 	crashes int         // failures within crashWindow
@@ -54,14 +54,14 @@ func (r Reader) serviceProblem(s *store.Service, tasks []*store.Task) *Problem {
 			wanted[slotOf(t)] = wanted[slotOf(t)] || tasklife.Wanted(t)
 		}
 	}
-	var broken, shaky *trouble
+	var broken, shaky *slotFailures
 	for at, t := range found {
 		switch {
 		case !running[at]:
 			t.final = !wanted[at]
-			broken = worse(broken, t)
+			broken = newerFailures(broken, t)
 		case t.crashes >= crashes:
-			shaky = worse(shaky, t)
+			shaky = newerFailures(shaky, t)
 		}
 	}
 	switch {
@@ -79,8 +79,8 @@ func (r Reader) serviceProblem(s *store.Service, tasks []*store.Task) *Problem {
 	return r.slowTask(s, tasks)
 }
 
-// worse returns the trouble to report. It picks the newer one, which matches what users see in the service's task list.
-func worse(a, b *trouble) *trouble {
+// newerFailures returns the newer of two summaries, which matches what users see in the service's task list.
+func newerFailures(a, b *slotFailures) *slotFailures {
 	if a == nil || cmp.Or(b.last.UpdatedAt.Compare(a.last.UpdatedAt), cmp.Compare(a.last.ID, b.last.ID)) > 0 {
 		return b
 	}
@@ -97,8 +97,8 @@ func works(s *store.Service, t *store.Task) bool {
 
 // troubles groups the tasks with errors by slot. It ignores earlier versions of the service and earlier runs of a job. It uses the
 // managers' timestamps, since node clocks may be wrong.
-func (r Reader) troubles(s *store.Service, tasks []*store.Task) map[slot]*trouble {
-	out := map[slot]*trouble{}
+func (r Reader) troubles(s *store.Service, tasks []*store.Task) map[slot]*slotFailures {
+	out := map[slot]*slotFailures{}
 	for _, t := range tasks {
 		if t.SpecVersion != s.SpecVersion || t.DesiredState == swarm.TaskStateRemove || earlierRun(s, t) || !hasTrouble(s, t) {
 			continue
@@ -109,7 +109,7 @@ func (r Reader) troubles(s *store.Service, tasks []*store.Task) map[slot]*troubl
 		}
 		at := out[slotOf(t)]
 		if at == nil {
-			at = &trouble{last: t, since: since}
+			at = &slotFailures{last: t, since: since}
 			out[slotOf(t)] = at
 		}
 		if t.CreatedAt.After(at.last.CreatedAt) {

@@ -15,8 +15,8 @@ import (
 // callers is the maximum number of nodes that are asked, one after another, to run the test.
 const callers = 3
 
-// beCalled has another node connect to a published port of this node. It returns nil if no node could run the test.
-func (e *Examiner) beCalled(ctx context.Context, n *node.Node, at netip.AddrPort, word string) []doctor.PortCall {
+// checkFromPeer has another node connect to a published port of this node. It returns nil if no node could run the test.
+func (e *Examiner) checkFromPeer(ctx context.Context, n *node.Node, at netip.AddrPort, word string) []doctor.PortCall {
 	nodes, dead := slices.Clone(e.cfg.Dataplane.View().Nodes), e.cfg.Dataplane.Masked()
 	m := n.Record()
 	managers := map[string]string{}

@@ -80,7 +80,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		r.Node = n.Record().NodeID
 		group.Go(func() error {
 			var err error
-			r.Ways, err = e.ways(ctx, n)
+			r.Ways, err = e.checkPeers(ctx, n)
 			return err
 		})
 	}

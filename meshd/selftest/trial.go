@@ -99,7 +99,7 @@ func (e *Examiner) trial(ctx context.Context, n *node.Node) (t doctor.Trial, err
 	given.Done()
 	t.Resolver = resolverAt(view)
 	t.Servers = dns.SystemUpstreams(machine.ResolvConf)
-	t.Beyond = beyond(t.Servers, given.Networks[0].Addrs)
+	t.Beyond = externalHosts(t.Servers, given.Networks[0].Addrs)
 	what := doctor.ContainerTests{Own: spec.Name, Beyond: t.Beyond, Time: tryTime, Word: word}
 	if len(t.Servers) > 0 {
 		what.Outside = doctor.OutsideName()
@@ -186,7 +186,7 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 		return nil
 	})
 	if others {
-		t.Calls = e.beCalled(ctx, n, t.Published, word)
+		t.Calls = e.checkFromPeer(ctx, n, t.Published, word)
 	}
 	_ = all.Wait() // always nil
 }
@@ -247,9 +247,9 @@ func resolverAt(v observe.View) netip.AddrPort {
 	return v.Desired.DNS.Listen[0]
 }
 
-// beyond returns the external hosts that a container with the addresses in from should be able to reach: this machine's default
+// externalHosts returns the external hosts that a container with the addresses in from should be able to reach: this machine's default
 // gateways and name servers. It omits link-local IPv6 addresses, which containers cannot use.
-func beyond(servers []netip.AddrPort, from []netip.Prefix) []netip.Addr {
+func externalHosts(servers []netip.AddrPort, from []netip.Prefix) []netip.Addr {
 	out, _ := overlay.DefaultGateways() // on error, use the name servers alone
 	for _, s := range servers {
 		if !slices.Contains(out, s.Addr()) {

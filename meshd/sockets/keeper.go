@@ -224,7 +224,7 @@ func (k keeper) await() (*net.UnixConn, error) {
 	refused := make(chan struct{})
 	go func() {
 		defer close(refused)
-		_ = srv.Serve(turn{k.api})
+		_ = srv.Serve(deadlineListener{k.api})
 	}()
 	daemon, err = k.control.AcceptUnix()
 	_ = k.api.SetDeadline(time.Now())
@@ -236,11 +236,11 @@ func (k keeper) await() (*net.UnixConn, error) {
 	return daemon, err
 }
 
-// turn is a listener that stops an http.Server when its deadline expires, without closing the socket.
-type turn struct{ *net.UnixListener }
+// deadlineListener is a listener that stops an http.Server when its deadline expires, without closing the socket.
+type deadlineListener struct{ *net.UnixListener }
 
 // Accept implements net.Listener.
-func (t turn) Accept() (net.Conn, error) {
+func (t deadlineListener) Accept() (net.Conn, error) {
 	c, err := t.UnixListener.AcceptUnix()
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return nil, http.ErrServerClosed // the server would retry on a timeout error
@@ -249,7 +249,7 @@ func (t turn) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (turn) Close() error { return nil }
+func (deadlineListener) Close() error { return nil }
 
 // refuse sends an error in the format of the Docker API.
 func refuse(w http.ResponseWriter, _ *http.Request) {

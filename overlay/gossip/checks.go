@@ -22,7 +22,7 @@ func (g *Gossip) check(ctx context.Context, m Member, sign func(context.Context,
 		tries.Go(func() {
 			wait(tctx, time.Duration(i)*checkTime/checkTries)
 			if i == 1 && unanswered && tctx.Err() == nil {
-				g.tell(m.ID)
+				g.reportMissedProbe(m.ID)
 			}
 			if tctx.Err() == nil && sign(tctx, m.Addr) {
 				answered.Store(true)
@@ -36,7 +36,7 @@ func (g *Gossip) check(ctx context.Context, m Member, sign func(context.Context,
 		return
 	}
 	select {
-	case g.results <- result{id: m.ID, silent: !answered.Load(), heard: heard}:
+	case g.results <- result{id: m.ID, silent: !answered.Load(), udpReplied: heard}:
 	case <-ctx.Done():
 	}
 }

@@ -12,8 +12,8 @@ import (
 type result struct {
 	id     string
 	silent bool
-	// heard is set if the node's daemon replied over UDP. If silent is also set, the node's TCP port is blocked.
-	heard bool
+	// udpReplied is set if the node's daemon replied over UDP. If silent is also set, the node's TCP port is blocked.
+	udpReplied bool
 	// port is set only by checkPort.
 	port portState
 }

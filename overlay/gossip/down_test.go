@@ -104,7 +104,7 @@ func TestOnlyReachedNodesCanBeDown(t *testing.T) {
 		t.Fatalf("a is back, but was not checked yet: %+v", a)
 	}
 	for range blockedChecks {
-		s.record(result{id: "a", silent: true, heard: true}, time.Time{})
+		s.record(result{id: "a", silent: true, udpReplied: true}, time.Time{})
 		if s.suspects["a"].silent {
 			t.Fatalf("a's daemon answers, but it is silent: %+v", s.suspects["a"])
 		}

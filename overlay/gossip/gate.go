@@ -26,9 +26,9 @@ const (
 	// maxUnlisted is the number of nodes that gossip may introduce before the managers
 	// have listed them.
 	maxUnlisted = 1024
-	// forgotten is the time after a node's death by which memberlist has certainly removed it. Memberlist reaps dead nodes once per
+	// reapedAfter is the time after a node's death by which memberlist has certainly removed it. Memberlist reaps dead nodes once per
 	// probe round.
-	forgotten = 15 * time.Minute
+	reapedAfter = 15 * time.Minute
 	// maxName and maxMeta limit a node's name and metadata in bytes. With them the state of maxUnlisted nodes
 	// is smaller than baseMessage. IDs have 25 bytes, and watchingMeta 8.
 	maxName, maxMeta = 64, 16
@@ -127,7 +127,7 @@ func (g *gate) NotifyAlive(n *memberlist.Node) error {
 		return nil // may be a stale message about a dead node; joined is called if the node is alive
 	}
 	if len(g.unlisted) >= maxUnlisted {
-		maps.DeleteFunc(g.unlisted, func(_ string, left time.Time) bool { return !left.IsZero() && time.Since(left) > forgotten })
+		maps.DeleteFunc(g.unlisted, func(_ string, left time.Time) bool { return !left.IsZero() && time.Since(left) > reapedAfter })
 		if len(g.unlisted) >= maxUnlisted {
 			return errUnlisted
 		}

@@ -22,7 +22,7 @@ type Gossip struct {
 	wake    chan struct{} // wakes loop
 	joinNow chan struct{} // resets the backoff of join
 	changes chan struct{}
-	news    chan struct{} // wakes spread
+	updates chan struct{} // wakes spread
 	results chan result
 	gate    *gate
 	// events rate-limits log messages about nodes, and checks rate-limits the checks of nodes.
@@ -61,7 +61,7 @@ func New(cfg Config) *Gossip {
 	return &Gossip{
 		cfg: cfg, log: cfg.Logger,
 		wake: make(chan struct{}, 1), joinNow: make(chan struct{}, 1), changes: make(chan struct{}, 1),
-		news:    make(chan struct{}, 1),
+		updates: make(chan struct{}, 1),
 		results: make(chan result, maxChecks), gate: newGate(), events: rate.NewLimiter(eventsPerSecond, eventsBurst),
 		checks: rate.NewLimiter(checksPerSecond, checksBurst),
 		open:   open,

@@ -21,8 +21,8 @@ type leaver struct {
 // left reports whether the node has shut down. It stays true until the node returns.
 func (l leaver) left() bool { return l.announced && l.closed }
 
-// hear records whether the metadata of a live member announces that it is leaving.
-func (l leaver) hear(leaves bool) leaver {
+// observe records whether the metadata of a live member announces that it is leaving.
+func (l leaver) observe(leaves bool) leaver {
 	l.announced, l.closed = leaves, leaves && l.closed
 	return l
 }

@@ -158,7 +158,7 @@ func (s *view) record(r result, now time.Time) {
 	case !r.silent:
 		s.reached[r.id] = true
 		d.silent, d.failed, d.due = false, 0, now.Add(recheckResponsive)
-	case s.reached[r.id] && !r.heard && !lost:
+	case s.reached[r.id] && !r.udpReplied && !lost:
 		if !d.silent {
 			d.silent, d.since = true, now
 		}
@@ -185,7 +185,7 @@ func (s *view) observe(self string, members []Member, alive, leaving map[string]
 			continue
 		}
 		if alive[m.ID] {
-			s.leavers[m.ID] = s.leavers[m.ID].hear(leaving[m.ID])
+			s.leavers[m.ID] = s.leavers[m.ID].observe(leaving[m.ID])
 		}
 		d := s.suspects[m.ID]
 		switch {

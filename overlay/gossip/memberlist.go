@@ -27,7 +27,7 @@ func (g *Gossip) config(ring *memberlist.Keyring) *memberlist.Config {
 	c.AwarenessMaxMultiplier = slowdown
 	c.TCPTimeout, c.PushPullInterval = streamTimeout, syncInterval
 	c.DeadNodeReclaimTime = reclaim
-	c.Events = eventDelegate{g.wake, g.news, g.gate}
+	c.Events = eventDelegate{g.wake, g.updates, g.gate}
 	c.Delegate = delegate{leaving: &g.leaving, unanswered: g.addUnanswered}
 	c.Alive = g.gate
 	c.Logger = log.New(debugLog{g.log}, "", 0)
@@ -39,26 +39,26 @@ func (g *Gossip) config(ring *memberlist.Keyring) *memberlist.Config {
 
 // eventDelegate is called under memberlist's locks, and only wakes the loop.
 type eventDelegate struct {
-	c    chan struct{}
-	news chan struct{}
-	gate *gate
+	c       chan struct{}
+	updates chan struct{}
+	gate    *gate
 }
 
 func (b eventDelegate) NotifyJoin(n *memberlist.Node) {
 	b.gate.joined(n.Name)
 	signal(b.c)
-	signal(b.news)
+	signal(b.updates)
 }
 
 func (b eventDelegate) NotifyUpdate(*memberlist.Node) {
 	signal(b.c)
-	signal(b.news)
+	signal(b.updates)
 }
 
 func (b eventDelegate) NotifyLeave(n *memberlist.Node) {
 	b.gate.left(n.Name)
 	signal(b.c)
-	signal(b.news)
+	signal(b.updates)
 }
 
 // delegate publishes this node's metadata, and receives reports of nodes that missed a probe.
@@ -150,7 +150,7 @@ func (g *Gossip) create(ring *memberlist.Keyring) (*memberlist.Memberlist, *tran
 		return nil, nil, fmt.Errorf("listen on port %s: %w", strconv.Itoa(int(g.cfg.Addr.Port())), err)
 	}
 	c := g.config(ring)
-	t.carried = func() { signal(g.news) }
+	t.onUpdatesSent = func() { signal(g.updates) }
 	c.Transport = t
 	list, err := memberlist.Create(c)
 	if err != nil {

@@ -78,8 +78,8 @@ func (c *checker) packet(encrypted []byte) error {
 	return checkPacket(plain, true)
 }
 
-// carriesNews reports whether an outgoing packet carries membership updates, alone or piggybacked on another message.
-func (c *checker) carriesNews(encrypted []byte) bool {
+// hasUpdates reports whether an outgoing packet carries membership updates, alone or piggybacked on another message.
+func (c *checker) hasUpdates(encrypted []byte) bool {
 	plain, err := c.openPacket(encrypted)
 	return err == nil && len(plain) > 0 && bytes.IndexByte([]byte{compoundMsg, suspectMsg, aliveMsg, deadMsg}, plain[0]) >= 0
 }

@@ -19,7 +19,7 @@ func TestNewsDoNotWaitForTicks(t *testing.T) {
 	if err := n.memberlist().UpdateNode(time.Millisecond); err == nil {
 		t.Fatal("memberlist sent the news without a tick")
 	}
-	signal(n.news)
+	signal(n.updates)
 	c.eventually(10*time.Second, "others have heard the news", func() error {
 		for _, other := range c.nodes[1:] {
 			if !announcing(other.memberlist(), leavingMeta)[n.cfg.NodeID] {

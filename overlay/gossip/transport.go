@@ -37,10 +37,10 @@ type transport struct {
 	done    chan struct{}
 	// refuseStreams closes the TCP port permanently. The UDP port stays open.
 	refuseStreams func()
-	// carried is called after sending a packet with membership updates, since more may be queued.
-	carried func()
-	close   func() error
-	wg      sync.WaitGroup
+	// onUpdatesSent is called after sending a packet with membership updates, since more may be queued.
+	onUpdatesSent func()
+	close         func() error
+	wg            sync.WaitGroup
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
@@ -57,7 +57,7 @@ func newTransport(bind net.IP, advertise netip.AddrPort, ring *memberlist.Keyrin
 	t := &transport{
 		advertise: advertise, tcp: tcp, udp: udp, checker: &checker{ring: ring}, gate: g,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), done: make(chan struct{}),
-		carried: func() {},
+		onUpdatesSent: func() {},
 	}
 	t.refuseStreams = sync.OnceFunc(func() { tcp.Close() }) // closing twice is harmless
 	t.close = sync.OnceValue(func() error {
@@ -175,8 +175,8 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 		return time.Time{}, err
 	}
 	_, err = t.udp.WriteTo(b, to)
-	if t.checker.carriesNews(b) {
-		t.carried()
+	if t.checker.hasUpdates(b) {
+		t.onUpdatesSent()
 	}
 	return time.Now(), err
 }

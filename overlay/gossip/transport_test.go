@@ -301,7 +301,7 @@ func testUnlistedNodes(t *testing.T) {
 	}
 	g.left("7")
 	g.left("8")
-	time.Sleep(forgotten)
+	time.Sleep(reapedAfter)
 	if err := g.NotifyAlive(describe("8")); err != nil { // it is back
 		t.Error(err)
 	}

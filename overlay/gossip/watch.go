@@ -58,7 +58,7 @@ func (g *Gossip) probeWatched(peers map[string]*watchedPeer, now time.Time) {
 			d.probed = time.Time{}
 			if !d.answered() {
 				g.addUnanswered(m.ID)
-				g.tell(m.ID)
+				g.reportMissedProbe(m.ID)
 			}
 		}
 		if d.probed.IsZero() && (turn+i)%watchers == 0 {

@@ -98,7 +98,7 @@ func TestRequestsOnAConnectionAreLimited(t *testing.T) {
 	}
 }
 
-func TestStrangersDoNotFillTheLog(t *testing.T) {
+func TestUntrustedClientsDoNotFillTheLog(t *testing.T) {
 	var log bytes.Buffer
 	_, address := newAPI(t).serve(t, func(c *Config) { c.Users, c.Log = team(t), slog.New(slog.NewTextHandler(&log, nil)) })
 	b := newBrowser(t, address)

@@ -77,7 +77,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 	}
 	addr, name := s.address(r), fmt.Sprintf("%.64s", ask.User) // the name is untrusted, so log at most the length of a valid one
 	if wait := s.attempts.take(addr, ask.User); wait > 0 {
-		s.crowded.Do(func() { s.Log.Warn("too many login attempts", "user", name, "address", addr) })
+		s.rejectLog.Do(func() { s.Log.Warn("too many login attempts", "user", name, "address", addr) })
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 		return fault.New(http.StatusTooManyRequests, "too many login attempts: try again in %d seconds", int(math.Ceil(wait.Seconds())))
 	}

@@ -63,12 +63,12 @@ type Config struct {
 // Server serves the dashboard.
 type Server struct {
 	Config
-	api      *http.Transport
-	sessions *sessions
-	attempts *attempts
-	crowded  rate.Sometimes // rate-limits the log message about too many login attempts
+	api       *http.Transport
+	sessions  *sessions
+	attempts  *attempts
+	rejectLog rate.Sometimes // rate-limits the log message about too many login attempts
 	// pages limits concurrent requests for the page's files per address. reads limits concurrent API requests per viewer.
-	pages, reads *turns
+	pages, reads *clientSemaphore
 	hashing      chan struct{} // semaphore that allows one password comparison at a time
 	link         link
 }
@@ -76,7 +76,7 @@ type Server struct {
 // New returns a server. It does not connect to the API yet.
 func New(c Config) *Server {
 	s := &Server{
-		Config: c, attempts: newAttempts(), crowded: rate.Sometimes{Interval: LoginInterval}, pages: newTurns(pagesAtOnce), reads: newTurns(readsAtOnce), hashing: make(chan struct{}, 1),
+		Config: c, attempts: newAttempts(), rejectLog: rate.Sometimes{Interval: LoginInterval}, pages: newTurns(pagesAtOnce), reads: newTurns(readsAtOnce), hashing: make(chan struct{}, 1),
 	}
 	s.sessions = &sessions{idle: SessionIdle, total: SessionTotal, valid: s.valid, byToken: map[string]*session{}}
 	if c.Users == nil { // the session lasts until the process exits

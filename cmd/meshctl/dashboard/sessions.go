@@ -75,7 +75,7 @@ func (s *sessions) begin(token string, r *http.Request) (*http.Request, User, fu
 		s.drop(token)
 		return nil, User{}, nil, errNoSession
 	}
-	if s.atWork(current.user) >= MaxRequests {
+	if s.inFlight(current.user) >= MaxRequests {
 		return nil, User{}, nil, fault.New(http.StatusTooManyRequests, "%s has %d requests at work: close some pages", current.user.Name, MaxRequests)
 	}
 	ctx, cancel := context.WithCancel(r.Context())
@@ -95,8 +95,8 @@ func (s *sessions) alive(c *session) bool {
 	return !idle && time.Since(c.login) <= s.total && s.valid(c.user)
 }
 
-// atWork returns the number of in-flight requests in all sessions of a user.
-func (s *sessions) atWork(u User) int {
+// inFlight returns the number of in-flight requests in all sessions of a user.
+func (s *sessions) inFlight(u User) int {
 	n := 0
 	for _, c := range s.byToken {
 		if c.user.Name == u.Name {

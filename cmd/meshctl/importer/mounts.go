@@ -21,20 +21,20 @@ func dataMounts(spec swarm.ServiceSpec) []mount.Mount {
 		case m.Type == mount.TypeVolume:
 			return false
 		}
-		return m.Type != mount.TypeBind || ofSystem(m.Source)
+		return m.Type != mount.TypeBind || isSystemPath(m.Source)
 	})
 }
 
-// ofSystem reports whether a host path holds system state, not application data: kernel file systems, runtime files such as the
+// isSystemPath reports whether a host path holds system state, not application data: kernel file systems, runtime files such as the
 // engine's socket, or the time zone.
-func ofSystem(path string) bool {
+func isSystemPath(path string) bool {
 	return below(path, "/proc", "/sys", "/dev", "/run", "/var/run", "/etc/localtime", "/etc/timezone")
 }
 
 // onEveryMachine reports whether a path exists on every machine, so that a service that only reads it can run anywhere. Monitoring
 // and logging agents mount such paths.
 func onEveryMachine(path string) bool {
-	return path == "/" || ofSystem(path) || below(path, "/var/lib/docker", "/var/log", "/lib/modules", "/usr", "/etc/hostname", "/etc/os-release", "/etc/passwd", "/etc/group", "/etc/ssl")
+	return path == "/" || isSystemPath(path) || below(path, "/var/lib/docker", "/var/log", "/lib/modules", "/usr", "/etc/hostname", "/etc/os-release", "/etc/passwd", "/etc/group", "/etc/ssl")
 }
 
 func below(path string, dirs ...string) bool {
@@ -56,7 +56,7 @@ func localMounts(spec swarm.ServiceSpec) []mount.Mount {
 		case m.Type == mount.TypeBind && m.ReadOnly:
 			return onEveryMachine(m.Source)
 		}
-		return m.Type != mount.TypeBind || ofSystem(m.Source)
+		return m.Type != mount.TypeBind || isSystemPath(m.Source)
 	})
 }
 

@@ -32,7 +32,7 @@ func (b *builder) objects(p *Plan, all bool) {
 		}
 	}
 	for _, n := range b.from.Networks {
-		if !n.Ingress && !ofEngine(n.Name) && (all || slices.Contains(networks, n.Name)) {
+		if !n.Ingress && !isPredefined(n.Name) && (all || slices.Contains(networks, n.Name)) {
 			b.network(p, n)
 		}
 	}

@@ -53,7 +53,7 @@ func (b *builder) services(sel Selection, concerned func(Service) bool) ([]Servi
 func (b *builder) sharedBy(spec swarm.ServiceSpec) []string {
 	var out []string
 	for _, n := range spec.TaskTemplate.Networks {
-		if name, _ := b.networkName(n.Target); name != "" && !ofEngine(name) {
+		if name, _ := b.networkName(n.Target); name != "" && !isPredefined(name) {
 			out = append(out, "network "+name)
 		}
 	}

@@ -145,14 +145,14 @@ func (b *builder) networkName(id string) (name, reason string) {
 	switch {
 	case i >= 0:
 		return b.from.Networks[i].Name, ""
-	case ofEngine(id):
+	case isPredefined(id):
 		return id, ""
 	}
 	return "", fmt.Sprintf("its network %s does not exist any more", id)
 }
 
-// ofEngine reports whether a network is one of the engine's predefined networks.
-func ofEngine(name string) bool { return spec.Predefined[name] }
+// isPredefined reports whether a network is one of the engine's predefined networks.
+func isPredefined(name string) bool { return spec.Predefined[name] }
 
 // constraint translates node IDs in a placement constraint. It returns why the service cannot move if the new cluster lacks the
 // required node or role.

@@ -12,7 +12,7 @@ import (
 func TestWildcard(t *testing.T) {
 	names := certificatestest.NewDNS(t)
 	n := newNode(t.TempDir())
-	close(n.turn)
+	close(n.orderLock)
 	p := n.provider(t)
 	a := certificatestest.Start(t, names, 1, 1) // nothing listens on port 1
 	secret := func(key string) *DNS {

@@ -29,8 +29,8 @@ const (
 	rootLife = 10 * 365 * 24 * time.Hour
 	// leafLife is short, since certificates are not revoked. They are renewed after two thirds of it.
 	leafLife = 30 * 24 * time.Hour
-	// clockError backdates certificates, for clients whose clocks are behind.
-	clockError = time.Hour
+	// backdate is how long before its creation a certificate is valid, for clients whose clocks are behind.
+	backdate = time.Hour
 )
 
 // IssuerKey implements certmagic.Issuer.
@@ -93,7 +93,7 @@ func newRoot() ([]byte, error) {
 
 // template returns a certificate that is valid from now on. Its serial number is random.
 func template(name string, life time.Duration) *x509.Certificate {
-	return &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-clockError), NotAfter: time.Now().Add(life)}
+	return &x509.Certificate{Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-backdate), NotAfter: time.Now().Add(life)}
 }
 
 // rootPEM returns the certificate that clients have to trust, or "" if there is none yet.

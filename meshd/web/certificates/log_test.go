@@ -13,7 +13,7 @@ import (
 )
 
 // The log is kept in memory, and any untrusted client can send a fake ACME challenge.
-func TestStrangersDoNotFillTheLog(t *testing.T) {
+func TestUntrustedClientsDoNotFillTheLog(t *testing.T) {
 	var log bytes.Buffer
 	p, err := New(newNode(t.TempDir()), slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 // node is the storage of a node. All nodes of a cluster have the same directory.
 type node struct {
 	certmagic.FileStorage
-	turn    chan struct{} // closed when this node gets the order lock
-	changes chan []string
+	orderLock chan struct{} // closed when this node gets the order lock
+	changes   chan []string
 }
 
 // newNode returns a node that does not hold the order lock.
@@ -27,7 +27,7 @@ func newNode(dir string) *node {
 
 func (n *node) Lead(ctx context.Context, _ string, work func(context.Context)) {
 	select {
-	case <-n.turn:
+	case <-n.orderLock:
 		work(ctx)
 	case <-ctx.Done():
 	}

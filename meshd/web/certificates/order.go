@@ -16,8 +16,8 @@ const (
 	maxOrders = 1000
 	// storageRetry is the retry delay after a storage error, which happens while meshd restarts.
 	storageRetry = 2 * time.Second
-	// lookAgain is how often a node polls the storage while it waits for a certificate. A change notification usually arrives first.
-	lookAgain = 5 * time.Second
+	// pollInterval is how often a node polls the storage while it waits for a certificate. A change notification usually arrives first.
+	pollInterval = 5 * time.Second
 )
 
 // retryPauses returns the backoff schedule for failed orders. The last delay repeats. Let's Encrypt allows five failures per name
@@ -47,7 +47,7 @@ func (p *Provider) obtain(ctx context.Context, n *name) {
 
 // load loads the certificate for a name from the storage and evicts the previous one from the cache.
 func (p *Provider) load(ctx context.Context, n *name) error {
-	cert, err := n.way.renew.CacheManagedCertificate(ctx, n.text)
+	cert, err := n.issuance.renew.CacheManagedCertificate(ctx, n.text)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (p *Provider) order(ctx context.Context, n *name) {
 	if f := p.loadFailure(ctx, n.text); f != nil {
 		n.failure.Store(f)
 		if pause := time.Until(p.next(f)); pause > 0 {
-			wait(ctx, n.stored, min(pause, lookAgain))
+			wait(ctx, n.stored, min(pause, pollInterval))
 			return
 		}
 		count = f.Count
@@ -84,7 +84,7 @@ func (p *Provider) order(ctx context.Context, n *name) {
 	case <-ctx.Done():
 		return
 	}
-	err := n.way.order.RenewCertAsync(context.WithValue(ctx, failuresKey{}, &count), n.text, false) // orders it if there is none
+	err := n.issuance.order.RenewCertAsync(context.WithValue(ctx, failuresKey{}, &count), n.text, false) // orders it if there is none
 	if ctx.Err() == nil && !errors.Is(err, errOtherNode) {
 		p.report(ctx, n, err)
 	}
@@ -114,7 +114,7 @@ func (p *Provider) event(ctx context.Context, event string, data map[string]any)
 	text, _ := data["identifier"].(string)
 	n := p.state.Load().names[text]
 	if event == "cert_obtaining" {
-		if n == nil || !p.isTurn() {
+		if n == nil || !p.holdsOrderLock() {
 			return certmagic.ErrNoRetry{Err: errOtherNode}
 		}
 		return nil

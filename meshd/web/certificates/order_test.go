@@ -58,7 +58,7 @@ func TestOneNodeOrders(t *testing.T) {
 		t.Error("a certificate was ordered while another node does that")
 	}
 
-	close(n.turn)
+	close(n.orderLock)
 	until(t, "this node orders, and stores why it fails", func() bool {
 		f := p.loadFailure(t.Context(), "bad.test")
 		return orders.Load() > 0 && f != nil && f.Count > 0 && strings.HasPrefix(problemOf(p, "bad.test"), f.Text+"; next attempt at ")
@@ -71,7 +71,7 @@ func TestFailedOrders(t *testing.T) {
 	names.Hide(true)
 	dir := t.TempDir()
 	first := newNode(dir)
-	close(first.turn)
+	close(first.orderLock)
 	p := first.provider(t, time.Millisecond, time.Hour)
 	port := answers(t, p)
 	a := certificatestest.Start(t, names, port, port)
@@ -95,7 +95,7 @@ func TestFailedOrders(t *testing.T) {
 	// The order would succeed now, but the node that takes over must continue the backoff.
 	names.Hide(false)
 	second := newNode(dir)
-	close(second.turn)
+	close(second.orderLock)
 	p = second.provider(t, time.Millisecond, time.Hour)
 	p.Set(want("bad.example", "new.example"))
 	until(t, "another certificate", func() bool { return p.Ready("new.example") })
@@ -105,7 +105,7 @@ func TestFailedOrders(t *testing.T) {
 	p.Stop()
 
 	third := newNode(dir)
-	close(third.turn)
+	close(third.orderLock)
 	p = third.provider(t, time.Millisecond)
 	p.Set(want("bad.example"))
 	until(t, "the certificate after the pause", func() bool { return p.Ready("bad.example") })
@@ -119,7 +119,7 @@ func TestRenewal(t *testing.T) {
 	const host = "shop.test"
 	dir := t.TempDir()
 	renews, follows := newNode(dir), newNode(dir)
-	close(renews.turn)
+	close(renews.orderLock)
 	want := Want{ACME: web.ACME{Directory: web.Internal}, Order: map[string]*DNS{host: nil}}
 	a, b := renews.provider(t), follows.provider(t)
 	a.Set(want)

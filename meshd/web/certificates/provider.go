@@ -36,9 +36,9 @@ type Provider struct {
 	fallback tls.Certificate // self-signed
 	slots    chan struct{}   // limits concurrent orders
 	pauses   []time.Duration // backoff schedule for failed orders
-	// turn is closed while this node holds the order lock. It is nil if the storage is not shared.
-	turn atomic.Pointer[chan struct{}]
-	stop context.CancelFunc
+	// orderLock is closed while this node holds the order lock. It is nil if the storage is not shared.
+	orderLock atomic.Pointer[chan struct{}]
+	stop      context.CancelFunc
 
 	mu    sync.Mutex // held while state changes
 	state atomic.Pointer[state]
@@ -59,18 +59,18 @@ type Want struct {
 // state is a Want together with its issuers and orders. It is immutable.
 type state struct {
 	Want
-	ways  map[*DNS]*way
+	ways  map[*DNS]*issuance
 	names map[string]*name
 }
 
 // name is a host name or wildcard for which a certificate is ordered and renewed.
 type name struct {
-	text    string
-	way     *way
-	cancel  context.CancelFunc
-	ready   atomic.Bool
-	stored  chan struct{} // signaled when any node stores a file for this name
-	failure atomic.Pointer[failure]
+	text     string
+	issuance *issuance
+	cancel   context.CancelFunc
+	ready    atomic.Bool
+	stored   chan struct{} // signaled when any node stores a file for this name
+	failure  atomic.Pointer[failure]
 }
 
 // New returns a Provider without certificates.
@@ -94,7 +94,7 @@ func New(storage certmagic.Storage, logger *slog.Logger) (*Provider, error) {
 func (p *Provider) Set(w Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	before, next := p.state.Load(), &state{Want: w, ways: map[*DNS]*way{}, names: map[string]*name{}}
+	before, next := p.state.Load(), &state{Want: w, ways: map[*DNS]*issuance{}, names: map[string]*name{}}
 	if w.ACME.Directory == web.Off {
 		next.Order = nil
 	}
@@ -102,10 +102,10 @@ func (p *Provider) Set(w Want) {
 	var orders []func()
 	for text, dns := range next.Order {
 		n := before.names[text]
-		if n == nil || n.way != next.ways[dns] {
+		if n == nil || n.issuance != next.ways[dns] {
 			ready := n != nil && n.ready.Load() // keep serving the old certificate until there is a new one
 			ctx, cancel := context.WithCancel(context.Background())
-			n = &name{text: text, way: next.ways[dns], cancel: cancel, stored: make(chan struct{}, 1)}
+			n = &name{text: text, issuance: next.ways[dns], cancel: cancel, stored: make(chan struct{}, 1)}
 			n.ready.Store(ready)
 			orders = append(orders, func() { p.obtain(ctx, n) })
 		}

@@ -36,12 +36,12 @@ const (
 
 // share starts goroutines that compete for the order lock and follow changes to the storage, until ctx is done.
 func (p *Provider) share(ctx context.Context, s sharedStorage) {
-	p.turn.Store(new(make(chan struct{})))
+	p.orderLock.Store(new(make(chan struct{})))
 	go s.Lead(ctx, orderLock, func(ctx context.Context) {
 		p.logger.Info("this node orders the certificates")
-		close(*p.turn.Load())
+		close(*p.orderLock.Load())
 		p.clean(ctx)
-		p.turn.Store(new(make(chan struct{})))
+		p.orderLock.Store(new(make(chan struct{})))
 	})
 	go func() {
 		for {
@@ -55,9 +55,9 @@ func (p *Provider) share(ctx context.Context, s sharedStorage) {
 	}()
 }
 
-// isTurn reports whether this node orders the certificates.
-func (p *Provider) isTurn() bool {
-	turn := p.turn.Load()
+// holdsOrderLock reports whether this node orders the certificates.
+func (p *Provider) holdsOrderLock() bool {
+	turn := p.orderLock.Load()
 	if turn == nil {
 		return true // no other node uses the storage
 	}
@@ -71,17 +71,17 @@ func (p *Provider) isTurn() bool {
 
 // awaitTurn waits until this node may order a certificate (true), or until another node may have stored it (false).
 func (p *Provider) awaitTurn(ctx context.Context, n *name) (order bool) {
-	if p.isTurn() {
+	if p.holdsOrderLock() {
 		return true
 	}
 	if f := p.loadFailure(ctx, n.text); f != nil {
 		n.failure.Store(f)
 	}
 	select {
-	case <-*p.turn.Load():
+	case <-*p.orderLock.Load():
 		return true
 	case <-n.stored:
-	case <-time.After(lookAgain):
+	case <-time.After(pollInterval):
 	case <-ctx.Done():
 	}
 	return false

@@ -29,7 +29,7 @@ func (in *input) request() (*http.Request, []byte) {
 	}
 	r, err := http.ReadRequest(in.buffer)
 	// The header must end where expected: net/http also accepts a bare \n as the empty line.
-	if err != nil || len(read)-in.buffer.Buffered() != head || !ordinary(r) {
+	if err != nil || len(read)-in.buffer.Buffered() != head || !fitsFastPath(r) {
 		return nil, read
 	}
 	if r.ContentLength > 0 {
@@ -44,9 +44,9 @@ func (in *input) request() (*http.Request, []byte) {
 	return r, nil
 }
 
-// ordinary reports whether a request is valid and suitable for the fast path. It adds the checks that net/http's server makes but
+// fitsFastPath reports whether a request is valid and suitable for the fast path. It adds the checks that net/http's server makes but
 // http.ReadRequest does not.
-func ordinary(r *http.Request) bool {
+func fitsFastPath(r *http.Request) bool {
 	if r.ProtoMajor != 1 || r.ProtoMinor != 1 || r.ContentLength < 0 || !strings.HasPrefix(r.RequestURI, "/") || r.Method == http.MethodConnect ||
 		r.Host == "" || !httpguts.ValidHostHeader(r.Host) {
 		return false

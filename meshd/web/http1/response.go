@@ -12,8 +12,8 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// shortAnswer is how much of a body without a Content-Length is buffered, so that the length can be set if the body ends there.
-const shortAnswer = 2 << 10
+// maxBufferedBody is how much of a body without a Content-Length is buffered, so that the length can be set if the body ends there.
+const maxBufferedBody = 2 << 10
 
 // response is the http.ResponseWriter of the fast path.
 type response struct {
@@ -40,8 +40,8 @@ func (w *response) Header() http.Header { return w.header }
 // framing lists the headers that delimit the body. complete writes them.
 var framing = map[string]bool{"Content-Length": true, "Transfer-Encoding": true, "Connection": true}
 
-// unchanged lists the headers that are omitted from a 304 Not Modified response.
-var unchanged = map[string]bool{"Content-Length": true, "Transfer-Encoding": true, "Connection": true, "Content-Type": true}
+// omittedOn304 lists the headers that are omitted from a 304 Not Modified response.
+var omittedOn304 = map[string]bool{"Content-Length": true, "Transfer-Encoding": true, "Connection": true, "Content-Type": true}
 
 // WriteHeader implements http.ResponseWriter.
 func (w *response) WriteHeader(status int) {
@@ -50,7 +50,7 @@ func (w *response) WriteHeader(status int) {
 	}
 	w.out.status(status)
 	if status == http.StatusNotModified {
-		_ = w.header.WriteSubset(&w.out, unchanged)
+		_ = w.header.WriteSubset(&w.out, omittedOn304)
 	} else {
 		_ = w.header.WriteSubset(&w.out, framing)
 	}
@@ -140,7 +140,7 @@ func (w *response) Write(data []byte) (int, error) {
 	if w.length >= 0 && w.written > w.length {
 		return 0, http.ErrContentLength
 	}
-	if w.head >= 0 && w.length < 0 && w.written <= shortAnswer {
+	if w.head >= 0 && w.length < 0 && w.written <= maxBufferedBody {
 		return w.out.Write(data)
 	}
 	w.complete(data, false)

@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// answerTime limits the wait for the proxy to apply a new state. Until then, the node acknowledges no service change.
-	answerTime = 5 * time.Second
+	// requestTimeout limits the wait for the proxy to apply a new state. Until then, the node acknowledges no service change.
+	requestTimeout = 5 * time.Second
 	// startTime limits the wait for a new proxy to start.
 	startTime = 30 * time.Second
 	// restartPause is the delay between the exit of a proxy and its restart.
@@ -77,7 +77,7 @@ func (p *Proxy) socket() string { return filepath.Join(p.cfg.Dir, "http.sock") }
 // Set sends the desired state to the proxy. When it returns, no new request goes to a task that is draining or gone. If no proxy
 // is running, Set starts one in the background and returns nil, since no requests reach tasks in that case.
 func (p *Proxy) Set(s web.State) error {
-	ctx, cancel := context.WithTimeout(context.Background(), answerTime)
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	body, err := json.Marshal(s)
 	if err != nil {

@@ -162,11 +162,11 @@ func (b *clientBody) Close() error {
 	return nil
 }
 
-// movedSize is the minimum length of a body that is spliced in the kernel instead of being copied through this process.
-const movedSize = 64 << 10
+// minSpliceSize is the minimum length of a body that is spliced in the kernel instead of being copied through this process.
+const minSpliceSize = 64 << 10
 
-// moveTo splices a body of known length to the client.
-func (b *clientBody) moveTo(to io.ReaderFrom, length int64) (int64, error) {
+// spliceTo splices a body of known length to the client.
+func (b *clientBody) spliceTo(to io.ReaderFrom, length int64) (int64, error) {
 	b.conn.watch()
 	n, err := to.ReadFrom(io.LimitReader(b.ReadCloser, int64(b.conn.r.Buffered()))) // the part that arrived with the header
 	if err != nil {

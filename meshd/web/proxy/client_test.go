@@ -88,7 +88,7 @@ func TestAnswersOfTasks(t *testing.T) {
 		"until the end":    {"GET", "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", "ok", 200, 3},
 		"more than asked":  {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nokHTTP/1.1 200 OK\r\n\r\n", "ok", 200, 3},
 		"wanted to go on":  {"GET", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n", "", 0, 3},
-		"too many headers": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxAnswerHeader) + "\r\n\r\n", "", 0, 3},
+		"too many headers": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxResponseHeader) + "\r\n\r\n", "", 0, 3},
 	} {
 		b, conns := rawTask(t, func(*http.Request) string { return c.answer })
 		for range 3 {
@@ -154,7 +154,7 @@ func TestCancelledRequest(t *testing.T) {
 	if _, err := b.send(req, messageOf(req)); err != context.Canceled || time.Since(start) > deadline {
 		t.Error(err)
 	}
-	if b.active.Load() != 0 || b.unanswered.Load() != 0 {
+	if b.active.Load() != 0 || b.awaitingHeader.Load() != 0 {
 		t.Error("the request still counts")
 	}
 }

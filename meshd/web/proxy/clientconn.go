@@ -123,7 +123,7 @@ func (c *clientConn) exchange(r *http.Request, m *message) (*http.Response, erro
 	if _, err := c.Write(m.text); err != nil {
 		return nil, errors.Join(errStale, err)
 	}
-	c.left.N = maxAnswerHeader
+	c.left.N = maxResponseHeader
 	runtime.Gosched() // under load, the response arrives while other goroutines run, and one system call is enough to read it
 	if _, err := c.r.Peek(1); err != nil {
 		if errors.Is(err, os.ErrDeadlineExceeded) {

@@ -45,7 +45,7 @@ func (c *clients) track(conn net.Conn, state http.ConnState) {
 // clientOf returns the address that a connection is counted against. It returns the zero Addr for trusted proxies, whose
 // connections carry many clients.
 func clientOf(conn net.Conn) netip.Addr {
-	if isFront(conn) {
+	if isTrustedProxy(conn) {
 		return netip.Addr{}
 	}
 	return address(conn.RemoteAddr())
@@ -88,7 +88,7 @@ func (c *clients) connect(client netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.all++
-	return count(c.open, client, 1) <= most(client, maxConnections)
+	return count(c.open, client, 1) <= limitFor(client, maxConnections)
 }
 
 func (c *clients) disconnect(client netip.Addr) {
@@ -102,7 +102,7 @@ func (c *clients) disconnect(client netip.Addr) {
 func (c *clients) begin(client netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return count(c.streams, client, 1) <= most(client, maxRequests)
+	return count(c.streams, client, 1) <= limitFor(client, maxRequests)
 }
 
 func (c *clients) end(client netip.Addr) {
@@ -121,9 +121,9 @@ func count(by map[netip.Addr]int, client netip.Addr, n int) int {
 	return now
 }
 
-// most returns the limit on connections or requests for an address. Private addresses belong to other proxies and to containers,
+// limitFor returns the limit on connections or requests for an address. Private addresses belong to other proxies and to containers,
 // so they may use up to a quarter of the machine's memory.
-func most(client netip.Addr, public int) int {
+func limitFor(client netip.Addr, public int) int {
 	switch {
 	case !client.IsValid(), client.IsLoopback():
 		return int(^uint(0) >> 1)

@@ -58,7 +58,7 @@ func (x *exchange) rewrite(pr *httputil.ProxyRequest) {
 	out, h := pr.Out, pr.Out.Header
 	out.URL.Scheme, out.URL.Host, out.URL.RawQuery = "http", "task", pr.In.URL.RawQuery
 	for name := range h {
-		if spoofed(name) {
+		if isForwardingHeader(name) {
 			delete(h, name)
 		}
 	}
@@ -84,9 +84,9 @@ func (x *exchange) origin() []route.Header {
 	return append(all, route.Header{Name: "Forwarded", Value: "for=" + client + `;host="` + host + `";proto=` + proto})
 }
 
-// spoofed reports whether name is a forwarding header, which clients must not be able to set. It treats _ as -, because CGI and
+// isForwardingHeader reports whether name is a forwarding header, which clients must not be able to set. It treats _ as -, because CGI and
 // its successors do not distinguish them.
-func spoofed(name string) bool {
+func isForwardingHeader(name string) bool {
 	if strings.IndexByte(name, '_') >= 0 {
 		name = http.CanonicalHeaderKey(strings.ReplaceAll(name, "_", "-"))
 	}
@@ -181,7 +181,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		if r.Context().Err() != nil || timedOut(err) {
 			return nil, err
 		}
-		b.doubt()
+		b.markFailed()
 		if !errors.Is(err, errDial) {
 			if broken++; !safe || broken == maxTries {
 				return nil, err

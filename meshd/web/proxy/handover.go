@@ -37,8 +37,8 @@ const (
 	loadTime = 10 * time.Second
 )
 
-// inheritance is what the new process receives along with the sockets.
-type inheritance struct {
+// handoverState is what the new process receives along with the sockets.
+type handoverState struct {
 	PID      int
 	Bindings []binding // in the order of the sockets
 	Secure   []string  // the host names for which there is a certificate
@@ -92,7 +92,7 @@ func (p *Proxy) handOver(to *net.UnixConn) error {
 	if err := to.SetDeadline(time.Now().Add(handoverTime)); err != nil {
 		return err
 	}
-	out := inheritance{PID: os.Getpid(), Secure: p.certs.Ordered(), State: p.view.Load().state}
+	out := handoverState{PID: os.Getpid(), Secure: p.certs.Ordered(), State: p.view.Load().state}
 	var fds []int
 	for b, l := range p.listeners {
 		if l.tcp == nil {
@@ -151,7 +151,7 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	if !found || !bytes.HasPrefix(head, []byte("HTTP/1.1 101 ")) {
 		return nil, fmt.Errorf("it answers %q", head)
 	}
-	var in inheritance
+	var in handoverState
 	if err := json.NewDecoder(io.MultiReader(bytes.NewReader(rest), conn)).Decode(&in); err != nil {
 		return nil, err
 	}

@@ -102,6 +102,6 @@ func (h *health) ask(ctx context.Context, b *backend) bool {
 		return false
 	}
 	defer res.Body.Close()
-	_, _ = io.CopyN(io.Discard, res.Body, maxAnswerHeader) // so that the connection can be used again
+	_, _ = io.CopyN(io.Discard, res.Body, maxResponseHeader) // so that the connection can be used again
 	return res.StatusCode < http.StatusBadRequest
 }

@@ -15,8 +15,8 @@ const (
 	streamTime = 2 * stallTime
 	// maxHeader is the maximum size of a request's headers. A single cookie may be 4 KiB.
 	maxHeader = 64 << 10
-	// maxAnswerHeader is the maximum size of a task's response headers.
-	maxAnswerHeader = 256 << 10
+	// maxResponseHeader is the maximum size of a task's response headers.
+	maxResponseHeader = 256 << 10
 	// maxStreams limits concurrent requests on one HTTP/2 or HTTP/3 connection.
 	maxStreams = 250
 	// maxFrame is the maximum size of an HTTP/2 frame. The server allocates a whole frame even if the client sends only part of it.

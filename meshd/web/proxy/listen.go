@@ -70,7 +70,7 @@ func (p *Proxy) listen(s web.State) {
 // open opens the sockets of l that are not open yet.
 func (p *Proxy) open(b binding, l *listener) {
 	if l.tcp == nil {
-		cfg := net.ListenConfig{Control: patience}
+		cfg := net.ListenConfig{Control: setUserTimeout}
 		opened, err := cfg.Listen(context.Background(), "tcp", b.Address)
 		if err != nil {
 			if l.err == nil {
@@ -107,9 +107,9 @@ func (p *Proxy) openQUIC(l *listener) error {
 // serve accepts connections until l is closed.
 func (p *Proxy) serve(b binding, l *net.TCPListener) {
 	if b.TLS {
-		go p.secure.ServeTLS(frontListener{l, p, true})
+		go p.secure.ServeTLS(proxyProtocolListener{l, p, true})
 	} else {
-		go p.plain.Serve(frontListener{l, p, false})
+		go p.plain.Serve(proxyProtocolListener{l, p, false})
 	}
 }
 
@@ -130,9 +130,9 @@ func (l *listener) close() {
 	}
 }
 
-// patience sets TCP_USER_TIMEOUT, so that the kernel closes connections whose client stops reading. Accepted connections inherit
+// setUserTimeout sets TCP_USER_TIMEOUT, so that the kernel closes connections whose client stops reading. Accepted connections inherit
 // the option.
-func patience(_, _ string, c syscall.RawConn) error {
+func setUserTimeout(_, _ string, c syscall.RawConn) error {
 	var err error
 	cerr := c.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stallTime/time.Millisecond))

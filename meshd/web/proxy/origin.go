@@ -16,28 +16,28 @@ import (
 // balancers and proxies in front of the nodes report their client in a PROXY protocol header or in X-Forwarded-For. Only those in
 // State.Proxies are trusted.
 
-// knows reports whether a is the address of a trusted proxy.
-func (v *view) knows(a netip.Addr) bool {
+// trusts reports whether a is the address of a trusted proxy.
+func (v *view) trusts(a netip.Addr) bool {
 	return len(v.state.Proxies) > 0 && slices.ContainsFunc(v.state.Proxies, func(p netip.Prefix) bool { return p.Contains(a) })
 }
 
-// frontListener reads the PROXY protocol header that trusted proxies may send at the start of a connection.
-type frontListener struct {
+// proxyProtocolListener reads the PROXY protocol header that trusted proxies may send at the start of a connection.
+type proxyProtocolListener struct {
 	*net.TCPListener
 	proxy *Proxy
 	tls   bool
 }
 
 // Accept implements net.Listener. It does not wait for the header, which is read on first use of the connection.
-func (l frontListener) Accept() (net.Conn, error) {
+func (l proxyProtocolListener) Accept() (net.Conn, error) {
 	conn, err := l.TCPListener.Accept()
 	if err != nil {
 		return nil, err
 	}
 	if l.tls {
-		conn = &joinedConn{Conn: conn}
+		conn = &coalescingConn{Conn: conn}
 	}
-	if v := l.proxy.view.Load(); len(v.state.Proxies) == 0 || !v.knows(address(conn.RemoteAddr())) {
+	if v := l.proxy.view.Load(); len(v.state.Proxies) == 0 || !v.trusts(address(conn.RemoteAddr())) {
 		return conn, nil
 	}
 	return proxyproto.NewConn(conn, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(headerTime)), nil
@@ -52,8 +52,8 @@ func parsePort(text string) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }
 
-// isFront reports whether a connection comes from a trusted proxy. RemoteAddr of such a connection blocks until the header arrives.
-func isFront(conn net.Conn) bool {
+// isTrustedProxy reports whether a connection comes from a trusted proxy. RemoteAddr of such a connection blocks until the header arrives.
+func isTrustedProxy(conn net.Conn) bool {
 	for {
 		switch c := conn.(type) {
 		case *proxyproto.Conn:
@@ -70,7 +70,7 @@ func isFront(conn net.Conn) bool {
 func (x *exchange) findOrigin() {
 	r := x.request
 	x.secure = r.TLS != nil
-	if x.client = parsePort(r.RemoteAddr).Addr(); !x.view.knows(x.client) {
+	if x.client = parsePort(r.RemoteAddr).Addr(); !x.view.trusts(x.client) {
 		return
 	}
 	if proto := r.Header.Get("X-Forwarded-Proto"); proto != "" {
@@ -83,7 +83,7 @@ func (x *exchange) findOrigin() {
 		if err != nil {
 			return
 		}
-		if x.client = a.Unmap().WithZone(""); !x.view.knows(x.client) {
+		if x.client = a.Unmap().WithZone(""); !x.view.trusts(x.client) {
 			return
 		}
 	}
@@ -99,9 +99,9 @@ func (x *exchange) withOrigin(ctx context.Context) context.Context {
 	return context.WithValue(ctx, originKey{}, proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(from), net.TCPAddrFromAddrPort(to)))
 }
 
-// announce sends the PROXY protocol header on a new connection to a task. If there is no client, as for health checks, the header
+// sendProxyHeader sends the PROXY protocol header on a new connection to a task. If there is no client, as for health checks, the header
 // carries no addresses.
-func announce(ctx context.Context, conn net.Conn) error {
+func sendProxyHeader(ctx context.Context, conn net.Conn) error {
 	header, ok := ctx.Value(originKey{}).(*proxyproto.Header)
 	if !ok {
 		header = proxyproto.HeaderProxyFromAddrs(2, nil, nil)

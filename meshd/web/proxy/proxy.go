@@ -81,7 +81,7 @@ func newProxy(cfg Config) (*Proxy, error) {
 	p.view.Store(newView(web.State{}, nil))
 
 	encryption := &tls.Config{
-		GetCertificate: p.certs.Get, GetConfigForClient: joinAnswers, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1", acmez.ACMETLS1Protocol},
+		GetCertificate: p.certs.Get, GetConfigForClient: enableCoalescing, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1", acmez.ACMETLS1Protocol},
 		// Omit P-384 and P-521: some clients would choose them, which doubles the CPU time of a handshake.
 		CurvePreferences: []tls.CurveID{tls.X25519MLKEM768, tls.X25519, tls.CurveP256},
 	}

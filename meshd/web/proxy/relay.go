@@ -32,7 +32,7 @@ func (x *exchange) simple() bool {
 // relay forwards a request on the fast path and writes the response to the client.
 func (x *exchange) relay() {
 	buffer := buffers{}.Get()
-	x.message = &message{text: x.appendMessage(buffer[:0]), early: x.hint}
+	x.message = &message{text: x.appendMessage(buffer[:0]), early: x.forward1xx}
 	res, err := x.RoundTrip(x.request)
 	buffers{}.Put(buffer)
 	x.message = nil
@@ -76,8 +76,8 @@ func (x *exchange) relay() {
 // copyBody copies a response body to the client. A body of unknown length is flushed as it arrives.
 func (x *exchange) copyBody(res *http.Response) error {
 	from, direct := res.Body.(*clientBody)
-	if to, ok := x.ResponseWriter.(io.ReaderFrom); ok && direct && x.request.TLS == nil && res.ContentLength >= movedSize {
-		n, err := from.moveTo(to, res.ContentLength)
+	if to, ok := x.ResponseWriter.(io.ReaderFrom); ok && direct && x.request.TLS == nil && res.ContentLength >= minSpliceSize {
+		n, err := from.spliceTo(to, res.ContentLength)
 		x.written += n
 		return err
 	}
@@ -110,8 +110,8 @@ func (x *exchange) copyBody(res *http.Response) error {
 	}
 }
 
-// hint forwards a 1xx response to the client.
-func (x *exchange) hint(status int, early http.Header) {
+// forward1xx forwards a 1xx response to the client.
+func (x *exchange) forward1xx(status int, early http.Header) {
 	h := x.Header()
 	final := maps.Clone(h)
 	maps.Copy(h, early)
@@ -135,7 +135,7 @@ func (x *exchange) appendMessage(b []byte) []byte {
 	}
 	hops := r.Header["Connection"]
 	for name, values := range r.Header {
-		if hop(name) || spoofed(name) || name == "Host" || name == "Content-Length" || len(hops) > 0 && httpguts.HeaderValuesContainsToken(hops, name) {
+		if hop(name) || isForwardingHeader(name) || name == "Host" || name == "Content-Length" || len(hops) > 0 && httpguts.HeaderValuesContainsToken(hops, name) {
 			continue
 		}
 		for _, value := range values {

@@ -87,7 +87,7 @@ func (x *exchange) route() {
 	if whole, ok := r.Body.(*http1.Body); ok {
 		x.body = whole.Bytes
 	} else if r.ContentLength != 0 {
-		r.Body = &patientBody{ReadCloser: r.Body, control: http.NewResponseController(x.ResponseWriter)}
+		r.Body = &stallTimeoutBody{ReadCloser: r.Body, control: http.NewResponseController(x.ResponseWriter)}
 	}
 	if r.ProtoMajor == 3 && r.ContentLength < 0 && safeMethod(r.Method) {
 		probeBody(r)
@@ -231,14 +231,14 @@ func probeBody(r *http.Request) {
 	}{io.MultiReader(bytes.NewReader(first[:n]), r.Body), r.Body}
 }
 
-// patientBody is a request body whose reads time out after stallTime.
-type patientBody struct {
+// stallTimeoutBody is a request body whose reads time out after stallTime.
+type stallTimeoutBody struct {
 	io.ReadCloser
 	control *http.ResponseController
 }
 
 // Read implements io.Reader.
-func (b *patientBody) Read(into []byte) (int, error) {
+func (b *stallTimeoutBody) Read(into []byte) (int, error) {
 	_ = b.control.SetReadDeadline(time.Now().Add(stallTime))
 	n, err := b.ReadCloser.Read(into)
 	if err != nil {

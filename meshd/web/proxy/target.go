@@ -49,13 +49,13 @@ const attempts = 8
 func (t *target) pick(cookie string, tried []*backend) *backend {
 	if cookie != "" {
 		for _, b := range t.backends {
-			if b.cookie == cookie && !slices.Contains(tried, b.backend) && t.well(b.backend) && b.enter() {
+			if b.cookie == cookie && !slices.Contains(tried, b.backend) && t.isHealthy(b.backend) && b.enter() {
 				return b.backend
 			}
 		}
 	}
 	now := time.Now().UnixNano()
-	good := func(b *backend) bool { return b.suspect.Load() < now && t.well(b) }
+	good := func(b *backend) bool { return b.suspect.Load() < now && t.isHealthy(b) }
 	untried := func(b *backend) bool { return !b.closed.Load() && !slices.Contains(tried, b) }
 	for {
 		one, other := t.sample(tried, good), t.sample(tried, good)
@@ -65,7 +65,7 @@ func (t *target) pick(cookie string, tried []*backend) *backend {
 		}
 		if best.backend == nil {
 			// Every task is suspect or unhealthy. One that fails its health check is still better than none.
-			if best = t.any(func(b *backend) bool { return untried(b) && t.well(b) }); best.backend == nil {
+			if best = t.any(func(b *backend) bool { return untried(b) && t.isHealthy(b) }); best.backend == nil {
 				best = t.any(untried)
 			}
 		}
@@ -105,8 +105,8 @@ func (t *target) any(use func(*backend) bool) weighted {
 	return chosen
 }
 
-// well reports whether a task passes its health check.
-func (t *target) well(b *backend) bool { return t.health == nil || t.health.passes(b) }
+// isHealthy reports whether a task passes its health check.
+func (t *target) isHealthy(b *backend) bool { return t.health == nil || t.health.passes(b) }
 
 // available reports whether the target has a task for new requests.
 func (t *target) available() bool {

@@ -45,8 +45,8 @@ type backend struct {
 	client    *client // for the fast path, or nil
 
 	// A request increments unanswered before it checks closed, so every request admitted before closed was set is counted.
-	closed     atomic.Bool
-	unanswered atomic.Int64 // requests that are waiting for a response header
+	closed         atomic.Bool
+	awaitingHeader atomic.Int64 // requests that are waiting for a response header
 
 	active  atomic.Int64 // requests in flight
 	suspect atomic.Int64 // the Unix time in nanoseconds until which other tasks are preferred
@@ -61,7 +61,7 @@ func newBackend(d backendKey, name string) *backend {
 		IdleConnTimeout:        reuseTime,
 		DisableCompression:     true, // pass on the client's Accept-Encoding unchanged
 		ExpectContinueTimeout:  time.Second,
-		MaxResponseHeaderBytes: maxAnswerHeader,
+		MaxResponseHeaderBytes: maxResponseHeader,
 		ResponseHeaderTimeout:  d.timeout,
 	}
 	switch d.protocol {
@@ -85,7 +85,7 @@ func (b *backend) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
 	if b.protocol == route.Proxy {
-		if err := announce(ctx, conn); err != nil {
+		if err := sendProxyHeader(ctx, conn); err != nil {
 			conn.Close()
 			return nil, fmt.Errorf("%w: %w", errDial, err)
 		}
@@ -95,9 +95,9 @@ func (b *backend) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 
 // enter admits a request unless the backend is closed. If it returns true, the caller must call send.
 func (b *backend) enter() bool {
-	b.unanswered.Add(1)
+	b.awaitingHeader.Add(1)
 	if b.closed.Load() {
-		b.unanswered.Add(-1)
+		b.awaitingHeader.Add(-1)
 		return false
 	}
 	return true
@@ -109,7 +109,7 @@ func (b *backend) enter() bool {
 func (b *backend) settle(ctx context.Context) {
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for b.unanswered.Load() > 0 && ctx.Err() == nil {
+	for b.awaitingHeader.Load() > 0 && ctx.Err() == nil {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -121,8 +121,8 @@ func (b *backend) settle(ctx context.Context) {
 	}
 }
 
-// doubt records a failure, so that requests prefer other backends for suspectTime.
-func (b *backend) doubt() {
+// markFailed records a failure, so that requests prefer other backends for suspectTime.
+func (b *backend) markFailed() {
 	now := time.Now()
 	b.suspect.Store(now.Add(suspectTime).UnixNano())
 	b.failing.CompareAndSwap(0, now.UnixNano())
@@ -139,7 +139,7 @@ func (b *backend) send(r *http.Request, m *message) (*http.Response, error) {
 	} else {
 		res, err = b.transport.RoundTrip(r)
 	}
-	b.unanswered.Add(-1)
+	b.awaitingHeader.Add(-1)
 	if err != nil {
 		b.active.Add(-1)
 		return nil, err

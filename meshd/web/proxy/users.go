@@ -62,7 +62,7 @@ var errLogins = errors.New("too many wrong passwords; wait a minute")
 // check reports whether a user name and password are valid.
 func (u *users) check(ctx context.Context, client netip.Addr, name, password string) (bool, error) {
 	sum := sha256.Sum256([]byte(password))
-	if u.knows(name, sum) {
+	if u.trusts(name, sum) {
 		return true, nil
 	}
 	select {
@@ -72,7 +72,7 @@ func (u *users) check(ctx context.Context, client netip.Addr, name, password str
 		return false, ctx.Err()
 	}
 	// Check the cache and the limit after waiting for a slot, because a client may send any number of passwords concurrently.
-	if u.knows(name, sum) {
+	if u.trusts(name, sum) {
 		return true, nil
 	}
 	if u.logins.count(client, time.Now(), false) > 0 {
@@ -94,7 +94,7 @@ func (u *users) check(ctx context.Context, client netip.Addr, name, password str
 	return true, nil
 }
 
-func (u *users) knows(name string, password [sha256.Size]byte) bool {
+func (u *users) trusts(name string, password [sha256.Size]byte) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	known, ok := u.known[name]

@@ -21,8 +21,8 @@ const (
 	refresh = time.Minute
 	// retry is the pause after a failed request.
 	retry = 2 * time.Second
-	// answerTime is the timeout for fetching the secrets.
-	answerTime = 10 * time.Second
+	// fetchTimeout is the timeout for fetching the secrets.
+	fetchTimeout = 10 * time.Second
 )
 
 // Config configures a Cache.
@@ -38,11 +38,11 @@ type Config struct {
 type Cache struct {
 	cfg Config
 
-	mu      sync.Mutex
-	names   []string // the secrets that services refer to
-	data    map[string][]byte
-	fetched time.Time
-	asking  bool
+	mu       sync.Mutex
+	names    []string // the secrets that services refer to
+	data     map[string][]byte
+	fetched  time.Time
+	fetching bool
 }
 
 // New returns a Cache.
@@ -62,8 +62,8 @@ func (c *Cache) Of(services []web.Service) map[string][]byte {
 		c.names, c.fetched = names, time.Time{}
 		maps.DeleteFunc(c.data, func(name string, _ []byte) bool { return !slices.Contains(names, name) })
 	}
-	if len(names) > 0 && !c.asking && time.Since(c.fetched) > refresh {
-		c.asking = true
+	if len(names) > 0 && !c.fetching && time.Since(c.fetched) > refresh {
+		c.fetching = true
 		go c.fetch()
 	}
 	return maps.Clone(c.data)
@@ -74,7 +74,7 @@ func (c *Cache) fetch() {
 	for {
 		c.mu.Lock()
 		names := c.names
-		c.asking = len(names) > 0
+		c.fetching = len(names) > 0
 		c.mu.Unlock()
 		if len(names) == 0 {
 			return
@@ -89,7 +89,7 @@ func (c *Cache) fetch() {
 		current := slices.Equal(names, c.names)
 		changed := !maps.EqualFunc(data, c.data, bytes.Equal)
 		if current {
-			c.data, c.fetched, c.asking = data, time.Now(), false
+			c.data, c.fetched, c.fetching = data, time.Now(), false
 		}
 		c.mu.Unlock()
 		if current {
@@ -103,7 +103,7 @@ func (c *Cache) fetch() {
 
 // ask requests secrets from a manager, in several parts if they are large.
 func (c *Cache) ask(names []string) (map[string][]byte, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), answerTime)
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	client, manager, err := c.cfg.Connect(ctx)
 	if err != nil {

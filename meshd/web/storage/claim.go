@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	// answerTime is how long a reply may take in addition to LockRequest.Wait.
-	answerTime = 3 * time.Second
+	// requestTimeout is how long a reply may take in addition to LockRequest.Wait.
+	requestTimeout = 3 * time.Second
 	// requestPause is the shortest time between two requests for locks.
 	requestPause = 50 * time.Millisecond
-	// farewell is the timeout for releasing the locks at shutdown.
-	farewell = 2 * time.Second
+	// releaseTimeout is the timeout for releasing the locks at shutdown.
+	releaseTimeout = 2 * time.Second
 )
 
 // claim requests, renews and releases locks until ctx ends.
@@ -54,7 +54,7 @@ func (s *Storage) claim(ctx context.Context) {
 
 // requestLocks sends a request. It is interrupted if the local claims change, so that the leader learns of the change at once.
 func (s *Storage) requestLocks(ctx context.Context, req message.LockRequest) (reply message.LockReply, interrupted bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, req.Wait+answerTime)
+	ctx, cancel := context.WithTimeout(ctx, req.Wait+requestTimeout)
 	defer cancel()
 	done := make(chan struct{})
 	go func() {
@@ -72,7 +72,7 @@ func (s *Storage) requestLocks(ctx context.Context, req message.LockRequest) (re
 }
 
 func (s *Storage) releaseAll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	s.locks.releaseAll()
 	req, released := s.locks.request(time.Now())
@@ -137,7 +137,7 @@ func (l *locks) apply(req message.LockRequest, reply message.LockReply, released
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range released {
-		close(c.told)
+		close(c.releaseAcked)
 	}
 	l.released = slices.Clone(l.released[len(released):])
 	asked, held := map[string]bool{}, map[string]bool{}

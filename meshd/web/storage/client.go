@@ -111,7 +111,7 @@ func (s *Storage) watch(ctx context.Context) {
 			behind = 0
 		}
 		if behind == maxBehind {
-			s.files.distrust()
+			s.files.forceResync()
 		}
 		if time.Since(began) > maxPause {
 			pause = backoff{}

@@ -34,8 +34,8 @@ type claim struct {
 	until time.Time
 	// ended is closed when the lock was lost or released.
 	ended chan struct{}
-	// told is closed when the leader has acknowledged the release.
-	told chan struct{}
+	// releaseAcked is closed when the leader has acknowledged the release.
+	releaseAcked chan struct{}
 }
 
 func newLocks() *locks { return &locks{changed: make(chan struct{}, 1)} }
@@ -50,7 +50,7 @@ func (l *locks) signal() {
 func (l *locks) add(name string, once bool) *claim {
 	c := &claim{
 		name: name, token: rand.Text(), once: once,
-		answered: make(chan struct{}), ended: make(chan struct{}), told: make(chan struct{}),
+		answered: make(chan struct{}), ended: make(chan struct{}), releaseAcked: make(chan struct{}),
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -132,7 +132,7 @@ func (s *Storage) Unlock(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, message.Lease) // by then the lease has expired anyway
 	defer cancel()
 	select {
-	case <-c.told:
+	case <-c.releaseAcked:
 	case <-ctx.Done():
 	}
 	return nil

@@ -38,8 +38,8 @@ func (r *replica) begin() uint64 {
 	return r.since
 }
 
-// distrust makes the next listing contain all values.
-func (r *replica) distrust() {
+// forceResync makes the next listing contain all values.
+func (r *replica) forceResync() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.since = 0

@@ -94,8 +94,8 @@ const (
 	readTimeout, writeTimeout = 30 * time.Second, time.Minute
 	// catchUp limits the wait for a committed change to reach the replica. That usually takes milliseconds.
 	catchUp = 5 * time.Second
-	// spread is the usual upper bound on the time for a change to reach all nodes. Managers learn of a commit within 40 ms.
-	spread = 100 * time.Millisecond
+	// propagationDelay is the usual upper bound on the time for a change to reach all nodes. Managers learn of a commit within 40 ms.
+	propagationDelay = 100 * time.Millisecond
 	// challenges is the name of certmagic's directories for challenge responses.
 	challenges = "challenge_tokens"
 )
@@ -124,7 +124,7 @@ func (s *Storage) Store(ctx context.Context, key string, value []byte) error {
 	err := s.write(ctx, message.WriteRequest{Key: clean(key), Value: value})
 	if err == nil && path.Base(path.Dir(key)) == challenges {
 		select { // the CA may send the challenge to another node immediately
-		case <-time.After(spread):
+		case <-time.After(propagationDelay):
 		case <-ctx.Done():
 		}
 	}

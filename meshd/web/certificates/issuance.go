@@ -9,9 +9,9 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// way is a method of obtaining certificates: a CA and a challenge type. Its configs differ only in how they handle a missing or
+// issuance is a method of obtaining certificates: a CA and a challenge type. Its configs differ only in how they handle a missing or
 // expiring certificate.
-type way struct {
+type issuance struct {
 	order  *certmagic.Config // tries once
 	renew  *certmagic.Config // for the node that renews
 	follow *certmagic.Config // for the other nodes, which load the renewed certificate from the storage
@@ -22,7 +22,7 @@ type way struct {
 // certmagic's built-in minimum, which no setting can lower.
 const lateRenewal = 1.0 / 50
 
-func (p *Provider) newWay(w Want, dns *DNS) *way {
+func (p *Provider) newWay(w Want, dns *DNS) *issuance {
 	template := certmagic.ACMEIssuer{
 		CA: w.ACME.Directory, Email: w.ACME.Email, Agreed: true, AltHTTPPort: w.HTTPPort, AltTLSALPNPort: w.HTTPSPort, Logger: p.logger,
 	}
@@ -40,7 +40,7 @@ func (p *Provider) newWay(w Want, dns *DNS) *way {
 		Storage: p.storage, Logger: p.logger, OnEvent: p.event, ShouldEmitFunc: isOrderEvent,
 		DisableStorageCheck: true, // the check would write and delete 10 KB before each order
 	}
-	out := &way{order: certmagic.New(p.cache, common), renew: certmagic.New(p.cache, common)}
+	out := &issuance{order: certmagic.New(p.cache, common), renew: certmagic.New(p.cache, common)}
 	common.DisableARI, common.RenewalWindowRatio = true, lateRenewal
 	out.follow = certmagic.New(p.cache, common)
 	out.issuer = certmagic.NewACMEIssuer(out.renew, template)
@@ -59,9 +59,9 @@ func (p *Provider) configOf(cert certmagic.Certificate) (*certmagic.Config, erro
 	s := p.state.Load()
 	w := s.ways[nil]
 	if n := s.names[cert.Names[0]]; n != nil {
-		w = n.way
+		w = n.issuance
 	}
-	if p.isTurn() {
+	if p.holdsOrderLock() {
 		return w.renew, nil
 	}
 	return w.follow, nil

@@ -14,13 +14,13 @@ import (
 	"github.com/meshd/meshd/overlay"
 )
 
-// lookAtWays is the duration of the connectivity test, which all nodes run at the same time. It is also the timeout for connecting
+// peerCheckTime is the duration of the connectivity test, which all nodes run at the same time. It is also the timeout for connecting
 // to a peer's port.
-const lookAtWays = 2500 * time.Millisecond
+const peerCheckTime = 2500 * time.Millisecond
 
-// ways tests connectivity to all other nodes.
-func (e *Examiner) ways(ctx context.Context, n *node.Node) ([]doctor.Way, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookAtWays)
+// checkPeers tests connectivity to all other nodes.
+func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Way, error) {
+	ctx, cancel := context.WithTimeout(ctx, peerCheckTime)
 	defer cancel()
 	var (
 		ways    []doctor.Way

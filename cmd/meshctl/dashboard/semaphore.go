@@ -5,14 +5,14 @@ import (
 	"hash/maphash"
 )
 
-// turns is a per-client semaphore that limits concurrent operations. Like attempts, it uses a fixed-size hash table.
-type turns struct {
+// clientSemaphore is a per-client semaphore that limits concurrent operations. Like attempts, it uses a fixed-size hash table.
+type clientSemaphore struct {
 	seed  maphash.Seed
 	taken [limiters]chan struct{}
 }
 
-func newTurns(atOnce int) *turns {
-	t := &turns{seed: maphash.MakeSeed()}
+func newTurns(atOnce int) *clientSemaphore {
+	t := &clientSemaphore{seed: maphash.MakeSeed()}
 	for i := range t.taken {
 		t.taken[i] = make(chan struct{}, atOnce)
 	}
@@ -20,7 +20,7 @@ func newTurns(atOnce int) *turns {
 }
 
 // take waits for a free slot for client, and returns a function that releases it. It fails if ctx ends first.
-func (t *turns) take(ctx context.Context, client string) (end func(), err error) {
+func (t *clientSemaphore) take(ctx context.Context, client string) (end func(), err error) {
 	taken := t.taken[maphash.String(t.seed, client)%limiters]
 	select {
 	case taken <- struct{}{}:

@@ -27,13 +27,13 @@ func TestAnswersAreJoined(t *testing.T) {
 	for _, protocol := range []string{"h2", "http/1.1"} {
 		var ready atomic.Bool
 		joined := 0
-		conn := &joinedConn{Conn: writes{called: func() {
+		conn := &coalescingConn{Conn: writes{called: func() {
 			if ready.Load() {
 				joined++
 			}
 		}}}
 		front := proxyproto.NewConn(conn)
-		if _, err := joinAnswers(&tls.ClientHelloInfo{Conn: front, SupportedProtos: []string{protocol}}); err != nil {
+		if _, err := enableCoalescing(&tls.ClientHelloInfo{Conn: front, SupportedProtos: []string{protocol}}); err != nil {
 			t.Fatal(err)
 		}
 		const tries = 10
