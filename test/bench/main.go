@@ -30,6 +30,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/labname"
 )
 
 func main() {
@@ -102,8 +103,8 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	const name = "bench"
-	if err := lab.Down(ctx, name, os.Stderr); err != nil {
+	name := labname.Of("bench")
+	if err := labname.Clear(ctx, name); err != nil {
 		return err
 	}
 	l, err := lab.Up(ctx, lab.Options{Name: name, Nodes: measure.nodes, Managers: measure.managers, Meshd: runs, Progress: os.Stderr})

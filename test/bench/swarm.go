@@ -12,10 +12,8 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 )
-
-// swarmLab is the name of a second lab, whose engines form a cluster of Docker Swarm.
-const swarmLab = "benchswarm"
 
 // besideSwarm starts two containers on an overlay network of Docker Swarm, on two nodes, and returns the way between them. Virtual
 // addresses of Docker Swarm are not measured, because they need IPVS, which not every kernel has. The caller must call end even after an error.
@@ -44,11 +42,12 @@ func (b *netBench) besideSwarm(ctx context.Context) (_ []way, end func() error, 
 
 // engineLab creates a lab with a cluster of Docker Swarm, without meshd, and loads the image on each node. The caller must call end even after an error.
 func engineLab(ctx context.Context, nodes int, o netOptions) (l *lab.Lab, end func() error, err error) {
-	end = func() error { return lab.Down(context.WithoutCancel(ctx), swarmLab, os.Stderr) }
+	name := labname.Of("benchswarm")
+	end = func() error { return labname.Clear(context.WithoutCancel(ctx), name) }
 	if err := end(); err != nil {
 		return nil, end, err
 	}
-	l, err = lab.Up(ctx, lab.Options{Name: swarmLab, Nodes: nodes, Managers: 1, EngineSwarm: true, Meshd: o.meshd, Progress: os.Stderr})
+	l, err = lab.Up(ctx, lab.Options{Name: name, Nodes: nodes, Managers: 1, EngineSwarm: true, Meshd: o.meshd, Progress: os.Stderr})
 	if err == nil {
 		err = l.Load(ctx, o.image)
 	}

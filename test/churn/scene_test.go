@@ -15,11 +15,13 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
 
+var labName = labname.Of("churn")
+
 const (
-	labName = "churn"
 	// maglev is one of the two tested algorithms. random2 is the default.
 	maglev, random2 = "maglev", "random2"
 	port            = 8080
@@ -87,7 +89,7 @@ func newScene(ctx context.Context, t *testing.T, bin, algorithm string) *scene {
 }
 
 func (s *scene) up(bin string) error {
-	if err := lab.Down(s.ctx, labName, os.Stderr); err != nil {
+	if err := labname.Clear(s.ctx, labName); err != nil {
 		return err
 	}
 	s.t.Cleanup(func() {

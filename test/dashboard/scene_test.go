@@ -16,10 +16,12 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 )
 
+var labName = labname.Of("dashboard")
+
 const (
-	labName  = "dashboard"
 	password = "correct horse battery"
 )
 
@@ -46,7 +48,7 @@ func newScene(t *testing.T) *scene {
 	}
 	s := &scene{t: t, bin: bin}
 	down := func() {
-		if err := lab.Down(context.Background(), labName, os.Stderr); err != nil {
+		if err := labname.Clear(context.Background(), labName); err != nil {
 			t.Error(err)
 		}
 	}

@@ -5,13 +5,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestAddresses tests subnets, virtual IPs and stable addresses that users choose, and the errors if they are not available.
 func TestAddresses(t *testing.T) {
 	requireMachine(t)
-	c := up(t, "e2e-addr", "--nodes", "2", "--managers", "1")
-	c.must("meshctl", "lab", "load", "--name", "e2e-addr", "../../build/sample.tar")
+	c := up(t, labname.Of("e2e-addr"), "--nodes", "2", "--managers", "1")
+	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

@@ -7,13 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestRestore: a swarm is backed up under load, and its only manager is lost. Another machine at another address takes over from the
 // backup. The worker comes back by itself with its tasks, the lost node's tasks start anew, and services answer with their secrets.
 func TestRestore(t *testing.T) {
 	requireMachine(t)
-	c := up(t, "e2ebackup", "--nodes", "3", "--managers", "1")
+	c := up(t, labname.Of("e2ebackup"), "--nodes", "3", "--managers", "1")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	c.mustDocker("node3", "swarm", "leave")
 	dir := t.TempDir()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 )
 
 // engine runs the official client against a node's engine, which is in a Docker swarm.
@@ -29,7 +30,7 @@ func (c *cluster) engine(node string, args ...string) string {
 // TestBesideDockerSwarm runs both swarms on the same engines, with the same names, until the Docker swarm is gone.
 func TestBesideDockerSwarm(t *testing.T) {
 	requireMachine(t)
-	c := up(t, "e2ebeside", "--nodes", "2", "--managers", "1", "--beside-swarm")
+	c := up(t, labname.Of("e2ebeside"), "--nodes", "2", "--managers", "1", "--beside-swarm")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	docker := func(name string) {
 		c.engine("node1", "network", "create", "-d", "overlay", "--attachable", name)

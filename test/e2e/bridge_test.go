@@ -12,9 +12,10 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/ipvs/nat"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/test/labname"
 )
 
-const bridgeLab = "e2ebridge"
+var bridgeLab = labname.Of("e2ebridge")
 
 // TestNodesWithoutEBPF runs one node with eBPF and two without. It tests names, connections between all tasks, virtual IPs, and published ports, which
 // must preserve the client's address. meshd is killed and restarted during connections, which must not fail.

@@ -21,10 +21,11 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/labname"
 )
 
-// The lab has its own name, so that it can run beside a user's lab.
-const labName = "e2e"
+// labName is the lab of TestCluster.
+var labName = labname.Of("e2e")
 
 // patience is the timeout of each wait. It is long, since machines that run tests are slow and shared.
 var patience = slowness.Stretch(90 * time.Second)
@@ -74,7 +75,9 @@ func prepare(t *testing.T, name string) *cluster {
 func (c *cluster) up(args ...string) {
 	c.t.Helper()
 	down := func() { c.run(c.t, "down", "meshctl", "lab", "down", "--name", c.name) }
-	down()
+	if err := labname.Clear(c.t.Context(), c.name); err != nil {
+		c.t.Fatal(err)
+	}
 	c.t.Cleanup(func() {
 		if c.t.Failed() {
 			c.dumpLogs()

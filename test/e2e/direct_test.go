@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
 
@@ -15,7 +16,7 @@ import (
 // off.
 func TestDirectRouting(t *testing.T) {
 	requireMachine(t)
-	c := prepare(t, "e2edirect")
+	c := prepare(t, labname.Of("e2edirect"))
 	flags := c.wrap(lab.Meshd)
 	flags("node3", "--direct-routing=off")
 	c.up("--nodes", "3", "--managers", "1")

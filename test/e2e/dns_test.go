@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // The lab is separate, since names change when services start and stop.
-const dnsLab = "e2edns"
+var dnsLab = labname.Of("e2edns")
 
 func TestNames(t *testing.T) {
 	requireMachine(t)

@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestWaysOut tests the default route of containers that are also on networks of the engine, and of containers on internal networks.
 func TestWaysOut(t *testing.T) {
 	requireMachine(t)
-	c := up(t, "e2e-ways", "--nodes", "2", "--managers", "1", "--engine-bridge")
+	c := up(t, labname.Of("e2e-ways"), "--nodes", "2", "--managers", "1", "--engine-bridge")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	for _, step := range []struct {
 		name string

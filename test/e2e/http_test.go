@@ -16,13 +16,14 @@ import (
 	"github.com/meshd/meshd/meshd"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/storage/message"
+	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
 
 // TestHTTP reaches services by host name through every node. One node has no eBPF.
 func TestHTTP(t *testing.T) {
 	requireMachine(t)
-	c := prepare(t, "e2ehttp")
+	c := prepare(t, labname.Of("e2ehttp"))
 	c.wrap(lab.Meshd)("node3", "--datapath=bridge")
 	c.up("--nodes", "3", "--managers", "1")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")

@@ -10,26 +10,27 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 )
 
 // Separate labs. In the first one, nodes have both IP versions, and their addresses in the cluster are IPv4. In the second one, they have only IPv6.
-const (
-	dualLab = "e2edual"
-	sixLab  = "e2esix"
+var (
+	dualLab = labname.Of("e2edual")
+	sixLab  = labname.Of("e2esix")
 )
 
 func TestIPv6(t *testing.T) {
 	requireMachine(t)
 	for _, l := range []struct {
-		name string
-		args []string
+		name, lab string
+		args      []string
 	}{
-		{dualLab, nil},
-		{sixLab, []string{"--ipv6-underlay"}},
+		{"dual stack", dualLab, nil},
+		{"IPv6 only", sixLab, []string{"--ipv6-underlay"}},
 	} {
 		t.Run(l.name, func(t *testing.T) {
-			c := up(t, l.name, append([]string{"--nodes", "2", "--managers", "1"}, l.args...)...)
-			c.must("meshctl", "lab", "load", "--name", l.name, "../../build/sample.tar")
+			c := up(t, l.lab, append([]string{"--nodes", "2", "--managers", "1"}, l.args...)...)
+			c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 			c.startBothVersions()
 			for _, step := range []struct {
 				name string

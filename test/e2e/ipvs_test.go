@@ -11,9 +11,10 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/ipvs/lvs"
+	"github.com/meshd/meshd/test/labname"
 )
 
-const ipvsLab = "e2eipvs"
+var ipvsLab = labname.Of("e2eipvs")
 
 // TestKernelsBalancer uses the kernel's IPVS for virtual IPs, on a node with eBPF and on one without. It is short and has no tight timeouts, since kernels with
 // IPVS often run with an emulated processor (make test-vm).

@@ -4,13 +4,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestJoin tests mistakes that users can make when a machine joins, with two labs of nodes without a swarm.
 func TestJoin(t *testing.T) {
 	requireMachine(t)
-	a := up(t, "e2ea", "--nodes", "3", "--bare")
-	b := up(t, "e2eb", "--nodes", "1", "--bare")
+	a := up(t, labname.Of("e2ea"), "--nodes", "3", "--bare")
+	b := up(t, labname.Of("e2eb"), "--nodes", "1", "--bare")
 	addr := a.address("node1")
 	a.mustDocker("node1", "swarm", "init", "--advertise-addr", addr)
 	b.mustDocker("node1", "swarm", "init", "--advertise-addr", b.address("node1"))

@@ -15,10 +15,11 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
 
-const maskingLab = "e2emask"
+var maskingLab = labname.Of("e2emask")
 
 // maskLimit is how long a dead node may still get new connections. Gossip takes about a second. The rest is for busy machines.
 const maskLimit = 2500 * time.Millisecond

@@ -8,10 +8,11 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 )
 
 // The lab is separate, since these tests damage the nodes' data plane.
-const observeLab = "e2eobserve"
+var observeLab = labname.Of("e2eobserve")
 
 func TestNetworkCanBeSeen(t *testing.T) {
 	requireMachine(t)

@@ -16,10 +16,11 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
 
-const partitionLab = "e2epart"
+var partitionLab = labname.Of("e2epart")
 
 // TestPartition cuts nodes off, and stops and restarts nodes and their daemons, while clients continuously make calls.
 func TestPartition(t *testing.T) {

@@ -7,13 +7,15 @@ import (
 	"testing"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestPorts tests published ports in all forms, on each address of a node, and services on networks of the engine.
 func TestPorts(t *testing.T) {
 	requireMachine(t)
-	c := up(t, "ports", "--nodes", "2", "--managers", "1", "--engine-bridge")
-	c.must("meshctl", "lab", "load", "--name", "ports", "../../build/sample.tar")
+	c := up(t, labname.Of("e2eports"), "--nodes", "2", "--managers", "1", "--engine-bridge")
+	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	for _, step := range []struct {
 		name string
 		run  func(*testing.T, *cluster)

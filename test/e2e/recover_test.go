@@ -4,13 +4,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestLostQuorum loses two of three managers. Containers must keep running, and writes must fail with a clear error. --force-new-cluster must recover the
 // swarm with all its state.
 func TestLostQuorum(t *testing.T) {
 	requireMachine(t)
-	c := up(t, "e2equorum", "--nodes", "4", "--managers", "3")
+	c := up(t, labname.Of("e2equorum"), "--nodes", "4", "--managers", "3")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	c.mustDocker("node1", "service", "create", "-d", "-q", "--no-resolve-image", "--name", "web", "--replicas", "2",
 		"--constraint", "node.hostname==node4", "--publish", "8080:8080", image)

@@ -16,6 +16,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 const (
@@ -97,7 +99,7 @@ func managers(t *testing.T) (*cluster, []*client.Client) {
 		}
 		return nil, apis
 	}
-	c := up(t, "e2eseq", "--nodes", "4", "--managers", "3")
+	c := up(t, labname.Of("e2eseq"), "--nodes", "4", "--managers", "3")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	lead := c.leader("node1")
 	apis = append(apis, connect("unix://"+c.socket(lead)))

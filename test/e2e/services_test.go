@@ -8,12 +8,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestServices tests files, jobs, updates and other features of services, and different clients.
 func TestServices(t *testing.T) {
 	requireMachine(t)
-	c := prepare(t, "e2e-services")
+	c := prepare(t, labname.Of("e2e-services"))
 	c.grants()
 	c.up("--nodes", "2", "--managers", "1")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")

@@ -6,18 +6,18 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 )
 
 // TestVoting runs the voting app of examples/voting. All nodes pull its image from a registry with a password.
 func TestVoting(t *testing.T) {
 	requireMachine(t)
-	const name = "e2e-voting"
 	for _, file := range []string{"app.tar", "databases.tar"} {
 		if !isFile("../../build/voting/" + file) {
 			t.Fatalf("build/voting/%s is missing; run make voting-images", file)
 		}
 	}
-	c := prepare(t, name)
+	c := prepare(t, labname.Of("e2e-voting"))
 	c.wrap(lab.Meshd)("node3", "--prefer-offline-images")
 	c.up("--nodes", "3", "--managers", "1")
 	r := newRegistry(t, c)

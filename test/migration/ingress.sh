@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 PATH=$PWD/bin:$PATH:/usr/sbin:/sbin
-lab=ingress
+lab=ingress$$
 work=$(mktemp -d)
 old=unix:///run/meshd/$lab/node1/docker.sock
 probes=()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/labname"
 )
 
 // patience is the timeout of each wait.
@@ -61,7 +62,8 @@ func newBed(t *testing.T, name string, nodes int, images ...string) *bed {
 		t.Fatal(err)
 	}
 	b := &bed{t: t, bin: bin, secrets: map[string]string{}}
-	down := func() error { return lab.Down(context.Background(), name, os.Stderr) }
+	name = labname.Of(name)
+	down := func() error { return labname.Clear(context.Background(), name) }
 	if err := down(); err != nil {
 		t.Fatal(err)
 	}

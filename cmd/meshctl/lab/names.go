@@ -1,7 +1,9 @@
 package lab
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -53,4 +55,16 @@ func splitGroups(args []string) [][]string {
 		groups = append(groups, strings.Split(arg, ","))
 	}
 	return groups
+}
+
+// Names returns the names of all labs on this machine.
+func Names() (names []string, err error) {
+	entries, err := os.ReadDir(stateRoot)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names, err
 }

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
 )
 
 const (
-	labName = "benchdns"
-	node    = "node1"
-	image   = "meshd/sample:latest"
+	node  = "node1"
+	image = "meshd/sample:latest"
 	// clients is the number of clients in a container.
 	clients = "8"
 	// limit is the time limit for commands that wait for containers.
@@ -28,7 +28,8 @@ const (
 // inContainers measures from two containers on the same node. A task sends its queries to
 // meshd, and a container on a bridge network of the same engine sends them to Docker's resolver.
 func inContainers(ctx context.Context, o options) (err error) {
-	if err := lab.Down(ctx, labName, os.Stderr); err != nil {
+	labName := labname.Of("benchdns")
+	if err := labname.Clear(ctx, labName); err != nil {
 		return err
 	}
 	l, err := lab.Up(ctx, lab.Options{Name: labName, Nodes: 1, Managers: 1, Meshd: o.meshd, Progress: os.Stderr})
