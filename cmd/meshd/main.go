@@ -14,7 +14,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
-	_ "time/tzdata" // schedules name time zones, which small systems have none of
+	_ "time/tzdata" // schedules name time zones, and small systems have no database of them
 
 	"golang.org/x/sys/unix"
 
@@ -25,7 +25,7 @@ import (
 )
 
 func main() {
-	// What meshd starts itself as: processes that outlive it, and the one of a container.
+	// meshd also runs as helpers that outlive the daemon, and inside the doctor's container.
 	helpers := map[string]func([]string) error{
 		meshd.WireGuardCommand: meshd.ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
 		meshd.DockerSocketCommand: meshd.ServeDockerSocket,
@@ -65,7 +65,7 @@ func run(args []string, out, errs io.Writer) int {
 	return 1
 }
 
-// errAnswered means that the flags asked for a text, which out has got.
+// errAnswered means that the flags asked for the help or the version, which has been printed.
 var errAnswered = errors.New("answered")
 
 func parse(args []string, out io.Writer) (meshd.Config, error) {
@@ -73,33 +73,33 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	var level slog.LevelVar
 	flags := flag.NewFlagSet("meshd", flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // it would print all flags after each error
-	showVersion := flags.Bool("version", false, "print version and commit, and end")
-	flags.StringVar(&cfg.StateDir, "state-dir", meshd.DefaultStateDir, "`directory` of keys, raft log and membership")
-	flags.StringVar(&cfg.RunDir, "run-dir", meshd.DefaultRunDir, "`directory` of pinned kernel objects")
+	showVersion := flags.Bool("version", false, "print the version and exit")
+	flags.StringVar(&cfg.StateDir, "state-dir", meshd.DefaultStateDir, "`directory` for keys, the raft log and the membership")
+	flags.StringVar(&cfg.RunDir, "run-dir", meshd.DefaultRunDir, "`directory` for pinned kernel objects")
 	flags.StringVar(&cfg.Socket, "socket", meshd.DefaultSocket, "`path` of the API's unix socket")
-	flags.StringVar(&cfg.Group, "group", "", "`group`, by name or ID, whose members may use the API's unix socket: they are root on all nodes then (default none)")
+	flags.StringVar(&cfg.Group, "group", "", "`group` (name or ID) that may use the API's unix socket; its members are root on all nodes")
 	host := func(addr string) error {
 		cfg.Hosts = append(cfg.Hosts, addr)
 		return nil
 	}
-	flags.Func("host", "further `address` of the API, tcp://address:port; may be repeated", host)
+	flags.Func("host", "additional `address` of the API, tcp://address:port; may be repeated", host)
 	flags.Func("H", "short for --host", host)
 	var tls meshd.APITLS
-	verify := flags.Bool("tlsverify", false, "let only clients of --host in that have a certificate of --tlscacert")
-	flags.StringVar(&tls.CA, "tlscacert", "", "`file` of the CA of the API's clients")
-	flags.StringVar(&tls.Cert, "tlscert", "", "`file` of the API's certificate")
-	flags.StringVar(&tls.Key, "tlskey", "", "`file` of the key of --tlscert")
-	flags.BoolVar(&cfg.InsecureTCP, "insecure-tcp", false, "serve --host without TLS beyond this machine: whoever reaches it is root on all nodes")
-	flags.StringVar(&cfg.AuditLog, "audit-log", "", "`file` that gets a JSON line for each request that may change something; - is standard output")
-	flags.StringVar(&cfg.HTTPAccessLog, "http-access-log", "", "`file` that gets a line for each request to a service by host name")
+	verify := flags.Bool("tlsverify", false, "require a certificate signed by --tlscacert from clients of --host")
+	flags.StringVar(&tls.CA, "tlscacert", "", "`file` with the CA of the API's clients")
+	flags.StringVar(&tls.Cert, "tlscert", "", "`file` with the API's certificate")
+	flags.StringVar(&tls.Key, "tlskey", "", "`file` with the key of --tlscert")
+	flags.BoolVar(&cfg.InsecureTCP, "insecure-tcp", false, "serve --host to other machines without TLS; anyone who can connect is root on all nodes")
+	flags.StringVar(&cfg.AuditLog, "audit-log", "", "`file` for a JSON line about each request that may change something; - is standard output")
+	flags.StringVar(&cfg.HTTPAccessLog, "http-access-log", "", "`file` for the access log of HTTP by host name")
 	engine := flags.String("engine", meshd.DefaultEngine, "`address` of the local Docker Engine")
 	flags.StringVar(&cfg.PluginDir, "plugin-dir", meshd.DefaultPluginDir, "`directory` in which the engine looks for network drivers")
-	flags.BoolVar(&cfg.BesideSwarm, "beside-swarm", false, "work beside a Docker swarm that the engine is in: control port 2378 instead of 2377, and other defaults for --data-path-port (4788) and --gossip-port (7947)")
-	port := flags.Uint("data-path-port", meshd.DefaultDataPathPort, "UDP `port` of VXLAN unless the cluster says otherwise")
-	gossipPort := flags.Uint("gossip-port", meshd.DefaultGossipPort, "TCP and UDP `port` by which nodes watch each other; the same on all nodes")
-	wireGuardPort := flags.Uint("wireguard-port", meshd.DefaultWireGuardPort, "UDP `port` of encrypted packets between nodes; they use the next one, too")
+	flags.BoolVar(&cfg.BesideSwarm, "beside-swarm", false, "run beside a Docker swarm on the same engine, with the ports 2378 (control), 4788 (--data-path-port) and 7947 (--gossip-port)")
+	port := flags.Uint("data-path-port", meshd.DefaultDataPathPort, "UDP `port` of VXLAN, unless the swarm sets one")
+	gossipPort := flags.Uint("gossip-port", meshd.DefaultGossipPort, "TCP and UDP `port` for failure detection; the same on all nodes")
+	wireGuardPort := flags.Uint("wireguard-port", meshd.DefaultWireGuardPort, "first of two UDP `ports` for encrypted traffic between nodes")
 	cfg.DirectRouting = true
-	flags.BoolFunc("direct-routing", "`mode` of sending to nodes on the same link: auto (without VXLAN where that is seen to arrive), off", func(mode string) error {
+	flags.BoolFunc("direct-routing", "`mode` for nodes on the same link: auto (without VXLAN where probes arrive) or off", func(mode string) error {
 		switch mode {
 		case "auto", "true":
 			cfg.DirectRouting = true
@@ -110,23 +110,23 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 		}
 		return nil
 	})
-	flags.StringVar(&cfg.Datapath, "datapath", "auto", "`driver` that carries packets between containers: auto (what the kernel can do), ebpf, bridge (no eBPF at all)")
-	flags.StringVar(&cfg.Balancer, "balancer", meshd.BalancerAuto, "`what` leads connections to virtual addresses: ebpf, ipvs (the kernel's, inside containers), auto (eBPF; where there is none IPVS; or nftables)")
-	flags.StringVar(&cfg.LoadBalancer, "load-balancer", "auto", "`mode` of leading connections to virtual addresses by eBPF: auto, socket (refuse to work without it), packet")
-	flags.BoolVar(&cfg.KeepFirewall, "keep-firewall", false, "add no rules of ours to the host's packet filter where it drops by default what containers and published ports need")
-	flags.BoolVar(&cfg.BypassFirewall, "bypass-firewall", false, "let published ports answer whatever the rules for this node's own ports (INPUT) say")
-	flags.StringVar(&cfg.PublishOn, "publish-on", "", "`list` of interfaces, addresses and prefixes of this node that published ports answer on where their service does not say (default all)")
-	flags.Func("encrypt", "`which` networks of a swarm that begins on this node are encrypted: opt-in (those with --opt encrypted), all (the mesh network, too)", func(which string) error {
+	flags.StringVar(&cfg.Datapath, "datapath", "auto", "`driver` for packets between containers: auto, ebpf or bridge (no eBPF)")
+	flags.StringVar(&cfg.Balancer, "balancer", meshd.BalancerAuto, "load `balancer` for virtual IPs: ebpf, ipvs, or auto (the first of eBPF, IPVS and nftables that works)")
+	flags.StringVar(&cfg.LoadBalancer, "load-balancer", "auto", "`mode` of the eBPF load balancer: auto, socket (translate at connect, or fail to start) or packet")
+	flags.BoolVar(&cfg.KeepFirewall, "keep-firewall", false, "add no rules to the host's firewall for containers and published ports")
+	flags.BoolVar(&cfg.BypassFirewall, "bypass-firewall", false, "let published ports ignore the host's INPUT rules")
+	flags.StringVar(&cfg.PublishOn, "publish-on", "", "`list` of interfaces, addresses and prefixes on which ports are published, unless their service has mesh.publish (default all)")
+	flags.Func("encrypt", "`networks` to encrypt in a swarm that is created on this node: opt-in (those with --opt encrypted) or all", func(which string) error {
 		if cfg.Encrypt = which; which != "all" && which != "opt-in" {
 			return fmt.Errorf("want all or opt-in")
 		}
 		return nil
 	})
-	flags.TextVar(&cfg.MeshSubnet, "mesh-subnet", netip.Prefix{}, "`range` of the mesh network of a swarm that begins on this node: an address for each task (default a /16 that is free)")
-	flags.StringVar(&cfg.MetricsAddr, "metrics-addr", "", "`address` at which Prometheus may read metrics over TCP: cluster:9323 for nodes of the cluster and their containers only, 127.0.0.1:9323 for this machine (they are on the API's socket in any case)")
-	flags.BoolVar(&cfg.AllowPrivileged, "allow-privileged", false, "run tasks here that ask for devices or for all privileges (container labels mesh.devices, mesh.privileged)")
-	flags.BoolVar(&cfg.PreferOffline, "prefer-offline-images", false, "ask registries only for images that this node's engine does not have (DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 of Swarm)")
-	flags.TextVar(&level, "log-level", &level, "least `level` that is logged: DEBUG, INFO, WARN, ERROR")
+	flags.TextVar(&cfg.MeshSubnet, "mesh-subnet", netip.Prefix{}, "`range` of the mesh network in a swarm that is created on this node; each task takes one address (default a free /16)")
+	flags.StringVar(&cfg.MetricsAddr, "metrics-addr", "", "TCP `address` for metrics, in addition to the API's socket; cluster:9323 admits only nodes and their containers")
+	flags.BoolVar(&cfg.AllowPrivileged, "allow-privileged", false, "run tasks with the container labels mesh.devices or mesh.privileged")
+	flags.BoolVar(&cfg.PreferOffline, "prefer-offline-images", false, "pull only images that the engine does not have (DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 in Swarm)")
+	flags.TextVar(&level, "log-level", &level, "lowest `level` that is logged: DEBUG, INFO, WARN or ERROR")
 	if self, err := os.Executable(); err == nil {
 		cfg.HTTPProxy = filepath.Join(filepath.Dir(self), "meshd-http")
 	}
@@ -170,7 +170,7 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 		return cfg, fmt.Errorf("--engine %q: only unix:// addresses are supported", *engine)
 	}
 	cfg.Engine, cfg.Version = path, version.Read().Version
-	if cfg.Socket, err = filepath.Abs(cfg.Socket); err != nil { // others use it, whose working directory is another
+	if cfg.Socket, err = filepath.Abs(cfg.Socket); err != nil { // other processes have other working directories
 		return cfg, err
 	}
 	switch {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -68,5 +69,22 @@ func TestDefaultFile(t *testing.T) {
 	}
 	if seen < 5 {
 		t.Errorf("only %d examples found", seen)
+	}
+}
+
+// The manual's table of flags must be what --help prints.
+func TestReferenceHasTheFlags(t *testing.T) {
+	var help bytes.Buffer
+	run([]string{"--help"}, &help, io.Discard)
+	want := "| flag | effect |\n|---|---|\n"
+	for _, m := range regexp.MustCompile(`(?m)^  -([a-z]\S+.*)\n\s+(.+)$`).FindAllStringSubmatch(help.String(), -1) {
+		want += "| `--" + m[1] + "` | " + m[2] + " |\n"
+	}
+	page, err := os.ReadFile("../../docs/reference.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasSuffix(string(page), want) || strings.Count(want, "\n") < 30 {
+		t.Errorf("docs/reference.md does not end with this table:\n%s", want)
 	}
 }

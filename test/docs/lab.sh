@@ -60,8 +60,8 @@ check "both backups are there" within stored
 
 echo word | docker secret create key - >/dev/null
 follow docs/operations.md#names-of-nodes 's/<node>/node2/; s/\.\.\.$/IMAGE/'
-follow docs/operations.md#completion "s|/etc/bash_completion.d|$work|"
-follow docs/services.md#jobs-by-the-clock
+follow docs/install.md#completion "s|/etc/bash_completion.d|$work|"
+follow docs/services.md#scheduled-jobs
 follow docs/http.md#from-a-domain-to-https
 follow docs/http.md#from-a-domain-to-https-2
 follow docs/http.md#requests

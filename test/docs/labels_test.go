@@ -15,9 +15,9 @@ import (
 
 var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z]\b`)
 
-// The manual must explain each label that users can set, and no other one.
+// The reference must explain each label that users can set, and no page may name another one.
 func TestLabelsAreTheCodes(t *testing.T) {
-	declared := map[string]bool{} // whether the manual contains the label
+	declared := map[string]bool{} // whether the reference contains the label
 	scope := constantsOf(t, "orchestrator/label").Scope()
 	for _, name := range scope.Names() {
 		if c, ok := scope.Lookup(name).(*types.Const); ok {
@@ -46,12 +46,12 @@ func TestLabelsAreTheCodes(t *testing.T) {
 			if _, ok := declared[name]; !ok {
 				t.Errorf("%s: the code has no label %s", filepath.Base(page), name)
 			}
-			declared[name] = true
+			declared[name] = declared[name] || filepath.Base(page) == "reference.md"
 		}
 	}
 	for name, explained := range declared {
 		if !explained {
-			t.Errorf("docs do not explain label %s", name)
+			t.Errorf("docs/reference.md does not explain label %s", name)
 		}
 	}
 }

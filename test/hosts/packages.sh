@@ -40,7 +40,7 @@ right_flag() { flags "--log-level DEBUG" && within m meshctl node ls; }
 [ "$(id -u)" -eq 0 ] || { echo "packages.sh: machines need root" >&2; exit 1; }
 trap tear_down EXIT
 arch=$(go env GOHOSTARCH)
-commands docs/operations.md#packages '/^make /!d' | DIST=$work/first ARCH=$arch bash -e
+commands docs/install.md#packages '/^make /!d' | DIST=$work/first ARCH=$arch bash -e
 DIST=$work/second cmd/packaging/build.sh "$arch" >/dev/null
 check "the same source gives the same bytes" diff -r "$work/first" "$work/second"
 
@@ -85,7 +85,7 @@ check "remove" m apt-get remove -qy meshd
 check "install again" m dpkg -i /root/new.deb
 check "the node is back" within m sh -c 'meshctl node ls | grep -q "Ready.*Leader"'
 check "install by hand, too" install_by_hand
-follow 1 docs/operations.md#packages-2
+follow 1 docs/install.md#packages-2
 end_load
 check "no request was lost without meshd" no_request_lost
 check "the task's container is the same" same "$before" "$(container)"

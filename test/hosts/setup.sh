@@ -42,7 +42,7 @@ own=$(m 1 docker run -d --name own meshd/sample:latest | cut -c 1-12)
 before=$(settings)
 
 began=$SECONDS
-follow 1 docs/operations.md#packages '/^make /d; s|[.]/dist/[^ ]*|./meshd.deb|'
+follow 1 docs/install.md#packages '/^make /d; s|[.]/dist/[^ ]*|./meshd.deb|'
 line=$(m 1 grep -o 'meshctl setup --join .*' /root/said | tr -d '\r')
 check "install the package on machine 2" install_package 2
 # shellcheck disable=SC2086 # words
