@@ -39,6 +39,7 @@ func TestIPv6(t *testing.T) {
 				{"inspect", testInspectBothVersions},
 				{"names and VIPs", testNamesOfBothVersions},
 				{"published ports", testPublishedBothVersions},
+				{"calls of nodes", testCallsOfNodes},
 				{"isolation", testIsolationByIPv6},
 				{"way out", testWayOutByIPv6},
 				{"addresses of nodes", testAddressesOfNodes},
@@ -204,6 +205,32 @@ func testPublishedBothVersions(_ *testing.T, c *cluster) {
 			c.eventually("ports of web at "+addr, func() error { return c.publishedAt(node, addr, client[i]) })
 		}
 	}
+}
+
+// testCallsOfNodes calls a task on the other node from a node's processes, without a retry that could choose another task. A node
+// without IPv4 makes such calls from the mesh network's gateway.
+func testCallsOfNodes(t *testing.T, c *cluster) {
+	c.mustDocker("node1", "service", "create", "-d", "-q", "--no-resolve-image", "--name", "far", "--constraint", "node.hostname==node2", "--publish", "8081:8080",
+		"--label", "mesh.http.host=far.example", "--label", "mesh.http.tls=off", image)
+	defer c.mustDocker("node1", "service", "rm", "far")
+	c.running("node1", "far", 1)
+	c.eventually("node1 routes directly", func() error {
+		if r := c.run(t, "metrics", "curl", "-s", "--unix-socket", c.socket("node1"), "http://meshd/metrics"); !strings.Contains(r.out, `meshd_peers{transport="direct"} 1`) {
+			return fmt.Errorf("no direct peer: exit %d", r.code)
+		}
+		return nil
+	})
+	c.eventually("node1 reaches the task by 127.0.0.1 and through its HTTP proxy", func() error {
+		for _, r := range []result{
+			c.on("node1", "sample", "get", "-timeout", "2s", "http://127.0.0.1:8081/"),
+			c.outside("curl", "-sSf", "-m", "2", "-H", "Host: far.example", "http://"+net.JoinHostPort(c.addressesOf("node1")[0], "80")+"/"),
+		} {
+			if r.code != 0 {
+				return fmt.Errorf("call: %v", r)
+			}
+		}
+		return nil
+	})
 }
 
 // publishedAt returns an error unless web's ports answer at an address of a node, for a client outside, for the node itself and for a container of another

@@ -52,15 +52,18 @@ static __always_inline int to_balancer(struct __sk_buff *skb, __u32 vni, const s
 	return drop(DROP_ISOLATED);
 }
 
-/* entered takes a client's packet for a container of this node from the peer where it entered. */
+/*
+ * entered takes a client's packet for a container of this node from the peer where it entered. Processes of a node without an
+ * IPv4 address call from the mesh network's gateway, which every node has. So it takes the answers to them, too.
+ */
 static __always_inline int entered(struct __sk_buff *skb, __u32 vni, const struct packet *p)
 {
 	struct endpoint *to = endpoint(vni, &p->dst);
 	struct mesh_addr *peer, node;
 
-	if (!to || !to->ifindex)
+	if (!to || (!to->ifindex && !(to->flags & ENDPOINT_HOST)))
 		return drop(DROP_NO_ENDPOINT);
-	if (!on_mesh(to->ifindex) || encrypted(vni))
+	if ((to->ifindex && !on_mesh(to->ifindex)) || encrypted(vni))
 		return drop(DROP_FORGED_ADDRESS);
 	peer = sender_of(skb, p->source_mac);
 	if (!peer)

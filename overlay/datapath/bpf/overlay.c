@@ -508,7 +508,7 @@ static __always_inline int from_link(struct __sk_buff *skb)
 	if (probed >= 0)
 		return probed;
 	from = endpoint(*vni, &p.src);
-	if (!from || from->flags & ENDPOINT_TUNNEL)
+	if (!from || from->flags & (ENDPOINT_TUNNEL | ENDPOINT_HOST))
 		return entered(skb, *vni, &p);
 	if (from->ifindex || from->flags)
 		return drop(DROP_FORGED_ADDRESS);
