@@ -229,6 +229,10 @@ func (a *Agent) receive(ctx context.Context, stream Stream, onMessage func(proto
 			timeout = 3 * m.Heartbeat
 		}
 		onMessage(m, timeout)
+		// Before all else: a stale message may have former addresses of the managers, and a former root.
+		if seen, stale := a.cluster.checkStale(m, a.cfg.Now(), a.cfg.StaleTimeout); stale {
+			return fmt.Errorf("the manager is stale: it is at index %d, but this node has seen index %d", m.Tasks.Index, seen)
+		}
 		if len(m.Managers) > 0 && a.managers.replace(m.Managers) && a.cfg.SaveManagers != nil {
 			a.cfg.SaveManagers(m.Managers)
 		}
@@ -237,9 +241,6 @@ func (a *Agent) receive(ctx context.Context, stream Stream, onMessage func(proto
 		}
 		if m.Trust != nil && a.cfg.Trust != nil {
 			a.cfg.Trust(*m.Trust)
-		}
-		if seen, stale := a.cluster.checkStale(m, a.cfg.Now(), a.cfg.StaleTimeout); stale {
-			return fmt.Errorf("the manager is stale: it is at index %d, but this node has seen index %d", m.Tasks.Index, seen)
 		}
 		if err := a.apply(ctx, m); err != nil {
 			return err

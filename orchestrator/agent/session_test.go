@@ -184,3 +184,20 @@ func TestNewSessionNamesKnownNodes(t *testing.T) {
 	r.managers.SetDown(r.managers.Session(), true)
 	r.waitFor("a session with the digest", func() bool { return r.managers.Request().NodesDigest == "digest" })
 }
+
+// A manager that has just started is stale, and knows itself by an address that it may no longer have.
+func TestStaleManagerDoesNotReplaceTheList(t *testing.T) {
+	r := newRig(t)
+	r.cfg.StaleTimeout = time.Hour
+	r.start()
+	current, stale := full(task("t1", "assigned", "running")), full()
+	current.Tasks.Index, stale.Tasks.Index = 10, 9
+	stale.Managers = []swarm.Peer{{NodeID: self, Addr: "former:2377"}}
+	r.send(current)
+	r.waitForState("t1", swarm.TaskStateRunning)
+	r.send(stale)
+	r.waitFor("another session", func() bool { return strings.Count(strings.Join(r.log.All(), ","), "session ") > 1 })
+	if calls := strings.Join(r.log.All(), ","); strings.Contains(calls, "former") {
+		t.Errorf("the node called the former address: %s", calls)
+	}
+}
