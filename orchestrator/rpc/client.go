@@ -43,7 +43,13 @@ type Client struct {
 
 // NewClient returns a client that uses the node's certificate.
 func NewClient(k *certs.Keeper) *Client {
-	return &Client{tls: k.ClientTLS, generation: k.Generation, network: tcp{}}
+	config := func(protos ...string) *tls.Config {
+		if k.Identity().Role == certs.RoleManager {
+			protos = append(protos, protoManager)
+		}
+		return k.ClientTLS(protos...)
+	}
+	return &Client{tls: config, generation: k.Generation, network: tcp{}}
 }
 
 // Over makes the client dial through n. It must be called before the first request.

@@ -44,7 +44,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	c.handshake.pause()
 	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.handshake.begin()
+		c.handshake.begin(b[:n])
 	}
 	if !c.authenticated.Load() && c.bytesLeft.Add(-int64(n)) < 0 {
 		return 0, errTooManyBytes
@@ -128,7 +128,7 @@ func sourceOf(a net.Addr) string {
 type listener struct {
 	net.Listener
 	handshakes *quota
-	turns      turns
+	turns      *turns
 	log        *slog.Logger
 	warn       rate.Sometimes
 }

@@ -23,6 +23,8 @@ const (
 	protoRPC    = "h2"
 	protoRaft   = "mesh-raft/1"
 	protoTunnel = "mesh-tunnel/1"
+	// protoManager is never chosen. Managers offer it after the one that they want; see turns.
+	protoManager = "mesh-manager"
 )
 
 const (

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bytes"
 	"crypto/tls"
 	"log/slog"
 	"net"
@@ -64,16 +65,58 @@ func TestHandshakesLeaveProcessorsFree(t *testing.T) {
 // A connection that is closed while it waits for a processor keeps none.
 func TestClosedHandshakeKeepsNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := make(turns, 1)
+		all := newTurnsFor(1)
 		first, second := turn{of: all}, turn{of: all}
-		first.begin()
-		go second.begin()
+		first.begin(nil)
+		go second.begin(nil)
 		synctest.Wait()
 		second.end()
 		first.end()
 		synctest.Wait()
-		if len(all) != 0 {
+		if len(all.processors) != 0 {
 			t.Error("nobody can get the processor")
 		}
 	})
+}
+
+// firstRead returns what a TLS server reads first from a client.
+func firstRead(t *testing.T, c *Client) []byte {
+	t.Helper()
+	near, far := net.Pipe()
+	defer far.Close()
+	go tls.Client(near, c.tls(protoRPC)).Handshake()
+	hello := make([]byte, bytes.MinRead) // crypto/tls reads at least as much
+	n, err := far.Read(hello)
+	noError(t, err)
+	return hello[:n]
+}
+
+// A manager's handshake does not wait for those of many workers, and a flood in the managers' name does not keep workers out.
+func TestManagersAndOthersTakeTurns(t *testing.T) {
+	ca, err := certs.NewCA()
+	noError(t, err)
+	manager := firstRead(t, NewClient(certstest.Keeper(t, ca, t.TempDir(), "m1", certs.RoleManager)))
+	worker := firstRead(t, NewClient(certstest.Keeper(t, ca, t.TempDir(), "w1", certs.RoleWorker)))
+	for name, c := range map[string]struct{ flood, single []byte }{"manager": {worker, manager}, "worker": {manager, worker}} {
+		synctest.Test(t, func(t *testing.T) {
+			all := newTurnsFor(1)
+			handshake := func(hello []byte) {
+				own := turn{of: all}
+				own.begin(hello)
+				time.Sleep(time.Second)
+				own.end()
+			}
+			var flood sync.WaitGroup
+			for range 100 {
+				flood.Go(func() { handshake(c.flood) })
+			}
+			synctest.Wait()
+			began := time.Now()
+			handshake(c.single)
+			if took := time.Since(began); took > 3*time.Second {
+				t.Errorf("the %s was done after %v, want after two others", name, took)
+			}
+			flood.Wait()
+		})
+	}
 }
