@@ -127,7 +127,7 @@ func Open(cfg Config) (*Node, error) {
 	n.stream = &streamLayer{Listener: cfg.Server.Raft(), addr: cfg.Addr, client: cfg.Client, conns: map[*peerConn]bool{}, opened: make(chan struct{})}
 	n.transport = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:  n.stream,
-		MaxPool: 3,
+		MaxPool: pooledConns,
 		// Only one request at a time: raft's pipeline can stop for good when a follower rejects
 		// an entry (hashicorp/raft#612). Heartbeats continue, so nothing detects that the
 		// follower receives no entries, and the node cannot shut down.
@@ -135,7 +135,7 @@ func Open(cfg Config) (*Node, error) {
 		Timeout:         transportTimeout,
 		Logger:          n.conf.Logger,
 	})
-	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, n.transport)
+	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, voteRetrier{n.transport})
 	if err == nil {
 		n.stream.open(n.raft)
 		err = n.fsm.failure() // raft may have fallen back to an older snapshot

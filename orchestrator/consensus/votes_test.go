@@ -1,0 +1,32 @@
+package consensus
+
+import (
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+func TestVotesReachARestartedPeer(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	followers := c.others(c.leader(c.peers...))
+	asker, asked := followers[0], followers[1]
+	id, addr := raft.ServerID(asked.id), raft.ServerAddress(asked.addr)
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(asker.id), Addr: []byte(asker.addr)}
+	transport := voteRetrier{asker.transport}
+	for name, ask := range map[string]func() error{ // for term 0, which nobody grants
+		"vote": func() error {
+			return transport.RequestVote(id, addr, &raft.RequestVoteRequest{RPCHeader: header}, &raft.RequestVoteResponse{})
+		},
+		"pre-vote": func() error {
+			return transport.RequestPreVote(id, addr, &raft.RequestPreVoteRequest{RPCHeader: header}, &raft.RequestPreVoteResponse{})
+		},
+	} {
+		noError(t, ask())
+		asked.down()
+		c.start(asked)
+		if err := ask(); err != nil {
+			t.Errorf("%s after a restart of the peer: %v", name, err)
+		}
+	}
+}
