@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"encoding/binary"
 	"iter"
 	"maps"
 	"slices"
@@ -154,5 +155,29 @@ func (t *table[T]) each(ix int, value string) iter.Seq[T] {
 
 // sorted returns the objects sorted by key, so that the order is the same on all replicas.
 func sorted[T Object](rows map[string]T) []T {
-	return slices.SortedFunc(maps.Values(rows), func(a, b T) int { return cmp.Compare(a.Key(), b.Key()) })
+	if len(rows) == 0 {
+		return nil
+	}
+	// Objects and their keys are scattered in memory. With the first bytes of each key at hand, most comparisons need neither.
+	type row struct {
+		first  uint64
+		object T
+	}
+	list := make([]row, 0, len(rows))
+	for key, o := range rows {
+		var first [8]byte
+		copy(first[:], key)
+		list = append(list, row{binary.BigEndian.Uint64(first[:]), o})
+	}
+	slices.SortFunc(list, func(a, b row) int {
+		if a.first != b.first {
+			return cmp.Compare(a.first, b.first)
+		}
+		return cmp.Compare(a.object.Key(), b.object.Key())
+	})
+	out := make([]T, len(list))
+	for i, r := range list {
+		out[i] = r.object
+	}
+	return out
 }
