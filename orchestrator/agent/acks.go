@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -13,7 +14,7 @@ import (
 // each heartbeat. If heartbeats are late, it sends an acknowledgement after AckPeriod to show
 // that the node is alive. A manager sends the heartbeats of all nodes at the same time, so that
 // the responses arrive together and wake it once rather than a thousand times.
-func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan struct{}) error {
+func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan time.Duration) error {
 	acks, err := a.cfg.Client.OpenSink(ctx, addr, protocol.PathAcks)
 	if err != nil {
 		return fmt.Errorf("acknowledge: %w", err)
@@ -22,6 +23,7 @@ func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan str
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var sent map[string]uint64
+	heartbeat := time.Second // until the manager has sent its period
 	for {
 		held, changed := a.cfg.Dataplane.AppliedRevisions()
 		ack := protocol.Ack{Networks: held}
@@ -32,12 +34,12 @@ func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan str
 			return fmt.Errorf("acknowledge: %w", err)
 		}
 		sent = held
-		timer.Reset(protocol.Jittered(a.cfg.AckPeriod))
+		timer.Reset(protocol.Jittered(cmp.Or(a.cfg.AckPeriod, protocol.AckPeriod(heartbeat))))
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-timer.C:
-		case <-heartbeats:
+		case heartbeat = <-heartbeats:
 		case <-changed:
 		}
 	}

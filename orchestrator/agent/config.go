@@ -49,9 +49,8 @@ type Config struct {
 	// PullTimeout limits the attempts to reach a registry that does not respond. Default 15 s.
 	// An update that pauses on failure waits this long.
 	PullTimeout time.Duration
-	// AckPeriod is the longest time between acknowledgements. It must be more than the
-	// managers' heartbeat period and less than half the lease. Default 1.5 s, less a random
-	// part of up to a quarter.
+	// AckPeriod is the longest time between acknowledgements, less a random part of up to a
+	// quarter. By default it follows the managers' heartbeat period (protocol.AckPeriod).
 	AckPeriod time.Duration
 	// DrainTimeout limits how long a task waits for other nodes to stop sending connections to
 	// it. Default 2.5 s.
@@ -79,7 +78,6 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.PullBackoff.Min, time.Second)
 	setDefault(&c.PullBackoff.Max, 16*time.Second)
 	setDefault(&c.PullTimeout, 15*time.Second)
-	setDefault(&c.AckPeriod, 1500*time.Millisecond)
 	setDefault(&c.DrainTimeout, 2500*time.Millisecond)
 	setDefault(&c.ReadyTimeout, 30*time.Second)
 	setDefault(&c.StaleTimeout, 30*time.Second)

@@ -155,13 +155,17 @@ func (a *Agent) session(ctx context.Context, addr string, factor time.Duration) 
 	}
 	g, gctx := errgroup.WithContext(sctx)
 	var received atomic.Bool
-	heartbeats := make(chan struct{}, 1)
+	heartbeats := make(chan time.Duration, 1)
 	g.Go(func() error {
 		defer a.managers.setConnected("")
 		return a.receive(ctx, stream, func(m protocol.Message, next time.Duration) {
 			watchdog.Reset(factor * next)
 			if m.Heartbeat > 0 {
-				signal(heartbeats)
+				select {
+				case <-heartbeats: // only the newest period counts
+				default:
+				}
+				heartbeats <- m.Heartbeat
 			}
 			if !received.Swap(true) {
 				a.managers.setConnected(addr)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -200,4 +201,22 @@ func TestStaleManagerDoesNotReplaceTheList(t *testing.T) {
 	if calls := strings.Join(r.log.All(), ","); strings.Contains(calls, "former") {
 		t.Errorf("the node called the former address: %s", calls)
 	}
+}
+
+// In a large cluster the managers have a longer period, and acknowledgements in between would only load them.
+func TestAcknowledgementsFollowThePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.cfg.AckPeriod = 0
+		r.start()
+		r.send(protocol.Message{Heartbeat: 4 * time.Second})
+		synctest.Wait()
+		before := len(r.managers.Acks())
+		time.Sleep(4 * time.Second)
+		early := len(r.managers.Acks()) - before
+		time.Sleep(2*time.Second + time.Millisecond)
+		if all := len(r.managers.Acks()) - before; early != 0 || all != 1 {
+			t.Errorf("%d acknowledgements within the period and %d within half of the lease, want 0 and 1", early, all)
+		}
+	})
 }

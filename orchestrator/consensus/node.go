@@ -53,7 +53,7 @@ var ErrRemoved = errors.New("consensus: this manager was removed from the swarm'
 const (
 	heartbeatTimeout = 600 * time.Millisecond
 	electionTimeout  = 600 * time.Millisecond
-	leaseTimeout     = 400 * time.Millisecond
+	leaseTimeout     = heartbeatTimeout // the most that raft allows; reads do not depend on it
 	// commitTimeout is the maximum delay until an idle leader tells followers the commit index.
 	// Proposals through a follower wait that much longer.
 	commitTimeout = 20 * time.Millisecond

@@ -43,7 +43,7 @@ type leaderLoss struct {
 // handleLeaderLoss is called on each tick on which the leader is unreachable. cause is the error.
 func (d *Dispatcher) handleLeaderLoss(ctx context.Context, loss *leaderLoss, now time.Time, cause error) {
 	if loss.since.IsZero() {
-		*loss = leaderLoss{since: now, timeout: d.cfg.Lease}
+		*loss = leaderLoss{since: now, timeout: d.lease()}
 		return
 	}
 	over := now.Sub(loss.since) - loss.timeout
@@ -56,14 +56,14 @@ func (d *Dispatcher) handleLeaderLoss(ctx context.Context, loss *leaderLoss, now
 			return
 		}
 		d.cfg.Logger.Warn("leader unreachable, moving nodes to other managers", "error", cause)
-		loss.batch = 1 + int(time.Duration(d.sessionCount())*d.cfg.Relay/d.cfg.Lease)
+		loss.batch = 1 + int(time.Duration(d.sessionCount())*d.cfg.Relay/d.lease())
 	}
-	if over < d.cfg.Lease {
+	if over < d.lease() {
 		d.endSessions(loss.batch)
 		return
 	}
 	d.endSessions(d.sessionCount())
-	*loss = leaderLoss{since: now, timeout: min(2*loss.timeout, maxLossLeases*d.cfg.Lease)}
+	*loss = leaderLoss{since: now, timeout: min(2*loss.timeout, maxLossLeases*d.lease())}
 }
 
 // endSessions ends up to count sessions.

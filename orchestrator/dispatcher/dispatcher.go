@@ -41,7 +41,8 @@ type Config struct {
 	// Heartbeat is the heartbeat period that agents are told, and the longest time without a
 	// message on a session. Default 1 s.
 	Heartbeat time.Duration
-	// Lease is how long a node stays up without a heartbeat. Default 3 s.
+	// Lease is how long a node stays up without a heartbeat. Default 3 s. Both grow in large clusters; see
+	// nodesPerPeriod.
 	Lease time.Duration
 	// Relay is how often followers report to the leader, and how often the leader checks for
 	// expired leases. Default 250 ms.
@@ -75,8 +76,8 @@ type Dispatcher struct {
 	// reachesLeader is true while this manager leads or can reach the leader.
 	reachesLeader atomic.Bool
 	// heartbeatWake wakes runHeartbeats before its next tick.
-	heartbeatWake chan struct{}
-	startSlots    startSlots
+	heartbeatWake         chan struct{}
+	startSlots, sendSlots slots
 	// attachLocks serializes the requests of a node that create attachments.
 	attachLocks nodeLocks
 	// allocationWaiters are the requests that wait for addresses.
@@ -90,9 +91,7 @@ type Dispatcher struct {
 	// warnings.
 	sessionLimit, attachLimit, containerLimit, statusLimit, logLimit, changeLimit, warningLimit *rpc.RateLimiter
 
-	// heartbeat is the heartbeat message of all sessions. It is encoded once.
-	heartbeat        *protocol.Message
-	encodedHeartbeat rpc.Encoded
+	heartbeat atomic.Pointer[heartbeat]
 	// ready is closed when the dispatcher watches the store.
 	ready chan struct{}
 
@@ -115,27 +114,26 @@ func New(cfg Config) *Dispatcher {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	heartbeat := &protocol.Message{Heartbeat: cfg.Heartbeat}
-	encoded, _ := rpc.Encode(heartbeat) // cannot fail for a number
-	return &Dispatcher{
-		cfg:              cfg,
-		heartbeat:        heartbeat,
-		encodedHeartbeat: encoded,
-		cache:            newCache(cfg.Clock),
-		ledger:           newLedger(2 * cfg.Relay),
-		reports:          make(chan report, 256),
-		heartbeatWake:    make(chan struct{}, 1),
-		startSlots:       newStartSlots(),
-		sessionLimit:     rpc.NewRateLimiter(sessionsPerSecond, sessionsBurst),
-		attachLimit:      rpc.NewRateLimiter(attachPerSecond, attachBurst),
-		containerLimit:   rpc.NewRateLimiter(containersPerSecond, containersBurst),
-		statusLimit:      rpc.NewRateLimiter(statusesPerSecond, statusesBurst),
-		logLimit:         rpc.NewRateLimiter(logBytesPerSecond, logBytesBurst),
-		changeLimit:      rpc.NewRateLimiter(changesPerSecond, changesBurst),
-		warningLimit:     rpc.NewRateLimiter(warningsPerSecond, warningsBurst),
-		ready:            make(chan struct{}),
-		sessions:         map[string]*session{},
+	d := &Dispatcher{
+		cfg:            cfg,
+		cache:          newCache(cfg.Clock),
+		ledger:         newLedger(2 * cfg.Relay),
+		reports:        make(chan report, 256),
+		heartbeatWake:  make(chan struct{}, 1),
+		startSlots:     newStartSlots(),
+		sendSlots:      newSendSlots(),
+		sessionLimit:   rpc.NewRateLimiter(sessionsPerSecond, sessionsBurst),
+		attachLimit:    rpc.NewRateLimiter(attachPerSecond, attachBurst),
+		containerLimit: rpc.NewRateLimiter(containersPerSecond, containersBurst),
+		statusLimit:    rpc.NewRateLimiter(statusesPerSecond, statusesBurst),
+		logLimit:       rpc.NewRateLimiter(logBytesPerSecond, logBytesBurst),
+		changeLimit:    rpc.NewRateLimiter(changesPerSecond, changesBurst),
+		warningLimit:   rpc.NewRateLimiter(warningsPerSecond, warningsBurst),
+		ready:          make(chan struct{}),
+		sessions:       map[string]*session{},
 	}
+	d.scaleHeartbeat(0)
+	return d
 }
 
 func defaultTo(d *time.Duration, v time.Duration) {

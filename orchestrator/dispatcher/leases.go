@@ -65,7 +65,7 @@ func (d *Dispatcher) checkLeases(ctx context.Context, state *heartbeatState, lea
 	state.leading, state.lastTick, state.leaderLoss, state.leaderLedger = true, now, leaderLoss{}, ""
 	d.reachesLeader.Store(true)
 
-	check := leaseCheck{now: now, lease: d.cfg.Lease, lastHeartbeat: d.ledger.lastHeartbeat, leader: leader, addr: addr, hostReachable: d.reachableHosts(ctx, now)}
+	check := leaseCheck{now: now, lease: d.lease(), lastHeartbeat: d.ledger.lastHeartbeat, leader: leader, addr: addr, hostReachable: d.reachableHosts(ctx, now)}
 	if d.cfg.Members != nil {
 		check.members = d.cfg.Members()
 	}

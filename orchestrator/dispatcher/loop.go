@@ -22,7 +22,10 @@ func (d *Dispatcher) watchStore(ctx context.Context) error {
 func (d *Dispatcher) applyCommits(ctx context.Context) {
 	var index uint64
 	var services []*store.Service
-	w := d.cfg.Store.Watch(func(v *store.View) { index, services = v.Index(), v.Services() })
+	w := d.cfg.Store.Watch(func(v *store.View) {
+		index, services = v.Index(), v.Services()
+		d.scaleHeartbeat(v.NodeCount())
+	})
 	defer w.Close()
 	d.cache.reset(index, services)
 	d.allocationWaiters.wake(func(string) bool { return true })
@@ -51,7 +54,10 @@ func (d *Dispatcher) applyCommit(c store.Commit) {
 	}
 	d.wakeAllocationWaiters(c)
 	changes := newChangeSet()
-	d.cfg.Store.View(func(v *store.View) { changes.addServiceTasks(v, c) })
+	d.cfg.Store.View(func(v *store.View) {
+		changes.addServiceTasks(v, c)
+		d.scaleHeartbeat(v.NodeCount())
+	})
 	d.cache.commitMu.Lock()
 	defer d.cache.commitMu.Unlock()
 	d.cache.apply(c, changes)

@@ -167,7 +167,7 @@ func (d *Dispatcher) recordHeartbeat(node string) {
 
 // recordKnownHeartbeat records a heartbeat, and updates the node's state at once if it was down.
 func (d *Dispatcher) recordKnownHeartbeat(node string) {
-	if d.ledger.recordHeartbeat(node, d.cfg.Clock(), d.cfg.Lease) {
+	if d.ledger.recordHeartbeat(node, d.cfg.Clock(), d.lease()) {
 		d.wakeHeartbeats()
 	}
 }

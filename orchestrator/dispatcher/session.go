@@ -32,6 +32,7 @@ type session struct {
 	// The fields below are what the node was sent. Only the handler's goroutine uses them.
 
 	started bool
+	period  time.Duration // of heartbeats
 	tasks   map[string]sentTask
 	// maxMessage is the size of the largest message that the node accepts, in bytes. Zero means no
 	// limit.

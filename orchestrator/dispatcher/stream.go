@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // handleSession streams messages to a node until either side ends it.
@@ -58,8 +57,8 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 		d.keepDescribed(ctx, report{node: node, description: &req, from: remoteAddr(r)})
 	}()
 	err = d.stream(ctx, s, func(m *protocol.Message) (err error) {
-		if m == d.heartbeat {
-			err = sender.SendEncoded(d.encodedHeartbeat)
+		if beat := d.heartbeat.Load(); m == beat.message {
+			err = sender.SendEncoded(beat.encoded)
 		} else if parts, encErr := s.encode(m); encErr != nil {
 			err = encErr
 		} else {
@@ -129,32 +128,53 @@ func (d *Dispatcher) stream(ctx context.Context, s *session, send func(*protocol
 	if err := d.sendFirst(ctx, s, send); err != nil {
 		return err
 	}
-	sent := time.Now()
 	idle := time.NewTimer(d.untilHeartbeat())
 	defer idle.Stop()
+	sent := time.Now()
+	changes := func() error {
+		return d.sendChanges(s, func(m *protocol.Message) error {
+			err := send(m)
+			sent = time.Now()
+			idle.Reset(d.untilHeartbeat())
+			return err
+		})
+	}
+	heartbeat := func() error {
+		m := d.heartbeat.Load().message
+		err := send(m)
+		s.period = m.Heartbeat
+		idle.Reset(d.untilHeartbeat())
+		return err
+	}
 	for {
-		var m *protocol.Message
-		for m == nil {
-			select {
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			case <-s.wake:
-				if err := d.awaitTurn(ctx, s, sent); err != nil {
-					return err
-				}
-				d.cfg.Store.View(func(v *store.View) { m = s.next(v, d.cache) })
-			case <-idle.C:
-				m = d.heartbeat
+		var err error
+		select {
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		case <-s.wake:
+			if err = d.awaitTurn(ctx, s, sent); err == nil {
+				err = d.inSendSlot(ctx, changes)
 			}
+		case <-idle.C:
+			err = d.inSendSlot(ctx, heartbeat)
 		}
-		if err := send(m); err != nil {
+		if err != nil {
 			return err
 		}
-		if m != d.heartbeat {
-			sent = time.Now()
-		}
-		idle.Reset(d.untilHeartbeat())
 	}
+}
+
+// sendChanges sends what has changed for a node, if anything has. The message has the heartbeat period if that is new to the node.
+func (d *Dispatcher) sendChanges(s *session, send func(*protocol.Message) error) error {
+	var m *protocol.Message
+	d.cfg.Store.View(func(v *store.View) { m = s.next(v, d.cache) })
+	if m == nil {
+		return nil
+	}
+	if period := d.period(); period != s.period {
+		m.Heartbeat, s.period = period, period
+	}
+	return send(m)
 }
 
 // coalesce waits until Coalesce has passed since last, and clears wake. Callers do so before they
@@ -174,10 +194,4 @@ func (d *Dispatcher) coalesce(ctx context.Context, last time.Time, wake <-chan s
 	default:
 	}
 	return nil
-}
-
-// untilHeartbeat returns the time until the next heartbeat is due. The heartbeats of all sessions
-// are due at the same time, because one wake-up for a thousand sessions costs less than a thousand.
-func (d *Dispatcher) untilHeartbeat() time.Duration {
-	return tick.Next(d.cfg.Heartbeat)
 }

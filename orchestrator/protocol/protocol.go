@@ -86,6 +86,10 @@ type Message struct {
 	Tunnels []Tunnel `json:",omitempty"`
 }
 
+// AckPeriod returns the longest time between two Acks for a heartbeat period. It is longer than that period, so that a node
+// usually only responds, and half of the lease.
+func AckPeriod(heartbeat time.Duration) time.Duration { return heartbeat * 3 / 2 }
+
 // Tunnel invites a node to open a connection on which a manager sends it requests (package tunnel).
 type Tunnel struct {
 	// Number is a random secret that the node sends on the new connection.

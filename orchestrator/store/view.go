@@ -120,6 +120,9 @@ func (v *View) Node(id string) *Node { return v.nodes.get(id) }
 // Nodes returns all nodes, sorted by ID.
 func (v *View) Nodes() []*Node { return v.nodes.all() }
 
+// NodeCount returns the number of nodes.
+func (v *View) NodeCount() int { return len(v.nodes.rows) }
+
 // Service returns a service, or nil if there is none.
 func (v *View) Service(id string) *Service { return v.services.get(id) }
 

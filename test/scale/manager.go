@@ -64,7 +64,9 @@ func runManager(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	level := slog.LevelWarn
 	if *profiles {
+		level = slog.LevelInfo // with elections
 		if err := serveProfiles(); err != nil {
 			return err
 		}
@@ -74,7 +76,7 @@ func runManager(ctx context.Context, args []string) error {
 		return err
 	}
 	m, err := meshd.OpenStandalone(meshd.Config{
-		StateDir: *dir, Socket: socketOf(*dir), Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		StateDir: *dir, Socket: socketOf(*dir), Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
 	}, addr, keeper)
 	if err != nil {
 		return err

@@ -21,12 +21,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-const (
-	// ackPeriod is the same as that of the real agents.
-	ackPeriod = 1500 * time.Millisecond
-	// again is the pause before a call is repeated, and the longest pause before a new session.
-	again = 500 * time.Millisecond
-)
+// again is the pause before a call is repeated, and the longest pause before a new session.
+const again = 500 * time.Millisecond
 
 // message has the fields of a protocol.Message that a simulated node needs.
 type message struct {
@@ -81,6 +77,7 @@ type node struct {
 	networks map[string]uint64
 	// nodesDigest stands for the other nodes, which a simulated one does not keep.
 	nodesDigest string
+	heartbeat   time.Duration // the managers' period
 	reports     chan struct{}
 	revised     chan struct{}
 }
@@ -92,7 +89,7 @@ type container struct {
 
 func newNode(name string, at netip.Addr, managers []string) *node {
 	return &node{
-		name: name, at: at, addrs: managers, total: &counters{},
+		name: name, at: at, addrs: managers, total: &counters{}, heartbeat: time.Second,
 		tasks: map[string]*container{}, pending: map[string]swarm.TaskState{}, networks: map[string]uint64{},
 		reports: make(chan struct{}, 1), revised: make(chan struct{}, 1),
 	}
@@ -152,7 +149,7 @@ func (n *node) session(ctx context.Context, addr string) error {
 func (n *node) take(ctx context.Context, addr string, m message) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.nodesDigest = cmp.Or(m.NodesDigest, n.nodesDigest)
+	n.nodesDigest, n.heartbeat = cmp.Or(m.NodesDigest, n.nodesDigest), cmp.Or(m.Heartbeat, n.heartbeat)
 	for _, net := range m.Networks {
 		n.networks[net.ID] = net.Revision
 		n.total.probe.hear(n.name, net.Endpoints)
@@ -290,7 +287,7 @@ func (n *node) ack(ctx context.Context, addr string) error {
 	var told map[string]uint64
 	for {
 		n.mu.Lock()
-		a := protocol.Ack{Networks: maps.Clone(n.networks)}
+		a, period := protocol.Ack{Networks: maps.Clone(n.networks)}, protocol.AckPeriod(n.heartbeat)
 		n.mu.Unlock()
 		if told != nil && maps.Equal(told, a.Networks) {
 			a = protocol.Ack{Same: true}
@@ -300,7 +297,7 @@ func (n *node) ack(ctx context.Context, addr string) error {
 		if err := acks.Send(a); err != nil {
 			return err
 		}
-		timer.Reset(protocol.Jittered(ackPeriod))
+		timer.Reset(protocol.Jittered(period))
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
