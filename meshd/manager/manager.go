@@ -110,7 +110,7 @@ func Open(cfg Config) (*Manager, error) {
 			id, addr := raft.Leader()
 			return id, addr, raft.IsLeader()
 		},
-		Barrier: raft.Barrier, Members: mgr.memberAddrs, HostResponds: cfg.HostResponds,
+		Barrier: raft.Barrier, Electing: raft.Electing, Members: mgr.memberAddrs, HostResponds: cfg.HostResponds,
 	})
 	mgr.dispatcher.Register(mgr.server)
 	mgr.hub = tunnel.NewHub(tunnel.HubConfig{

@@ -20,6 +20,19 @@ var errLeaderChanged = errors.New("the leader moved")
 // The channel is closed when the node closes.
 func (n *Node) LeaderChanges() (changes <-chan bool, stop func()) { return n.subs.add() }
 
+// A leader sends a heartbeat every 60 ms. After leaderLate without one it has probably failed, and after electionTime no election is
+// likely to succeed, because there is no quorum.
+const leaderLate, electionTime = 200 * time.Millisecond, 3 * time.Second
+
+// Electing reports whether the leader has just fallen silent, or this node is taking over from it.
+func (n *Node) Electing() bool {
+	if n.IsLeader() {
+		return n.readyTerm.Load() == 0
+	}
+	silence := time.Since(n.raft.LastContact())
+	return silence > leaderLate && silence < electionTime
+}
+
 // watch handles raft's notifications about this node's leadership.
 func (n *Node) watch() {
 	for {

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -29,4 +30,16 @@ func TestVotesReachARestartedPeer(t *testing.T) {
 			t.Errorf("%s after a restart of the peer: %v", name, err)
 		}
 	}
+}
+
+// Without a quorum nothing may wait for an election.
+func TestElectingEndsWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2)
+	lead := c.leader(c.peers...)
+	follower := c.others(lead)[0]
+	eventually(t, time.Minute, "no election with a leader", func() bool { return !lead.Electing() && !follower.Electing() })
+	lead.down()
+	eventually(t, time.Minute, "an election", follower.Electing)
+	eventually(t, time.Minute, "the election is given up", func() bool { return !follower.Electing() })
 }

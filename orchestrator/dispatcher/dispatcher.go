@@ -32,6 +32,8 @@ type Config struct {
 	// Barrier waits until Store has every write that was acknowledged before the call. If it is
 	// nil, Store is always up to date.
 	Barrier func(ctx context.Context) error
+	// Electing reports whether the managers are electing a leader. It may be nil.
+	Electing func() bool
 	// Members returns the control addresses of the managers by node ID, from raft's configuration.
 	// If it is nil, the addresses in the node objects stay as they are.
 	Members func() map[string]string

@@ -73,3 +73,22 @@ func TestSendSlots(t *testing.T) {
 		sessions.Wait()
 	})
 }
+
+func TestSessionsStartAfterTheElection(t *testing.T) {
+	for _, c := range []struct {
+		sessions       int
+		election, want time.Duration
+	}{{1, time.Second, 0}, {10000, 0, 0}, {10000, time.Second, time.Second}, {10000, time.Hour, maxElectionWait}} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			d := New(Config{Electing: func() bool { return time.Since(began) < c.election }})
+			for i := range c.sessions {
+				d.sessions[fmt.Sprint(i)] = nil
+			}
+			d.awaitElection(t.Context())
+			if got := time.Since(began); got != c.want {
+				t.Errorf("%d sessions and an election of %v: waited for %v, want %v", c.sessions, c.election, got, c.want)
+			}
+		})
+	}
+}

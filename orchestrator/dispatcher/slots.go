@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // slots limits how many sessions work at a time. The others wait without being runnable. Go's scheduler has no priorities: if a
@@ -34,9 +35,27 @@ func (s slots) hold(limit time.Duration, f func() error) error {
 	return f()
 }
 
+// crowded reports whether this manager has enough sessions to delay its other work.
+func (d *Dispatcher) crowded() bool { return d.sessionCount() > cap(d.sendSlots) }
+
+// maxElectionWait limits awaitElection. Nodes wait five seconds for the first message.
+const maxElectionWait = 2 * time.Second
+
+// awaitElection delays the start of a session while the managers elect a leader. The nodes of the failed one arrive just then, and their
+// first messages would take the processors from the election. They lose nothing, since no task changes without a leader.
+func (d *Dispatcher) awaitElection(ctx context.Context) {
+	if d.cfg.Electing == nil || !d.crowded() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxElectionWait)
+	defer cancel()
+	for d.cfg.Electing() && tick.Wait(ctx, d.cfg.Coalesce) {
+	}
+}
+
 // inSendSlot waits for a slot and runs f in it.
 func (d *Dispatcher) inSendSlot(ctx context.Context, f func() error) error {
-	if d.sessionCount() <= cap(d.sendSlots) {
+	if !d.crowded() {
 		return f() // without a timer, which would wake an idle manager once more
 	}
 	select {
@@ -65,5 +84,6 @@ func (d *Dispatcher) sendFirst(ctx context.Context, s *session, send func(*proto
 			idle.Reset(d.untilHeartbeat())
 		}
 	}
+	d.awaitElection(ctx)
 	return d.startSlots.hold(maxStartTime, func() error { return d.sendChanges(s, send) })
 }
