@@ -33,7 +33,7 @@ func TestTable(t *testing.T) {
 
 func TestChooseSteps(t *testing.T) {
 	for names, want := range map[string]string{
-		"":              "create web idle requests update container worker end",
+		"":              "create engine web idle requests update container worker end",
 		"update,create": "create web update end",
 	} {
 		steps, err := chooseSteps(names)
