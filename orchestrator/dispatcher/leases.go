@@ -69,7 +69,7 @@ func (d *Dispatcher) checkLeases(ctx context.Context, state *heartbeatState, lea
 	if d.cfg.Members != nil {
 		check.members = d.cfg.Members()
 	}
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.Lease)
+	ctx, cancel := context.WithTimeout(ctx, d.lease())
 	defer cancel()
 	err := store.Transact(ctx, d.cfg.Store, d.cfg.Proposer, func(tx *store.Tx) error {
 		for _, n := range tx.Nodes() {

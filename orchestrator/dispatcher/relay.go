@@ -42,7 +42,7 @@ func (d *Dispatcher) sendRelay(ctx context.Context, state *heartbeatState, leade
 	if r.empty() && state.leaderLoss.since.IsZero() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.Lease/2)
+	ctx, cancel := context.WithTimeout(ctx, d.lease()/2)
 	defer cancel()
 	var reply relayReply
 	for _, part := range r.split(maxRelayed) {
