@@ -7,7 +7,7 @@ import (
 )
 
 // stallWatch aborts a request whose client stops reading the response for stallTime. HTTP/1 does not need it, because the kernel
-// enforces the limit (see patience). HTTP/2 and HTTP/3 clients can keep the connection alive while they block one stream by flow
+// enforces the limit (see setUserTimeout). HTTP/2 and HTTP/3 clients can keep the connection alive while they block one stream by flow
 // control.
 type stallWatch struct {
 	answer http.ResponseWriter
