@@ -125,7 +125,7 @@ bench: setup build
 	go run ./test/bench create
 
 bench-net: setup build
-	go run ./test/bench -rounds 3 net
+	go run ./test/bench -rounds 5 net
 
 # With this machine's WireGuard, then with that of a kernel in a virtual machine.
 bench-encryption: setup build
@@ -138,11 +138,12 @@ bench-encryption: setup build
 bench-failover: setup build
 	go run ./test/bench -rounds 20 failover
 
-# The same services on Docker Swarm and on meshd; then what takes IPVS, in a virtual machine whose kernel has it.
+# The same services on Docker Swarm and on meshd, and the network; then what takes IPVS, in a virtual machine whose kernel has it.
 bench-swarm: setup build
 	test/vm/setup.sh
 	go build -o bin/ ./test/bench ./test/vm
 	bin/bench -rounds 5 swarm
+	bin/bench -rounds 5 -services 0 net
 	bin/vm -kernel 6.12 -memory 4096 -timeout 40m bin/bench -rounds 3 -nodes 2 -tasks 3 -figures requests,update swarm
 
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.

@@ -18,11 +18,11 @@ func TestPublishedRatios(t *testing.T) {
 			t.Errorf("%s: %v with the newer engine, %v with the older one; want two figures", row, newer[row], older[row])
 		}
 	}
-	const update = "rolling update, tasks: 10, 2 at a time, s"
-	if newer[update] == 0 || older[update] != newer[update] {
-		t.Errorf("%s: %v and %v, want the same figure", update, newer[update], older[update])
+	const names = "name of a service, DNS queries/s"
+	if newer[names] == 0 || older[names] != newer[names] {
+		t.Errorf("%s: %v and %v, want the same figure", names, newer[names], older[names])
 	}
-	if virtual[created(3)] == 0 || virtual[update] != 0 {
+	if virtual[created(3)] == 0 || virtual[names] != 0 {
 		t.Errorf("virtual machines have %v", virtual)
 	}
 }

@@ -133,9 +133,10 @@ func measure(ctx context.Context, all []*contender, wanted *regexp.Regexp, round
 				}
 			}
 		}
-		fmt.Printf("\n| %s | requests a second (range) | processor time of a request, µs (range) | meshd's share of it |\n|---|---|---|---|\n", f.name)
+		fmt.Printf("\n| %s | requests a second (range) | meshd's ratio to it (range) | processor time of a request, µs (range) | meshd's share of it |\n|---|---|---|---|---|\n", f.name)
 		for _, c := range all {
-			fmt.Printf("| %s | %s | %s | %.2f |\n", c.name, spread(rate[c.name], "%.0f"), spread(cost[c.name], "%.1f"), median(ratios(cost[all[0].name], cost[c.name])))
+			fmt.Printf("| %s | %s | %s | %s | %.2f |\n", c.name, spread(rate[c.name], "%.0f"), spread(ratios(rate[all[0].name], rate[c.name]), "%.2f"),
+				spread(cost[c.name], "%.1f"), median(ratios(cost[all[0].name], cost[c.name])))
 		}
 	}
 	if !wanted.MatchString("memory") {
