@@ -96,7 +96,9 @@ func (s *scenario) end() {
 		s.agents.kill()
 	}
 	for _, m := range s.managers {
-		m.kill()
+		if m != nil { // nil if it did not start again
+			m.kill()
+		}
 	}
 }
 
