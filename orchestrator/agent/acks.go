@@ -23,7 +23,7 @@ func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan tim
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var sent map[string]uint64
-	heartbeat := time.Second // until the manager has sent its period
+	heartbeat := protocol.DefaultHeartbeat
 	for {
 		held, changed := a.cfg.Dataplane.AppliedRevisions()
 		ack := protocol.Ack{Networks: held}

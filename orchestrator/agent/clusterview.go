@@ -30,7 +30,7 @@ type clusterView struct {
 	index      uint64
 	staleSince time.Time
 	changed    chan struct{}
-	// nodesDigest is what the managers call the content of nodes, or empty.
+	// nodesDigest is the managers' digest of nodes (protocol.Message.NodesDigest), or empty.
 	nodesDigest string
 }
 

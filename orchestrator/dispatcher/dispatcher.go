@@ -78,7 +78,8 @@ type Dispatcher struct {
 	// reachesLeader is true while this manager leads or can reach the leader.
 	reachesLeader atomic.Bool
 	// heartbeatWake wakes runHeartbeats before its next tick.
-	heartbeatWake         chan struct{}
+	heartbeatWake chan struct{}
+	// startSlots and sendSlots limit the sessions that send their first message, and any other one.
 	startSlots, sendSlots slots
 	// attachLocks serializes the requests of a node that create attachments.
 	attachLocks nodeLocks
@@ -105,7 +106,7 @@ type Dispatcher struct {
 
 // New returns a Dispatcher. It handles sessions only while Run runs.
 func New(cfg Config) *Dispatcher {
-	defaultTo(&cfg.Heartbeat, time.Second)
+	defaultTo(&cfg.Heartbeat, protocol.DefaultHeartbeat)
 	defaultTo(&cfg.Lease, 3*time.Second)
 	defaultTo(&cfg.Relay, 250*time.Millisecond)
 	defaultTo(&cfg.Coalesce, 20*time.Millisecond)

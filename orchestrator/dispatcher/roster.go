@@ -118,7 +118,7 @@ func (r *roster) since(position uint64) (m *shared[protocol.Message], ok bool) {
 	return r.shared.get(position, r.changed.Position(), func() protocol.Message { return r.collect(position) }, encodeRoster), true
 }
 
-// first returns the first message of a session whose node knows the nodes with a digest, which may be empty. All nodes
+// first returns the first message of a session. If digest is a recent one, it has only the nodes that changed since. All nodes
 // of a failed manager connect to the others at once. With 5,000 nodes, the full lists for them would be a gigabyte.
 func (r *roster) first(digest string) *shared[protocol.Message] {
 	position, known := r.digests.position(digest)

@@ -86,6 +86,9 @@ type Message struct {
 	Tunnels []Tunnel `json:",omitempty"`
 }
 
+// DefaultHeartbeat is the heartbeat period of a small cluster. A node assumes it until its manager has sent one.
+const DefaultHeartbeat = time.Second
+
 // AckPeriod returns the longest time between two Acks for a heartbeat period. It is longer than that period, so that a node
 // usually only responds, and half of the lease.
 func AckPeriod(heartbeat time.Duration) time.Duration { return heartbeat * 3 / 2 }

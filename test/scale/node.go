@@ -89,7 +89,7 @@ type container struct {
 
 func newNode(name string, at netip.Addr, managers []string) *node {
 	return &node{
-		name: name, at: at, addrs: managers, total: &counters{}, heartbeat: time.Second,
+		name: name, at: at, addrs: managers, total: &counters{}, heartbeat: protocol.DefaultHeartbeat,
 		tasks: map[string]*container{}, pending: map[string]swarm.TaskState{}, networks: map[string]uint64{},
 		reports: make(chan struct{}, 1), revised: make(chan struct{}, 1),
 	}
