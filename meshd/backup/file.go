@@ -61,7 +61,7 @@ func Write(w io.Writer, s *store.Store, meshd string) error {
 func describe(s *store.Store) (info Info) {
 	s.View(func(v *store.View) {
 		info = Info{
-			Index: v.Index(), Nodes: len(v.Nodes()), Services: len(v.Services()), Tasks: len(v.Tasks()),
+			Index: v.Index(), Nodes: v.NodeCount(), Services: len(v.Services()), Tasks: len(v.Tasks()),
 			Networks: len(v.Networks()), Secrets: len(v.Secrets()), Configs: len(v.Configs()),
 		}
 		if c := v.Cluster(); c != nil {

@@ -179,7 +179,7 @@ func (s *Server) createNode(ctx context.Context, n *store.Node) error {
 			return rpc.Removed(n.ID)
 		}
 		switch old := tx.Node(n.ID); {
-		case old == nil && len(tx.Nodes()) >= limits.Nodes(tx.Cluster()):
+		case old == nil && tx.NodeCount() >= limits.Nodes(tx.Cluster()):
 			return errTooManyNodes(limits.Nodes(tx.Cluster()))
 		case old == nil:
 			n := *n

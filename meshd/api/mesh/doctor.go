@@ -156,7 +156,7 @@ func quorum(ctx context.Context, c member.Control, nodes []*store.Node) doctor.F
 // crowded returns a finding if the swarm has nearly as many nodes as it may have.
 func crowded(c member.Control) (out []doctor.Finding) {
 	c.Store().View(func(v *store.View) {
-		if says, advice := doctor.Nodes(len(v.Nodes()), limits.Nodes(v.Cluster())); says != "" {
+		if says, advice := doctor.Nodes(v.NodeCount(), limits.Nodes(v.Cluster())); says != "" {
 			out = append(out, doctor.Finding{Check: "nodes", Level: doctor.Problem, Says: says, Advice: advice})
 		}
 	})

@@ -18,7 +18,7 @@ import (
 func CheckSwarmLimits(v *store.View, next swarm.Spec) error {
 	old, changed := v.Cluster(), *v.Cluster()
 	changed.Spec = next
-	nodes := len(v.Nodes())
+	nodes := v.NodeCount()
 	if limit := limits.Nodes(&changed); limit < min(nodes, limits.Nodes(old)) {
 		return tooLow(label.MaxNodes, limit, "the swarm has %d nodes, including those that are down; remove some with \"docker node rm\" first", nodes)
 	}

@@ -16,7 +16,7 @@ import (
 // checkTasks returns an error if the services of the swarm would request more tasks than allowed. A service that
 // is already above the limit can still be changed if it does not request more tasks than before.
 func checkTasks(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
-	nodes := len(v.Nodes())
+	nodes := v.NodeCount()
 	requested, limit := services.Tasks(spec.Mode, nodes), limits.Tasks(v.Cluster())
 	before, others := 0, 0
 	for _, o := range v.Services() {
@@ -82,7 +82,7 @@ func publishUsageOf(spec *swarm.ServiceSpec, nodes int) (p publishUsage) {
 // checkPublished returns an error if the published ports or the DNS names of all services would exceed the limits. A
 // service that is already above a limit can still be changed if it does not need more than before.
 func checkPublished(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
-	nodes := len(v.Nodes())
+	nodes := v.NodeCount()
 	requested := publishUsageOf(spec, nodes)
 	if requested == (publishUsage{}) {
 		return nil

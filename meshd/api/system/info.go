@@ -149,7 +149,7 @@ func (h *Handlers) swarmInfo(ctx context.Context) swarm.Info {
 	}
 	maxNodes := 0
 	c.Store().View(func(v *store.View) {
-		out.Nodes, maxNodes = len(v.Nodes()), limits.Nodes(v.Cluster())
+		out.Nodes, maxNodes = v.NodeCount(), limits.Nodes(v.Cluster())
 		for _, n := range v.Nodes() {
 			if n.Spec.Role == swarm.NodeRoleManager {
 				out.Managers++
