@@ -67,6 +67,11 @@ func (c *cluster) add(dir string) *peer {
 		noError(c.t, p.Bootstrap())
 	} else {
 		c.addVoter(c.peers[0], p)
+		// A single voter commits the change alone, before the new one has received anything.
+		eventually(c.t, time.Minute, p.id+" knows of its vote", func() bool {
+			m, _ := p.member(p.id)
+			return m.Voter
+		})
 	}
 	return p
 }
