@@ -8,7 +8,7 @@ import (
 	mdns "github.com/miekg/dns"
 )
 
-// meshd/plan/dns.go decides which addresses belong to a name.
+// meshd/plan/dns_records.go decides which addresses belong to a name.
 
 // outcome is the result of looking up a query in the tables.
 type outcome int
