@@ -12,7 +12,6 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/overlay"
@@ -86,34 +85,6 @@ func splitTarget(to string) (host string, port uint16, err error) {
 	return host, uint16(n), nil
 }
 
-// container is the start of a trace.
-type container struct {
-	name   string
-	places []place
-	// wayOut is true if a network of the engine has the container's default route.
-	wayOut bool
-}
-
-// place is a container's address on a network.
-type place struct {
-	network protocol.Network
-	addr    netip.Addr
-}
-
-// on returns the address that the container uses on a network to send to another address, preferably of the same IP version.
-func (c container) on(id string, to netip.Addr) (from netip.Addr, member bool) {
-	for _, p := range c.places {
-		if p.network.ID != id {
-			continue
-		}
-		if p.addr.Is4() == to.Is4() {
-			return p.addr, true
-		}
-		from, member = p.addr, true
-	}
-	return from, member
-}
-
 // tracer collects the steps of one trace.
 type tracer struct {
 	o     *Observer
@@ -153,72 +124,6 @@ func (t *tracer) leave() bool {
 		}
 	}
 	return sound
-}
-
-// maxTraced is the maximum number of addresses that a trace follows.
-const maxTraced = 16
-
-// resolve returns the addresses that a name resolves to in the container.
-func (t *tracer) resolve(host string) []netip.Addr {
-	if addr, err := netip.ParseAddr(host); err == nil {
-		return []netip.Addr{addr.Unmap()}
-	}
-	client, mesh := t.resolverClient()
-	if !mesh {
-		t.broken("name", "only tasks use meshd's resolver; other containers use the engine's", "%s is not on the mesh network, from which the resolver takes queries", t.from.name)
-		return nil
-	}
-	answer := t.o.Resolver.Lookup(client, host)
-	switch {
-	case !answer.Client:
-		t.broken("name", "meshctl net check shows whether the resolver has the newest state", "the resolver does not know %s and refuses its queries", client)
-	case answer.Known && len(answer.Addrs) == 0:
-		t.broken("name", "docker service ps "+host+" shows why no task is running", "%s is known, but has no running task", host)
-	case answer.Known:
-		t.ok("name", "%s is %s for %s", host, joined(answer.Addrs), client)
-		if len(answer.Addrs) > maxTraced {
-			t.ok("name", "only the first %d addresses are followed", maxTraced)
-		}
-		return answer.Addrs[:min(len(answer.Addrs), maxTraced)]
-	default:
-		return t.resolveElsewhere(host, answer.Upstreams, answer.Isolated)
-	}
-	return nil
-}
-
-// resolveElsewhere handles a name that is on none of the container's networks: the name of a node, a name on another network, or a
-// name outside of the cluster.
-func (t *tracer) resolveElsewhere(host string, upstreams []netip.AddrPort, isolated bool) []netip.Addr {
-	for _, n := range t.view.Nodes {
-		if n.ID == host || n.Hostname == host {
-			t.ok("name", "%s is the node at %s", host, n.DataAddr)
-			return []netip.Addr{n.DataAddr}
-		}
-	}
-	for _, n := range t.view.Networks {
-		if _, ok := t.view.Desired.DNS.Zones[n.ID].Names[strings.ToLower(host)]; ok {
-			t.broken("name", fmt.Sprintf("docker service update --network-add %s gives the container's service that network", n.Name),
-				"%s is a name on network %s, which %s is not on", host, n.Name, t.from.name)
-			return nil
-		}
-	}
-	if isolated {
-		t.broken("name", "docker service ls shows the services; both must be on one network",
-			"%s is unknown on the networks of %s, which are internal: the query is not forwarded", host, t.from.name)
-		return nil
-	}
-	t.broken("name", "docker service ls shows the services; both must be on one network", "%s is unknown on the networks of %s; the query is forwarded to %v", host, t.from.name, upstreams)
-	return nil
-}
-
-// resolverClient returns the address that the container's queries come from.
-func (t *tracer) resolverClient() (netip.Addr, bool) {
-	for _, p := range t.from.places {
-		if p.network.Ingress {
-			return p.addr, true
-		}
-	}
-	return netip.Addr{}, false
 }
 
 // to follows a packet to one address.
@@ -360,70 +265,4 @@ func (t *tracer) endpoint(n protocol.Network, addr netip.Addr) {
 		who = fmt.Sprintf("%s (%s, %s)", addr, e.Name, e.State)
 	}
 	t.path(who, t.paths(n.VNI, addr), e, known)
-}
-
-// findContainer returns the container that ref names.
-func findContainer(v View, attached []attachment, ref string) (container, error) {
-	addr, _ := netip.ParseAddr(ref)
-	for _, a := range v.Tasks {
-		name := plan.ContainerName(a)
-		slot, _, _ := strings.Cut(strings.TrimPrefix(name, a.ServiceName+"."), ".")
-		c := container{name: name, wayOut: a.WayOut}
-		for _, at := range a.Task.NetworksAttachments {
-			for _, n := range v.Networks {
-				for _, p := range at.Addresses {
-					if n.ID == at.Network.ID {
-						c.places = append(c.places, place{n, p.Addr()})
-					}
-				}
-			}
-		}
-		has := slices.ContainsFunc(c.places, func(p place) bool { return p.addr == addr })
-		if has || ref == name || ref == a.Task.ID || ref == a.ServiceName+"."+slot {
-			return withPlaces(c)
-		}
-	}
-	for _, a := range attached {
-		for _, p := range a.Addrs {
-			if n, ok := v.network(a.VNI); ok && p.Addr() == addr {
-				return container{name: "container at " + ref, places: []place{{n, addr}}}, nil
-			}
-		}
-	}
-	return container{}, v.notHere(ref, addr)
-}
-
-func withPlaces(c container) (container, error) {
-	if len(c.places) == 0 {
-		return c, rpc.Errorf(errdefs.ErrFailedPrecondition, "container %s is not on a network of the swarm; the engine routes its packets", c.name)
-	}
-	return c, nil
-}
-
-// notHere returns the error for a container that does not run on this node.
-func (v View) notHere(ref string, addr netip.Addr) error {
-	for _, n := range v.Networks {
-		for _, e := range n.Endpoints {
-			if e.NodeID != v.Self && (e.Name == ref || e.TaskID == ref || slices.Contains(e.Addrs, addr)) {
-				return rpc.Errorf(errdefs.ErrNotFound, "%s is on node %s: only that node can trace from it (meshctl --host ...)", ref, nodeName(v.node(e.NodeID)))
-			}
-		}
-	}
-	names := make([]string, 0, len(v.Tasks))
-	for _, a := range v.Tasks {
-		names = append(names, plan.ContainerName(a))
-	}
-	if len(names) == 0 {
-		return rpc.Errorf(errdefs.ErrNotFound, "no container %s on this node, which has no tasks", ref)
-	}
-	slices.Sort(names)
-	return rpc.Errorf(errdefs.ErrNotFound, "no container %s on this node; its containers are %s", ref, strings.Join(names, ", "))
-}
-
-func joined(addrs []netip.Addr) string {
-	texts := make([]string, len(addrs))
-	for i, a := range addrs {
-		texts[i] = a.String()
-	}
-	return strings.Join(texts, ", ")
 }
