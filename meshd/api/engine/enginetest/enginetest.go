@@ -7,17 +7,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
-	"time"
-
-	"github.com/moby/moby/api/types/events"
-	"github.com/moby/moby/api/types/volume"
 
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -214,90 +209,8 @@ func (e *Engine) network(w http.ResponseWriter, ref string) {
 	wire.Reply(w, http.StatusNotFound, map[string]string{"message": "network " + ref + " not found"})
 }
 
-// stream handles /events. It sends Past if requested, and then Events.
-func (e *Engine) stream(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(http.StatusOK)
-	flush := http.NewResponseController(w)
-	_ = flush.Flush()
-	since, err := wire.ParseTimestamp(r.URL.Query().Get("since"))
-	if err != nil {
-		panic(err)
-	}
-	until, err := wire.ParseTimestamp(r.URL.Query().Get("until"))
-	if err != nil {
-		panic(err)
-	}
-	for _, text := range e.Past {
-		var m events.Message
-		if err := json.Unmarshal([]byte(text), &m); err != nil {
-			panic(err)
-		}
-		at := time.Unix(0, m.TimeNano)
-		if (!since.IsZero() || !until.IsZero()) && !at.Before(since) && (until.IsZero() || !at.After(until)) {
-			_, _ = io.WriteString(w, text+"\n")
-		}
-	}
-	_ = flush.Flush()
-	if !until.IsZero() && until.Before(time.Now()) {
-		return
-	}
-	for {
-		select {
-		case <-r.Context().Done():
-			return
-		case text, open := <-e.Events:
-			if !open {
-				return
-			}
-			_ = json.NewEncoder(w).Encode(json.RawMessage(text))
-			_ = flush.Flush()
-		}
-	}
-}
-
-// hijack acts as a process that a client runs with exec. It reads its input until the client closes its half of the
-// connection, and writes the input in upper case.
-func (e *Engine) hijack(w http.ResponseWriter) {
-	conn := e.upgrade(w)
-	if conn == nil {
-		return
-	}
-	defer conn.Close()
-	in, _ := io.ReadAll(conn)
-	_, _ = io.WriteString(conn, strings.ToUpper(string(in)))
-}
-
-// upgrade upgrades the connection as exec does, and writes a first line.
-func (e *Engine) upgrade(w http.ResponseWriter) net.Conn {
-	conn, _, err := http.NewResponseController(w).Hijack()
-	if err != nil {
-		return nil
-	}
-	_, _ = io.WriteString(conn, "HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.raw-stream\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\nhello\n")
-	return conn
-}
-
 // CredentialHeaders are the headers with credentials for registries.
 var CredentialHeaders = []string{"X-Registry-Auth", "X-Registry-Config"}
-
-// Serve runs a server on a unix socket until the test ends. The test waits for run to return.
-func Serve(t testing.TB, socket string, run func(context.Context, net.Listener) error) {
-	t.Helper()
-	l, err := net.Listen("unix", socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error, 1)
-	go func() { done <- run(ctx, l) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-done; err != nil {
-			t.Errorf("serve: %v", err)
-		}
-	})
-}
 
 // TakeChanges returns the POST and DELETE requests since the last call, followed by their bodies.
 func (e *Engine) TakeChanges() (out []string) {
@@ -328,43 +241,4 @@ func (e *Engine) LastRequest() (request, body string) {
 		body = e.Bodies[len(e.Bodies)-1]
 	}
 	return e.seen[len(e.seen)-1], body
-}
-
-// volume handles requests for volumes. A prune removes the same volumes as an engine with the same version.
-func (e *Engine) volume(w http.ResponseWriter, r *http.Request, path string) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	switch r.Method + " " + path {
-	case "GET ":
-		var all []volume.Volume
-		for name, labels := range e.Volumes {
-			driver := "local"
-			if labels["driver"] != "" {
-				driver = labels["driver"]
-			}
-			all = append(all, volume.Volume{Name: name, Driver: driver, Labels: labels})
-		}
-		wire.Reply(w, http.StatusOK, map[string]any{"Volumes": all})
-	case "POST /prune":
-		v, _, versioned := wire.SplitVersion(r.URL.Path)
-		f, err := wire.PruneFilters(r.FormValue("filters"))
-		if err != nil || e.Version == (wire.Version{}) && f["all"] != nil {
-			wire.Reply(w, http.StatusBadRequest, map[string]string{"message": "Invalid filter 'all'"})
-			return
-		}
-		all := versioned && v.Less(wire.V(1, 42)) || e.Version == (wire.Version{}) || len(f["all"]) > 0
-		maps.DeleteFunc(e.Volumes, func(_ string, labels map[string]string) bool {
-			_, anonymous := labels["com.docker.volume.anonymous"]
-			return (all || anonymous) && f.MatchLabels("label", labels)
-		})
-		wire.Reply(w, http.StatusOK, volume.PruneReport{})
-	default:
-		name := strings.TrimPrefix(path, "/")
-		if e.Volumes[name]["busy"] != "" {
-			wire.Reply(w, http.StatusConflict, map[string]string{"message": "volume is in use"})
-			return
-		}
-		delete(e.Volumes, name)
-		w.WriteHeader(http.StatusNoContent)
-	}
 }

@@ -1,0 +1,78 @@
+package enginetest
+
+import (
+	"encoding/json"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/events"
+
+	"github.com/meshd/meshd/meshd/api/wire"
+)
+
+// stream handles /events. It sends Past if requested, and then Events.
+func (e *Engine) stream(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(http.StatusOK)
+	flush := http.NewResponseController(w)
+	_ = flush.Flush()
+	since, err := wire.ParseTimestamp(r.URL.Query().Get("since"))
+	if err != nil {
+		panic(err)
+	}
+	until, err := wire.ParseTimestamp(r.URL.Query().Get("until"))
+	if err != nil {
+		panic(err)
+	}
+	for _, text := range e.Past {
+		var m events.Message
+		if err := json.Unmarshal([]byte(text), &m); err != nil {
+			panic(err)
+		}
+		at := time.Unix(0, m.TimeNano)
+		if (!since.IsZero() || !until.IsZero()) && !at.Before(since) && (until.IsZero() || !at.After(until)) {
+			_, _ = io.WriteString(w, text+"\n")
+		}
+	}
+	_ = flush.Flush()
+	if !until.IsZero() && until.Before(time.Now()) {
+		return
+	}
+	for {
+		select {
+		case <-r.Context().Done():
+			return
+		case text, open := <-e.Events:
+			if !open {
+				return
+			}
+			_ = json.NewEncoder(w).Encode(json.RawMessage(text))
+			_ = flush.Flush()
+		}
+	}
+}
+
+// hijack acts as a process that a client runs with exec. It reads its input until the client closes its half of the
+// connection, and writes the input in upper case.
+func (e *Engine) hijack(w http.ResponseWriter) {
+	conn := e.upgrade(w)
+	if conn == nil {
+		return
+	}
+	defer conn.Close()
+	in, _ := io.ReadAll(conn)
+	_, _ = io.WriteString(conn, strings.ToUpper(string(in)))
+}
+
+// upgrade upgrades the connection as exec does, and writes a first line.
+func (e *Engine) upgrade(w http.ResponseWriter) net.Conn {
+	conn, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return nil
+	}
+	_, _ = io.WriteString(conn, "HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.raw-stream\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\nhello\n")
+	return conn
+}
