@@ -136,7 +136,7 @@ func describeRoute(r web.Route) string {
 		}
 		for _, t := range r.Tasks {
 			health := ""
-			if !t.Well {
+			if !t.Healthy {
 				health = ", fails its health check"
 			}
 			line("task", fmt.Sprintf("%s by %s, %d requests at work%s", t.Name, t.Address, t.Requests, health))

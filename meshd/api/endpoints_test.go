@@ -163,7 +163,7 @@ func fill(r *apitest.Rig, text string) string {
 	})
 }
 
-func (c call) do(r *apitest.Rig, prefix string) apitest.Answer {
+func (c call) do(r *apitest.Rig, prefix string) apitest.Response {
 	r.T.Helper()
 	method, path, _ := strings.Cut(fill(r, c.request), " ")
 	if at, filters, ok := strings.Cut(path, "?filters="); ok {

@@ -48,7 +48,7 @@ const (
 type RouteTask struct {
 	Name     string
 	Address  netip.AddrPort
-	Well     bool  // whether it passes its health check, if there is one
+	Healthy  bool  `json:"Well"` // whether it passes its health check, if there is one
 	Requests int64 // in flight
 }
 

@@ -80,8 +80,8 @@ func ClientOf(socket string) *http.Client {
 	}}
 }
 
-// Answer is the response to a request.
-type Answer struct {
+// Response is the response to a request.
+type Response struct {
 	t      testing.TB
 	Status int
 	Header http.Header
@@ -90,7 +90,7 @@ type Answer struct {
 
 // Do sends a request. It encodes a body that is not a string as JSON. header consists of alternating names and
 // values.
-func (r *Rig) Do(method, path string, body any, header ...string) Answer {
+func (r *Rig) Do(method, path string, body any, header ...string) Response {
 	r.T.Helper()
 	var in io.Reader
 	switch b := body.(type) {
@@ -120,11 +120,11 @@ func (r *Rig) Do(method, path string, body any, header ...string) Answer {
 	if err != nil {
 		r.T.Fatal(err)
 	}
-	return Answer{r.T, res.StatusCode, res.Header, data}
+	return Response{r.T, res.StatusCode, res.Header, data}
 }
 
 // Want checks the status, and that the body, or the message of an error, contains text.
-func (a Answer) Want(status int, text string) Answer {
+func (a Response) Want(status int, text string) Response {
 	a.t.Helper()
 	if a.Status != status {
 		a.t.Fatalf("status %d, want %d: %s", a.Status, status, a.Body)
@@ -144,7 +144,7 @@ func (a Answer) Want(status int, text string) Answer {
 }
 
 // Decode decodes a response in JSON.
-func Decode[T any](a Answer) T {
+func Decode[T any](a Response) T {
 	a.t.Helper()
 	var v T
 	if err := json.Unmarshal(a.Body, &v); err != nil {
@@ -193,3 +193,8 @@ func (fakeObserver) Trace(_ context.Context, from, to string) (observe.Trace, er
 	}
 	return observe.Trace{From: from, To: to}, nil
 }
+
+// Answer is the former name of Response.
+//
+// Deprecated: use Response.
+type Answer = Response

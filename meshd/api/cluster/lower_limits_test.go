@@ -21,12 +21,12 @@ func TestLowerLimits(t *testing.T) {
 		task.Spec.NetworkAttachmentSpec = &swarm.NetworkAttachmentSpec{ContainerID: task.ID}
 		r.Create(task)
 	}
-	set := func(labels map[string]string) apitest.Answer {
+	set := func(labels map[string]string) apitest.Response {
 		s := apitest.Decode[swarm.Swarm](r.Do("GET", "/swarm", nil))
 		s.Spec.Labels = labels
 		return r.Do("POST", fmt.Sprintf("/swarm/update?version=%d", s.Version.Index), s.Spec)
 	}
-	setNode := func(labels map[string]string) apitest.Answer {
+	setNode := func(labels map[string]string) apitest.Response {
 		n := apitest.Decode[swarm.Node](r.Do("GET", "/nodes/node2id", nil))
 		n.Spec.Labels = labels
 		return r.Do("POST", fmt.Sprintf("/nodes/node2id/update?version=%d", n.Version.Index), n.Spec)

@@ -35,7 +35,7 @@ func TestTaskLimit(t *testing.T) {
 	service := func() swarm.Service {
 		return apitest.Decode[swarm.Service](r.Do("GET", "/services/web", nil).Want(200, ""))
 	}
-	scale := func(n uint64, query string) apitest.Answer {
+	scale := func(n uint64, query string) apitest.Response {
 		s := service()
 		s.Spec.Mode.Replicated.Replicas = &n
 		return r.Do("POST", fmt.Sprintf("/services/web/update?version=%d%s", s.Version.Index, query), s.Spec)
@@ -70,7 +70,7 @@ func TestTaskLimitWithStoredService(t *testing.T) {
 			return nil
 		})
 	}
-	update := func(change func(*swarm.ServiceSpec), query string) apitest.Answer {
+	update := func(change func(*swarm.ServiceSpec), query string) apitest.Response {
 		s := apitest.Decode[swarm.Service](r.Do("GET", "/services/web", nil).Want(200, ""))
 		change(&s.Spec)
 		return r.Do("POST", fmt.Sprintf("/services/web/update?version=%d%s", s.Version.Index, query), s.Spec)
@@ -105,7 +105,7 @@ func TestTaskFilesLimit(t *testing.T) {
 	const allowed = limits.TaskFiles / limits.Config
 	r.Do("POST", "/services/create", spec(allowed+1)).Want(400, fmt.Sprint("the limit is ", limits.TaskFiles))
 	r.Do("POST", "/services/create", spec(allowed)).Want(201, "")
-	update := func(large int) apitest.Answer {
+	update := func(large int) apitest.Response {
 		s := apitest.Decode[swarm.Service](r.Do("GET", "/services/web", nil).Want(200, ""))
 		return r.Do("POST", fmt.Sprintf("/services/web/update?version=%d", s.Version.Index), spec(large))
 	}

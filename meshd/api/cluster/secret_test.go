@@ -14,7 +14,7 @@ func TestSecretsAndConfigs(t *testing.T) {
 	r := apitest.New(t)
 	for kind, shown := range map[string]bool{"secret": false, "config": true} {
 		base := "/" + kind + "s"
-		create := func(body string) apitest.Answer { return r.Do("POST", base+"/create", body) }
+		create := func(body string) apitest.Response { return r.Do("POST", base+"/create", body) }
 		id := apitest.Decode[swarm.SecretCreateResponse](create(`{"Name":"s1","Data":"aGlkZGVu"}`).Want(201, "ID")).ID
 		create(`{"Name":"s1","Data":"aGlkZGVu"}`).Want(409, kind+" s1 already exists")
 		create(`{"Name":"-","Data":"aGlkZGVu"}`).Want(400, "invalid name")
@@ -33,7 +33,7 @@ func TestSecretsAndConfigs(t *testing.T) {
 			t.Errorf("%s: got the list %s; want data: %v", kind, list.Body, shown)
 		}
 		version := apitest.Decode[swarm.Secret](a).Version.Index
-		update := func(v uint64, body string) apitest.Answer {
+		update := func(v uint64, body string) apitest.Response {
 			return r.Do("POST", fmt.Sprintf("%s/s1/update?version=%d", base, v), body)
 		}
 		update(version, `{"Name":"s1","Data":"b3RoZXI="}`).Want(400, "only updates to Labels are allowed")

@@ -43,7 +43,7 @@ func TestServiceUpdate(t *testing.T) {
 	get := func() swarm.Service {
 		return apitest.Decode[swarm.Service](r.Do("GET", "/services/web", nil).Want(200, ""))
 	}
-	update := func(spec swarm.ServiceSpec, query string) apitest.Answer {
+	update := func(spec swarm.ServiceSpec, query string) apitest.Response {
 		return r.Do("POST", fmt.Sprintf("/services/web/update?version=%d%s", get().Version.Index, query), spec)
 	}
 	number := func() (out uint64) {
@@ -122,14 +122,14 @@ func TestNewCredentialsKeepTasks(t *testing.T) {
 func TestServiceNetworks(t *testing.T) {
 	r := apitest.New(t)
 	nid := apitest.Decode[map[string]string](r.Do("POST", "/networks/create", `{"Name":"ov","Driver":"overlay"}`).Want(201, "Id"))["Id"]
-	with := func(name, target string) apitest.Answer {
+	with := func(name, target string) apitest.Response {
 		return r.Do("POST", "/services/create", fmt.Sprintf(`{"Name":%q,"TaskTemplate":{"ContainerSpec":{"Image":"nginx"},"Networks":[{"Target":%q}]}}`, name, target))
 	}
 	with("a", "ov").Want(201, "")
 	with("b", nid).Want(201, "")
 	with("c", "host").Want(201, "")
 	with("on-none", "none").Want(201, "")
-	on := func(name, targets, ports string) apitest.Answer {
+	on := func(name, targets, ports string) apitest.Response {
 		return r.Do("POST", "/services/create", `{"Name":"`+name+`","TaskTemplate":{"ContainerSpec":{"Image":"nginx"},"Networks":[`+targets+`]},"EndpointSpec":{"Ports":[`+ports+`]}}`)
 	}
 	on("x", `{"Target":"host"},{"Target":"ov"}`, "").Want(400, "network host cannot be used together with another network")
@@ -169,7 +169,7 @@ func TestServiceNetworks(t *testing.T) {
 // TestPortsInUse checks that the error for a port in use tells which service, task or part of meshd uses it.
 func TestPortsInUse(t *testing.T) {
 	r := apitest.New(t)
-	with := func(name, ports string) apitest.Answer {
+	with := func(name, ports string) apitest.Response {
 		return r.Do("POST", "/services/create", `{"Name":"`+name+`","TaskTemplate":{"ContainerSpec":{"Image":"nginx"}},"EndpointSpec":{"Ports":[`+ports+`]}}`)
 	}
 	with("mesh", `{"TargetPort":80,"PublishedPort":8080}`).Want(201, "")

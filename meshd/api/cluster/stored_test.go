@@ -45,7 +45,7 @@ func TestUpdateOfInvalidStoredService(t *testing.T) {
 	get := func() swarm.Service {
 		return apitest.Decode[swarm.Service](r.Do("GET", "/services/web", nil).Want(200, ""))
 	}
-	update := func(query string, change func(*swarm.ServiceSpec)) apitest.Answer {
+	update := func(query string, change func(*swarm.ServiceSpec)) apitest.Response {
 		s := get()
 		change(&s.Spec)
 		return r.Do("POST", fmt.Sprintf("/services/web/update?version=%d%s", s.Version.Index, query), s.Spec)

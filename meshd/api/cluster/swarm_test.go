@@ -208,7 +208,7 @@ func TestNodes(t *testing.T) {
 	r.Do("GET", "/nodes?filters=%7B%22role%22%3A%5B%22worker%22%5D%7D", nil).Want(200, "node2")
 	n := apitest.Decode[swarm.Node](r.Do("GET", "/nodes/node2", nil).Want(200, "node2id"))
 	r.Do("GET", "/nodes/nope", nil).Want(404, "node nope not found")
-	update := func(id string, version uint64, body string) apitest.Answer {
+	update := func(id string, version uint64, body string) apitest.Response {
 		return r.Do("POST", fmt.Sprintf("/nodes/%s/update?version=%d", id, version), body)
 	}
 	update("node2id", n.Version.Index, `{"Role":"boss","Availability":"active"}`).Want(400, "Role")
@@ -236,7 +236,7 @@ func TestNodes(t *testing.T) {
 	m := membertest.SwarmNode("m2", "second", swarm.NodeRoleWorker, swarm.NodeStateReady) // demoted, but still in raft
 	m.ManagerStatus = &swarm.ManagerStatus{Reachability: swarm.ReachabilityReachable}
 	r.Create(m)
-	removed := make(chan apitest.Answer, 1)
+	removed := make(chan apitest.Response, 1)
 	go func() { removed <- r.Do("DELETE", "/nodes/second?force=1", nil) }()
 	select {
 	case a := <-removed:
@@ -255,7 +255,7 @@ func TestNodes(t *testing.T) {
 func TestDemotionKeepsQuorum(t *testing.T) {
 	r := apitest.New(t)
 	r.Create(membertest.SwarmNode("m2", "second", swarm.NodeRoleManager, swarm.NodeStateReady), membertest.SwarmNode("m3", "third", swarm.NodeRoleManager, swarm.NodeStateDown))
-	demote := func(id string) apitest.Answer {
+	demote := func(id string) apitest.Response {
 		n := apitest.Decode[swarm.Node](r.Do("GET", "/nodes/"+id, nil))
 		return r.Do("POST", fmt.Sprintf("/nodes/%s/update?version=%d", id, n.Version.Index), `{"Role":"worker","Availability":"active"}`)
 	}

@@ -72,7 +72,7 @@ func TestCreateOnSwarmNetwork(t *testing.T) {
 
 func TestAttachErrors(t *testing.T) {
 	r := apitest.New(t)
-	create := func(network string) apitest.Answer {
+	create := func(network string) apitest.Response {
 		return r.Do("POST", "/containers/create", `{"Image":"i","HostConfig":{"NetworkMode":"`+network+`"}}`)
 	}
 	r.Node.AttachErr = errdefs.ErrPermissionDenied.WithMessage("not manually attachable")

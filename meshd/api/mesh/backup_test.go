@@ -78,28 +78,28 @@ func TestSchedules(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		answer, err := io.ReadAll(resp.Body)
+		reply, err := io.ReadAll(resp.Body)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return resp.StatusCode, string(answer)
+		return resp.StatusCode, string(reply)
 	}
-	if status, answer := call(http.MethodPost, "/mesh/backups/create", backup.Schedule{Every: time.Hour, Folder: "/x"}); status != http.StatusBadRequest {
-		t.Errorf("without a key: %d %s", status, answer)
+	if status, reply := call(http.MethodPost, "/mesh/backups/create", backup.Schedule{Every: time.Hour, Folder: "/x"}); status != http.StatusBadRequest {
+		t.Errorf("without a key: %d %s", status, reply)
 	}
 	b := backup.Schedule{Every: time.Hour, Recipients: string(key), S3: &backup.ObjectStore{
 		Endpoint: "https://s3.example.com", Region: "x", Bucket: "b", AccessKey: "reader", SecretKey: "opensesame",
 	}}
-	status, answer := call(http.MethodPost, "/mesh/backups/create", b)
+	status, reply := call(http.MethodPost, "/mesh/backups/create", b)
 	var made struct{ ID string }
-	if err := json.Unmarshal([]byte(answer), &made); err != nil || status != http.StatusCreated {
-		t.Fatalf("%d %s", status, answer)
+	if err := json.Unmarshal([]byte(reply), &made); err != nil || status != http.StatusCreated {
+		t.Fatalf("%d %s", status, reply)
 	}
-	if status, answer := call(http.MethodGet, "/mesh/backups", nil); status != http.StatusOK || !strings.Contains(answer, made.ID) || strings.Contains(answer, "opensesame") {
-		t.Errorf("%d %s", status, answer)
+	if status, reply := call(http.MethodGet, "/mesh/backups", nil); status != http.StatusOK || !strings.Contains(reply, made.ID) || strings.Contains(reply, "opensesame") {
+		t.Errorf("%d %s", status, reply)
 	}
-	if status, answer := call(http.MethodDelete, "/mesh/backups/"+made.ID[:6], nil); status != http.StatusNoContent {
-		t.Errorf("%d %s", status, answer)
+	if status, reply := call(http.MethodDelete, "/mesh/backups/"+made.ID[:6], nil); status != http.StatusNoContent {
+		t.Errorf("%d %s", status, reply)
 	}
 	if status, _ := call(http.MethodDelete, "/mesh/backups/"+made.ID, nil); status != http.StatusNotFound {
 		t.Errorf("removed twice: %d", status)

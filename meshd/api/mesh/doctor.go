@@ -97,7 +97,7 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	}
 	containers := <-containerTrials
 	containers.addTo(reports)
-	return doctor.Reports{Reports: reports, Cluster: slices.Concat([]doctor.Finding{quorum(ctx, c, nodes)}, crowded(c), conflicts(nodes), failedBackups(c), connections, containers.summary())}
+	return doctor.Reports{Reports: reports, Cluster: slices.Concat([]doctor.Finding{quorum(ctx, c, nodes)}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), connections, containers.summary())}
 }
 
 // workerFindings returns a finding that a worker has no information about the cluster, or nil outside of a swarm.
@@ -153,8 +153,8 @@ func quorum(ctx context.Context, c member.Control, nodes []*store.Node) doctor.F
 	return doctor.Quorum(managers, reachable, leader != "" && member.Barrier(ctx, c) == nil)
 }
 
-// crowded returns a finding if the swarm has nearly as many nodes as it may have.
-func crowded(c member.Control) (out []doctor.Finding) {
+// nodeLimitFindings returns a finding if the swarm has nearly as many nodes as it may have.
+func nodeLimitFindings(c member.Control) (out []doctor.Finding) {
 	c.Store().View(func(v *store.View) {
 		if says, advice := doctor.Nodes(v.NodeCount(), limits.Nodes(v.Cluster())); says != "" {
 			out = append(out, doctor.Finding{Check: "nodes", Level: doctor.Problem, Says: says, Advice: advice})

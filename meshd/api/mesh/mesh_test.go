@@ -129,7 +129,7 @@ func TestDashboardLive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if encoding == "identity" { // the client asks for gzip by itself, and decompresses the answer
+		if encoding == "identity" { // the client asks for gzip by itself, and decompresses the response
 			req.Header.Set("Accept-Encoding", encoding)
 		}
 		res, err := r.Client.Do(req)

@@ -25,7 +25,7 @@ import (
 func TestNetworkCreate(t *testing.T) {
 	r := apitest.New(t)
 	r.Hosts = []overlay.HostRoute{{Prefix: netip.MustParsePrefix("192.0.2.0/24"), Device: "eth7", Gateway: netip.MustParseAddr("198.51.100.1")}}
-	create := func(body string) apitest.Answer { return r.Do("POST", "/v1.51/networks/create", body) }
+	create := func(body string) apitest.Response { return r.Do("POST", "/v1.51/networks/create", body) }
 	id := apitest.Decode[network.CreateResponse](create(`{"Name":"ov","Driver":"overlay","Attachable":true,"Labels":{"a":"b"}}`).Want(201, "Id")).ID
 	n := apitest.Decode[network.Inspect](r.Do("GET", "/networks/ov", nil).Want(200, ""))
 	if n.ID != id || n.Scope != "swarm" || n.Driver != "overlay" || !n.Attachable || n.Options["com.docker.network.driver.overlay.vxlanid_list"] != "4097" ||
@@ -216,7 +216,7 @@ func TestNetworkRemoveAwaitsDetach(t *testing.T) {
 	attached.NetworksAttachments = []swarm.NetworkAttachment{{Network: swarm.Network{ID: id}}}
 	r.Create(attached)
 	r.Do("DELETE", "/networks/ov", nil).Want(400, "is in use by task at1")
-	removed := make(chan apitest.Answer, 1)
+	removed := make(chan apitest.Response, 1)
 	go func() { removed <- r.Do("DELETE", "/networks/ov", nil) }()
 	select {
 	case a := <-removed:

@@ -56,7 +56,7 @@ func TestNodeLocalNetwork(t *testing.T) {
 		t.Errorf("listed: %s", got.Body)
 	}
 
-	service := func(network, ports string) apitest.Answer {
+	service := func(network, ports string) apitest.Response {
 		return r.Do("POST", "/services/create", `{"Name":"on-`+network+`","TaskTemplate":{"ContainerSpec":{"Image":"i"},"Networks":[{"Target":"`+network+`"}]},"EndpointSpec":{"Ports":[`+ports+`]}}`)
 	}
 	service("lan", `{"TargetPort":80,"PublishedPort":8080}`).Want(400, "mode host")

@@ -22,7 +22,7 @@ type issuance struct {
 // certmagic's built-in minimum, which no setting can lower.
 const lateRenewal = 1.0 / 50
 
-func (p *Provider) newWay(w Want, dns *DNS) *issuance {
+func (p *Provider) newIssuance(w Want, dns *DNS) *issuance {
 	template := certmagic.ACMEIssuer{
 		CA: w.ACME.Directory, Email: w.ACME.Email, Agreed: true, AltHTTPPort: w.HTTPPort, AltTLSALPNPort: w.HTTPSPort, Logger: p.logger,
 	}
@@ -57,7 +57,7 @@ func (p *Provider) newWay(w Want, dns *DNS) *issuance {
 // configOf returns the config that certmagic uses to maintain a certificate.
 func (p *Provider) configOf(cert certmagic.Certificate) (*certmagic.Config, error) {
 	s := p.state.Load()
-	w := s.ways[nil]
+	w := s.issuances[nil]
 	if n := s.names[cert.Names[0]]; n != nil {
 		w = n.issuance
 	}

@@ -71,15 +71,15 @@ func served(t *testing.T, p *Provider, host string) *tls.Certificate {
 	return cert
 }
 
-// answers serves a Provider's HTTP-01 challenge responses, and returns the port.
-func answers(t *testing.T, p *Provider) int {
+// serveChallenges serves a Provider's HTTP-01 challenge responses, and returns the port.
+func serveChallenges(t *testing.T, p *Provider) int {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !p.Answer(w, r) {
+		if !p.ServeChallenge(w, r) {
 			http.NotFound(w, r)
 		}
 	})}

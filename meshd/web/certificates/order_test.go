@@ -42,7 +42,7 @@ func TestOneNodeOrders(t *testing.T) {
 	p := n.provider(t)
 	acme := web.ACME{Directory: authority.URL, Roots: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Certificate().Raw})}
 	p.Set(Want{ACME: acme, Order: map[string]*DNS{"shop.test": nil, "*.wild.test": nil, "bad.test": nil}})
-	issuer := p.state.Load().ways[nil].issuer.IssuerKey()
+	issuer := p.state.Load().issuances[nil].issuer.IssuerKey()
 	for _, name := range []string{"shop.test", "*.wild.test"} {
 		pair, _ := certificatestest.Certificate(t, name)
 		at := bytes.Index(pair, []byte("-----BEGIN PRIVATE KEY"))
@@ -73,7 +73,7 @@ func TestFailedOrders(t *testing.T) {
 	first := newNode(dir)
 	close(first.orderLock)
 	p := first.provider(t, time.Millisecond, time.Hour)
-	port := answers(t, p)
+	port := serveChallenges(t, p)
 	a := certificatestest.Start(t, names, port, port)
 	want := func(hosts ...string) Want {
 		w := Want{ACME: a.ACME, HTTPPort: port, HTTPSPort: port, Order: map[string]*DNS{}}

@@ -59,8 +59,8 @@ type Want struct {
 // state is a Want together with its issuers and orders. It is immutable.
 type state struct {
 	Want
-	ways  map[*DNS]*issuance
-	names map[string]*name
+	issuances map[*DNS]*issuance
+	names     map[string]*name
 }
 
 // name is a host name or wildcard for which a certificate is ordered and renewed.
@@ -94,18 +94,18 @@ func New(storage certmagic.Storage, logger *slog.Logger) (*Provider, error) {
 func (p *Provider) Set(w Want) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	before, next := p.state.Load(), &state{Want: w, ways: map[*DNS]*issuance{}, names: map[string]*name{}}
+	before, next := p.state.Load(), &state{Want: w, issuances: map[*DNS]*issuance{}, names: map[string]*name{}}
 	if w.ACME.Directory == web.Off {
 		next.Order = nil
 	}
-	p.findWays(next, before)
+	p.fillIssuances(next, before)
 	var orders []func()
 	for text, dns := range next.Order {
 		n := before.names[text]
-		if n == nil || n.issuance != next.ways[dns] {
+		if n == nil || n.issuance != next.issuances[dns] {
 			ready := n != nil && n.ready.Load() // keep serving the old certificate until there is a new one
 			ctx, cancel := context.WithCancel(context.Background())
-			n = &name{text: text, issuance: next.ways[dns], cancel: cancel, stored: make(chan struct{}, 1)}
+			n = &name{text: text, issuance: next.issuances[dns], cancel: cancel, stored: make(chan struct{}, 1)}
 			n.ready.Store(ready)
 			orders = append(orders, func() { p.obtain(ctx, n) })
 		}
@@ -125,17 +125,17 @@ func (p *Provider) Set(w Want) {
 	}
 }
 
-// findWays fills next.ways. It reuses the entries of before if the ACME settings are unchanged.
-func (p *Provider) findWays(next, before *state) {
+// fillIssuances fills next.issuances. It reuses the entries of before if the ACME settings are unchanged.
+func (p *Provider) fillIssuances(next, before *state) {
 	same := before.ACME.Directory == next.ACME.Directory && before.ACME.Email == next.ACME.Email && bytes.Equal(before.ACME.Roots, next.ACME.Roots) &&
 		before.HTTPPort == next.HTTPPort && before.HTTPSPort == next.HTTPSPort
 	used := append(slices.Collect(maps.Values(next.Order)), nil) // the nil entry also solves challenges for other nodes' orders
 	for _, dns := range used {
 		if same {
-			next.ways[dns] = before.ways[dns]
+			next.issuances[dns] = before.issuances[dns]
 		}
-		if next.ways[dns] == nil {
-			next.ways[dns] = p.newWay(next.Want, dns)
+		if next.issuances[dns] == nil {
+			next.issuances[dns] = p.newIssuance(next.Want, dns)
 		}
 	}
 }
@@ -215,7 +215,7 @@ func (p *Provider) Describe(host string) (web.Certificate, string) {
 // can explain what is missing.
 func (p *Provider) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	s := p.state.Load()
-	direct := s.ways[nil]
+	direct := s.issuances[nil]
 	if len(hello.SupportedProtos) == 1 && hello.SupportedProtos[0] == acmez.ACMETLS1Protocol {
 		if direct == nil {
 			return nil, errors.New("no certificates are ordered here")
@@ -233,9 +233,9 @@ func (p *Provider) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return &p.fallback, nil
 }
 
-// Answer responds to an ACME HTTP-01 challenge. It returns false for all other requests.
-func (p *Provider) Answer(w http.ResponseWriter, r *http.Request) bool {
-	direct := p.state.Load().ways[nil]
+// ServeChallenge responds to an ACME HTTP-01 challenge. It returns false for all other requests.
+func (p *Provider) ServeChallenge(w http.ResponseWriter, r *http.Request) bool {
+	direct := p.state.Load().issuances[nil]
 	return direct != nil && direct.issuer.HandleHTTPChallenge(w, r)
 }
 
@@ -246,3 +246,8 @@ func (p *Provider) Root(ctx context.Context) string {
 	}
 	return internalAuthority{p.storage}.rootPEM(ctx)
 }
+
+// Answer is the former name of ServeChallenge.
+//
+// Deprecated: use ServeChallenge.
+func (p *Provider) Answer(w http.ResponseWriter, r *http.Request) bool { return p.ServeChallenge(w, r) }

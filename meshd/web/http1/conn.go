@@ -85,15 +85,15 @@ func (c *conn) run(encryption *tls.Config) net.Conn {
 		if r == nil {
 			return c.rest(read)
 		}
-		if !c.answer(r) {
+		if !c.handle(r) {
 			return nil
 		}
 		c.idleFrom.Store(0)
 	}
 }
 
-// answer runs the handler for a request. It reports whether the connection can be kept alive.
-func (c *conn) answer(r *http.Request) bool {
+// handle runs the handler for a request. It reports whether the connection can be kept alive.
+func (c *conn) handle(r *http.Request) bool {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	r = r.WithContext(ctx)

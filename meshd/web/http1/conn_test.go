@@ -15,8 +15,8 @@ import (
 
 const request = "GET / HTTP/1.1\r\nHost: a.example\r\n\r\n"
 
-// answer reads a response and its body.
-func answer(t *testing.T, from *bufio.Reader) (*http.Response, string) {
+// readResponse reads a response and its body.
+func readResponse(t *testing.T, from *bufio.Reader) (*http.Response, string) {
 	t.Helper()
 	res, err := http.ReadResponse(from, nil)
 	if err != nil {
@@ -52,7 +52,7 @@ func TestClientLeaves(t *testing.T) {
 		time.Sleep(2 * watchDelay)
 		_, _ = io.WriteString(conn, request)
 		for range 2 {
-			if _, body := answer(t, from); body != "slow" {
+			if _, body := readResponse(t, from); body != "slow" {
 				t.Fatalf("%q", body)
 			}
 		}
@@ -98,7 +98,7 @@ func TestShutdown(t *testing.T) {
 	go s.Serve(l)
 	idle, active := dial(t, l.Addr().String()), dial(t, l.Addr().String())
 	_, _ = io.WriteString(idle, request)
-	answer(t, bufio.NewReader(idle))
+	readResponse(t, bufio.NewReader(idle))
 	_, _ = io.WriteString(active, "GET /slow HTTP/1.1\r\nHost: a.example\r\n\r\n")
 	<-begun
 	l.Close()
@@ -113,7 +113,7 @@ func TestShutdown(t *testing.T) {
 	default:
 	}
 	close(end)
-	if res, _ := answer(t, bufio.NewReader(active)); !res.Close {
+	if res, _ := readResponse(t, bufio.NewReader(active)); !res.Close {
 		t.Error("the client may send another request")
 	}
 	if err := <-done; err != nil {

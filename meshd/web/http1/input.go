@@ -118,8 +118,8 @@ func (in *input) free() {
 	}
 }
 
-// errRest means that the rest of a request has not arrived.
-var errRest = errors.New("the request goes on")
+// errIncomplete means that the rest of a request has not arrived.
+var errIncomplete = errors.New("the request goes on")
 
 // Read implements io.Reader for the buffer. Only fill may read from the connection.
 func (in *input) Read(into []byte) (n int, err error) {
@@ -138,5 +138,5 @@ func (in *input) Read(into []byte) (n int, err error) {
 		n, err = in.conn.Read(into[1:])
 		return n + 1, err
 	}
-	return 0, errRest
+	return 0, errIncomplete
 }

@@ -92,11 +92,11 @@ func talk(t testing.TB, addr, text string) []string {
 	defer conn.Close()
 	_, _ = io.WriteString(conn, text)
 	conn.CloseWrite()
-	answer, err := io.ReadAll(conn)
+	reply, err := io.ReadAll(conn)
 	if err != nil {
 		return []string{fmt.Sprint(err)}
 	}
-	lines := slices.DeleteFunc(strings.Split(string(answer), "\r\n"), func(line string) bool { return strings.HasPrefix(line, "Date: ") })
+	lines := slices.DeleteFunc(strings.Split(string(reply), "\r\n"), func(line string) bool { return strings.HasPrefix(line, "Date: ") })
 	slices.Sort(lines)
 	return lines
 }

@@ -209,7 +209,7 @@ func (w *response) flush() {
 }
 
 // errEnded is returned by writes and flushes after the handler has returned.
-var errEnded = errors.New("the answer has ended")
+var errEnded = errors.New("the response has ended")
 
 // finish completes the response after the handler has returned. It reports whether the connection can be kept alive.
 func (w *response) finish() bool {

@@ -42,7 +42,7 @@ func move(t *testing.T, length string, n int64) http.HandlerFunc {
 }
 
 // Clients get the same responses as from net/http's server.
-func TestAnswers(t *testing.T) {
+func TestResponses(t *testing.T) {
 	long := strings.Repeat("x", 100<<10)
 	for name, handler := range map[string]http.HandlerFunc{
 		"nothing":           write(""),

@@ -232,8 +232,8 @@ func TestWaitForTask(t *testing.T) {
 	n := newNode(t)
 	n.serve(service("shop", "host=shop.example tls=off", newMortal(t, "old").Task))
 	n.serve(service("shop", "host=shop.example tls=off"))
-	answered := make(chan error, 1)
-	go func() { answered <- post(n.client(), "http://shop.example") }()
+	responded := make(chan error, 1)
+	go func() { responded <- post(n.client(), "http://shop.example") }()
 	until(t, "the request waits", func() bool {
 		return strings.Contains(n.metrics(), `meshd_http_requests_waiting{service="shop",route=""} 1`)
 	})
@@ -252,7 +252,7 @@ func TestWaitForTask(t *testing.T) {
 	srv := &http.Server{Handler: says("ok")}
 	go srv.Serve(l)
 	defer srv.Close()
-	if err := <-answered; err != nil {
+	if err := <-responded; err != nil {
 		t.Error(err)
 	}
 }

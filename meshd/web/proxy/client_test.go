@@ -16,8 +16,8 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// rawTask starts a backend that responds to each request with the raw text that answer returns. It counts its connections.
-func rawTask(t *testing.T, answer func(*http.Request) string) (*backend, *atomic.Int64) {
+// rawTask starts a backend that responds to each request with the raw text that respond returns. It counts its connections.
+func rawTask(t *testing.T, respond func(*http.Request) string) (*backend, *atomic.Int64) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func rawTask(t *testing.T, answer func(*http.Request) string) (*backend, *atomic
 					if err != nil {
 						return
 					}
-					text := answer(req)
+					text := respond(req)
 					_, _ = io.WriteString(conn, text)
 					if text == "" || strings.Contains(text, "Connection: close") {
 						return
@@ -55,7 +55,7 @@ func messageOf(r *http.Request) *message {
 	return &message{text: x.appendMessage(nil), early: func(int, http.Header) {}}
 }
 
-func ask(t *testing.T, b *backend, method string) (int, string, error) {
+func probe(t *testing.T, b *backend, method string) (int, string, error) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, "http://task/", nil)
 	if err != nil {
@@ -73,10 +73,10 @@ func ask(t *testing.T, b *backend, method string) (int, string, error) {
 }
 
 // A connection is reused if and only if its response is complete and it stays open.
-func TestAnswersOfTasks(t *testing.T) {
+func TestResponsesOfTasks(t *testing.T) {
 	for name, c := range map[string]struct {
-		method, answer, body string
-		status, conns        int
+		method, response, body string
+		status, conns          int
 	}{
 		"length":           {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", "ok", 200, 1},
 		"chunks":           {"GET", "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n", "ok", 200, 1},
@@ -90,9 +90,9 @@ func TestAnswersOfTasks(t *testing.T) {
 		"wanted to go on":  {"GET", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n", "", 0, 3},
 		"too many headers": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxResponseHeader) + "\r\n\r\n", "", 0, 3},
 	} {
-		b, conns := rawTask(t, func(*http.Request) string { return c.answer })
+		b, conns := rawTask(t, func(*http.Request) string { return c.response })
 		for range 3 {
-			status, body, err := ask(t, b, c.method)
+			status, body, err := probe(t, b, c.method)
 			if status != c.status || body != c.body || (err != nil) != (c.status == 0) {
 				t.Errorf("%s: %d %q %v", name, status, body, err)
 			}
@@ -127,7 +127,7 @@ func TestStaleConnections(t *testing.T) {
 		}()
 		b := newBackend(backendKey{task: "task", addr: netip.MustParseAddrPort(l.Addr().String()), protocol: route.HTTP}, "task")
 		for range 5 {
-			if _, body, err := ask(t, b, method); body != "ok" {
+			if _, body, err := probe(t, b, method); body != "ok" {
 				t.Errorf("%s: %q %v", method, body, err)
 			}
 			<-closed

@@ -22,7 +22,7 @@ func (w writes) Write(data []byte) (int, error) {
 }
 
 // With HTTP/2, a write yields first, so that other responses can become ready.
-func TestAnswersAreJoined(t *testing.T) {
+func TestResponsesAreCoalesced(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, protocol := range []string{"h2", "http/1.1"} {
 		var ready atomic.Bool
@@ -44,7 +44,7 @@ func TestAnswersAreJoined(t *testing.T) {
 		}
 		// Once in 61 times, the scheduler resumes the same goroutine.
 		if (joined > tries/2) != (protocol == "h2") {
-			t.Errorf("%s: other answers are joined in %d of %d cases", protocol, joined, tries)
+			t.Errorf("%s: other responses are joined in %d of %d cases", protocol, joined, tries)
 		}
 	}
 }

@@ -169,7 +169,7 @@ func (p *Proxy) relay(ctx context.Context, body []byte) error {
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusNoContent {
-		return fmt.Errorf("its answer is %s", res.Status)
+		return fmt.Errorf("its response is %s", res.Status)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func (p *Proxy) status(v *view, places iter.Seq[*route.Place]) web.Status {
 				r.Certificate, r.CertificateProblem = p.certs.Describe(at.Host)
 			}
 			for _, b := range t.backends {
-				r.Tasks = append(r.Tasks, web.RouteTask{Name: b.name, Address: b.addr, Well: t.isHealthy(b.backend), Requests: b.active.Load()})
+				r.Tasks = append(r.Tasks, web.RouteTask{Name: b.name, Address: b.addr, Healthy: t.isHealthy(b.backend), Requests: b.active.Load()})
 			}
 			s.Routes = append(s.Routes, r)
 		}

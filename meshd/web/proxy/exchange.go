@@ -11,24 +11,24 @@ import (
 // exchange is a request and its response.
 type exchange struct {
 	http.ResponseWriter
-	proxy    *Proxy
-	view     *view
-	request  *http.Request
-	start    time.Time
-	client   netip.Addr
-	secure   bool // whether the client uses HTTPS
-	host     string
-	user     string
-	target   *target
-	backend  *backend // the last backend that was tried
-	cookie   string   // sticky session cookie
-	body     []byte   // the request body, if it is fully buffered
-	message  *message // what relay sends, or nil
-	answered bool     // whether backend responded
-	stall    stallWatch
-	hijacked net.Conn // the connection after a protocol upgrade
-	status   int
-	written  int64
+	proxy     *Proxy
+	view      *view
+	request   *http.Request
+	start     time.Time
+	client    netip.Addr
+	secure    bool // whether the client uses HTTPS
+	host      string
+	user      string
+	target    *target
+	backend   *backend // the last backend that was tried
+	cookie    string   // sticky session cookie
+	body      []byte   // the request body, if it is fully buffered
+	message   *message // what relay sends, or nil
+	responded bool     // whether backend responded
+	stall     stallWatch
+	hijacked  net.Conn // the connection after a protocol upgrade
+	status    int
+	written   int64
 }
 
 // Unwrap lets http.ResponseController find the server's own writer.

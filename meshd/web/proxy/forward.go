@@ -45,7 +45,7 @@ func (x *exchange) reverse() {
 	reverse := httputil.ReverseProxy{
 		Transport:      x,
 		Rewrite:        x.rewrite,
-		ModifyResponse: x.answer,
+		ModifyResponse: x.modifyResponse,
 		ErrorHandler:   func(_ http.ResponseWriter, _ *http.Request, err error) { x.errorPage(err) },
 		ErrorLog:       x.proxy.quiet,
 		BufferPool:     buffers{},
@@ -111,8 +111,8 @@ func stripPrefix(u *url.URL, prefix string) {
 	}
 }
 
-// answer adjusts a task's response: it sets the route's headers and the sticky cookie, and applies compression.
-func (x *exchange) answer(res *http.Response) error {
+// modifyResponse adjusts a task's response: it sets the route's headers and the sticky cookie, and applies compression.
+func (x *exchange) modifyResponse(res *http.Response) error {
 	if res.StatusCode == http.StatusSwitchingProtocols {
 		x.status = res.StatusCode // WriteHeader is not called
 		return nil
@@ -158,7 +158,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	if x.message == nil && r.Body != nil {
 		body := &unreadBody{ReadCloser: r.Body}
 		// The transport calls GetBody if a task has closed an idle connection before anything was written.
-		r.Body, r.GetBody = body, body.again
+		r.Body, r.GetBody = body, body.reopen
 	}
 	var tried []*backend
 	failed := errNoTask
@@ -174,7 +174,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		x.backend = b
 		res, err := b.send(r, x.message)
 		if err == nil {
-			x.answered, x.view = true, nil // a response may stream for days, and must not keep the whole state alive
+			x.responded, x.view = true, nil // a response may stream for days, and must not keep the whole state alive
 			return res, nil
 		}
 		failed = err
@@ -245,7 +245,7 @@ func (b *unreadBody) Read(into []byte) (int, error) {
 // Close implements io.Closer. The transport calls it after a failure, too. The server closes the body itself.
 func (b *unreadBody) Close() error { return nil }
 
-func (b *unreadBody) again() (io.ReadCloser, error) {
+func (b *unreadBody) reopen() (io.ReadCloser, error) {
 	if b.read.Load() {
 		return nil, errors.New("a part of the body has been sent")
 	}

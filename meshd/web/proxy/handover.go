@@ -149,7 +149,7 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	}
 	head, rest, found := bytes.Cut(first[:n], []byte("\r\n\r\n"))
 	if !found || !bytes.HasPrefix(head, []byte("HTTP/1.1 101 ")) {
-		return nil, fmt.Errorf("it answers %q", head)
+		return nil, fmt.Errorf("its response is %q", head)
 	}
 	var in handoverState
 	if err := json.NewDecoder(io.MultiReader(bytes.NewReader(rest), conn)).Decode(&in); err != nil {

@@ -67,7 +67,7 @@ func (h *health) run(ctx context.Context, b *backend) {
 	failures := 0
 	for ctx.Err() == nil {
 		wait := healthInterval
-		if h.ask(ctx, b) {
+		if h.probe(ctx, b) {
 			failures = 0
 		} else {
 			failures++
@@ -87,8 +87,8 @@ func (h *health) run(ctx context.Context, b *backend) {
 	}
 }
 
-// ask sends one health check and reports whether the response status is below 400.
-func (h *health) ask(ctx context.Context, b *backend) bool {
+// probe sends one health check and reports whether the response status is below 400.
+func (h *health) probe(ctx context.Context, b *backend) bool {
 	ctx, cancel := context.WithTimeout(ctx, healthTime)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+b.addr.String()+h.path, nil)

@@ -91,15 +91,15 @@ func TestGRPC(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	answers := bufio.NewReader(res.Body)
+	responses := bufio.NewReader(res.Body)
 	for _, word := range []string{"one", "two"} {
 		fmt.Fprintln(say, word)
-		if line, err := answers.ReadString('\n'); line != "HTTP/2.0 "+word+"\n" {
+		if line, err := responses.ReadString('\n'); line != "HTTP/2.0 "+word+"\n" {
 			t.Fatalf("%q %v", line, err)
 		}
 	}
 	say.Close()
-	if _, err := io.Copy(io.Discard, answers); err != nil || res.Trailer.Get("Grpc-Status") != "0" {
+	if _, err := io.Copy(io.Discard, responses); err != nil || res.Trailer.Get("Grpc-Status") != "0" {
 		t.Error(err, res.Trailer)
 	}
 }

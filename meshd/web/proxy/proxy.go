@@ -181,7 +181,7 @@ func (p *Proxy) advertise(w http.ResponseWriter, r *http.Request) {
 // done counts and logs a request.
 func (x *exchange) done() {
 	took := time.Since(x.start)
-	if x.answered {
+	if x.responded {
 		x.backend.active.Add(-1)
 	}
 	if x.target != nil {

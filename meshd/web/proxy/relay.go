@@ -41,7 +41,7 @@ func (x *exchange) relay() {
 		return
 	}
 	removeHops(res.Header)
-	_ = x.answer(res) // never fails
+	_ = x.modifyResponse(res) // never fails
 	h := x.Header()
 	for name, values := range res.Header {
 		if h[name] != nil {

@@ -32,24 +32,24 @@ func TestRelay(t *testing.T) {
 		"HEAD /api/head":                  "X-Forwarded-For: 192.0.2.1|Forwarded: for=192.0.2.1|X_forwarded_host: other|X-Real-Ip: 192.0.2.1",
 		"GET /api/two?lines=of-one-thing": "X-Two: 1|X-Two: 2",
 	}
-	answers := []string{
+	responses := []string{
 		"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nX-Two: 1\r\nX-Two: 2\r\nConnection: X-Hop\r\nX-Hop: 1\r\nKeep-Alive: 5\r\nAlt-Svc: clear\r\n\r\nok",
 		"HTTP/1.1 404 Not Found\r\nContent-Type: text/plain\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n2\r\nok\r\n0\r\nX-Sum: 1\r\n\r\n",
 		"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\nHTTP/1.1 304 Not Modified\r\nEtag: \"1\"\r\n\r\n",
 		"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nuntil the end",
 	}
 	for line, headers := range requests {
-		for _, answer := range answers {
+		for _, response := range responses {
 			if strings.HasPrefix(line, "HEAD") { // without the body
-				final := strings.LastIndex(answer, "HTTP/1.1 ")
-				answer = answer[:final+strings.Index(answer[final:], "\r\n\r\n")+len("\r\n\r\n")]
+				final := strings.LastIndex(response, "HTTP/1.1 ")
+				response = response[:final+strings.Index(response[final:], "\r\n\r\n")+len("\r\n\r\n")]
 			}
 			var seen []string
 			for _, forward := range []func(*exchange){(*exchange).relay, (*exchange).reverse} {
 				var got string
 				b, _ := rawTask(t, func(r *http.Request) string {
 					got = fmt.Sprintln(r.Method, r.RequestURI, r.Host, r.ContentLength) + lines(r.Header)
-					return answer
+					return response
 				})
 				w := forwarded(t, b, line, headers, forward)
 				body, _ := io.ReadAll(w.Body)
@@ -57,7 +57,7 @@ func TestRelay(t *testing.T) {
 				seen = append(seen, fmt.Sprint(got, "\n", w.StatusCode, " ", string(body), "\n", lines(w.Header), lines(w.Trailer)))
 			}
 			if diff := cmp.Diff(seen[1], seen[0]); diff != "" {
-				t.Errorf("%s, %.30q:\n%s", line, answer, diff)
+				t.Errorf("%s, %.30q:\n%s", line, response, diff)
 			}
 		}
 	}
@@ -104,7 +104,7 @@ func lines(h http.Header) string {
 }
 
 // A chunked response that has fully arrived gets a Content-Length, and large responses arrive intact.
-func TestAnswersOfKnownLength(t *testing.T) {
+func TestResponsesOfKnownLength(t *testing.T) {
 	large := strings.Repeat("0123456789", 100_000)
 	n := newNode(t)
 	cert, roots := certificatestest.Certificate(t, "shop.example")

@@ -36,7 +36,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Connection", "close") // for HTTP/2 this means GOAWAY
 	}
 	if r.TLS == nil {
-		if p.certs.Answer(x, r) {
+		if p.certs.ServeChallenge(x, r) {
 			return
 		}
 	} else {

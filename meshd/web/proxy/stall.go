@@ -10,16 +10,16 @@ import (
 // enforces the limit (see setUserTimeout). HTTP/2 and HTTP/3 clients can keep the connection alive while they block one stream by flow
 // control.
 type stallWatch struct {
-	answer http.ResponseWriter
-	timer  *time.Timer
+	response http.ResponseWriter
+	timer    *time.Timer
 
 	mu      sync.Mutex
 	writing time.Time // start of the write in progress, or zero
-	ended   bool      // whether the handler has returned, after which answer must not be used
+	ended   bool      // whether the handler has returned, after which response must not be used
 }
 
-func (w *stallWatch) begin(answer http.ResponseWriter) {
-	w.answer = answer
+func (w *stallWatch) begin(response http.ResponseWriter) {
+	w.response = response
 	w.timer = time.AfterFunc(stallTime, w.check)
 }
 
@@ -30,7 +30,7 @@ func (w *stallWatch) end(protocol int) {
 	defer w.mu.Unlock()
 	w.ended = true
 	if protocol > 2 { // HTTP/2 streams already have a deadline (streamTime)
-		_ = http.NewResponseController(w.answer).SetWriteDeadline(time.Now().Add(stallTime))
+		_ = http.NewResponseController(w.response).SetWriteDeadline(time.Now().Add(stallTime))
 	}
 }
 
@@ -64,9 +64,9 @@ func (w *stallWatch) check() {
 		next -= time.Since(w.writing)
 	}
 	if next <= 0 {
-		_ = http.NewResponseController(w.answer).SetWriteDeadline(time.Unix(1, 0))
+		_ = http.NewResponseController(w.response).SetWriteDeadline(time.Unix(1, 0))
 		return
 	}
-	_ = http.NewResponseController(w.answer).SetWriteDeadline(time.Now().Add(streamTime))
+	_ = http.NewResponseController(w.response).SetWriteDeadline(time.Now().Add(streamTime))
 	w.timer.Reset(next)
 }

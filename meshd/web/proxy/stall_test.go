@@ -33,7 +33,7 @@ func (f full) SetWriteDeadline(at time.Time) error {
 	return nil
 }
 
-func TestClientThatTakesNoAnswer(t *testing.T) {
+func TestClientThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pause = 90 * time.Second
 		x := exchange{ResponseWriter: full{ended: make(chan struct{})}, request: &http.Request{ProtoMajor: 2}}

@@ -13,13 +13,13 @@ import (
 
 // stats counts the requests of a route.
 type stats struct {
-	classes [classes]atomic.Uint64 // by the first digit of the status
-	took    [len(bounds) + 1]atomic.Uint64
-	nanos   atomic.Uint64 // sum of all durations
-	bytes   atomic.Uint64 // of response bodies
-	retries atomic.Uint64
-	active  atomic.Int64
-	waiting atomic.Int64 // for a task
+	classes   [classes]atomic.Uint64 // by the first digit of the status
+	durations [len(bounds) + 1]atomic.Uint64
+	nanos     atomic.Uint64 // sum of all durations
+	bytes     atomic.Uint64 // of response bodies
+	retries   atomic.Uint64
+	active    atomic.Int64
+	waiting   atomic.Int64 // for a task
 }
 
 const classes = 6
@@ -36,7 +36,7 @@ func (s *stats) count(status int, took time.Duration, bytes int64) {
 	for i < len(bounds) && took > bounds[i] {
 		i++
 	}
-	s.took[i].Add(1)
+	s.durations[i].Add(1)
 	s.nanos.Add(uint64(took))
 	s.bytes.Add(uint64(bytes))
 }
@@ -55,15 +55,15 @@ func (v *view) metrics(to io.Writer) error {
 	number := func(name, kind, help string, value func(*stats) any) {
 		each(name, kind, help, func(labels string, t *target) { fmt.Fprintf(w, "%s{%s} %v\n", name, labels, value(t.stats)) })
 	}
-	each("meshd_http_requests_total", "counter", "Requests by the first digit of the answer's status.", func(labels string, t *target) {
+	each("meshd_http_requests_total", "counter", "Requests by the first digit of the response's status.", func(labels string, t *target) {
 		for class := 1; class < classes; class++ {
 			fmt.Fprintf(w, "meshd_http_requests_total{%s,code=\"%dxx\"} %d\n", labels, class, t.stats.classes[class].Load())
 		}
 	})
-	each("meshd_http_request_duration_seconds", "histogram", "Time from the headers of a request to the end of its answer.", func(labels string, t *target) {
+	each("meshd_http_request_duration_seconds", "histogram", "Time from the headers of a request to the end of its response.", func(labels string, t *target) {
 		sum := uint64(0)
-		for i := range t.stats.took {
-			sum += t.stats.took[i].Load()
+		for i := range t.stats.durations {
+			sum += t.stats.durations[i].Load()
 			bound := "+Inf"
 			if i < len(bounds) {
 				bound = strconv.FormatFloat(bounds[i].Seconds(), 'g', -1, 64)
@@ -73,9 +73,9 @@ func (v *view) metrics(to io.Writer) error {
 		fmt.Fprintf(w, "meshd_http_request_duration_seconds_sum{%s} %g\n", labels, time.Duration(t.stats.nanos.Load()).Seconds())
 		fmt.Fprintf(w, "meshd_http_request_duration_seconds_count{%s} %d\n", labels, sum)
 	})
-	number("meshd_http_response_bytes_total", "counter", "Bytes of answers, without headers.", func(s *stats) any { return s.bytes.Load() })
+	number("meshd_http_response_bytes_total", "counter", "Bytes of responses, without headers.", func(s *stats) any { return s.bytes.Load() })
 	number("meshd_http_retries_total", "counter", "Requests that were sent to another task.", func(s *stats) any { return s.retries.Load() })
-	number("meshd_http_requests_active", "gauge", "Requests that are not yet answered.", func(s *stats) any { return s.active.Load() })
+	number("meshd_http_requests_active", "gauge", "Requests that have no complete response yet.", func(s *stats) any { return s.active.Load() })
 	number("meshd_http_requests_waiting", "gauge", "Requests that wait for a task.", func(s *stats) any { return s.waiting.Load() })
 	each("meshd_http_tasks", "gauge", "Tasks that take requests.", func(labels string, t *target) {
 		fmt.Fprintf(w, "meshd_http_tasks{%s} %d\n", labels, len(t.backends))

@@ -91,20 +91,20 @@ func TestHealth(t *testing.T) {
 	}
 	one, two := task(t, "one", handler("one", ill.Load)), task(t, "two", handler("two", func() bool { return false }))
 	n.serve(service("shop", "host=shop.example tls=off health=/healthz", one, two))
-	well := func(want int) func() bool {
+	healthy := func(want int) func() bool {
 		return func() bool {
 			count := 0
 			for _, t := range n.status().Routes[0].Tasks {
-				if t.Well {
+				if t.Healthy {
 					count++
 				}
 			}
 			return count == want
 		}
 	}
-	until(t, "both tasks are well", well(2))
+	until(t, "both tasks are healthy", healthy(2))
 	ill.Store(true)
-	until(t, "one task fails", well(1))
+	until(t, "one task fails", healthy(1))
 	for range 20 {
 		if _, body, _ := n.get("http://shop.example/"); body != "two" {
 			t.Fatal(body)

@@ -44,7 +44,7 @@ type backend struct {
 	transport *http.Transport
 	client    *client // for the fast path, or nil
 
-	// A request increments unanswered before it checks closed, so every request admitted before closed was set is counted.
+	// A request increments awaitingHeader before it checks closed, so every request admitted before closed was set is counted.
 	closed         atomic.Bool
 	awaitingHeader atomic.Int64 // requests that are waiting for a response header
 

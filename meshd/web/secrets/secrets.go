@@ -79,7 +79,7 @@ func (c *Cache) fetch() {
 		if len(names) == 0 {
 			return
 		}
-		data, err := c.ask(names)
+		data, err := c.requestSecrets(names)
 		if err != nil {
 			c.cfg.Logger.Warn("cannot get secrets for HTTP from a manager", "error", err)
 			time.Sleep(retry) //nolint:forbidigo // nobody waits
@@ -101,8 +101,8 @@ func (c *Cache) fetch() {
 	}
 }
 
-// ask requests secrets from a manager, in several parts if they are large.
-func (c *Cache) ask(names []string) (map[string][]byte, error) {
+// requestSecrets gets secrets from a manager, in several parts if they are large.
+func (c *Cache) requestSecrets(names []string) (map[string][]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	client, manager, err := c.cfg.Connect(ctx)

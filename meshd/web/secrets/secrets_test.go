@@ -38,8 +38,8 @@ func TestOnlyNamedSecretsLeaveTheManagers(t *testing.T) {
 	})
 }
 
-// ask calls a manager's handler on behalf of a node.
-func ask(t *testing.T, h http.HandlerFunc, node string, names []string) (status int, out reply) {
+// requestSecrets calls a manager's handler on behalf of a node.
+func requestSecrets(t *testing.T, h http.HandlerFunc, node string, names []string) (status int, out reply) {
 	t.Helper()
 	body, err := json.Marshal(request{names})
 	if err != nil {
@@ -63,11 +63,11 @@ func TestNodesThatLeftGetNoSecrets(t *testing.T) {
 	n.ID = "worker"
 	storetest.Create(t, s, p, secret("users"), service, n)
 	h := handler(s)
-	if status, got := ask(t, h, "worker", []string{"users"}); status != http.StatusOK || string(got.Data["users"]) != "users" {
+	if status, got := requestSecrets(t, h, "worker", []string{"users"}); status != http.StatusOK || string(got.Data["users"]) != "users" {
 		t.Errorf("a node of the swarm: %d %v", status, got)
 	}
 	storetest.Do(t, s, p, func(tx *store.Tx) { tx.Remove(tx.Node("worker")) })
-	if status, got := ask(t, h, "worker", []string{"users"}); status != http.StatusForbidden || len(got.Data) != 0 {
+	if status, got := requestSecrets(t, h, "worker", []string{"users"}); status != http.StatusForbidden || len(got.Data) != 0 {
 		t.Errorf("a node that has left: %d %v", status, got)
 	}
 }
@@ -90,7 +90,7 @@ func TestManySecretsNeedSeveralReplies(t *testing.T) {
 	storetest.Create(t, s, p, &store.Service{Service: swarm.Service{ID: "s1", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "shop", Labels: labels}}}})
 	h := handler(s)
 	for len(missing) > 0 {
-		status, got := ask(t, h, "worker", missing)
+		status, got := requestSecrets(t, h, "worker", missing)
 		if status != http.StatusOK || len(got.Data) == 0 {
 			t.Fatalf("%d secrets are missing: %d", len(missing), status)
 		}

@@ -156,12 +156,12 @@ func (l *locks) apply(req message.LockRequest, reply message.LockReply, released
 			c.until = sent.Add(message.Lease)
 		case has: // granted at some time during the request, and renewed at once
 			c.held, c.until = true, time.Now().Add(message.Lease/2)
-			close(c.answered)
+			close(c.decided)
 		case c.held:
 			close(c.ended)
 			return true
 		case c.once:
-			close(c.answered)
+			close(c.decided)
 			return true
 		}
 		return false

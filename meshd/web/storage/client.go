@@ -73,7 +73,7 @@ func (s *Storage) post(ctx context.Context, path string, in, out any) error {
 	}
 	defer body.Close()
 	if err := json.NewDecoder(body).Decode(out); err != nil {
-		return fmt.Errorf("read the answer of meshd: %w: %w", err, errRetry)
+		return fmt.Errorf("read the response of meshd: %w: %w", err, errRetry)
 	}
 	return nil
 }

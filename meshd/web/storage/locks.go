@@ -27,9 +27,9 @@ type claim struct {
 	name, token string
 	// once is set for TryLock: the claim is dropped unless the next reply grants it.
 	once bool
-	// answered is closed when the lock is granted or refused. held is valid from then on.
-	answered chan struct{}
-	held     bool
+	// decided is closed when the lock is granted or refused. held is valid from then on.
+	decided chan struct{}
+	held    bool
 	// until is when the lease ends unless it is renewed.
 	until time.Time
 	// ended is closed when the lock was lost or released.
@@ -50,7 +50,7 @@ func (l *locks) signal() {
 func (l *locks) add(name string, once bool) *claim {
 	c := &claim{
 		name: name, token: rand.Text(), once: once,
-		answered: make(chan struct{}), ended: make(chan struct{}), releaseAcked: make(chan struct{}),
+		decided: make(chan struct{}), ended: make(chan struct{}), releaseAcked: make(chan struct{}),
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -108,7 +108,7 @@ func (s *Storage) lock(ctx context.Context, name string, once bool) (*claim, err
 	}
 	c := s.locks.add(name, once)
 	select {
-	case <-c.answered:
+	case <-c.decided:
 	case <-ctx.Done():
 		s.locks.release(c)
 		return nil, ctx.Err()

@@ -14,8 +14,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// answerTime is how long a request to the leader may take in addition to its wait.
-const answerTime = 5 * time.Second
+// responseTimeout is how long a request to the leader may take in addition to its wait.
+const responseTimeout = 5 * time.Second
 
 // Lead grants locks while this manager is the leader. It returns when ctx ends.
 func (s *Server) Lead(ctx context.Context) error {
@@ -36,8 +36,8 @@ func (s *Server) firstLeader() bool {
 	defer s.mu.Unlock()
 	restored := false
 	s.cfg.Store.View(func(v *store.View) { restored = v.Cluster() != nil && !v.Cluster().Restored.IsZero() })
-	first := !s.led && !restored && s.cfg.First()
-	s.led = true
+	first := !s.wasLeader && !restored && s.cfg.First()
+	s.wasLeader = true
 	return first
 }
 
@@ -103,14 +103,14 @@ func (s *Server) lock(ctx context.Context, req message.LockRequest) (reply messa
 	case forwarded || leader == "":
 		return reply, rpc.Errorf(errdefs.ErrUnavailable, "the swarm has no leader at the moment")
 	default:
-		ctx, cancel := context.WithTimeout(ctx, min(req.Wait, message.MaxWait)+answerTime)
+		ctx, cancel := context.WithTimeout(ctx, min(req.Wait, message.MaxWait)+responseTimeout)
 		defer cancel()
 		if err := s.cfg.Caller.Call(ctx, leader, message.PathLock, req, &reply); err != nil {
 			return reply, err
 		}
 	}
 	if len(reply.Held) > 0 {
-		err = s.awaitIndex(ctx, reply.Index, answerTime)
+		err = s.awaitIndex(ctx, reply.Index, responseTimeout)
 		reply.Index = s.changed() // use this manager's index, since it sends the Updates
 	}
 	return reply, err

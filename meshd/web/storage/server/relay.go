@@ -36,7 +36,7 @@ const (
 	// connectTimeout is how long a request waits for a session.
 	connectTimeout = 10 * time.Second
 	// callTimeout is how long a request may take. A LockRequest waits for up to message.MaxWait.
-	callTimeout = message.MaxWait + 2*answerTime
+	callTimeout = message.MaxWait + 2*responseTimeout
 	// maxRequest is the maximum size of a request in bytes.
 	maxRequest = 1 << 20
 )

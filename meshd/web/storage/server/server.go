@@ -59,9 +59,9 @@ type Server struct {
 	// watching and locking count the long-running requests of each node.
 	watching, locking running
 
-	mu    sync.Mutex
-	locks *locks // nil if this manager is not the leader
-	led   bool   // whether this manager has been the leader
+	mu        sync.Mutex
+	locks     *locks // nil if this manager is not the leader
+	wasLeader bool   // whether this manager has been the leader
 }
 
 // New returns a Server. Run must be called.
@@ -82,15 +82,15 @@ func (s *Server) Run(ctx context.Context) error { return s.feed.run(ctx, s.cfg.S
 // admit checks that the caller is in the swarm and applies its rate limit. The request counts as cost requests.
 func (s *Server) admit(ctx context.Context, cost int) error {
 	node := rpc.Peer(ctx).NodeID
-	if !s.knows(node) {
+	if !s.isMember(node) {
 		return rpc.Errorf(errdefs.ErrPermissionDenied, "node %s is not in the swarm", node)
 	}
 	return s.calls.Wait(ctx, node, cost)
 }
 
-// knows reports whether a node is in the swarm. The TLS handshake does not prove that: a node that leaves before its first
+// isMember reports whether a node is in the swarm. The TLS handshake does not prove that: a node that leaves before its first
 // session keeps a valid certificate.
-func (s *Server) knows(node string) (known bool) {
+func (s *Server) isMember(node string) (known bool) {
 	s.cfg.Store.View(func(v *store.View) { known = v.Node(node) != nil })
 	return known
 }

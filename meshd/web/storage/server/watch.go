@@ -197,7 +197,7 @@ func (s *Server) follow(ctx context.Context, to *rpc.Sender, index uint64, at *c
 		switch {
 		case at.line == nil:
 			return errLost
-		case !s.knows(rpc.Peer(ctx).NodeID):
+		case !s.isMember(rpc.Peer(ctx).NodeID):
 			return errors.New("the node has left the swarm")
 		case at.index <= index:
 			continue

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// FuzzAnswers compares readWhole with http.ReadResponse.
-func FuzzAnswers(f *testing.F) {
+// FuzzResponses compares readWhole with http.ReadResponse.
+func FuzzResponses(f *testing.F) {
 	const ok = "HTTP/1.1 200 OK\r\n"
 	for _, text := range []string{
 		ok + "Content-Length: 2\r\n\r\nok", ok + "Content-Length: 2\r\n\r\nok more", ok + "Content-Length: 0\r\n\r\n", ok + "Content-Length: 3\r\n\r\nok", ok + "\r\nok",
@@ -50,7 +50,7 @@ func FuzzAnswers(f *testing.F) {
 }
 
 // Ordinary responses take the fast path.
-func TestWholeAnswer(t *testing.T) {
+func TestBufferedResponse(t *testing.T) {
 	const text = "HTTP/1.1 200 OK\r\nDate: Thu, 24 Dec 2026 18:00:00 GMT\r\nConnection: keep-alive\r\ncontent-length: 2\r\n\r\nok"
 	from := bufio.NewReader(strings.NewReader(text))
 	_, _ = from.Peek(1)

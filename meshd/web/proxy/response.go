@@ -17,23 +17,23 @@ import (
 // it consumes nothing and returns nil. The caller then falls back to net/http, which takes twice the CPU time.
 func readWhole(from *bufio.Reader, method string) *http.Response {
 	const end = "\r\n\r\n"
-	there, _ := from.Peek(from.Buffered())
-	head := bytes.Index(there, []byte(end)) + len(end)
+	buffered, _ := from.Peek(from.Buffered())
+	head := bytes.Index(buffered, []byte(end)) + len(end)
 	if head < len(end) || method == http.MethodHead {
 		return nil
 	}
-	first, lines, _ := strings.Cut(string(there[:head-len("\r\n")]), "\r\n")
+	first, lines, _ := strings.Cut(string(buffered[:head-len("\r\n")]), "\r\n")
 	status := statusOf(first)
 	if status < http.StatusOK || status == http.StatusNoContent || status == http.StatusNotModified {
 		return nil
 	}
 	header, length := headerOf(lines)
-	if length < 0 || length > len(there)-head {
+	if length < 0 || length > len(buffered)-head {
 		return nil
 	}
 	res := &http.Response{StatusCode: status, Header: header, ContentLength: int64(length), Body: http.NoBody}
 	if length > 0 {
-		body := bytes.Clone(there[head : head+length])
+		body := bytes.Clone(buffered[head : head+length])
 		res.Body = &http1.Body{Reader: *bytes.NewReader(body), Bytes: body}
 	}
 	_, _ = from.Discard(head + length)
