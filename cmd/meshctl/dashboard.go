@@ -77,9 +77,9 @@ func runDashboard(ctx context.Context, dockerCLI command.Cli, o dashboardOptions
 		if o.cert != "" || o.external != "" {
 			return errors.New("--tls-cert and --external-url are for teams: add --listen")
 		}
-		return serveMe(ctx, dockerCLI, c, o.noBrowser)
+		return serveSingleUser(ctx, dockerCLI, c, o.noBrowser)
 	}
-	return serveTeam(ctx, dockerCLI, c, o)
+	return serveMultiUser(ctx, dockerCLI, c, o)
 }
 
 // dashboardConfig returns what both kinds of dashboards need. It fails if the connected node has none.
@@ -110,8 +110,8 @@ func dashboardConfig(ctx context.Context, dockerCLI command.Cli) (dashboard.Conf
 	}, nil
 }
 
-// serveMe serves the user who started the command.
-func serveMe(ctx context.Context, dockerCLI command.Cli, c dashboard.Config, noBrowser bool) error {
+// serveSingleUser serves the user who started the command.
+func serveSingleUser(ctx context.Context, dockerCLI command.Cli, c dashboard.Config, noBrowser bool) error {
 	c.Log, c.Owner = slog.New(slog.DiscardHandler), "you"
 	if me, err := user.Current(); err == nil {
 		c.Owner = me.Username
@@ -136,8 +136,8 @@ func hasBrowser() bool {
 	return os.Geteuid() != 0 && cmp.Or(os.Getenv("WAYLAND_DISPLAY"), os.Getenv("DISPLAY")) != ""
 }
 
-// serveTeam serves the users in the directory.
-func serveTeam(ctx context.Context, dockerCLI command.Cli, c dashboard.Config, o dashboardOptions) error {
+// serveMultiUser serves the users in the directory.
+func serveMultiUser(ctx context.Context, dockerCLI command.Cli, c dashboard.Config, o dashboardOptions) error {
 	c.Users = o.users()
 	if all, err := c.Users.List(); err != nil || len(all) == 0 {
 		return cmp.Or(err, errors.New("nobody could log in: add a user with \"meshctl dashboard user add --role admin NAME\""))

@@ -53,7 +53,7 @@ func startDashboard(t *testing.T, args ...string) string {
 	return strings.TrimSpace(line)
 }
 
-func TestDashboardForMe(t *testing.T) {
+func TestDashboardForOneUser(t *testing.T) {
 	link := startDashboard(t, "--no-browser")
 	if !strings.HasPrefix(link, "http://127.0.0.1:") {
 		t.Errorf("link %s", link)

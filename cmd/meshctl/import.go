@@ -28,7 +28,7 @@ type importOptions struct {
 	selection                   importer.Selection
 	dryRun, yes, revert, finish bool
 	registryAuth                bool
-	patience                    time.Duration
+	timeout                     time.Duration
 }
 
 func importCommand(dockerCLI command.Cli) *cobra.Command {
@@ -59,7 +59,7 @@ func importCommand(dockerCLI command.Cli) *cobra.Command {
 	flags.BoolVar(&o.revert, "revert", false, "Go back: let the old swarm serve again, and remove the services here")
 	flags.BoolVar(&o.finish, "finish", false, "Remove services from the old swarm that have moved")
 	flags.BoolVar(&o.registryAuth, "with-registry-auth", false, "Give the nodes your credentials for the registries of the images")
-	flags.DurationVar(&o.patience, "timeout", 5*time.Minute, "How long a service may take to start; afterwards it goes back")
+	flags.DurationVar(&o.timeout, "timeout", 5*time.Minute, "How long a service may take to start; afterwards it goes back")
 	cmd.MarkFlagsMutuallyExclusive("revert", "finish")
 	return cmd
 }
@@ -89,12 +89,12 @@ func runImport(ctx context.Context, dockerCLI command.Cli, from client.APIClient
 	if err != nil {
 		return fmt.Errorf("read the Docker swarm: %w", err)
 	}
-	here, err := importer.Read(ctx, to)
+	target, err := importer.Read(ctx, to)
 	if err != nil {
 		return err
 	}
 	out := dockerCLI.Out()
-	m := importer.Mover{From: from, To: to, Patience: o.patience, Behind: behind(to), Say: func(format string, args ...any) {
+	m := importer.Mover{From: from, To: to, Timeout: o.timeout, LaggingNodes: laggingNodes(to), Logf: func(format string, args ...any) {
 		fmt.Fprintln(out, printable(fmt.Sprintf(format, args...)))
 	}}
 	if o.registryAuth {
@@ -103,9 +103,9 @@ func runImport(ctx context.Context, dockerCLI command.Cli, from client.APIClient
 		}
 	}
 	if o.revert || o.finish {
-		return endImport(ctx, dockerCLI, m, old, here, o)
+		return endImport(ctx, dockerCLI, m, old, target, o)
 	}
-	plan, err := importer.NewPlan(old, here, o.selection)
+	plan, err := importer.NewPlan(old, target, o.selection)
 	if err != nil {
 		return err
 	}
@@ -126,8 +126,8 @@ func runImport(ctx context.Context, dockerCLI command.Cli, from client.APIClient
 	return nil
 }
 
-// behind returns a function that lists the nodes which have not applied all changes of the cluster.
-func behind(api client.APIClient) func(context.Context) ([]string, error) {
+// laggingNodes returns a function that lists the nodes which have not applied all changes of the cluster.
+func laggingNodes(api client.APIClient) func(context.Context) ([]string, error) {
 	return func(ctx context.Context) ([]string, error) {
 		var all observe.Reports
 		if err := newMeshClient(api).get(ctx, "/mesh/net/checks", nil, &all); err != nil {
@@ -157,8 +157,8 @@ func (o importOptions) ask(dockerCLI command.Cli) error {
 }
 
 // endImport carries out --revert or --finish.
-func endImport(ctx context.Context, dockerCLI command.Cli, m importer.Mover, old, here importer.Swarm, o importOptions) error {
-	services, err := importer.Back(old, here, o.selection)
+func endImport(ctx context.Context, dockerCLI command.Cli, m importer.Mover, old, target importer.Swarm, o importOptions) error {
+	services, err := importer.MovedServices(old, target, o.selection)
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func showPlan(out io.Writer, p importer.Plan) error {
 	}
 	row("STACK", "SERVICE", "MOVES", "NOTES")
 	for _, s := range p.Services {
-		row(cmp.Or(s.Stack(), "-"), s.Name(), s.How.String(), strings.Join(s.Notes, "; "))
+		row(cmp.Or(s.Stack(), "-"), s.Name(), s.Strategy.String(), strings.Join(s.Notes, "; "))
 	}
 	if err := w.Flush(); err != nil { // the tables have columns of their own
 		return err

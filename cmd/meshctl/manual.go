@@ -25,7 +25,7 @@ func manualCommand() *cobra.Command {
 
 // writeManual writes the pages of cmd and its subcommands.
 func writeManual(cmd *cobra.Command, dir string) error {
-	for _, sub := range shown(cmd) {
+	for _, sub := range visibleCommands(cmd) {
 		if err := writeManual(sub, dir); err != nil {
 			return err
 		}
@@ -42,7 +42,7 @@ func manualPage(cmd *cobra.Command) []byte {
 	fmt.Fprintf(&b, ".SH NAME\n%s \\- %s\n", roff(pageName(cmd)), roff(cmd.Short))
 	fmt.Fprintf(&b, ".SH SYNOPSIS\n.B %s\n", roff(cmd.UseLine()))
 	fmt.Fprintf(&b, ".SH DESCRIPTION\n.nf\n%s\n.fi\n", roff(cmp.Or(cmd.Long, cmd.Short)))
-	if subs := shown(cmd); len(subs) > 0 {
+	if subs := visibleCommands(cmd); len(subs) > 0 {
 		b.WriteString(".SH COMMANDS\n")
 		for _, sub := range subs {
 			fmt.Fprintf(&b, ".TP\n.BR %s (1)\n%s\n", roff(pageName(sub)), roff(sub.Short))
@@ -75,8 +75,8 @@ func writeOption(b *bytes.Buffer, f *pflag.Flag) {
 	fmt.Fprintf(b, ".TP\n\\fB%s\\fR \\fI%s\\fR\n%s\n", roff(short+name), roff(value), roff(usage))
 }
 
-// shown returns the subcommands that the help lists.
-func shown(cmd *cobra.Command) []*cobra.Command {
+// visibleCommands returns the subcommands that the help lists.
+func visibleCommands(cmd *cobra.Command) []*cobra.Command {
 	var subs []*cobra.Command
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() && sub.Name() != "help" {

@@ -57,9 +57,9 @@ func (c meshClient) get(ctx context.Context, path string, query url.Values, out 
 	return json.Unmarshal(body, out)
 }
 
-// maxAnswer is the maximum size of an answer in bytes. The largest lists the connections of a
+// maxResponse is the maximum size of a response in bytes. The largest lists the connections of a
 // node. Each needs about 300 bytes, so three million fit.
-const maxAnswer = 1 << 30
+const maxResponse = 1 << 30
 
 // do sends a request and returns the body of the answer.
 func (c meshClient) do(ctx context.Context, method, path string, query url.Values) ([]byte, error) {
@@ -68,7 +68,7 @@ func (c meshClient) do(ctx context.Context, method, path string, query url.Value
 		return nil, err
 	}
 	defer answer.Close()
-	return readAtMost(answer, "the answer of meshd", maxAnswer)
+	return readAtMost(answer, "the answer of meshd", maxResponse)
 }
 
 // send sends a request with a body, which may be nil, and returns the body of the answer. The caller closes it.
@@ -86,7 +86,7 @@ func (c meshClient) send(ctx context.Context, method, path string, query url.Val
 		return resp.Body, nil
 	}
 	defer resp.Body.Close()
-	text, err := readAtMost(resp.Body, "the answer of meshd", maxAnswer)
+	text, err := readAtMost(resp.Body, "the answer of meshd", maxResponse)
 	if err != nil {
 		return nil, err
 	}

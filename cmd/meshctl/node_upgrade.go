@@ -80,7 +80,7 @@ func nodesToUpgrade(ctx context.Context, api client.APIClient, refs []string) ([
 	}
 	var errs error
 	for _, n := range nodes {
-		if !isBack(n) {
+		if !isReadyAgain(n) {
 			errs = errors.Join(errs, fmt.Errorf("node %s is %s: bring it back, remove it, or name the nodes to upgrade", n.Description.Hostname, n.Status.State))
 		}
 	}
@@ -104,8 +104,8 @@ func sortForUpgrade(nodes []swarm.Node) {
 	})
 }
 
-// isBack reports whether a node works and, if it is a manager, the others reach it.
-func isBack(n swarm.Node) bool {
+// isReadyAgain reports whether a node works and, if it is a manager, the others reach it.
+func isReadyAgain(n swarm.Node) bool {
 	return n.Status.State == swarm.NodeStateReady && (n.ManagerStatus == nil || n.ManagerStatus.Reachability == swarm.ReachabilityReachable)
 }
 
@@ -135,7 +135,7 @@ func upgrade(ctx context.Context, api client.APIClient, n swarm.Node, here bool,
 	defer cancel()
 	for {
 		now, err := api.NodeInspect(ctx, n.ID, client.NodeInspectOptions{})
-		if err == nil && isBack(now.Node) {
+		if err == nil && isReadyAgain(now.Node) {
 			return nil
 		}
 		var unreachable net.Error // this node's own daemon has restarted

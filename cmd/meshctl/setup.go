@@ -147,17 +147,17 @@ func confirm(dockerCLI command.Cli) error {
 
 func undoSetup(ctx context.Context, dockerCLI command.Cli, s setup.Setup, onlySocket bool) error {
 	if onlySocket {
-		return orNothing(dockerCLI, s.Undo(ctx, setup.OnlyDockerSocket))
+		return ignoreNothingToUndo(dockerCLI, s.Undo(ctx, setup.OnlyDockerSocket))
 	}
 	info, err := dockerCLI.Client().Info(ctx, client.InfoOptions{})
 	if err == nil && info.Info.Swarm.LocalNodeState != swarm.LocalNodeStateInactive && info.Info.Swarm.LocalNodeState != "" {
 		return errors.New("this machine is in a swarm: leave it first (meshctl swarm leave)")
 	}
-	return orNothing(dockerCLI, s.Undo(ctx, setup.All))
+	return ignoreNothingToUndo(dockerCLI, s.Undo(ctx, setup.All))
 }
 
-// orNothing says it if there was nothing to undo, which is no error.
-func orNothing(dockerCLI command.Cli, err error) error {
+// ignoreNothingToUndo prints a notice and returns nil if there was nothing to undo.
+func ignoreNothingToUndo(dockerCLI command.Cli, err error) error {
 	if errors.Is(err, setup.ErrNothing) {
 		fmt.Fprintln(dockerCLI.Out(), "Nothing to undo:", err)
 		return nil

@@ -60,28 +60,28 @@ type printableError struct{ error }
 func (e printableError) Error() string { return printable(e.error.Error()) }
 func (e printableError) Unwrap() error { return e.error }
 
-// escapeAnswer escapes an answer that is only printed.
-func escapeAnswer[T any](a terminalAPI, answer T, err error) (T, error) {
+// escapeResponse escapes a response that is only printed.
+func escapeResponse[T any](a terminalAPI, response T, err error) (T, error) {
 	if err != nil {
-		return answer, printableError{err}
+		return response, printableError{err}
 	}
 	if !a.cli.exact {
-		makePrintable(&answer)
+		makePrintable(&response)
 	}
-	return answer, nil
+	return response, nil
 }
 
-// escapeObject escapes an answer unless the command may change it and send it back.
-func escapeObject[T any](a terminalAPI, answer T, err error) (T, error) {
+// escapeObject escapes a response unless the command may change it and send it back.
+func escapeObject[T any](a terminalAPI, response T, err error) (T, error) {
 	if a.cli.writes {
-		return answer, err
+		return response, err
 	}
-	return escapeAnswer(a, answer, err)
+	return escapeResponse(a, response, err)
 }
 
 func (a terminalAPI) NodeList(ctx context.Context, o client.NodeListOptions) (client.NodeListResult, error) {
 	r, err := a.APIClient.NodeList(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) NodeInspect(ctx context.Context, id string, o client.NodeInspectOptions) (client.NodeInspectResult, error) {
@@ -101,12 +101,12 @@ func (a terminalAPI) ServiceInspect(ctx context.Context, id string, o client.Ser
 
 func (a terminalAPI) TaskList(ctx context.Context, o client.TaskListOptions) (client.TaskListResult, error) {
 	r, err := a.APIClient.TaskList(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) TaskInspect(ctx context.Context, id string, o client.TaskInspectOptions) (client.TaskInspectResult, error) {
 	r, err := a.APIClient.TaskInspect(ctx, id, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) SecretList(ctx context.Context, o client.SecretListOptions) (client.SecretListResult, error) {
@@ -139,52 +139,52 @@ func (a terminalAPI) NetworkList(ctx context.Context, o client.NetworkListOption
 
 func (a terminalAPI) VolumeList(ctx context.Context, o client.VolumeListOptions) (client.VolumeListResult, error) {
 	r, err := a.APIClient.VolumeList(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) ContainerList(ctx context.Context, o client.ContainerListOptions) (client.ContainerListResult, error) {
 	r, err := a.APIClient.ContainerList(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) ContainerTop(ctx context.Context, id string, o client.ContainerTopOptions) (client.ContainerTopResult, error) {
 	r, err := a.APIClient.ContainerTop(ctx, id, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) ImageHistory(ctx context.Context, id string, o ...client.ImageHistoryOption) (client.ImageHistoryResult, error) {
 	r, err := a.APIClient.ImageHistory(ctx, id, o...)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) ContainerDiff(ctx context.Context, id string, o client.ContainerDiffOptions) (client.ContainerDiffResult, error) {
 	r, err := a.APIClient.ContainerDiff(ctx, id, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) ImageList(ctx context.Context, o client.ImageListOptions) (client.ImageListResult, error) {
 	r, err := a.APIClient.ImageList(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) DiskUsage(ctx context.Context, o client.DiskUsageOptions) (client.DiskUsageResult, error) {
 	r, err := a.APIClient.DiskUsage(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
 	r, err := a.APIClient.ServiceCreate(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
 	r, err := a.APIClient.ServiceUpdate(ctx, id, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 func (a terminalAPI) Info(ctx context.Context, o client.InfoOptions) (client.SystemInfoResult, error) {
 	r, err := a.APIClient.Info(ctx, o)
-	return escapeAnswer(a, r, err)
+	return escapeResponse(a, r, err)
 }
 
 // Events implements client.APIClient. Like Docker's, the stream ends with an error.

@@ -43,7 +43,7 @@ func main() {
 // run returns the exit status.
 func run(args []string, out, errs io.Writer) int {
 	cfg, err := parse(args, out)
-	if errors.Is(err, errAnswered) {
+	if errors.Is(err, errHelpOrVersion) {
 		return 0
 	}
 	if err != nil {
@@ -65,8 +65,8 @@ func run(args []string, out, errs io.Writer) int {
 	return 1
 }
 
-// errAnswered means that the flags asked for the help or the version, which has been printed.
-var errAnswered = errors.New("answered")
+// errHelpOrVersion means that the flags asked for the help or the version, which has been printed.
+var errHelpOrVersion = errors.New("answered")
 
 func parse(args []string, out io.Writer) (meshd.Config, error) {
 	var cfg meshd.Config
@@ -136,12 +136,12 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 		fmt.Fprint(out, "Usage: meshd [FLAG...]\n\nThe daemon of one node of a cluster, beside its Docker Engine.\n\n")
 		flags.SetOutput(out)
 		flags.PrintDefaults()
-		return cfg, errAnswered
+		return cfg, errHelpOrVersion
 	case err != nil:
 		return cfg, err
 	case *showVersion:
 		fmt.Fprintln(out, "meshd", version.Read())
-		return cfg, errAnswered
+		return cfg, errHelpOrVersion
 	}
 	if flags.NArg() > 0 {
 		return cfg, fmt.Errorf("unexpected argument %q", flags.Arg(0))

@@ -11,7 +11,7 @@ type clientSemaphore struct {
 	taken [limiters]chan struct{}
 }
 
-func newTurns(atOnce int) *clientSemaphore {
+func newClientSemaphore(atOnce int) *clientSemaphore {
 	t := &clientSemaphore{seed: maphash.MakeSeed()}
 	for i := range t.taken {
 		t.taken[i] = make(chan struct{}, atOnce)

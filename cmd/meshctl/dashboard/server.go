@@ -76,7 +76,7 @@ type Server struct {
 // New returns a server. It does not connect to the API yet.
 func New(c Config) *Server {
 	s := &Server{
-		Config: c, attempts: newAttempts(), rejectLog: rate.Sometimes{Interval: LoginInterval}, pages: newTurns(pagesAtOnce), reads: newTurns(readsAtOnce), hashing: make(chan struct{}, 1),
+		Config: c, attempts: newAttempts(), rejectLog: rate.Sometimes{Interval: LoginInterval}, pages: newClientSemaphore(pagesAtOnce), reads: newClientSemaphore(readsAtOnce), hashing: make(chan struct{}, 1),
 	}
 	s.sessions = &sessions{idle: SessionIdle, total: SessionTotal, valid: s.valid, byToken: map[string]*session{}}
 	if c.Users == nil { // the session lasts until the process exits

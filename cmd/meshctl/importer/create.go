@@ -31,7 +31,7 @@ func (m Mover) createObjects(ctx context.Context, p Plan) error {
 	if len(p.secrets) == 0 {
 		return nil
 	}
-	m.Say("reading %s", count(len(p.secrets), "secret"))
+	m.Logf("reading %s", count(len(p.secrets), "secret"))
 	values, err := m.readSecrets(ctx, p.secrets)
 	if err != nil {
 		return fmt.Errorf("read the secrets of the Docker swarm: %w", err)
@@ -47,22 +47,22 @@ func (m Mover) createObjects(ctx context.Context, p Plan) error {
 
 // updateNode copies a node's labels and availability to the new cluster, and adds the labels that pin services to their data.
 func (m Mover) updateNode(ctx context.Context, n node, services []Service) error {
-	if n.here == nil {
+	if n.target == nil {
 		return nil
 	}
 	labels := n.missingLabels()
 	for _, s := range services {
 		for _, on := range s.nodes {
-			if s.label != "" && on.old.ID == n.old.ID && n.here.Spec.Labels[s.label] != "true" {
+			if s.label != "" && on.old.ID == n.old.ID && n.target.Spec.Labels[s.label] != "true" {
 				labels[s.label] = "true"
 			}
 		}
 	}
 	availability := n.availability()
-	if len(labels) == 0 && availability == n.here.Spec.Availability {
+	if len(labels) == 0 && availability == n.target.Spec.Availability {
 		return nil
 	}
-	now, err := m.To.NodeInspect(ctx, n.here.ID, client.NodeInspectOptions{})
+	now, err := m.To.NodeInspect(ctx, n.target.ID, client.NodeInspectOptions{})
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (m Mover) updateNode(ctx context.Context, n node, services []Service) error
 	}
 	maps.Copy(next.Labels, labels)
 	next.Availability = availability
-	_, err = m.To.NodeUpdate(ctx, n.here.ID, client.NodeUpdateOptions{Version: now.Node.Version, Spec: next})
+	_, err = m.To.NodeUpdate(ctx, n.target.ID, client.NodeUpdateOptions{Version: now.Node.Version, Spec: next})
 	return err
 }
 
@@ -95,7 +95,7 @@ func (m Mover) createNetwork(ctx context.Context, n network.Summary) error {
 	if _, again := m.To.NetworkCreate(ctx, n.Name, o); again != nil {
 		return err
 	}
-	m.Say("network %s has other addresses than in the Docker swarm, because: %v", n.Name, err)
+	m.Logf("network %s has other addresses than in the Docker swarm, because: %v", n.Name, err)
 	return nil
 }
 

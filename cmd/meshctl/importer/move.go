@@ -17,12 +17,12 @@ type Mover struct {
 	From, To client.APIClient
 	// RegistryAuth returns the credentials for the registry of an image, encoded for a request. It is optional.
 	RegistryAuth func(image string) (string, error)
-	// Behind returns the nodes that do not yet route traffic to all tasks of the new cluster.
-	Behind func(context.Context) ([]string, error)
-	// Patience is the timeout for each wait, such as for a service to start or stop.
-	Patience time.Duration
-	// Say prints a progress message.
-	Say func(format string, args ...any)
+	// LaggingNodes returns the nodes that do not yet route traffic to all tasks of the new cluster.
+	LaggingNodes func(context.Context) ([]string, error)
+	// Timeout is the timeout for each wait, such as for a service to start or stop.
+	Timeout time.Duration
+	// Logf prints a progress message.
+	Logf func(format string, args ...any)
 }
 
 // Move creates the plan's objects and services in the new cluster. Services that depend on each other move as a group. If one of
@@ -57,8 +57,8 @@ func (m Mover) Move(ctx context.Context, p Plan) error {
 
 // moveGroup moves a group of services. StopFirst services go first, because the others may need them to start.
 func (m Mover) moveGroup(ctx context.Context, services []Service) error {
-	slices.SortStableFunc(services, func(a, b Service) int { return int(b.How) - int(a.How) })
-	last := slices.IndexFunc(services, func(s Service) bool { return s.How != StopFirst })
+	slices.SortStableFunc(services, func(a, b Service) int { return int(b.Strategy) - int(a.Strategy) })
+	last := slices.IndexFunc(services, func(s Service) bool { return s.Strategy != StopFirst })
 	if last < 0 {
 		last = len(services)
 	}
@@ -71,8 +71,8 @@ func (m Mover) moveGroup(ctx context.Context, services []Service) error {
 	if err == nil {
 		return nil
 	}
-	m.Say("taking back %s, because: %v", Names(services), err)
-	back, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.Patience)
+	m.Logf("taking back %s, because: %v", Names(services), err)
+	back, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.Timeout)
 	defer cancel()
 	if backErr := m.revert(back, services); backErr != nil {
 		return fmt.Errorf("%w; going back failed as well: %w", err, backErr)
@@ -93,15 +93,15 @@ func Names(services []Service) string {
 func (m Mover) start(ctx context.Context, services []Service) error {
 	began := time.Now()
 	for _, s := range services {
-		if s.How == StopFirst {
-			m.Say("%s: stops in the Docker swarm", s.Name())
+		if s.Strategy == StopFirst {
+			m.Logf("%s: stops in the Docker swarm", s.Name())
 			if err := m.stopOld(ctx, s); err != nil {
 				return fmt.Errorf("stop service %s in the Docker swarm: %w", s.Name(), err)
 			}
 		}
 	}
 	for _, s := range services {
-		if s.How == StopFirst {
+		if s.Strategy == StopFirst {
 			if err := m.waitStopped(ctx, m.From, s.Old.ID); err != nil {
 				return fmt.Errorf("service %s has not stopped in the Docker swarm: %w", s.Name(), err)
 			}
@@ -128,10 +128,10 @@ func (m Mover) start(ctx context.Context, services []Service) error {
 			return fmt.Errorf("service %s does not start: %w", s.Name(), err)
 		}
 		paused := ""
-		if s.How == StopFirst {
+		if s.Strategy == StopFirst {
 			paused = fmt.Sprintf(", after a pause of %s", time.Since(began).Round(100*time.Millisecond))
 		}
-		m.Say("%s: runs here%s", s.Name(), paused)
+		m.Logf("%s: runs here%s", s.Name(), paused)
 	}
 	return nil
 }
@@ -144,7 +144,7 @@ func (s Service) wanted() int {
 	}
 	n := 0
 	for _, on := range s.nodes {
-		if on.here != nil {
+		if on.target != nil {
 			n++
 		}
 	}

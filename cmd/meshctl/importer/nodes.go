@@ -8,11 +8,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// node is a machine as seen by the Docker swarm (old) and by the new cluster (here). here is nil if the machine has not joined the
+// node is a machine as seen by the Docker swarm (old) and by the new cluster (target). target is nil if the machine has not joined the
 // new cluster.
 type node struct {
-	old  swarm.Node
-	here *swarm.Node
+	old    swarm.Node
+	target *swarm.Node
 }
 
 func (n node) name() string { return n.old.Description.Hostname }
@@ -32,7 +32,7 @@ func matchNodes(from, to []swarm.Node) []node {
 			same = slices.DeleteFunc(same, func(h *swarm.Node) bool { return h.Status.Addr != old.Status.Addr })
 		}
 		if len(same) == 1 {
-			n.here = same[0]
+			n.target = same[0]
 		}
 		out = append(out, n)
 	}
@@ -57,7 +57,7 @@ func address(n swarm.Node) netip.Addr {
 func (n node) missingLabels() map[string]string {
 	out := map[string]string{}
 	for name, value := range n.old.Spec.Labels {
-		if _, has := n.here.Spec.Labels[name]; !has {
+		if _, has := n.target.Spec.Labels[name]; !has {
 			out[name] = value
 		}
 	}
@@ -67,37 +67,37 @@ func (n node) missingLabels() map[string]string {
 // availability returns the availability to set in the new cluster. A node that was already drained or paused there keeps that
 // setting.
 func (n node) availability() swarm.NodeAvailability {
-	if n.here.Spec.Availability == swarm.NodeAvailabilityActive {
+	if n.target.Spec.Availability == swarm.NodeAvailabilityActive {
 		return n.old.Spec.Availability
 	}
-	return n.here.Spec.Availability
+	return n.target.Spec.Availability
 }
 
 // object describes what changes on a node.
 func (n node) object() Object {
 	o := Object{Kind: "node", Name: n.name()}
-	if n.here == nil {
+	if n.target == nil {
 		o.Notes = []string{"meshd does not run there, or is not in this cluster: meshctl node add --beside-swarm"}
 		return o
 	}
-	if here, there := address(*n.here), address(n.old); here.IsValid() && there.IsValid() && here != there {
-		o.Notes = append(o.Notes, fmt.Sprintf("has the address %s here and %s there: check that it is the same machine", here, there))
+	if addr, oldAddr := address(*n.target), address(n.old); addr.IsValid() && oldAddr.IsValid() && addr != oldAddr {
+		o.Notes = append(o.Notes, fmt.Sprintf("has the address %s here and %s there: check that it is the same machine", addr, oldAddr))
 	}
 	if labels := n.missingLabels(); len(labels) > 0 {
 		o.Changes = true
 		o.Notes = append(o.Notes, "gets "+count(len(labels), "label"))
 	}
 	for name, value := range n.old.Spec.Labels {
-		if here, has := n.here.Spec.Labels[name]; has && here != value {
-			o.Notes = append(o.Notes, fmt.Sprintf("label %s is %q here and %q there", name, here, value))
+		if current, has := n.target.Spec.Labels[name]; has && current != value {
+			o.Notes = append(o.Notes, fmt.Sprintf("label %s is %q here and %q there", name, current, value))
 		}
 	}
-	if a := n.availability(); a != n.here.Spec.Availability {
+	if a := n.availability(); a != n.target.Spec.Availability {
 		o.Changes = true
 		o.Notes = append(o.Notes, "availability "+string(a))
 	}
-	if n.old.Spec.Role != n.here.Spec.Role {
-		o.Notes = append(o.Notes, fmt.Sprintf("%s here, %s there: matters for constraints on node.role", n.here.Spec.Role, n.old.Spec.Role))
+	if n.old.Spec.Role != n.target.Spec.Role {
+		o.Notes = append(o.Notes, fmt.Sprintf("%s here, %s there: matters for constraints on node.role", n.target.Spec.Role, n.old.Spec.Role))
 	}
 	return o
 }

@@ -52,11 +52,11 @@ func (b *builder) network(p *Plan, n network.Summary) {
 	o := Object{Kind: "network", Name: n.Name}
 	i := slices.IndexFunc(b.to.Networks, func(h network.Summary) bool { return h.Name == n.Name })
 	if i >= 0 {
-		here := b.to.Networks[i]
-		if n.Internal && !here.Internal {
+		existing := b.to.Networks[i]
+		if n.Internal && !existing.Internal {
 			o.Notes = append(o.Notes, "is internal there and not here")
 		}
-		if encrypted(n) && !encrypted(here) {
+		if encrypted(n) && !encrypted(existing) {
 			o.Notes = append(o.Notes, "is encrypted there and not here")
 		}
 	}

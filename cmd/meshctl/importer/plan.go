@@ -7,13 +7,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// How is the way in which a service is migrated.
-type How int
+// Strategy is the way in which a service is migrated.
+type Strategy int
 
-// The values of How.
+// The values of Strategy.
 const (
 	// Beside starts the new service while the old one keeps running, without downtime.
-	Beside How = iota
+	Beside Strategy = iota
 	// StopFirst stops the old service before the new one starts, because both would write to the same data.
 	StopFirst
 	// Stays leaves the service in the Docker swarm.
@@ -23,15 +23,15 @@ const (
 )
 
 // String implements fmt.Stringer.
-func (h How) String() string {
-	return [...]string{"no pause", "stops first", "cannot move", "has moved"}[h]
+func (s Strategy) String() string {
+	return [...]string{"no pause", "stops first", "cannot move", "has moved"}[s]
 }
 
 // Service is a service of the Docker swarm in the plan.
 type Service struct {
-	Old  swarm.Service
-	How  How
-	Spec swarm.ServiceSpec // for the new cluster, with the names of networks, secrets and configs instead of their IDs
+	Old      swarm.Service
+	Strategy Strategy
+	Spec     swarm.ServiceSpec // for the new cluster, with the names of networks, secrets and configs instead of their IDs
 	// Notes explain the decision to the user, and what will differ after the move.
 	Notes []string
 
@@ -80,7 +80,7 @@ func NewPlan(from, to Swarm, sel Selection) (Plan, error) {
 }
 
 // moves reports whether a service is still to be moved.
-func (s Service) moves() bool { return s.How == Beside || s.How == StopFirst }
+func (s Service) moves() bool { return s.Strategy == Beside || s.Strategy == StopFirst }
 
 // Changes reports whether there is anything to do.
 func (p Plan) Changes() bool {

@@ -52,7 +52,7 @@ func mounts(m ...mount.Mount) func(*swarm.ServiceSpec) {
 	return func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Mounts = m }
 }
 
-func TestHowServicesMove(t *testing.T) {
+func TestMigrationStrategy(t *testing.T) {
 	volume := mount.Mount{Type: mount.TypeVolume, Source: "data", Target: "/data"}
 	shared := volume
 	shared.VolumeOptions = &mount.VolumeOptions{DriverConfig: &mount.Driver{Name: "local", Options: map[string]string{"type": "nfs4"}}}
@@ -61,7 +61,7 @@ func TestHowServicesMove(t *testing.T) {
 	for name, c := range map[string]struct {
 		change     func(*swarm.ServiceSpec)
 		on         []string
-		how        How
+		strategy   Strategy
 		constraint string
 		note       string
 	}{
@@ -104,8 +104,8 @@ func TestHowServicesMove(t *testing.T) {
 			if got.Spec.TaskTemplate.Placement != nil {
 				constraint = strings.Join(got.Spec.TaskTemplate.Placement.Constraints, " ")
 			}
-			if notes := strings.Join(got.Notes, "; "); got.How != c.how || constraint != c.constraint || !strings.Contains(notes, c.note) {
-				t.Errorf("moves: %v, constraint %q, notes %q; want %v, %q, %q", got.How, constraint, notes, c.how, c.constraint, c.note)
+			if notes := strings.Join(got.Notes, "; "); got.Strategy != c.strategy || constraint != c.constraint || !strings.Contains(notes, c.note) {
+				t.Errorf("moves: %v, constraint %q, notes %q; want %v, %q, %q", got.Strategy, constraint, notes, c.strategy, c.constraint, c.note)
 			}
 		})
 	}
@@ -119,7 +119,7 @@ func on(networks ...string) func(*swarm.ServiceSpec) {
 	}
 }
 
-func TestServicesThatNeedEachOtherMoveTogether(t *testing.T) {
+func TestDependentServicesMoveTogether(t *testing.T) {
 	from := Swarm{Nodes: machines("old", 1), Services: []swarm.Service{
 		service("web", "shop", on("shop", "proxy")), service("db", "shop", on("shop")), service("traefik", "edge", on("proxy")), service("wiki", "wiki", on("wiki")),
 	}}
@@ -150,7 +150,7 @@ func TestServicesThatNeedEachOtherMoveTogether(t *testing.T) {
 	}
 }
 
-func TestStoppedServicesKeepWhatBringsThemBack(t *testing.T) {
+func TestStoppedServicesKeepStateForRevert(t *testing.T) {
 	for _, mode := range []swarm.ServiceMode{service("", "", nil).Spec.Mode, {Global: &swarm.GlobalService{}}} {
 		old := service("db", "shop", mounts(mount.Mount{Type: mount.TypeVolume, Source: "data", Target: "/data"}))
 		old.Spec.Mode = mode
@@ -191,8 +191,8 @@ func TestNodesAreFoundByNameThenByAddress(t *testing.T) {
 	to[2].Description.Hostname = "other"
 	var got []string
 	for _, n := range matchNodes(from, to) {
-		if n.here != nil {
-			got = append(got, n.here.ID)
+		if n.target != nil {
+			got = append(got, n.target.ID)
 		}
 	}
 	if !slices.Equal(got, []string{"new2", "new1"}) {
@@ -209,7 +209,7 @@ func TestKeepsRangesOfNetworks(t *testing.T) {
 	}
 }
 
-func TestSecretsWhoseValueNobodyShows(t *testing.T) {
+func TestUnreadableSecrets(t *testing.T) {
 	secret := func(id string, change func(*swarm.SecretSpec)) swarm.Secret {
 		s := swarm.Secret{ID: id}
 		s.Spec.Name = id
@@ -227,9 +227,9 @@ func TestSecretsWhoseValueNobodyShows(t *testing.T) {
 		})
 		from.Services = append(from.Services, web)
 	}
-	for _, here := range []bool{false, true} {
+	for _, exists := range []bool{false, true} {
 		to := Swarm{}
-		if here { // the user has created them
+		if exists { // the user has created them
 			to.Secrets = from.Secrets
 		}
 		p, err := NewPlan(from, to, Selection{})
@@ -237,31 +237,31 @@ func TestSecretsWhoseValueNobodyShows(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, s := range p.Services {
-			if moves := here || s.Name() == "plain-web"; s.moves() != moves {
-				t.Errorf("%s, secret here: %v: %v, %q", s.Name(), here, s.How, s.Notes)
+			if moves := exists || s.Name() == "plain-web"; s.moves() != moves {
+				t.Errorf("%s, secret here: %v: %v, %q", s.Name(), exists, s.Strategy, s.Notes)
 			}
 		}
-		if want := map[bool]int{false: 1, true: 0}[here]; len(p.secrets) != want {
+		if want := map[bool]int{false: 1, true: 0}[exists]; len(p.secrets) != want {
 			t.Errorf("%d secrets to read, want %d", len(p.secrets), want)
 		}
 	}
 }
 
-func TestServicesThatNeedEachOtherGoBackTogether(t *testing.T) {
+func TestDependentServicesRevertTogether(t *testing.T) {
 	from := Swarm{
 		Services: []swarm.Service{service("web", "shop", on("proxy")), service("traefik", "edge", on("proxy"))},
 		Networks: []network.Summary{{Network: network.Network{ID: "proxy-id", Name: "proxy"}}},
 	}
 	to := Swarm{Services: from.Services}
-	if _, err := Back(from, to, Selection{Only: []string{"shop"}}); err == nil || !strings.Contains(err.Error(), "connect web with edge") {
+	if _, err := MovedServices(from, to, Selection{Only: []string{"shop"}}); err == nil || !strings.Contains(err.Error(), "connect web with edge") {
 		t.Errorf("%v; want an error that names edge", err)
 	}
-	if back, err := Back(from, to, Selection{}); err != nil || len(back) != 2 {
+	if back, err := MovedServices(from, to, Selection{}); err != nil || len(back) != 2 {
 		t.Errorf("%v, %v; want both services", back, err)
 	}
 }
 
-func TestNamesWhatIsLessSafeHere(t *testing.T) {
+func TestPlanWarnsOfWeakerSecurity(t *testing.T) {
 	inner := network.Network{ID: "n", Name: "db", Internal: true, Options: map[string]string{"encrypted": ""}}
 	from := Swarm{Nodes: machines("old", 2), Networks: []network.Summary{{Network: inner}}}
 	to := Swarm{Nodes: machines("new", 2), Networks: []network.Summary{{Network: network.Network{ID: "m", Name: "db"}}}}
@@ -288,7 +288,7 @@ func TestNamesWhatIsLessSafeHere(t *testing.T) {
 // Pinning a service to several nodes adds a label to the result, which must work for nodes without labels.
 func TestMissingLabelsCanBeExtended(t *testing.T) {
 	nodes := machines("old", 1)
-	labels := node{old: nodes[0], here: &machines("new", 1)[0]}.missingLabels()
+	labels := node{old: nodes[0], target: &machines("new", 1)[0]}.missingLabels()
 	labels["data-of.web"] = "true"
 	if len(labels) != 1 {
 		t.Errorf("%v, want the new label only", labels)

@@ -12,9 +12,9 @@ import (
 	"github.com/moby/moby/client"
 )
 
-// Back returns the selected services that exist in both clusters. Revert and Finish operate on them.
-func Back(from, to Swarm, sel Selection) ([]Service, error) {
-	moved := func(s Service) bool { return s.How == Moved }
+// MovedServices returns the selected services that exist in both clusters. Revert and Finish operate on them.
+func MovedServices(from, to Swarm, sel Selection) ([]Service, error) {
+	moved := func(s Service) bool { return s.Strategy == Moved }
 	services, err := newBuilder(from, to).services(sel, moved)
 	return slices.DeleteFunc(services, func(s Service) bool { return !moved(s) }), err
 }
@@ -44,13 +44,13 @@ func (m Mover) revert(ctx context.Context, services []Service) error {
 	var errs error
 	removed, remains := map[string]string{}, map[string]bool{}
 	for _, s := range services {
-		here, err := m.To.ServiceInspect(ctx, s.Name(), client.ServiceInspectOptions{})
+		target, err := m.To.ServiceInspect(ctx, s.Name(), client.ServiceInspectOptions{})
 		if errdefs.IsNotFound(err) {
 			continue
 		}
 		if err == nil {
-			removed[s.Old.ID] = here.Service.ID
-			_, err = m.To.ServiceRemove(ctx, here.Service.ID, client.ServiceRemoveOptions{})
+			removed[s.Old.ID] = target.Service.ID
+			_, err = m.To.ServiceRemove(ctx, target.Service.ID, client.ServiceRemoveOptions{})
 		}
 		if err != nil {
 			remains[s.Old.ID] = true
@@ -68,9 +68,9 @@ func (m Mover) revert(ctx context.Context, services []Service) error {
 	return errs
 }
 
-// startOld restarts a service in the Docker swarm if an import stopped it. here is the ID of the service that was removed from the
+// startOld restarts a service in the Docker swarm if an import stopped it. targetID is the ID of the service that was removed from the
 // new cluster, or empty. Its tasks must stop first.
-func (m Mover) startOld(ctx context.Context, s Service, here string) error {
+func (m Mover) startOld(ctx context.Context, s Service, targetID string) error {
 	now, err := m.From.ServiceInspect(ctx, s.Old.ID, client.ServiceInspectOptions{})
 	if err != nil {
 		return err
@@ -79,8 +79,8 @@ func (m Mover) startOld(ctx context.Context, s Service, here string) error {
 	if err != nil || was == nil {
 		return err
 	}
-	if here != "" {
-		if err := m.waitStopped(ctx, m.To, here); err != nil {
+	if targetID != "" {
+		if err := m.waitStopped(ctx, m.To, targetID); err != nil {
 			return err
 		}
 	}
@@ -93,7 +93,7 @@ func (m Mover) startOld(ctx context.Context, s Service, here string) error {
 	if err := m.waitRunning(ctx, m.From, s.Old.ID, was.Running); err != nil {
 		return err
 	}
-	m.Say("%s: runs in the Docker swarm again", s.Name())
+	m.Logf("%s: runs in the Docker swarm again", s.Name())
 	return nil
 }
 
@@ -101,18 +101,18 @@ func (m Mover) startOld(ctx context.Context, s Service, here string) error {
 // tasks, because a node that lags would still forward clients to the Docker swarm.
 func (m Mover) Finish(ctx context.Context, services []Service) error {
 	err := m.until(ctx, func(ctx context.Context) (bool, string, error) {
-		behind, err := m.Behind(ctx)
-		return len(behind) == 0, "not all nodes know the tasks here yet: " + strings.Join(behind, ", "), err
+		lagging, err := m.LaggingNodes(ctx)
+		return len(lagging) == 0, "not all nodes know the tasks here yet: " + strings.Join(lagging, ", "), err
 	})
 	if err != nil {
 		return err
 	}
 	for _, s := range services {
-		here, err := m.To.ServiceList(ctx, client.ServiceListOptions{Filters: client.Filters{}.Add("name", s.Name()), Status: true})
+		target, err := m.To.ServiceList(ctx, client.ServiceListOptions{Filters: client.Filters{}.Add("name", s.Name()), Status: true})
 		if err != nil {
 			return err
 		}
-		for _, h := range here.Items {
+		for _, h := range target.Items {
 			if h.Spec.Name != s.Name() {
 				continue // the filter matches prefixes
 			}
@@ -122,7 +122,7 @@ func (m Mover) Finish(ctx context.Context, services []Service) error {
 			if _, err := m.From.ServiceRemove(ctx, s.Old.ID, client.ServiceRemoveOptions{}); err != nil {
 				return fmt.Errorf("remove service %s from the Docker swarm: %w", s.Name(), err)
 			}
-			m.Say("%s: removed from the Docker swarm", s.Name())
+			m.Logf("%s: removed from the Docker swarm", s.Name())
 		}
 	}
 	return nil

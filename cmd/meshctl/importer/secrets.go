@@ -74,7 +74,7 @@ func (m Mover) readSecrets(ctx context.Context, secrets []swarm.Secret) (values 
 	}()
 	values = map[string][]byte{}
 	for some := range slices.Chunk(secrets, secretsPerService) {
-		if err := m.readSome(ctx, name, some, values); err != nil {
+		if err := m.readBatch(ctx, name, some, values); err != nil {
 			return nil, err
 		}
 	}
@@ -136,8 +136,8 @@ func libraries() []mount.Mount {
 	return out
 }
 
-// readSome reads a batch of secrets through one temporary service, and adds them to values.
-func (m Mover) readSome(ctx context.Context, name string, secrets []swarm.Secret, values map[string][]byte) (err error) {
+// readBatch reads a batch of secrets through one temporary service, and adds them to values.
+func (m Mover) readBatch(ctx context.Context, name string, secrets []swarm.Secret, values map[string][]byte) (err error) {
 	info, err := m.From.Info(ctx, client.InfoOptions{})
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (m Mover) readSome(ctx context.Context, name string, secrets []swarm.Secret
 		return err
 	}
 	defer func() {
-		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.Patience)
+		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.Timeout)
 		defer cancel()
 		_, removeErr := m.From.ServiceRemove(after, created.ID, client.ServiceRemoveOptions{})
 		err = errors.Join(err, removeErr, m.waitStopped(after, m.From, created.ID))

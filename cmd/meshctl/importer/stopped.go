@@ -12,8 +12,8 @@ import (
 // stoppedLabel marks the services that an import has stopped in the Docker swarm. Its value holds the state needed to restore them.
 const stoppedLabel = "meshctl.import.stopped"
 
-// nowhere is a constraint that no node satisfies. It stops the tasks of a global service.
-const nowhere = "node.labels." + stoppedLabel + "==true"
+// unsatisfiable is a constraint that no node satisfies. It stops the tasks of a global service.
+const unsatisfiable = "node.labels." + stoppedLabel + "==true"
 
 // stopped is the value of stoppedLabel.
 type stopped struct {
@@ -53,7 +53,7 @@ func stoppedSpec(s swarm.ServiceSpec, was stopped) (swarm.ServiceSpec, error) {
 	if s.TaskTemplate.Placement == nil {
 		s.TaskTemplate.Placement = &swarm.Placement{}
 	}
-	s.TaskTemplate.Placement.Constraints = append(s.TaskTemplate.Placement.Constraints, nowhere)
+	s.TaskTemplate.Placement.Constraints = append(s.TaskTemplate.Placement.Constraints, unsatisfiable)
 	return s, nil
 }
 
@@ -68,7 +68,7 @@ func restored(s swarm.ServiceSpec, was *stopped) swarm.ServiceSpec {
 		s.Mode.Replicated.Replicas = was.Replicas
 	}
 	if p := s.TaskTemplate.Placement; p != nil {
-		p.Constraints = slices.DeleteFunc(p.Constraints, func(c string) bool { return c == nowhere })
+		p.Constraints = slices.DeleteFunc(p.Constraints, func(c string) bool { return c == unsatisfiable })
 	}
 	return s
 }

@@ -41,15 +41,15 @@ func Read(ctx context.Context, api client.APIClient) (Swarm, error) {
 
 // CheckDifferent returns an error unless from and to are managers of two different clusters.
 func CheckDifferent(ctx context.Context, from, to client.APIClient) error {
-	there, err := clusterID(ctx, from)
+	fromID, err := clusterID(ctx, from)
 	if err != nil {
 		return fmt.Errorf("the Docker swarm to import from: %w", err)
 	}
-	here, err := clusterID(ctx, to)
+	toID, err := clusterID(ctx, to)
 	if err != nil {
 		return fmt.Errorf("the cluster to import to: %w", err)
 	}
-	if there == here {
+	if fromID == toID {
 		return errors.New("--from leads to this cluster itself: name the socket of the Docker Engine (after \"meshctl setup --docker-socket\": unix:///run/docker-engine.sock)")
 	}
 	return nil

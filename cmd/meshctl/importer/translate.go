@@ -28,22 +28,22 @@ func newBuilder(from, to Swarm) *builder {
 func (b *builder) service(old swarm.Service) Service {
 	s := Service{Old: old, shared: b.sharedBy(old.Spec)}
 	if slices.ContainsFunc(b.to.Services, func(h swarm.Service) bool { return h.Spec.Name == old.Spec.Name }) {
-		s.How = Moved
+		s.Strategy = Moved
 		return s
 	}
 	was, err := stoppedState(old)
 	if err != nil {
-		s.How, s.Notes = Stays, []string{err.Error()}
+		s.Strategy, s.Notes = Stays, []string{err.Error()}
 		return s
 	}
 	s.Spec = copySpec(restored(old.Spec, was))
-	s.running, s.nodes = b.where(old.ID, was)
+	s.running, s.nodes = b.placementOf(old.ID, was)
 	if reason := b.translate(&s); reason != "" {
-		s.How, s.Notes = Stays, []string{reason}
+		s.Strategy, s.Notes = Stays, []string{reason}
 		return s
 	}
 	b.keepData(&s)
-	if s.How == StopFirst && was == nil {
+	if s.Strategy == StopFirst && was == nil {
 		s.Notes = append(s.Notes, b.pause(old))
 	}
 	return s
@@ -61,9 +61,9 @@ func copySpec(s swarm.ServiceSpec) swarm.ServiceSpec {
 	return out
 }
 
-// where returns how many tasks of a service run, and on which nodes. For a service that an import has stopped, it returns the saved
+// placementOf returns how many tasks of a service run, and on which nodes. For a service that an import has stopped, it returns the saved
 // state.
-func (b *builder) where(id string, was *stopped) (running int, on []node) {
+func (b *builder) placementOf(id string, was *stopped) (running int, on []node) {
 	var ids []string
 	if was != nil {
 		running, ids = was.Running, was.Nodes
@@ -166,10 +166,10 @@ func (b *builder) constraint(text string) (translated, reason string) {
 		if !strings.Contains(text, n.old.ID) {
 			continue
 		}
-		if n.here == nil {
+		if n.target == nil {
 			return "", fmt.Sprintf("it belongs on %s, where meshd does not run", n.name())
 		}
-		return strings.ReplaceAll(text, n.old.ID, n.here.ID), ""
+		return strings.ReplaceAll(text, n.old.ID, n.target.ID), ""
 	}
 	return text, ""
 }
@@ -199,7 +199,7 @@ func (b *builder) keepPorts(s *Service) {
 // keepData pins a service to the nodes that hold its data, marks it StopFirst if it writes data, and adds notes for the user.
 func (b *builder) keepData(s *Service) {
 	if data := dataMounts(s.Spec); len(data) > 0 {
-		s.How = StopFirst
+		s.Strategy = StopFirst
 		s.Notes = append(s.Notes, fmt.Sprintf("only one may write to %s", strings.Join(sources(data), ", ")))
 	}
 	local := localMounts(s.Spec)
@@ -212,8 +212,8 @@ func (b *builder) keepData(s *Service) {
 	}
 	var names []string
 	for _, n := range s.nodes {
-		if n.here == nil {
-			s.How, s.Notes = Stays, []string{fmt.Sprintf("its data is on %s, where meshd does not run", n.name())}
+		if n.target == nil {
+			s.Strategy, s.Notes = Stays, []string{fmt.Sprintf("its data is on %s, where meshd does not run", n.name())}
 			return
 		}
 		names = append(names, n.name())
@@ -232,7 +232,7 @@ func sources(mounts []mount.Mount) []string {
 
 // pin constrains the service to nodes. Constraints cannot express "or", so several nodes are selected by a label.
 func (s *Service) pin(nodes []node) {
-	constraint := "node.id==" + nodes[0].here.ID
+	constraint := "node.id==" + nodes[0].target.ID
 	if len(nodes) > 1 {
 		s.label = "data-of." + s.Name()
 		constraint = "node.labels." + s.label + "==true"

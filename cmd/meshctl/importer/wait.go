@@ -14,10 +14,10 @@ import (
 // poll is the interval for polling an API.
 const poll = 200 * time.Millisecond
 
-// until polls done until it returns true or an error, or until m.Patience expires. The last why becomes the timeout error's
+// until polls done until it returns true or an error, or until m.Timeout expires. The last why becomes the timeout error's
 // message.
 func (m Mover) until(ctx context.Context, done func(context.Context) (ok bool, why string, err error)) error {
-	ctx, cancel := context.WithTimeout(ctx, m.Patience)
+	ctx, cancel := context.WithTimeout(ctx, m.Timeout)
 	defer cancel()
 	last := ""
 	for {
@@ -35,7 +35,7 @@ func (m Mover) until(ctx context.Context, done func(context.Context) (ok bool, w
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return ctx.Err()
 			}
-			return fmt.Errorf("%s after %s", last, m.Patience)
+			return fmt.Errorf("%s after %s", last, m.Timeout)
 		case <-time.After(poll):
 		}
 	}

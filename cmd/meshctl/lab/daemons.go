@@ -38,19 +38,19 @@ func (l *Lab) startDaemons(ctx context.Context, r record, n nodeRecord) error {
 		if err := l.startDaemon(ctx, n.Name, Meshd, meshdCommand(r, n)); err != nil {
 			return err
 		}
-		group.Go(func() error { return l.waitAnswer(ctx, n.Name, Meshd, meshdSocket(l.name, n.Name), ping) })
+		group.Go(func() error { return l.waitDaemon(ctx, n.Name, Meshd, meshdSocket(l.name, n.Name), ping) })
 	}
 	group.Go(func() error {
 		if err := l.startDaemon(ctx, n.Name, containerd, below); err != nil {
 			return err
 		}
-		if err := l.waitAnswer(ctx, n.Name, containerd, containerdSocket(l.name, n.Name), connect); err != nil {
+		if err := l.waitDaemon(ctx, n.Name, containerd, containerdSocket(l.name, n.Name), connect); err != nil {
 			return err
 		}
 		if err := l.startDaemon(ctx, n.Name, Engine, engine); err != nil {
 			return err
 		}
-		return l.waitAnswer(ctx, n.Name, Engine, engineSocket(l.name, n.Name), ping)
+		return l.waitDaemon(ctx, n.Name, Engine, engineSocket(l.name, n.Name), ping)
 	})
 	return group.Wait()
 }
@@ -67,8 +67,8 @@ func (l *Lab) startDaemon(ctx context.Context, node, daemon string, argv []strin
 	return err
 }
 
-// waitAnswer waits until a daemon answers on its socket, or until it has ended.
-func (l *Lab) waitAnswer(ctx context.Context, node, daemon string, socket string, try func(ctx context.Context, socket string) error) error {
+// waitDaemon waits until a daemon answers on its socket, or until it has ended.
+func (l *Lab) waitDaemon(ctx context.Context, node, daemon string, socket string, try func(ctx context.Context, socket string) error) error {
 	began, ended := time.Now(), false
 	err := poll(ctx, func() error {
 		answer, err := callInit(ctx, l.name, node, request{Op: "status"})

@@ -86,7 +86,7 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	if o.Bare {
 		return l, nil
 	}
-	return l, l.newFounder(r).makeSwarm(ctx)
+	return l, l.newSwarmBuilder(r).makeSwarm(ctx)
 }
 
 // AddMeshd starts meshd beside the Docker swarm of a lab with Options.EngineSwarm, and creates a
@@ -103,7 +103,7 @@ func (l *Lab) AddMeshd(ctx context.Context) error {
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	return l.newFounder(r).makeSwarm(ctx)
+	return l.newSwarmBuilder(r).makeSwarm(ctx)
 }
 
 func (o Options) withDefaults() (Options, error) {

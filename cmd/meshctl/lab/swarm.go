@@ -22,17 +22,17 @@ const (
 	besidePort = "2378"
 )
 
-// founder creates a swarm through the API, as a user would: init on the first node, join on the
+// swarmBuilder creates a swarm through the API, as a user would: init on the first node, join on the
 // others. The API is meshd's, or that of the engines for a Docker swarm.
-type founder struct {
+type swarmBuilder struct {
 	*Lab
 	record
 	client func(node string) (*client.Client, error)
 	port   string
 }
 
-func (l *Lab) newFounder(r record) founder {
-	f := founder{Lab: l, record: r, client: l.MeshdClient, port: controlPort}
+func (l *Lab) newSwarmBuilder(r record) swarmBuilder {
+	f := swarmBuilder{Lab: l, record: r, client: l.MeshdClient, port: controlPort}
 	if r.Beside {
 		f.port = besidePort
 	} else if r.EngineSwarm {
@@ -42,14 +42,14 @@ func (l *Lab) newFounder(r record) founder {
 }
 
 // listenAddr returns the unspecified address of the IP version that the nodes use.
-func (f founder) listenAddr() string {
+func (f swarmBuilder) listenAddr() string {
 	if f.IPv6Only {
 		return net.JoinHostPort("::", f.port)
 	}
 	return net.JoinHostPort("0.0.0.0", f.port)
 }
 
-func (f founder) makeSwarm(ctx context.Context) error {
+func (f swarmBuilder) makeSwarm(ctx context.Context) error {
 	ctx, cancel := withTimeout(ctx, swarmTimeout)
 	defer cancel()
 	began := time.Now()
@@ -83,7 +83,7 @@ func (f founder) makeSwarm(ctx context.Context) error {
 
 // joinAll adds managers one after the other, because each changes the quorum. Workers join
 // concurrently.
-func (f founder) joinAll(ctx context.Context, tokens swarm.JoinTokens) error {
+func (f swarmBuilder) joinAll(ctx context.Context, tokens swarm.JoinTokens) error {
 	var workers errgroup.Group
 	for _, n := range f.Nodes[1:] {
 		if n.Manager {
@@ -97,7 +97,7 @@ func (f founder) joinAll(ctx context.Context, tokens swarm.JoinTokens) error {
 	return workers.Wait()
 }
 
-func (f founder) join(ctx context.Context, n nodeRecord, token string) error {
+func (f swarmBuilder) join(ctx context.Context, n nodeRecord, token string) error {
 	began := time.Now()
 	api, err := f.client(n.Name)
 	if err != nil {
