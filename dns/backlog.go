@@ -11,21 +11,21 @@ const (
 // backlog holds queries that one socket has received and not answered yet. Clients take turns, so that a query waits for few of
 // another client, however many that one sends. The zero value is empty.
 type backlog struct {
-	clients map[netip.Addr]*line
+	clients map[netip.Addr]*clientQueue
 	// last is the client whose turn is last. Its next one has the first turn.
-	last *line
+	last *clientQueue
 	used int
-	// spareLines and spareQueries are used again, linked by next.
-	spareLines   *line
+	// spareQueues and spareQueries are used again, linked by next.
+	spareQueues  *clientQueue
 	spareQueries *waitingQuery
 }
 
-// line has the queries of one client, in their order.
-type line struct {
+// clientQueue has the queries of one client, in their order.
+type clientQueue struct {
 	client      netip.Addr
 	first, last *waitingQuery
 	used        int
-	next        *line
+	next        *clientQueue
 }
 
 type waitingQuery struct {
@@ -74,20 +74,20 @@ func (b *backlog) add(client netip.Addr, packet []byte, from *rawAddr) bool {
 }
 
 // join gives a client the last turn.
-func (b *backlog) join(client netip.Addr) *line {
-	l := b.spareLines
+func (b *backlog) join(client netip.Addr) *clientQueue {
+	l := b.spareQueues
 	if l == nil {
-		l = &line{}
+		l = &clientQueue{}
 	} else {
-		b.spareLines = l.next
+		b.spareQueues = l.next
 	}
-	*l = line{client: client, next: l}
+	*l = clientQueue{client: client, next: l}
 	if b.last != nil {
 		l.next, b.last.next = b.last.next, l
 	}
 	b.last = l
 	if b.clients == nil {
-		b.clients = map[netip.Addr]*line{}
+		b.clients = map[netip.Addr]*clientQueue{}
 	}
 	b.clients[client] = l
 	return l
@@ -115,6 +115,6 @@ func (b *backlog) take(packet []byte, from *rawAddr) int {
 	} else {
 		b.last.next = l.next
 	}
-	l.next, b.spareLines = b.spareLines, l
+	l.next, b.spareQueues = b.spareQueues, l
 	return n
 }

@@ -129,7 +129,7 @@ func (f *forwarder) exchangeOver(ctx context.Context, network string, m *mdns.Ms
 // unpack unpacks an answer for a client.
 func (f *forwarder) unpack(packet []byte, client netip.Addr) (*mdns.Msg, error) {
 	if len(packet) > ednsSize {
-		defer f.turns.take(client)()
+		defer f.clientLocks.take(client)()
 	}
 	return unpackAnswer(packet)
 }

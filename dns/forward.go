@@ -29,12 +29,12 @@ type forwarder struct {
 	self func() []netip.AddrPort
 
 	// rotation counts the queries with the option rotate.
-	rotation atomic.Uint64
-	cache    *cache
-	health   *upstreamHealth
-	flight   singleflight.Group
-	turns    turns
-	inFlight *sync.WaitGroup // counts queries that continue after the client got a stale answer
+	rotation    atomic.Uint64
+	cache       *cache
+	health      *upstreamHealth
+	flight      singleflight.Group
+	clientLocks clientLocks
+	inFlight    *sync.WaitGroup // counts queries that continue after the client got a stale answer
 }
 
 // request is a query for upstreams.
@@ -59,7 +59,7 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 		answer.RecursionAvailable = true
 	}
 	if len(answer.Answer)+len(answer.Ns)+len(answer.Extra) > manyRecords {
-		defer f.turns.take(clientIP)()
+		defer f.clientLocks.take(clientIP)()
 	}
 	matchQuery(answer, asked)
 	answer.Extra = withoutOPT(answer.Extra)

@@ -66,7 +66,7 @@ func (s *Server) serveConn(ctx context.Context, conn net.Conn, clientIP netip.Ad
 			return err
 		}
 		began, knew := time.Now(), fromTables
-		release := s.fwd.turns.take(clientIP) // a list of SRV records of 64 KiB takes milliseconds
+		release := s.fwd.clientLocks.take(clientIP) // a list of SRV records of 64 KiB takes milliseconds
 		answer, client, what := s.tables.Load().answer(&q, out, packet, clientIP, true)
 		release()
 		if what == forward {

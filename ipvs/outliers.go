@@ -22,8 +22,8 @@ type Ejected struct {
 	Times int
 }
 
-// place identifies a backend of a service.
-type place struct {
+// backendID identifies a backend of a service.
+type backendID struct {
 	key  Key
 	addr netip.Addr
 	port uint16
@@ -33,12 +33,12 @@ type place struct {
 // of a backend that goes on failing lasts longer.
 type record struct {
 	Ejected
-	lasts time.Duration
-	out   bool
+	duration time.Duration
+	out      bool
 }
 
 // ejector decides which backends are ejected. It has no lock and no clock.
-type ejector struct{ records map[place]*record }
+type ejector struct{ records map[backendID]*record }
 
 // eject ejects a backend, unless too many backends of its service are ejected already.
 func (e *ejector) eject(want State, s Suspect, now time.Time) (Ejected, bool) {
@@ -50,27 +50,27 @@ func (e *ejector) eject(want State, s Suspect, now time.Time) (Ejected, bool) {
 	if !slices.ContainsFunc(svc.Backends, func(b Backend) bool { return b.Addr.Unmap() == s.Addr && b.Port == s.Port && !b.Draining }) {
 		return Ejected{}, false
 	}
-	at := place{s.Key, s.Addr, s.Port}
+	at := backendID{s.Key, s.Addr, s.Port}
 	r := e.records[at]
-	if r != nil && r.out || e.out(svc) >= most(svc) {
+	if r != nil && r.out || e.out(svc) >= maxEjected(svc) {
 		return Ejected{}, false
 	}
 	if r == nil || s.Worked {
-		r = &record{lasts: svc.Ejection.First}
+		r = &record{duration: svc.Ejection.First}
 		if e.records == nil {
-			e.records = map[place]*record{}
+			e.records = map[backendID]*record{}
 		}
 		e.records[at] = r
 	} else {
-		r.lasts = min(2*r.lasts, svc.Ejection.Longest)
+		r.duration = min(2*r.duration, svc.Ejection.Longest)
 	}
-	r.Ejected = Ejected{Suspect: s, Service: svc.Name, Until: now.Add(r.lasts), Times: r.Times + 1}
+	r.Ejected = Ejected{Suspect: s, Service: svc.Name, Until: now.Add(r.duration), Times: r.Times + 1}
 	r.out = true
 	return r.Ejected, true
 }
 
-// most returns how many backends of a service may be ejected: half of those that do not drain.
-func most(s Service) int {
+// maxEjected returns how many backends of a service may be ejected: half of those that do not drain.
+func maxEjected(s Service) int {
 	serving := 0
 	for _, b := range s.Backends {
 		if !b.Draining {
@@ -84,7 +84,7 @@ func most(s Service) int {
 func (e *ejector) out(s Service) int {
 	n := 0
 	for _, b := range s.Backends {
-		if r := e.records[place{s.Key, b.Addr.Unmap(), b.Port}]; r != nil && r.out && !b.Draining {
+		if r := e.records[backendID{s.Key, b.Addr.Unmap(), b.Port}]; r != nil && r.out && !b.Draining {
 			n++
 		}
 	}
@@ -99,7 +99,7 @@ func (e *ejector) expire(now time.Time) (returned []Ejected) {
 		case r.out && !now.Before(r.Until):
 			r.out = false
 			returned = append(returned, r.Ejected)
-		case !r.out && now.Sub(r.Until) > 2*r.lasts:
+		case !r.out && now.Sub(r.Until) > 2*r.duration:
 			delete(e.records, at)
 		}
 	}
@@ -123,10 +123,10 @@ func (e *ejector) keep(want State) {
 	if len(e.records) == 0 {
 		return
 	}
-	wanted := map[place]bool{}
+	wanted := map[backendID]bool{}
 	for _, s := range want.Services {
 		for _, b := range s.Backends {
-			wanted[place{s.Key, b.Addr.Unmap(), b.Port}] = s.Ejection.After > 0
+			wanted[backendID{s.Key, b.Addr.Unmap(), b.Port}] = s.Ejection.After > 0
 		}
 	}
 	for at := range e.records {
@@ -135,17 +135,17 @@ func (e *ejector) keep(want State) {
 		}
 	}
 	for _, s := range want.Services {
-		for range max(e.out(s)-most(s), 0) {
-			e.firstOut(s).out = false
+		for range max(e.out(s)-maxEjected(s), 0) {
+			e.nextToReturn(s).out = false
 		}
 	}
 }
 
-// firstOut returns the ejected backend of a service whose ejection ends first.
-func (e *ejector) firstOut(s Service) *record {
+// nextToReturn returns the ejected backend of a service whose ejection ends first.
+func (e *ejector) nextToReturn(s Service) *record {
 	var first *record
 	for _, b := range s.Backends {
-		r := e.records[place{s.Key, b.Addr.Unmap(), b.Port}]
+		r := e.records[backendID{s.Key, b.Addr.Unmap(), b.Port}]
 		if r != nil && r.out && !b.Draining && (first == nil || r.Until.Before(first.Until)) {
 			first = r
 		}
@@ -165,7 +165,7 @@ func (e *ejector) apply(s State) State {
 		}
 		s.Services[i].Backends = slices.Clone(svc.Backends)
 		for j, b := range svc.Backends {
-			r := e.records[place{svc.Key, b.Addr.Unmap(), b.Port}]
+			r := e.records[backendID{svc.Key, b.Addr.Unmap(), b.Port}]
 			s.Services[i].Backends[j].Ejected = r != nil && r.out && !b.Draining
 		}
 	}

@@ -120,12 +120,12 @@ func TestSuccessEndsProbation(t *testing.T) {
 	worked := guilty(1)
 	worked.Worked = true
 	for i, c := range []struct {
-		s     Suspect
-		lasts time.Duration
-		times int
+		s        Suspect
+		duration time.Duration
+		times    int
 	}{{guilty(1), 10, 1}, {guilty(1), 20, 2}, {worked, 10, 1}, {guilty(1), 20, 2}} {
 		out, ok := e.eject(want, c.s, now)
-		if !ok || out.Until.Sub(now) != c.lasts*time.Second || out.Times != c.times {
+		if !ok || out.Until.Sub(now) != c.duration*time.Second || out.Times != c.times {
 			t.Errorf("time %d: %v, for %v, times %d", i, ok, out.Until.Sub(now), out.Times)
 		}
 		now = out.Until

@@ -26,7 +26,7 @@ func (t *table) apply(want ipvs.State) error {
 	note("addresses of the node", t.putNodeAddrs(plan, want))
 	targets := targetsOf(want)
 	note("targets of published ports", t.addTargets(targets))
-	for _, s := range t.alsoBroken(plan.Put, want) {
+	for _, s := range t.withBroken(plan.Put, want) {
 		noteOn(s.VNI, s.Key, t.put(s))
 	}
 	note("node", t.putNode(want))
@@ -36,7 +36,7 @@ func (t *table) apply(want ipvs.State) error {
 		}
 	}
 	for _, a := range plan.RemoveClients {
-		noteOn(a.VNI, a.Addr, gone(t.maps.Clients.Delete(clientKeyOf(a))))
+		noteOn(a.VNI, a.Addr, ignoreMissing(t.maps.Clients.Delete(clientKeyOf(a))))
 	}
 	note("published ports", t.putBits(publishedBits(want.Services)))
 	for _, k := range plan.Remove {
@@ -47,7 +47,7 @@ func (t *table) apply(want ipvs.State) error {
 		plan.RemoveAddrs = append(plan.RemoveAddrs, a)
 	}
 	for _, a := range plan.RemoveAddrs {
-		note(a, gone(t.maps.NodeAddrs.Delete(addrOf(a))))
+		note(a, ignoreMissing(t.maps.NodeAddrs.Delete(addrOf(a))))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -80,8 +80,8 @@ func (t *table) putNodeAddrs(plan ipvs.Plan, want ipvs.State) error {
 	return errors.Join(errs...)
 }
 
-// alsoBroken adds the services whose entries are damaged.
-func (t *table) alsoBroken(put []ipvs.Service, want ipvs.State) []ipvs.Service {
+// withBroken adds the services whose entries are damaged.
+func (t *table) withBroken(put []ipvs.Service, want ipvs.State) []ipvs.Service {
 	planned := map[ipvs.Key]bool{}
 	for _, s := range put {
 		planned[s.Key] = true
@@ -163,7 +163,7 @@ func (t *table) putBackend(of entry, b ipvs.Backend, onProbation bool) error {
 // drop deletes the former slots of a service, and its backends that are not in keep.
 func (t *table) drop(old entry, keep []ipvs.Backend) error {
 	for i := range old.id.Count {
-		if err := gone(t.maps.Slots.Delete(slotKey{old.id.ID, old.id.Generation, i})); err != nil {
+		if err := ignoreMissing(t.maps.Slots.Delete(slotKey{old.id.ID, old.id.Generation, i})); err != nil {
 			return fmt.Errorf("old slot %d: %w", i, err)
 		}
 	}
@@ -185,10 +185,10 @@ func (t *table) drop(old entry, keep []ipvs.Backend) error {
 
 // dropBackend deletes a backend, and adds its counters to those of its service.
 func (t *table) dropBackend(k backendKey) error {
-	if err := gone(t.maps.Backends.Delete(k)); err != nil {
+	if err := ignoreMissing(t.maps.Backends.Delete(k)); err != nil {
 		return err
 	}
-	return errors.Join(t.dropCounters(k), gone(t.maps.Loads.Delete(k)), gone(t.maps.Health.Delete(k)))
+	return errors.Join(t.dropCounters(k), ignoreMissing(t.maps.Loads.Delete(k)), ignoreMissing(t.maps.Health.Delete(k)))
 }
 
 func (t *table) dropCounters(k backendKey) error {
@@ -201,18 +201,18 @@ func (t *table) dropCounters(k backendKey) error {
 	for cpu := range total {
 		total[cpu].add(was[cpu])
 	}
-	return errors.Join(t.maps.Counters.Put(service, total), gone(t.maps.Counters.Delete(k)))
+	return errors.Join(t.maps.Counters.Put(service, total), ignoreMissing(t.maps.Counters.Delete(k)))
 }
 
 func (t *table) remove(k ipvs.Key) error {
 	e := t.held[k]
-	if err := gone(t.maps.Services.Delete(keyOf(k))); err != nil {
+	if err := ignoreMissing(t.maps.Services.Delete(keyOf(k))); err != nil {
 		return err
 	}
 	delete(t.held, k)
-	errs := []error{t.drop(e, nil), gone(t.maps.Counters.Delete(backendKey{Service: e.id.ID})), gone(t.maps.Turns.Delete(e.id.ID))}
+	errs := []error{t.drop(e, nil), ignoreMissing(t.maps.Counters.Delete(backendKey{Service: e.id.ID})), ignoreMissing(t.maps.Turns.Delete(e.id.ID))}
 	for reason := range dropReasons() {
-		errs = append(errs, gone(t.maps.Refusals.Delete(refusalKey{e.id.ID, uint32(reason)})))
+		errs = append(errs, ignoreMissing(t.maps.Refusals.Delete(refusalKey{e.id.ID, uint32(reason)})))
 	}
 	return errors.Join(errs...)
 }
@@ -267,7 +267,7 @@ func (t *table) removeTargets(want map[targetKey]bool) error {
 		if want[k] {
 			continue
 		}
-		if err := gone(t.maps.Targets.Delete(k)); err != nil {
+		if err := ignoreMissing(t.maps.Targets.Delete(k)); err != nil {
 			return err
 		}
 		delete(t.targets, k)
@@ -289,7 +289,7 @@ func (t *table) sweep() error {
 		if ok && e.id.Generation == k.Generation && k.Index < e.id.Count {
 			continue // its ID is in use again
 		}
-		if err := gone(t.maps.Slots.Delete(k)); err != nil {
+		if err := ignoreMissing(t.maps.Slots.Delete(k)); err != nil {
 			return fmt.Errorf("stray slot: %w", err)
 		}
 	}
@@ -311,7 +311,7 @@ func (t *table) sweepCounters(byID map[uint32]entry, k backendKey) error {
 	e, ok := byID[k.Service]
 	switch {
 	case !ok:
-		return gone(t.maps.Counters.Delete(k))
+		return ignoreMissing(t.maps.Counters.Delete(k))
 	case k.Addr == (addr{}), slices.ContainsFunc(e.Backends, func(b ipvs.Backend) bool { return backendKeyOf(k.Service, b) == k }):
 		return nil // the backend exists again
 	}

@@ -28,10 +28,10 @@ type Balancer struct {
 	countedAt time.Time
 	running   bool // our programs are in the overlay's program array
 	carrying  bool // they leave unknown connections to the former programs
-	// socketsLed reports that our programs are attached to the cgroup root.
-	socketsLed bool
-	names      map[ipvs.Key]string
-	targets    map[targetKey]bool // desired
+	// socketsAttached reports that our programs are attached to the cgroup root.
+	socketsAttached bool
+	names           map[ipvs.Key]string
+	targets         map[targetKey]bool // desired
 }
 
 var _ ipvs.Balancer = (*Balancer)(nil)
@@ -141,11 +141,11 @@ func (b *Balancer) runLocked() error {
 	if err := b.endCarryLocked(); err != nil {
 		return err
 	}
-	if b.running && (!b.socketsLed || b.objects.attachedLocal(b.config)) {
+	if b.running && (!b.socketsAttached || b.objects.attachedLocal(b.config)) {
 		return nil
 	}
 	err := b.objects.attachLocal(b.config)
-	b.socketsLed = err == nil
+	b.socketsAttached = err == nil
 	if err != nil {
 		if b.config.Mode == ModeSocket {
 			return fmt.Errorf("attach load balancer to sockets: %w", err)
@@ -185,7 +185,7 @@ func (b *Balancer) endCarryLocked() error {
 	if !b.carrying {
 		return nil
 	}
-	if err := carry(b.config, remembered()); err != nil {
+	if err := carry(b.config, connectionMaps()); err != nil {
 		b.config.Logger.Warn("connections of the former load balancer lost", "err", err)
 	}
 	b.carrying, b.countedAt = false, time.Time{}
@@ -231,11 +231,11 @@ func (b *Balancer) Held() (ipvs.State, error) {
 // did so: the state must be set again then.
 func (b *Balancer) growLocked(err error) bool {
 	var full *FullError
-	if !errors.As(err, &full) || !slices.Contains(growing(), full.Map) || b.config.backends >= mostBackends {
+	if !errors.As(err, &full) || !slices.Contains(growing(), full.Map) || b.config.backends >= maxBackends {
 		return false
 	}
 	larger := b.config
-	larger.backends = min(growth*larger.backends, mostBackends)
+	larger.backends = min(growth*larger.backends, maxBackends)
 	o, err := load(larger, b.objects)
 	if err != nil {
 		b.config.Logger.Warn("growing load balancer maps failed", "entries", larger.backends, "err", err)

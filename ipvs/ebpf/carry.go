@@ -24,9 +24,9 @@ import (
 //  4. Copy the connections.
 //  5. Attach our programs to sockets, and copy what the former ones added until then.
 
-// remembered returns the maps with connections and what belongs to them. Changed source ports come
+// connectionMaps returns the maps with connections and what belongs to them. Changed source ports come
 // first: a connection must not be known without its port.
-func remembered() []string {
+func connectionMaps() []string {
 	return []string{balanceMapEntered, balanceMapFlows, balanceMapAffinities, balanceMapUnproven, balanceMapKnown, balanceMapSockets, localMapLed}
 }
 
@@ -204,7 +204,7 @@ func dropFormer(c Config) error {
 	for _, dir := range dirs {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, linksDir)))
 	}
-	errs = append(errs, carry(c, remembered()))
+	errs = append(errs, carry(c, connectionMaps()))
 	for _, dir := range dirs {
 		errs = append(errs, os.RemoveAll(dir))
 	}

@@ -227,7 +227,7 @@ func TestPortsStayWhileConnectionsAreCarriedOver(t *testing.T) {
 	r.takeSlots(state)
 	begin(nodeC, ended)
 	goOn("before they are carried over")
-	for _, name := range remembered() {
+	for _, name := range connectionMaps() {
 		if err := carry(r.b.config, []string{name}); err != nil {
 			t.Fatal(err)
 		}

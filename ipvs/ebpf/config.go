@@ -54,10 +54,10 @@ var ErrUnknownMode = errors.New("load balancer mode must be auto, socket or pack
 func (c Config) flags() uint32 {
 	var out uint32
 	if c.Mode != ModePacket && !c.NoSockets {
-		out |= leadSockets
+		out |= nodeSockets
 	}
 	if c.Admit {
-		out |= askFilter
+		out |= nodeAdmit
 	}
 	return out
 }
@@ -67,9 +67,9 @@ func (c Config) flags() uint32 {
 // start small. When one is full, larger maps replace them, and connections are carried over as after
 // a change of the layout.
 const (
-	fewestBackends = 1 << 14
-	mostBackends   = 1 << 20
-	growth         = 8
+	minBackends = 1 << 14
+	maxBackends = 1 << 20
+	growth      = 8
 )
 
 // Numbers of connections that the programs remember by default; see bpf/share.h.

@@ -15,7 +15,7 @@ import (
 func backendsBefore(c Config) uint32 {
 	m, err := ebpf.LoadPinnedMap(filepath.Join(layoutDir(c.PinDir), balanceMapBackends), nil)
 	if err != nil {
-		return fewestBackends
+		return minBackends
 	}
 	defer m.Close()
 	return m.MaxEntries()
@@ -92,7 +92,7 @@ func inUse(c Config) (bool, error) {
 	defer hooks.Close()
 	var p *ebpf.Program
 	if err := hooks.Lookup(slotBalanceContainer, &p); err != nil {
-		return false, gone(err)
+		return false, ignoreMissing(err)
 	}
 	defer p.Close()
 	info, err := p.Info()

@@ -92,7 +92,7 @@ const (
 	// What a backend is: bits, and the weight above.
 	serving     uint32 = 0
 	draining    uint32 = 1
-	hereabouts  uint32 = 2
+	onThisNode  uint32 = 2
 	ejected     uint32 = 4
 	away        uint32 = 8
 	weightShift        = 16
@@ -100,10 +100,10 @@ const (
 	portWords = 1024
 	// clientNetworks is CLIENT_NETWORKS.
 	clientNetworks = 16
-	// leadSockets is NODE_SOCKETS.
-	leadSockets uint32 = 1
-	// askFilter is NODE_ADMIT.
-	askFilter uint32 = 2
+	// nodeSockets is NODE_SOCKETS.
+	nodeSockets uint32 = 1
+	// nodeAdmit is NODE_ADMIT.
+	nodeAdmit uint32 = 2
 	// carrying is NODE_CARRYING.
 	carrying uint32 = 4
 )
@@ -181,7 +181,7 @@ func stateOf(b ipvs.Backend) uint32 {
 		state |= draining
 	}
 	if b.Local {
-		state |= hereabouts
+		state |= onThisNode
 	}
 	if b.Ejected {
 		state |= ejected
@@ -195,7 +195,7 @@ func stateOf(b ipvs.Backend) uint32 {
 func (k backendKey) backend(state uint32) ipvs.Backend {
 	return ipvs.Backend{
 		Addr: k.Addr.netip(), Port: k.Port.number(), Weight: uint16(state >> weightShift),
-		Draining: state&draining != 0, Local: state&hereabouts != 0, Ejected: state&ejected != 0, Away: state&away != 0,
+		Draining: state&draining != 0, Local: state&onThisNode != 0, Ejected: state&ejected != 0, Away: state&away != 0,
 	}
 }
 

@@ -124,8 +124,8 @@ func ifNew(m *ebpf.Map, k, v any) error {
 	return nil
 }
 
-// gone returns err, or nil if it says that the entry does not exist.
-func gone(err error) error {
+// ignoreMissing returns err, or nil if it says that the entry does not exist.
+func ignoreMissing(err error) error {
 	if errors.Is(err, ebpf.ErrKeyNotExist) {
 		return nil
 	}

@@ -28,7 +28,7 @@ func TestFullMapError(t *testing.T) {
 		t.Fatal(err)
 	}
 	large := r.b.objects.Slots
-	r.b.objects.Slots, r.b.config.backends = small, mostBackends
+	r.b.objects.Slots, r.b.config.backends = small, maxBackends
 	t.Cleanup(func() { large.Close() })
 
 	var many []ipvs.Backend
@@ -51,7 +51,7 @@ func TestFullMapError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if fill["slots"] != (Fill{2, mostBackends}) || fill["backends"].Entries != 2 || fill["services"].Entries != 1 || fill["services"].Capacity < 1000 {
+	if fill["slots"] != (Fill{2, maxBackends}) || fill["backends"].Entries != 2 || fill["services"].Entries != 1 || fill["services"].Capacity < 1000 {
 		t.Errorf("fill: %v", fill)
 	}
 }

@@ -194,7 +194,7 @@ func (o *objects) follow() error {
 // unfollow releases the programs that follow found, and so their maps.
 func (o *objects) unfollow() error {
 	for slot := range o.slots() {
-		if err := gone(o.Former.Delete(slot)); err != nil {
+		if err := ignoreMissing(o.Former.Delete(slot)); err != nil {
 			return fmt.Errorf("former program of slot %d: %w", slot, err)
 		}
 	}

@@ -19,7 +19,7 @@ func slotsOf(s ipvs.Service) []slot {
 			order = append(order, i)
 		}
 	default:
-		order = turns(backends)
+		order = interleave(backends)
 	}
 	out := make([]slot, 0, len(order))
 	for _, i := range order {
@@ -29,9 +29,9 @@ func slotsOf(s ipvs.Service) []slot {
 	return out
 }
 
-// mostSlots is the maximum number of slots of a service, unless it has more backends. With higher weights, the shares
+// maxSlots is the maximum number of slots of a service, unless it has more backends. With higher weights, the shares
 // of connections are rounded.
-const mostSlots = 1 << 16
+const maxSlots = 1 << 16
 
 // shares returns how many slots each backend gets, and their sum.
 func shares(backends []ipvs.Backend) (of []int, total int) {
@@ -42,16 +42,16 @@ func shares(backends []ipvs.Backend) (of []int, total int) {
 	}
 	of = make([]int, len(backends))
 	for i, b := range backends {
-		if of[i] = int(max(b.Weight, 1)) / divisor; sum/divisor > mostSlots {
-			of[i] = max(1, int(b.Weight)*mostSlots/sum)
+		if of[i] = int(max(b.Weight, 1)) / divisor; sum/divisor > maxSlots {
+			of[i] = max(1, int(b.Weight)*maxSlots/sum)
 		}
 		total += of[i]
 	}
 	return of, total
 }
 
-// turns returns indexes of backends. Each one occurs as often as it has slots, evenly distributed.
-func turns(backends []ipvs.Backend) []int {
+// interleave returns indexes of backends. Each one occurs as often as it has slots, evenly distributed.
+func interleave(backends []ipvs.Backend) []int {
 	of, total := shares(backends)
 	alike, before := map[int]int{}, map[int]int{} // numbers of backends by their slots
 	for _, n := range of {

@@ -33,13 +33,13 @@ func TestSlotsOfManyBackends(t *testing.T) {
 		for _, s := range slots {
 			seen[s.Addr] = true
 		}
-		if len(seen) != backends || len(slots) > backends+mostSlots {
+		if len(seen) != backends || len(slots) > backends+maxSlots {
 			t.Errorf("%s: %d of %d backends have %d slots", name, len(seen), backends, len(slots))
 		}
 	}
 }
 
-func TestTurnsAreEven(t *testing.T) {
+func TestInterleaveIsEven(t *testing.T) {
 	for _, c := range []struct {
 		weights []uint16
 		want    string
@@ -50,7 +50,7 @@ func TestTurnsAreEven(t *testing.T) {
 		{[]uint16{3, 1}, "[0 0 1 0]"},
 		{[]uint16{4, 1, 1, 1, 1}, "[0 1 0 2 0 3 0 4]"},
 	} {
-		got := fmt.Sprint(turns(manyBackends(len(c.weights), func(i int) uint16 { return c.weights[i] })))
+		got := fmt.Sprint(interleave(manyBackends(len(c.weights), func(i int) uint16 { return c.weights[i] })))
 		if got != c.want {
 			t.Errorf("weights %v: turns %s, want %s", c.weights, got, c.want)
 		}

@@ -148,7 +148,7 @@ func (b *Balancer) Fill() (map[string]Fill, error) {
 // capacity returns the maximum size of a map, to which it may still have to grow.
 func capacity(name string, m *ebpf.Map) int {
 	if slices.Contains(growing(), name) {
-		return mostBackends
+		return maxBackends
 	}
 	return int(m.MaxEntries())
 }

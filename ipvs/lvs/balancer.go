@@ -27,8 +27,8 @@ type Config struct {
 }
 
 const (
-	// lookEvery is the interval at which Run looks for the namespaces of new containers.
-	lookEvery = 100 * time.Millisecond
+	// pollInterval is the interval at which Run looks for the namespaces of new containers.
+	pollInterval = 100 * time.Millisecond
 	// rereadEvery is the time after which Set reads a namespace again, in case another program changed it.
 	rereadEvery = 20 * time.Second
 )
@@ -55,17 +55,17 @@ type Balancer struct {
 	mu    sync.Mutex // guards all below; held while a namespace is changed
 	state ipvs.State
 	isSet bool
-	// visited has what the namespaces of containers hold, by the container's first address. Containers without an entry have no namespace
+	// synced records what the namespaces of containers hold, by the container's first address. Containers without an entry have no namespace
 	// yet, or setting them up failed.
-	visited map[ipvs.ClientAddr]visit
+	synced map[ipvs.ClientAddr]syncState
 	// failures has the containers that could not be set up lately.
 	failures map[ipvs.ClientAddr]failure
 	// waited limits for how many containers that fail Set reports it.
 	waited *rate.Limiter
 }
 
-// visit is what was written to a namespace, and when. If the time is zero, the namespace must be read again.
-type visit struct {
+// syncState is what was written to a namespace, and when. If the time is zero, the namespace must be read again.
+type syncState struct {
 	held  map[key]service
 	marks map[netip.Addr]uint32
 	at    time.Time
@@ -84,7 +84,7 @@ func New(c Config) (*Balancer, error) {
 
 func newBalancer(c Config) *Balancer {
 	return &Balancer{
-		config: c, visited: map[ipvs.ClientAddr]visit{}, failures: map[ipvs.ClientAddr]failure{},
+		config: c, synced: map[ipvs.ClientAddr]syncState{}, failures: map[ipvs.ClientAddr]failure{},
 		waited: rate.NewLimiter(rate.Every(newFailureEvery), newFailures),
 	}
 }
@@ -103,22 +103,22 @@ func (b *Balancer) Set(s ipvs.State) error {
 	present := map[ipvs.ClientAddr]bool{}
 	for _, c := range s.Clients {
 		present[c.Addrs[0]] = true
-		if err := b.bring(c); !b.failures[c.Addrs[0]].tolerated() {
+		if err := b.syncClient(c); !b.failures[c.Addrs[0]].tolerated() {
 			errs = append(errs, err)
 		}
 	}
-	maps.DeleteFunc(b.visited, func(a ipvs.ClientAddr, _ visit) bool { return !present[a] })
+	maps.DeleteFunc(b.synced, func(a ipvs.ClientAddr, _ syncState) bool { return !present[a] })
 	maps.DeleteFunc(b.failures, func(a ipvs.ClientAddr, _ failure) bool { return !present[a] })
 	return errors.Join(errs...)
 }
 
-// bring writes the VIPs to the namespace of a container, if they differ. b.mu must be held.
-func (b *Balancer) bring(c ipvs.Client) error {
-	last, ok := b.visited[c.Addrs[0]]
+// syncClient writes the VIPs to the namespace of a container, if they differ. b.mu must be held.
+func (b *Balancer) syncClient(c ipvs.Client) error {
+	last, ok := b.synced[c.Addrs[0]]
 	if ok && time.Since(last.at) < rereadEvery && maps.EqualFunc(wanted(b.state, c), last.held, service.equal) {
 		return nil
 	}
-	delete(b.visited, c.Addrs[0])
+	delete(b.synced, c.Addrs[0])
 	if f := b.failures[c.Addrs[0]]; time.Now().Before(f.until) {
 		return f.err
 	}
@@ -142,13 +142,13 @@ func (b *Balancer) bring(c ipvs.Client) error {
 		b.failures[c.Addrs[0]] = f.next(err, time.Now())
 		return err
 	}
-	b.visited[c.Addrs[0]] = visit{want, marks, time.Now()}
+	b.synced[c.Addrs[0]] = syncState{want, marks, time.Now()}
 	return nil
 }
 
 // Run writes the VIPs to containers that start after Set, until ctx ends.
 func (b *Balancer) Run(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	said := map[ipvs.ClientAddr]string{}
 	for {
@@ -156,20 +156,20 @@ func (b *Balancer) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-tick.C:
-			b.bringNew(said)
+			b.syncNewClients(said)
 		}
 	}
 }
 
-// bringNew sets up containers that have no VIPs yet. It logs each error once.
-func (b *Balancer) bringNew(said map[ipvs.ClientAddr]string) {
+// syncNewClients sets up containers that have no VIPs yet. It logs each error once.
+func (b *Balancer) syncNewClients(said map[ipvs.ClientAddr]string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, c := range b.state.Clients {
 		at := c.Addrs[0]
-		if _, done := b.visited[at]; done {
+		if _, done := b.synced[at]; done {
 			delete(said, at)
-		} else if err := b.bring(c); err != nil && said[at] != err.Error() {
+		} else if err := b.syncClient(c); err != nil && said[at] != err.Error() {
 			said[at] = err.Error()
 			b.config.Logger.Warn("load balancer setup in container failed", "container", at.Addr, "err", err)
 		}
@@ -196,21 +196,21 @@ func (b *Balancer) Damage() ([]ipvs.Difference, error) {
 	var out []ipvs.Difference
 	var errs []error
 	for _, c := range b.state.Clients {
-		last, ok := b.visited[c.Addrs[0]]
+		last, ok := b.synced[c.Addrs[0]]
 		if !ok {
 			continue // Run will set it up
 		}
 		found, err := b.examine(c, last)
 		if len(found) > 0 || err != nil {
 			last.at = time.Time{}
-			b.visited[c.Addrs[0]] = last
+			b.synced[c.Addrs[0]] = last
 		}
 		out, errs = append(out, found...), append(errs, err)
 	}
 	return out, errors.Join(errs...)
 }
 
-func (b *Balancer) examine(c ipvs.Client, last visit) ([]ipvs.Difference, error) {
+func (b *Balancer) examine(c ipvs.Client, last syncState) ([]ipvs.Difference, error) {
 	ns, err := b.config.Namespace(c.Addrs[0])
 	if err != nil || ns == nil {
 		return nil, err // the container has ended
@@ -218,7 +218,7 @@ func (b *Balancer) examine(c ipvs.Client, last visit) ([]ipvs.Difference, error)
 	defer ns.Close()
 	var found []string
 	err = inside(ns, func() error {
-		s, err := openSpace(last.marks, mostEntries(last.held))
+		s, err := openNamespace(last.marks, maxEntries(last.held))
 		if err != nil {
 			return err
 		}

@@ -17,8 +17,8 @@ import (
 // and counts what IPVS has before package moby/ipvs reads it.
 
 var (
-	errTooLong = errors.New("the kernel's answer is too long")
-	errCrowded = errors.New("IPVS has more services and backends than the container's networks, and all are removed")
+	errTooLong        = errors.New("the kernel's answer is too long")
+	errTooManyEntries = errors.New("IPVS has more services and backends than the container's networks, and all are removed")
 )
 
 // attribute is a string attribute of a request to nftables.
@@ -104,7 +104,7 @@ func within(value []byte, path ...uint16) [][]byte {
 	return out
 }
 
-// checkEntries returns errCrowded if IPVS has more than most services and backends in the calling thread's namespace.
+// checkEntries returns errTooManyEntries if IPVS has more than most services and backends in the calling thread's namespace.
 func checkEntries(most int) error {
 	f, err := os.Open("/proc/thread-self/net/ip_vs") // a line for each
 	if err != nil {
@@ -120,7 +120,7 @@ func checkEntries(most int) error {
 		}
 		switch {
 		case most < 0:
-			return errCrowded
+			return errTooManyEntries
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
@@ -133,8 +133,8 @@ func checkEntries(most int) error {
 // earlier process of this node.
 const foreignEntries = 50_000
 
-// mostEntries returns how many services and backends a container may have that should have these, or had them before.
-func mostEntries(known ...map[key]service) int {
+// maxEntries returns how many services and backends a container may have that should have these, or had them before.
+func maxEntries(known ...map[key]service) int {
 	n := foreignEntries
 	for _, services := range known {
 		for _, s := range services {

@@ -10,8 +10,8 @@ const (
 	// newFailures is the number of containers whose failures Set reports, and newFailureEvery the time after which it reports those of
 	// another one. A container that ends after it has failed is replaced by another one, with another address.
 	newFailures, newFailureEvery = 10, time.Minute
-	// forgivenAfter is the time without a failure after which the next one counts as the first.
-	forgivenAfter = time.Hour
+	// resetAfter is the time without a failure after which the next one counts as the first.
+	resetAfter = time.Hour
 )
 
 // failure is the last failure to set up a container, and the number of them.
@@ -24,7 +24,7 @@ type failure struct {
 
 // next returns the failure after f.
 func (f failure) next(err error, now time.Time) failure {
-	if now.Sub(f.until) > forgivenAfter {
+	if now.Sub(f.until) > resetAfter {
 		f.times = 0
 	}
 	pause := min(firstPause<<min(f.times, 16), lastPause)

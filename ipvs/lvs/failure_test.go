@@ -32,7 +32,7 @@ func TestContainerThatAlwaysFailsDoesNotFailSet(t *testing.T) {
 			t.Fatal("Set still fails after a minute")
 		}
 	}
-	if err := b.bring(b.state.Clients[0]); err == nil {
+	if err := b.syncClient(b.state.Clients[0]); err == nil {
 		t.Error("Run does not get the error")
 	}
 	if tries > reported+1 {

@@ -169,7 +169,7 @@ func TestVIPsOfOtherNetworksAreAbsent(t *testing.T) {
 	s.Services[0].VNI++
 	r.set(s)
 	r.check(r.within(r.client, func() error {
-		sp, err := openSpace(nil, mostEntries())
+		sp, err := openNamespace(nil, maxEntries())
 		if err != nil {
 			return err
 		}
@@ -199,7 +199,7 @@ func TestContainersThatStartLater(t *testing.T) {
 	r.eventually("the new container is led", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		_, ok := r.visited[late.client().Addrs[0]]
+		_, ok := r.synced[late.client().Addrs[0]]
 		return ok
 	})
 	c, err := r.dial(late, ipvs.TCP, vip)
@@ -216,14 +216,14 @@ func TestDriftIsReportedAndRepaired(t *testing.T) {
 	r := newRig(t)
 	r.set(r.State())
 	for name, drift := range map[string]struct {
-		harm   func(*space) error
+		harm   func(*namespace) error
 		mayEnd bool
 	}{
-		"ipvsadm -C":     {harm: func(s *space) error { return s.ipvs.Flush() }, mayEnd: true},
-		"nft flush":      {harm: func(*space) error { return putTable(nil) }},
-		"other timeouts": {harm: func(s *space) error { return s.ipvs.SetConfig(&moby.Config{TimeoutTCP: time.Minute}) }},
-		"another switch": {harm: func(*space) error { return os.WriteFile(switchPath("conn_reuse_mode"), []byte("0"), 0) }},
-		"no backends": {mayEnd: true, harm: func(s *space) (err error) {
+		"ipvsadm -C":     {harm: func(s *namespace) error { return s.ipvs.Flush() }, mayEnd: true},
+		"nft flush":      {harm: func(*namespace) error { return putTable(nil) }},
+		"other timeouts": {harm: func(s *namespace) error { return s.ipvs.SetConfig(&moby.Config{TimeoutTCP: time.Minute}) }},
+		"another switch": {harm: func(*namespace) error { return os.WriteFile(switchPath("conn_reuse_mode"), []byte("0"), 0) }},
+		"no backends": {mayEnd: true, harm: func(s *namespace) (err error) {
 			web := netip.MustParseAddr(vip)
 			for _, b := range r.backends {
 				err = errors.Join(err, s.ipvs.DelDestination(address(key{vip: web}, s.marks[web]), destination(b.addr, 0)))
@@ -236,7 +236,7 @@ func TestDriftIsReportedAndRepaired(t *testing.T) {
 		with, err := open.Exchange()
 		r.check(err)
 		r.check(r.within(r.client, func() error {
-			s, err := openSpace(nil, mostEntries())
+			s, err := openNamespace(nil, maxEntries())
 			if err != nil {
 				return err
 			}
@@ -265,18 +265,18 @@ func TestDriftIsReportedAndRepaired(t *testing.T) {
 }
 
 // A container can fill IPVS. It is not read then, but emptied.
-func TestCrowdedNamespaceIsEmptied(t *testing.T) {
+func TestNamespaceWithTooManyEntriesIsEmptied(t *testing.T) {
 	r := newRig(t)
 	r.set(r.State())
 	const most = 5 // the kernel's list has three lines of headings
 	r.check(r.within(r.client, func() error {
-		if _, err := openSpace(nil, most); !errors.Is(err, errCrowded) {
+		if _, err := openNamespace(nil, most); !errors.Is(err, errTooManyEntries) {
 			t.Errorf("with more entries than allowed: %v", err)
 		}
 		if err := removeAll(); err != nil {
 			return err
 		}
-		s, err := openSpace(nil, most)
+		s, err := openNamespace(nil, most)
 		if err == nil {
 			s.close()
 		}

@@ -24,8 +24,8 @@ const (
 // afterIPVS is behind IPVS' place in the output hook, NF_IP_PRI_NAT_DST+2.
 const afterIPVS = nftables.ChainPriority(-90)
 
-// half is the part of the table for one IP version.
-type half struct {
+// ipFamily is the part of the table for one IP version.
+type ipFamily struct {
 	set      string
 	kind     nftables.SetDatatype
 	protocol byte   // NFPROTO
@@ -33,8 +33,8 @@ type half struct {
 	size     uint32
 }
 
-func halves() []half {
-	return []half{
+func ipFamilies() []ipFamily {
+	return []ipFamily{
 		{"vips4", nftables.TypeIPAddr, unix.NFPROTO_IPV4, 16, 4},
 		{"vips6", nftables.TypeIP6Addr, unix.NFPROTO_IPV6, 24, 16},
 	}
@@ -49,7 +49,7 @@ func transports() map[byte]byte {
 // container can write to the table, so it reads no more than `most` marks.
 func readTable(most int) (marks map[netip.Addr]uint32, whole bool, err error) {
 	marks = map[netip.Addr]uint32{}
-	for _, h := range halves() {
+	for _, h := range ipFamilies() {
 		answers, err := dump(unix.NFT_MSG_GETSETELEM, most*elementSize, attribute{unix.NFTA_SET_ELEM_LIST_TABLE, tableName}, attribute{unix.NFTA_SET_ELEM_LIST_SET, h.set})
 		if errors.Is(err, unix.ENOENT) || errors.Is(err, errTooLong) {
 			return nil, false, nil
@@ -67,15 +67,15 @@ func readTable(most int) (marks map[netip.Addr]uint32, whole bool, err error) {
 			}
 		}
 	}
-	whole, err = isWhole()
+	whole, err = isTableComplete()
 	return marks, whole, err
 }
 
 // elementSize is more than the number of bytes in which the kernel describes an element of ours.
 const elementSize = 100
 
-// isWhole reports whether the table has the rules of putTable, by their number in each chain.
-func isWhole() (bool, error) {
+// isTableComplete reports whether the table has the rules of putTable, by their number in each chain.
+func isTableComplete() (bool, error) {
 	const most = 64 << 10 // ours have less than 4 KiB
 	rules, err := dump(unix.NFT_MSG_GETRULE, most, attribute{unix.NFTA_RULE_TABLE, tableName})
 	if errors.Is(err, errTooLong) {
@@ -90,7 +90,7 @@ func isWhole() (bool, error) {
 			found[strings.TrimSuffix(string(chain), "\x00")]++
 		}
 	}
-	return maps.Equal(found, map[string]int{markChain: len(transports()) * len(halves()), selfChain: 1}), nil
+	return maps.Equal(found, map[string]int{markChain: len(transports()) * len(ipFamilies()), selfChain: 1}), nil
 }
 
 // putTable replaces the table in one transaction. Without marks it only removes the table.
@@ -118,7 +118,7 @@ func addTable(c *nftables.Conn, marks map[netip.Addr]uint32) error {
 	}
 	mark := chain(markChain, nftables.ChainTypeFilter, nftables.ChainPriorityMangle)
 	c.AddRule(&nftables.Rule{Table: t, Chain: chain(selfChain, nftables.ChainTypeRoute, new(afterIPVS)), Exprs: toSelf()})
-	for _, h := range halves() {
+	for _, h := range ipFamilies() {
 		set := &nftables.Set{Table: t, Name: h.set, KeyType: h.kind, IsMap: true, DataType: nftables.TypeMark}
 		var elements []nftables.SetElement
 		for a, m := range marks {
@@ -152,7 +152,7 @@ func toSelf() []expr.Any {
 }
 
 // transport: meta nfproto, meta l4proto.
-func (h half) transport(protocol byte) []expr.Any {
+func (h ipFamily) transport(protocol byte) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{h.protocol}},
@@ -162,7 +162,7 @@ func (h half) transport(protocol byte) []expr.Any {
 }
 
 // mark: meta mark set daddr map @vips | bit; another destination passes the rule over.
-func (h half) mark(set *nftables.Set, bit byte) []expr.Any {
+func (h ipFamily) mark(set *nftables.Set, bit byte) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: h.offset, Len: h.size},
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: set.Name, SetID: set.ID},

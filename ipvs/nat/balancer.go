@@ -23,8 +23,8 @@ type Balancer struct {
 	// state is the state of the last successful Set, or nil.
 	state *ipvs.State
 	// rules is the number of its rules in the kernel. print is its fingerprint.
-	rules int
-	print string
+	rules  int
+	digest string
 }
 
 // New returns a Balancer. Rules of an earlier process stay until the first Set.
@@ -43,11 +43,11 @@ func (b *Balancer) Set(s ipvs.State) error {
 	defer b.mu.Unlock()
 	rules := rulesOf(s)
 	print := fingerprint(rules)
-	if b.state == nil || print != b.print || !b.sound() {
+	if b.state == nil || print != b.digest || !b.intact() {
 		if b.rules, err = put(rules, s.MeshAddr, print); err != nil {
 			return err
 		}
-		b.print = print
+		b.digest = print
 	}
 	var before ipvs.State
 	if b.state != nil {
@@ -63,17 +63,17 @@ func (b *Balancer) Set(s ipvs.State) error {
 	return nil
 }
 
-// room is the size of socket buffers, in bytes. The transaction for a thousand services, and the kernel's answers, take a few
+// bufferSize is the size of socket buffers, in bytes. The transaction for a thousand services, and the kernel's answers, take a few
 // MB, which exceeds the default.
-const room = 64 << 20
+const bufferSize = 64 << 20
 
-func withRoom(c *netlink.Conn) error {
-	return errors.Join(c.SetWriteBuffer(room), c.SetReadBuffer(room))
+func setBufferSize(c *netlink.Conn) error {
+	return errors.Join(c.SetWriteBuffer(bufferSize), c.SetReadBuffer(bufferSize))
 }
 
 // put replaces the table in one transaction, and returns the number of its rules.
 func put(rules []rule, own netip.Addr, print string) (int, error) {
-	c, err := nftables.New(nftables.WithSockOptions(withRoom))
+	c, err := nftables.New(nftables.WithSockOptions(setBufferSize))
 	if err != nil {
 		return 0, fmt.Errorf("nftables: %w", err)
 	}
@@ -124,13 +124,13 @@ func (w *writer) write(rules []rule, own netip.Addr) error {
 		}
 		for i, r := range rules {
 			if v.is(r.slots[0].Addr) {
-				w.rule(serviceChain(i), t.lead(i, r))
+				w.rule(serviceChain(i), t.dnat(i, r))
 			}
 		}
 		for _, exprs := range t.find() {
 			w.rule(chain[chainServices], exprs)
 		}
-		selves, err := v.selves(w.Conn, rules)
+		selves, err := v.hairpin(w.Conn, rules)
 		if err != nil {
 			return err
 		}
@@ -165,10 +165,10 @@ func exists(c *nftables.Conn, name string) (bool, error) {
 // commentOf returns the comment of each rule.
 func commentOf(print string) []byte { return userdata.AppendString(nil, userdata.TypeComment, print) }
 
-// sound reports whether the kernel has the rules of the last Set, and no others. It does not check the maps, since they are constant. b.mu must be held.
-func (b *Balancer) sound() bool {
+// intact reports whether the kernel has the rules of the last Set, and no others. It does not check the maps, since they are constant. b.mu must be held.
+func (b *Balancer) intact() bool {
 	comments, err := comments(Table)
-	ours := commentOf(b.print)
+	ours := commentOf(b.digest)
 	return err == nil && len(comments) == b.rules && !slices.ContainsFunc(comments, func(c []byte) bool { return !bytes.Equal(c, ours) })
 }
 
@@ -215,7 +215,7 @@ func comments(table string) ([][]byte, error) {
 func (b *Balancer) Held() (ipvs.State, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.state == nil || !b.sound() {
+	if b.state == nil || !b.intact() {
 		return ipvs.State{}, nil
 	}
 	return *b.state, nil

@@ -3,11 +3,11 @@
 // turn, or by a hash of the client's address. Connection tracking translates all further packets. So the cost of a connection does not depend on the
 // number of services. All services share the maps, because the kernel searches all sets of a table for each set that it creates.
 //
-//	table.go     the rules of a State; pure
-//	exprs.go     rules and maps in the kernel's format
-//	balancer.go  Set, which replaces all rules in one transaction
-//	entry.go     closes the ports of containers that are not published to other nodes
-//	forget.go    removes connections to removed backends from connection tracking
+//	table.go      the rules of a State; pure
+//	exprs.go      rules and maps in the kernel's format
+//	balancer.go   Set, which replaces all rules in one transaction
+//	entry.go      closes the ports of containers that are not published to other nodes
+//	conntrack.go  removes connections to removed backends from connection tracking
 //
 // # Limits compared to eBPF
 //

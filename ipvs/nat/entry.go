@@ -52,8 +52,8 @@ func entriesOf(s ipvs.State) entries {
 // entryRules changes whenever the rules do, so that those of another version are replaced.
 const entryRules = 2
 
-// print returns a hash of the content, which is the comment of each rule.
-func (e entries) print() string {
+// digest returns a hash of the content, which is the comment of each rule.
+func (e entries) digest() string {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%d %v", entryRules, e)
 	return fmt.Sprintf("%x", h.Sum64())
@@ -65,14 +65,14 @@ func putEntries(e entries) error {
 	if err != nil {
 		return fmt.Errorf("nftables: table %s: %w", EntryTable, err)
 	}
-	ours, want := commentOf(e.print()), len(versions())
+	ours, want := commentOf(e.digest()), len(versions())
 	if len(e.containers) == 0 {
 		want = 0
 	}
 	if len(found) == want && !slices.ContainsFunc(found, func(c []byte) bool { return !bytes.Equal(c, ours) }) {
 		return nil
 	}
-	c, err := nftables.New(nftables.WithSockOptions(withRoom))
+	c, err := nftables.New(nftables.WithSockOptions(setBufferSize))
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}

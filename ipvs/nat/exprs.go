@@ -56,14 +56,14 @@ func putTables(c *nftables.Conn, v version, rules []rule) (tables, error) {
 	return t, putSet(c, t.backends, backends)
 }
 
-// most is the number of elements in one message, whose length is a 16-bit number.
-const most = 200
+// maxElements is the number of elements in one message, whose length is a 16-bit number.
+const maxElements = 200
 
 func putSet(c *nftables.Conn, s *nftables.Set, elements []nftables.SetElement) error {
 	if err := c.AddSet(s, nil); err != nil {
 		return fmt.Errorf("nftables: map %s: %w", s.Name, err)
 	}
-	for part := range slices.Chunk(elements, most) {
+	for part := range slices.Chunk(elements, maxElements) {
 		if err := c.SetAddElements(s, part); err != nil {
 			return fmt.Errorf("nftables: map %s: %w", s.Name, err)
 		}
@@ -156,8 +156,8 @@ func (v version) isVersion() []expr.Any {
 	}
 }
 
-// lead returns the rule of a service's chain: index of the rule . slot, map @backends to address and port, dnat.
-func (t tables) lead(i int, r rule) []expr.Any {
+// dnat returns the rule of a service's chain: index of the rule . slot, map @backends to address and port, dnat.
+func (t tables) dnat(i int, r rule) []expr.Any {
 	nat := &expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(t.proto), RegAddrMin: first}
 	if r.service.Published() {
 		nat.RegProtoMin, nat.Specified = first+t.size/4, true
@@ -187,10 +187,10 @@ func (r rule) slot(v version, register uint32) []expr.Any {
 	return []expr.Any{&expr.Numgen{Register: register, Modulus: n, Type: kind}}
 }
 
-// selves returns the rule for connections of local backends to themselves. Their source becomes the address that was called: backends
+// hairpin returns the rule for connections of local backends to themselves. Their source becomes the address that was called: backends
 // would drop packets with their own address as the source, and answers to an address of the node could leave by another interface of
 // theirs, where they are dropped. The rule matches ip saddr . ip daddr. It is nil if there is no local backend.
-func (v version) selves(c *nftables.Conn, rules []rule) ([]expr.Any, error) {
+func (v version) hairpin(c *nftables.Conn, rules []rule) ([]expr.Any, error) {
 	pair, err := nftables.ConcatSetType(v.kind, v.kind)
 	if err != nil {
 		return nil, err

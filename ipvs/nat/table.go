@@ -56,8 +56,8 @@ type rule struct {
 	slots []ipvs.Backend
 }
 
-// mostSlots is the maximum number of slots of a service, unless it has more backends.
-const mostSlots = 1024
+// maxSlots is the maximum number of slots of a service, unless it has more backends.
+const maxSlots = 1024
 
 // rulesOf returns the rules of a state. A service without an available backend has none: the node refuses its connections.
 func rulesOf(s ipvs.State) []rule {
@@ -93,8 +93,8 @@ func slots(s ipvs.Service) []ipvs.Backend {
 	var out []ipvs.Backend
 	for _, b := range serving {
 		n := int(b.Weight)
-		if total > mostSlots {
-			n = max(1, n*mostSlots/total)
+		if total > maxSlots {
+			n = max(1, n*maxSlots/total)
 		}
 		for range n {
 			out = append(out, b)

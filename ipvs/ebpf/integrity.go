@@ -24,7 +24,7 @@ func (b *Balancer) Damage() ([]ipvs.Difference, error) {
 			return nil, err
 		}
 	}
-	programs, err := b.objects.misplaced(b.config, b.socketsLed)
+	programs, err := b.objects.missingPrograms(b.config, b.socketsAttached)
 	return append(b.held.damage(b.targets), programs...), err
 }
 
@@ -54,8 +54,8 @@ func (t *table) damage(targets map[targetKey]bool) []ipvs.Difference {
 	return out
 }
 
-// misplaced returns the programs that are not installed.
-func (o *objects) misplaced(c Config, sockets bool) ([]ipvs.Difference, error) {
+// missingPrograms returns the programs that are not installed.
+func (o *objects) missingPrograms(c Config, sockets bool) ([]ipvs.Difference, error) {
 	var out []ipvs.Difference
 	hooks, err := ebpf.LoadPinnedMap(o.hooks, nil)
 	if err != nil {

@@ -33,23 +33,23 @@ func switches() map[string]string {
 	}
 }
 
-// space is the network namespace of the calling thread.
-type space struct {
+// namespace is the network namespace of the calling thread.
+type namespace struct {
 	ipvs *moby.Handle
 	// marks are the marks of VIPs in our nftables table.
 	marks map[netip.Addr]uint32
-	// whole reports that the table has all rules of putTable.
-	whole bool
-	held  map[key]service
+	// tableComplete reports that the table has all rules of putTable.
+	tableComplete bool
+	held          map[key]service
 	// strays are services without a VIP in the table.
 	strays []*moby.Service
 	// settings reports that timeouts and switches are set.
 	settings bool
 }
 
-// openSpace reads the namespace. If our table is missing, it finds the services by the remembered marks, so that connections survive the loss
-// of the table. remembered may be nil. It returns errCrowded if there are more than most services and backends.
-func openSpace(remembered map[netip.Addr]uint32, most int) (*space, error) {
+// openNamespace reads the namespace. If our table is missing, it finds the services by the remembered marks, so that connections survive the loss
+// of the table. remembered may be nil. It returns errTooManyEntries if there are more than most services and backends.
+func openNamespace(remembered map[netip.Addr]uint32, most int) (*namespace, error) {
 	if err := checkEntries(most); err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func openSpace(remembered map[netip.Addr]uint32, most int) (*space, error) {
 	if err != nil {
 		return nil, fmt.Errorf("IPVS: %w", err)
 	}
-	s := &space{ipvs: h}
+	s := &namespace{ipvs: h}
 	if err := s.read(remembered, most); err != nil {
 		h.Close()
 		return nil, err
@@ -65,10 +65,10 @@ func openSpace(remembered map[netip.Addr]uint32, most int) (*space, error) {
 	return s, nil
 }
 
-func (s *space) close() { s.ipvs.Close() }
+func (s *namespace) close() { s.ipvs.Close() }
 
-func (s *space) read(remembered map[netip.Addr]uint32, most int) (err error) {
-	if s.marks, s.whole, err = readTable(most); err != nil {
+func (s *namespace) read(remembered map[netip.Addr]uint32, most int) (err error) {
+	if s.marks, s.tableComplete, err = readTable(most); err != nil {
 		return err
 	}
 	if s.marks == nil {
@@ -106,7 +106,7 @@ func (s *space) read(remembered map[netip.Addr]uint32, most int) (err error) {
 	return s.readSettings()
 }
 
-func (s *space) readSettings() error {
+func (s *namespace) readSettings() error {
 	c, err := s.ipvs.GetConfig()
 	if err != nil {
 		return fmt.Errorf("IPVS timeouts: %w", err)
@@ -131,12 +131,12 @@ func family(a netip.Addr) uint16 {
 }
 
 // differences describes what differs from the desired services.
-func (s *space) differences(want map[key]service) []string {
+func (s *namespace) differences(want map[key]service) []string {
 	var out []string
 	if !s.settings {
 		out = append(out, "timeouts and switches")
 	}
-	if !s.whole && len(want) > 0 {
+	if !s.tableComplete && len(want) > 0 {
 		out = append(out, "rules that mark connections to VIPs")
 	}
 	if len(s.strays) > 0 {
@@ -161,9 +161,9 @@ func (s *space) differences(want map[key]service) []string {
 
 // put writes the desired services of a container to the calling thread's namespace, and returns their marks. It adds services before their
 // marks, and removes marks before their services. last is what it wrote before.
-func put(want map[key]service, c ipvs.Client, last visit) (map[netip.Addr]uint32, error) {
-	s, err := openSpace(last.marks, mostEntries(want, last.held))
-	if errors.Is(err, errCrowded) {
+func put(want map[key]service, c ipvs.Client, last syncState) (map[netip.Addr]uint32, error) {
+	s, err := openNamespace(last.marks, maxEntries(want, last.held))
+	if errors.Is(err, errTooManyEntries) {
 		return nil, errors.Join(err, removeAll())
 	}
 	if err != nil {
@@ -180,7 +180,7 @@ func put(want map[key]service, c ipvs.Client, last visit) (map[netip.Addr]uint32
 			errs = append(errs, fmt.Errorf("VIP %s: %w", k.vip, err))
 		}
 	}
-	if !s.whole || !maps.Equal(marks, s.marks) {
+	if !s.tableComplete || !maps.Equal(marks, s.marks) {
 		errs = append(errs, putTable(marks))
 	}
 	for k := range s.held {
@@ -201,7 +201,7 @@ func removeAll() error {
 	return h.Flush()
 }
 
-func (s *space) putSettings() error {
+func (s *namespace) putSettings() error {
 	if s.settings {
 		return nil
 	}
@@ -216,7 +216,7 @@ func (s *space) putSettings() error {
 }
 
 // assign returns a mark for each VIP: the present one, or one that no VIP has or had.
-func (s *space) assign(want map[key]service) map[netip.Addr]uint32 {
+func (s *namespace) assign(want map[key]service) map[netip.Addr]uint32 {
 	out, taken := map[netip.Addr]uint32{}, map[uint32]bool{}
 	for _, mark := range s.marks {
 		taken[mark] = true
@@ -249,7 +249,7 @@ func address(k key, mark uint32) *moby.Service {
 	return out
 }
 
-func (s *space) putService(k key, want service, mark uint32, c ipvs.Client) error {
+func (s *namespace) putService(k key, want service, mark uint32, c ipvs.Client) error {
 	held, ok := s.held[k]
 	at := address(k, mark)
 	at.SchedName, at.Flags, at.Timeout = want.scheduler, want.flags, want.timeout

@@ -33,7 +33,7 @@ func TestLongNamesAreNotUnpacked(t *testing.T) {
 }
 
 func TestClientsTakeTurns(t *testing.T) {
-	var all turns
+	var all clientLocks
 	one, other := addrs("10.0.0.1")[0], addrs("10.0.0.2")[0]
 	end := all.take(one)
 	second := make(chan func())
@@ -54,7 +54,7 @@ func TestClientsTakeTurns(t *testing.T) {
 // A client may have many TCP connections, and each query may cause a long answer from the tables.
 func TestConnectionsOfAClientTakeTurns(t *testing.T) {
 	s, addr := run(t, Config{}, sample())
-	end := sync.OnceFunc(s.fwd.turns.take(addrs("127.0.0.1")[0]))
+	end := sync.OnceFunc(s.fwd.clientLocks.take(addrs("127.0.0.1")[0]))
 	defer end()
 	answered := make(chan error, 1)
 	go func() {

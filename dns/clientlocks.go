@@ -5,27 +5,27 @@ import (
 	"sync"
 )
 
-// turns lets each client have one large answer processed at a time, so that no client uses all processors: a small query may
+// clientLocks lets each client have one large answer processed at a time, so that no client uses all processors: a small query may
 // cause an answer that takes milliseconds.
-type turns struct {
+type clientLocks struct {
 	mu      sync.Mutex
-	clients map[netip.Addr]*turn
+	clients map[netip.Addr]*clientLock
 }
 
-type turn struct {
+type clientLock struct {
 	sync.Mutex
 	users int // that have it or wait
 }
 
 // take waits for the client's turn, and returns a function that ends it.
-func (t *turns) take(client netip.Addr) (release func()) {
+func (t *clientLocks) take(client netip.Addr) (release func()) {
 	t.mu.Lock()
 	if t.clients == nil {
-		t.clients = map[netip.Addr]*turn{}
+		t.clients = map[netip.Addr]*clientLock{}
 	}
 	own := t.clients[client]
 	if own == nil {
-		own = &turn{}
+		own = &clientLock{}
 		t.clients[client] = own
 	}
 	own.users++

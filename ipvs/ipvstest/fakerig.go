@@ -15,8 +15,8 @@ var ErrRefused = errors.New("refused")
 // FakeRig is a Rig with a Fake. It is a simple reference implementation of load balancing.
 type FakeRig struct {
 	*Fake
-	turn  int
-	stuck netip.Addr // whom affinity leads the one client to
+	turn   int
+	sticky netip.Addr // whom affinity leads the one client to
 }
 
 // State returns a state with a VIP and four backends.
@@ -71,11 +71,11 @@ func (f *FakeRig) choose() (netip.Addr, bool) {
 	if len(serving) == 0 {
 		return netip.Addr{}, false
 	}
-	if s.Affinity == 0 || !slices.Contains(serving, f.stuck) {
+	if s.Affinity == 0 || !slices.Contains(serving, f.sticky) {
 		f.turn++
-		f.stuck = serving[f.turn%len(serving)]
+		f.sticky = serving[f.turn%len(serving)]
 	}
-	return f.stuck, true
+	return f.sticky, true
 }
 
 type fakeSession struct {
