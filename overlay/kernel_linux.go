@@ -141,7 +141,7 @@ func (k *linuxKernel) edgeDrops() (map[string]uint64, error) {
 	return out, err
 }
 
-func (k *linuxKernel) way(to netip.Addr) (link.Way, error) { return k.netlink.WayTo(to) }
+func (k *linuxKernel) routeTo(to netip.Addr) (link.Way, error) { return k.netlink.WayTo(to) }
 
 // readFirewall reads the host's firewall, and logs once which chains only the host's own tools can open.
 func (k *linuxKernel) readFirewall() (nft.Firewall, error) {

@@ -170,9 +170,9 @@ func requiredSysctls() map[string]string {
 // but searches for them again and again.
 const neighbours = 1 << 18
 
-// leastSysctls returns settings below /proc/sys that must be at least as high. Only the machine's own network namespace has them.
+// minSysctls returns settings below /proc/sys that must be at least as high. Only the machine's own network namespace has them.
 // Above gc_thresh2, the kernel looks for entries to remove.
-func leastSysctls() map[string]int {
+func minSysctls() map[string]int {
 	return map[string]int{
 		"net/ipv4/neigh/default/gc_thresh2": neighbours / 2, "net/ipv4/neigh/default/gc_thresh3": neighbours,
 		"net/ipv6/neigh/default/gc_thresh2": neighbours / 2, "net/ipv6/neigh/default/gc_thresh3": neighbours,
@@ -188,7 +188,7 @@ func atLeast(value string, least int) string {
 }
 
 func (k *linuxKernel) readDevices(current objects) error {
-	for path, least := range leastSysctls() {
+	for path, least := range minSysctls() {
 		value, err := link.Sysctl(path)
 		if err != nil {
 			return err

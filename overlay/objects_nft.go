@@ -28,7 +28,7 @@ type (
 )
 
 func (masqueradeObject) rank() rank                      { return rankMasquerade }
-func (masqueradeObject) put(_ *linuxKernel, v any) error { return nft.PutWayOut(v.(nft.WayOut)) }
+func (masqueradeObject) put(_ *linuxKernel, v any) error { return nft.PutEgress(v.(nft.Egress)) }
 func (masqueradeObject) remove(*linuxKernel, any) error  { return nft.Delete() }
 func (masqueradeObject) describe() (kind, name string)   { return "masquerade", "masquerading rules" }
 
@@ -148,7 +148,7 @@ func (k *linuxKernel) readRules(current objects) error {
 }
 
 func (k *linuxKernel) readMasquerade(current objects) error {
-	way, err := nft.WayOutOf()
+	way, err := nft.EgressOf()
 	if err != nil {
 		return err
 	}

@@ -96,7 +96,7 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 		if p.Place == PlaceNode {
 			o.mu.Lock()
 			defer o.mu.Unlock()
-			p.findWay(o.kernel)
+			p.findRoute(o.kernel)
 		}
 		return p
 	}, nil
@@ -110,18 +110,18 @@ func (o *Overlay) takesPublished(node netip.Addr) bool {
 	return err == nil && uint64(answer)&datapath.AnswerNoted != 0
 }
 
-// wayFinder is a kernel that can look up routes of the underlay.
-type wayFinder interface {
-	way(to netip.Addr) (link.Way, error)
+// routeFinder is a kernel that can look up routes of the underlay.
+type routeFinder interface {
+	routeTo(to netip.Addr) (link.Way, error)
 }
 
-func (p *Path) findWay(k kernel) {
-	finder, ok := k.(wayFinder)
+func (p *Path) findRoute(k kernel) {
+	finder, ok := k.(routeFinder)
 	if !ok {
 		return
 	}
 	var err error
-	if p.Way, err = finder.way(p.Node); err != nil {
+	if p.Way, err = finder.routeTo(p.Node); err != nil {
 		p.NoWay = err.Error()
 	}
 }

@@ -144,12 +144,12 @@ func testForgedIPv6Sources(t *testing.T, d Driver, env ...string) {
 	}
 }
 
-func TestMeshNetworkLeadsToTheWorldByIPv6(t *testing.T) {
+func TestMeshNetworkEgressByIPv6(t *testing.T) {
 	parallel(t)
-	onEachDriver(t, testMeshNetworkLeadsToTheWorldByIPv6)
+	onEachDriver(t, testMeshNetworkEgressByIPv6)
 }
 
-func testMeshNetworkLeadsToTheWorldByIPv6(t *testing.T, d Driver, env ...string) {
+func testMeshNetworkEgressByIPv6(t *testing.T, d Driver, env ...string) {
 	l := newLab(t, 2, env...)
 	n := l.nodes[0]
 	a := n.container().process().join(userNetwork(1), "fd00:0:0:1::2").join(meshNetwork(), "10.255.0.2", "fd00:255::2")

@@ -94,7 +94,9 @@ func TestDifferencesChangeNothing(t *testing.T) {
 // wayKernel has the same route to every address.
 type wayKernel struct{ *fakeKernel }
 
-func (wayKernel) way(netip.Addr) (link.Way, error) { return link.Way{Device: "eth0", MTU: 1500}, nil }
+func (wayKernel) routeTo(netip.Addr) (link.Way, error) {
+	return link.Way{Device: "eth0", MTU: 1500}, nil
+}
 
 func TestPath(t *testing.T) {
 	k := newFake()
@@ -135,13 +137,13 @@ func TestPath(t *testing.T) {
 }
 
 // The kernel's setting may be higher, and is missing in other network namespaces than the machine's.
-func TestLeastSysctls(t *testing.T) {
+func TestMinSysctls(t *testing.T) {
 	for value, want := range map[string]string{"": "500", "1024": "500", "500": "500", "499": "499"} {
 		if got := atLeast(value, 500); got != want {
 			t.Errorf("%q: %q, want %q", value, got, want)
 		}
 	}
-	for path, least := range leastSysctls() {
+	for path, least := range minSysctls() {
 		if got := commonDevices(State{}, hostInfo{active: true})[sysctlObject{path}]; got != strconv.Itoa(least) {
 			t.Errorf("%s: %v", path, got)
 		}

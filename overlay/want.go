@@ -19,7 +19,7 @@ func commonDevices(s State, host hostInfo) objects {
 	for path, value := range requiredSysctls() {
 		w[sysctlObject{path}] = value
 	}
-	for path, least := range leastSysctls() {
+	for path, least := range minSysctls() {
 		w[sysctlObject{path}] = strconv.Itoa(least)
 	}
 	w[vxlanObject{}] = link.VXLAN{Port: s.VXLANPort}
@@ -33,8 +33,8 @@ func commonDevices(s State, host hostInfo) objects {
 	return w
 }
 
-// wantWayOut masquerades what containers send to the world, and redirects their DNS queries.
-func wantWayOut(w objects, s State) {
+// wantEgress masquerades what containers send to the world, and redirects their DNS queries.
+func wantEgress(w objects, s State) {
 	var out []netip.Prefix
 	for _, n := range s.Networks {
 		if n.Mesh {
@@ -42,7 +42,7 @@ func wantWayOut(w objects, s State) {
 		}
 	}
 	if key := nft.Key(out); key != "" {
-		w[masqueradeObject{}] = nft.WayOut{Subnets: key, Resolver: s.resolver()}
+		w[masqueradeObject{}] = nft.Egress{Subnets: key, Resolver: s.resolver()}
 	}
 }
 

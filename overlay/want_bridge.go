@@ -32,7 +32,7 @@ func wantBridge(s State, host hostInfo) objects {
 	if host.active || len(host.ports) > 0 {
 		w[edgeObject{}] = edgeRules(s)
 	}
-	wantWayOut(w, s)
+	wantEgress(w, s)
 	wantForwarded(w, s, host)
 	wantOpen(w, s, host)
 	if host.active && host.tunnel != 0 {

@@ -11,7 +11,7 @@ import (
 // wantEBPF returns the objects of DriverEBPF beside commonDevices.
 func wantEBPF(s State, host hostInfo) objects {
 	w := make(objects, len(s.Endpoints)+len(s.Peers)+8*len(host.ports)+16)
-	wantWayOut(w, s)
+	wantEgress(w, s)
 	wantAddresses(w, s)
 	wantDirect(w, s, host)
 	wantOutput(w, s, host)

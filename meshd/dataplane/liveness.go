@@ -46,7 +46,7 @@ func (l *Liveness) Learn(v agent.View) {
 	var members []gossip.Member
 	for _, n := range v.Nodes {
 		members = append(members, gossip.Member{
-			ID: n.ID, Addr: netip.AddrPortFrom(n.DataAddr, l.cfg.Addr.Port()), GivenUp: n.Down, Leaving: n.Stopping,
+			ID: n.ID, Addr: netip.AddrPortFrom(n.DataAddr, l.cfg.Addr.Port()), MarkedDown: n.Down, Leaving: n.Stopping,
 		})
 	}
 	l.gossip.SetSeeds(members)
@@ -59,8 +59,8 @@ func (l *Liveness) Leave() {
 	}
 }
 
-// Trouble returns why this node cannot watch the others, or nil if it can.
-func (l *Liveness) Trouble() error { return l.gossip.Trouble() }
+// Err returns why this node cannot watch the others, or nil if it can.
+func (l *Liveness) Err() error { return l.gossip.Err() }
 
 // Ping returns an error if a node does not answer by UDP at its gossip port.
 func (l *Liveness) Ping(ctx context.Context, node string, at netip.AddrPort) error {
@@ -83,3 +83,8 @@ func (l *Liveness) Run(ctx context.Context) error {
 	})
 	return g.Wait()
 }
+
+// Trouble is the former name of Err.
+//
+// Deprecated: use Err.
+func (l *Liveness) Trouble() error { return l.Err() }

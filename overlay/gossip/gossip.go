@@ -130,8 +130,8 @@ func (g *Gossip) Alive() map[string]bool {
 	return maps.Clone(g.alive)
 }
 
-// Trouble returns the error that keeps gossip from running, such as a port in use, or nil.
-func (g *Gossip) Trouble() error {
+// Err returns the error that keeps gossip from running, such as a port in use, or nil.
+func (g *Gossip) Err() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.openErr
@@ -193,3 +193,8 @@ func signal(c chan struct{}) {
 	default:
 	}
 }
+
+// Trouble is the former name of Err.
+//
+// Deprecated: use Err.
+func (g *Gossip) Trouble() error { return g.Err() }

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-func TestNewsDoNotWaitForTicks(t *testing.T) {
+func TestUpdatesDoNotWaitForTicks(t *testing.T) {
 	c := newCluster(t, 3)
 	c.tune = func(m *memberlist.Config) {
 		m.ProbeInterval, m.GossipInterval, m.PushPullInterval = time.Hour, time.Hour, time.Hour

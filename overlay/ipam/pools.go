@@ -144,7 +144,7 @@ func (p *Pools) cut(pool Pool, after netip.Prefix, avoid []netip.Prefix) (netip.
 	bits := pool.Size
 	next := netip.PrefixFrom(pool.Prefix.Addr(), bits)
 	if after.IsValid() && pool.Prefix.Contains(after.Addr()) {
-		next = behind(after, bits)
+		next = nextPrefix(after, bits)
 	}
 	for next.IsValid() && pool.Prefix.Overlaps(next) {
 		hit, ok := p.overlapping(next)
@@ -157,7 +157,7 @@ func (p *Pools) cut(pool Pool, after netip.Prefix, avoid []netip.Prefix) (netip.
 		if hit.Bits() > bits {
 			hit = next // something smaller lies in it: go on behind the candidate
 		}
-		next = behind(hit, bits)
+		next = nextPrefix(hit, bits)
 	}
 	return netip.Prefix{}, false
 }
@@ -174,19 +174,19 @@ func (p *Pools) Reserve(s netip.Prefix) error {
 }
 
 func (p *Pools) take(s netip.Prefix) {
-	i, _ := p.place(s)
+	i, _ := p.search(s)
 	p.taken = slices.Insert(p.taken, i, s)
 }
 
-// place is where a subnet stands among those taken, or would stand.
-func (p *Pools) place(s netip.Prefix) (int, bool) {
+// search returns the index that a subnet has, or would have, among those taken.
+func (p *Pools) search(s netip.Prefix) (int, bool) {
 	return slices.BinarySearchFunc(p.taken, s, netip.Prefix.Compare)
 }
 
 // overlapping gives a taken subnet that overlaps with s. As the taken ones do not
 // overlap each other, only its neighbours can.
 func (p *Pools) overlapping(s netip.Prefix) (netip.Prefix, bool) {
-	i, _ := p.place(s)
+	i, _ := p.search(s)
 	for _, j := range []int{i - 1, i} {
 		if j >= 0 && j < len(p.taken) && p.taken[j].Overlaps(s) {
 			return p.taken[j], true
@@ -197,7 +197,7 @@ func (p *Pools) overlapping(s netip.Prefix) (netip.Prefix, bool) {
 
 // Release frees a subnet.
 func (p *Pools) Release(s netip.Prefix) {
-	if i, ok := p.place(s.Masked()); ok {
+	if i, ok := p.search(s.Masked()); ok {
 		p.taken = slices.Delete(p.taken, i, i+1)
 	}
 }
@@ -211,9 +211,9 @@ func overlap(s netip.Prefix, among []netip.Prefix) (netip.Prefix, bool) {
 	return netip.Prefix{}, false
 }
 
-// behind is the first prefix of the given length after p; invalid at the end of
+// nextPrefix returns the first prefix of the given length after p; invalid at the end of
 // the address space.
-func behind(p netip.Prefix, bits int) netip.Prefix {
+func nextPrefix(p netip.Prefix, bits int) netip.Prefix {
 	high, low := split(p.Masked().Addr())
 	is4 := p.Addr().Is4()
 	host := p.Addr().BitLen() - min(p.Bits(), bits)

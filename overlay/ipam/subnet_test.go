@@ -19,7 +19,7 @@ func mustSubnet(t *testing.T, c SubnetConfig) *Subnet {
 func prefix(s string) netip.Prefix { return netip.MustParsePrefix(s) }
 func addr(s string) netip.Addr     { return netip.MustParseAddr(s) }
 
-func TestSubnetHandsOutAllHostsOnce(t *testing.T) {
+func TestSubnetAllocatesEachHostOnce(t *testing.T) {
 	for _, tc := range []struct {
 		prefix  string
 		gateway string
@@ -146,13 +146,13 @@ func TestSubnetUsage(t *testing.T) {
 }
 
 func TestSubnetResumes(t *testing.T) {
-	for _, tc := range []struct{ behind, want string }{
+	for _, tc := range []struct{ nextPrefix, want string }{
 		{"10.0.0.129", "10.0.0.130"}, {"10.0.0.131", "10.0.0.128"}, {"10.0.0.7", "10.0.0.128"}, {"10.9.0.129", "10.0.0.128"},
 	} {
 		s := mustSubnet(t, SubnetConfig{Prefix: prefix("10.0.0.0/24"), Range: prefix("10.0.0.128/30")})
-		s.Resume(addr(tc.behind))
+		s.Resume(addr(tc.nextPrefix))
 		if a, err := s.Allocate(); err != nil || a != addr(tc.want) {
-			t.Errorf("behind %s: %s %v, want %s", tc.behind, a, err, tc.want)
+			t.Errorf("behind %s: %s %v, want %s", tc.nextPrefix, a, err, tc.want)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func Denials() (input, forwarded []string, err error) {
 			return nil, nil, err
 		}
 		bases := t.bases()
-		if t.leavesPlace(bases) {
+		if t.hasUserChain(bases) {
 			bases[forwardChain] = baseChain{passes: PassesForwarded}
 		}
 		for name, base := range bases {

@@ -19,3 +19,18 @@ func DeleteSpeaker(s Source) error { return DeleteSource(s) }
 //
 // Deprecated: use Sources.
 func Speakers() (map[Source]bool, error) { return Sources() }
+
+// WayOut is the former name of Egress.
+//
+// Deprecated: use Egress.
+type WayOut = Egress
+
+// WayOutOf is the former name of EgressOf.
+//
+// Deprecated: use EgressOf.
+func WayOutOf() (Egress, error) { return EgressOf() }
+
+// PutWayOut is the former name of PutEgress.
+//
+// Deprecated: use PutEgress.
+func PutWayOut(e Egress) error { return PutEgress(e) }

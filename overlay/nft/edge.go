@@ -23,7 +23,7 @@ type Edge struct {
 	Networks, Mesh, Gateways string
 	// Sealed are the subnets of encrypted networks. Their packets are accepted from WireGuard devices only.
 	Sealed string
-	// Resolver is WayOut.Resolver, or zero if there are no gateways.
+	// Resolver is Egress.Resolver, or zero if there are no gateways.
 	Resolver uint16
 }
 
@@ -59,11 +59,11 @@ type edgeRule struct {
 
 // The kinds whose arguments EdgeOf reads.
 const (
-	kindFellows = "fellows"
-	kindWorld   = "world"
-	kindGateway = "gateway"
-	kindTunnel  = "unknown-peer"
-	kindSealed  = "not-encrypted"
+	kindSameNetwork = "fellows"
+	kindWorld       = "world"
+	kindGateway     = "gateway"
+	kindTunnel      = "unknown-peer"
+	kindSealed      = "not-encrypted"
 )
 
 // kindQuery accepts DNS queries to the node's resolver.
@@ -138,7 +138,7 @@ func EdgeOf() (e Edge, drops map[string]uint64, there bool, err error) {
 			}
 		}
 	}
-	e = Edge{Networks: strings.Join(args[kindFellows], " "), Mesh: strings.Join(args[kindWorld], " "), Gateways: strings.Join(args[kindGateway], " "), Sealed: strings.Join(args[kindSealed], " ")}
+	e = Edge{Networks: strings.Join(args[kindSameNetwork], " "), Mesh: strings.Join(args[kindWorld], " "), Gateways: strings.Join(args[kindGateway], " "), Sealed: strings.Join(args[kindSealed], " ")}
 	if tunnels := args[kindTunnel]; len(tunnels) > 0 {
 		port, _ := strconv.ParseUint(tunnels[0], 10, 16)
 		e.Port = uint16(port)
@@ -176,7 +176,7 @@ func (e Edge) rules() []edgeRule {
 		add(edgeArrive, kindSealed, s.String(), tunnel, inside(s, source4, source6), drop())
 	}
 	// A UDP client may switch to another node at any time.
-	add(edgeArrive, "entry", "", tunnel, direction(original), unentered(), markConnection())
+	add(edgeArrive, "entry", "", tunnel, direction(original), noEntryNode(), markConnection())
 	add(edgeArrive, "entry", "udp", tunnel, direction(original), protocol(unix.IPPROTO_UDP), markConnection())
 	add(edgeArrive, "entry", "answers", tunnel, direction(reply), unmark()) // their addresses lead them back
 	add(edgeArrive, "return", "", container, direction(reply), markByConnection())
@@ -185,7 +185,7 @@ func (e Edge) rules() []edgeRule {
 		add(edgeArrive, "closed", s.String(), fromOthers(), inside(s, destination4, destination6), drop())
 	}
 	for _, s := range networks {
-		add(edgeArrive, kindFellows, s.String(), inside(s, source4, source6), inside(s, destination4, destination6), accept())
+		add(edgeArrive, kindSameNetwork, s.String(), inside(s, source4, source6), inside(s, destination4, destination6), accept())
 	}
 	for _, s := range networks {
 		add(edgeArrive, "foreign-network", "from "+s.String(), container, inside(s, source4, source6), drop())

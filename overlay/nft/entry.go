@@ -47,8 +47,8 @@ func markBySender(set string, offset, size uint32) []expr.Any {
 	}
 }
 
-// unentered: ct mark != @up. The connection did not enter at a node that is up.
-func unentered() []expr.Any {
+// noEntryNode: ct mark != @up. The connection did not enter at a node that is up.
+func noEntryNode() []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: register},
 		&expr.Lookup{SourceRegister: register, SetName: setUp, Invert: true},
@@ -57,26 +57,26 @@ func unentered() []expr.Any {
 
 // markConnection: meta mark & 0xff000000 == 0x6d000000 ct mark set meta mark.
 func markConnection() []expr.Any {
-	return append(ofANode(&expr.Meta{Key: expr.MetaKeyMARK, Register: register}),
+	return append(isNodeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: register}),
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: register},
 		&expr.Ct{Key: expr.CtKeyMARK, Register: register, SourceRegister: true})
 }
 
 // markByConnection: ct mark & 0xff000000 == 0x6d000000 meta mark set ct mark.
 func markByConnection() []expr.Any {
-	return append(ofANode(&expr.Ct{Key: expr.CtKeyMARK, Register: register}),
+	return append(isNodeMark(&expr.Ct{Key: expr.CtKeyMARK, Register: register}),
 		&expr.Ct{Key: expr.CtKeyMARK, Register: register},
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: register, SourceRegister: true})
 }
 
 // unmark: meta mark & 0xff000000 == 0x6d000000 meta mark set 0.
 func unmark() []expr.Any {
-	return append(ofANode(&expr.Meta{Key: expr.MetaKeyMARK, Register: register}),
+	return append(isNodeMark(&expr.Meta{Key: expr.MetaKeyMARK, Register: register}),
 		&expr.Immediate{Register: register, Data: binaryutil.NativeEndian.PutUint32(0)},
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: register, SourceRegister: true})
 }
 
-// ofANode matches if the mark that load reads identifies a node.
-func ofANode(load expr.Any) []expr.Any {
+// isNodeMark matches if the mark that load reads identifies a node.
+func isNodeMark(load expr.Any) []expr.Any {
 	return append([]expr.Any{load}, masked(0xff000000, expr.CmpOpEq, MarkPrefix)...)
 }

@@ -92,7 +92,7 @@ func (f Firewall) add(c *nftables.Conn, t foreignTable, owned bool) error {
 		return err
 	}
 	bases := t.bases()
-	if t.leavesPlace(bases) {
+	if t.hasUserChain(bases) {
 		delete(bases, forwardChain)
 	}
 	delete(rules, userChain) // PutAccept's
@@ -128,9 +128,9 @@ func isOwned(t *nftables.Table) bool {
 	return binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, t.Flags))&owner != 0
 }
 
-// leavesPlace reports whether the table has iptables' chain FORWARD, and DOCKER-USER for the rules of
+// hasUserChain reports whether the table has iptables' chain FORWARD, and DOCKER-USER for the rules of
 // PutAccept.
-func (t foreignTable) leavesPlace(bases map[string]baseChain) bool {
+func (t foreignTable) hasUserChain(bases map[string]baseChain) bool {
 	return t.Name == filterTable && bases[forwardChain].drops &&
 		slices.ContainsFunc(t.chains, func(ch *nftables.Chain) bool { return ch.Name == userChain })
 }

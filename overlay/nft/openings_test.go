@@ -196,13 +196,13 @@ func TestOpenTable(t *testing.T) {
 	}
 }
 
-func TestWayOut(t *testing.T) {
+func TestEgress(t *testing.T) {
 	newFirewall(t, false)
-	for _, want := range []WayOut{{"10.254.0.0/16 fd00::/64", 7953}, {"10.254.0.0/16", 53}, {}} {
-		if err := PutWayOut(want); err != nil {
+	for _, want := range []Egress{{"10.254.0.0/16 fd00::/64", 7953}, {"10.254.0.0/16", 53}, {}} {
+		if err := PutEgress(want); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := WayOutOf(); err != nil || got != want {
+		if got, err := EgressOf(); err != nil || got != want {
 			t.Errorf("%+v, %v, want %+v", got, err, want)
 		}
 	}

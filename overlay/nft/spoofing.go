@@ -12,17 +12,17 @@ import (
 // tunnelled packets from each other's addresses. Packets of our own containers are checked where they enter
 // the node.
 const (
-	// posingMasked runs after the engine's masquerading, which gives a packet this node's address. The node's
+	// spoofedMasqueraded runs after the engine's masquerading, which gives a packet this node's address. The node's
 	// own packets are untracked, so they do not count as translated.
-	posingMasked = "posing_masked"
-	// posingForged drops packets with another node's source address that arrived from elsewhere.
-	posingForged = "posing_forged"
+	spoofedMasqueraded = "posing_masked"
+	// spoofedForged drops packets with another node's source address that arrived from elsewhere.
+	spoofedForged = "posing_forged"
 )
 
 func addSpoofing(c *nftables.Conn, t *nftables.Table, own netip.Prefix, port uint16, comment []byte, fib bool) {
 	behindNAT := *nftables.ChainPriorityNATSource + 1
 	masked := c.AddChain(&nftables.Chain{
-		Name: posingMasked, Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPostrouting, Priority: &behindNAT,
+		Name: spoofedMasqueraded, Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPostrouting, Priority: &behindNAT,
 	})
 	exprs := append(udpPort(destinationPort, port), within(own, source4, source6)...)
 	exprs = append(exprs, &expr.Ct{Key: expr.CtKeySTATUS, Register: register})
@@ -31,7 +31,7 @@ func addSpoofing(c *nftables.Conn, t *nftables.Table, own netip.Prefix, port uin
 		return
 	}
 	forged := c.AddChain(&nftables.Chain{
-		Name: posingForged, Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookForward, Priority: nftables.ChainPriorityFilter,
+		Name: spoofedForged, Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookForward, Priority: nftables.ChainPriorityFilter,
 	})
 	exprs = append(udpPort(destinationPort, port),
 		// fib saddr . iif oif 0: an answer would not leave through the device that the packet arrived on.

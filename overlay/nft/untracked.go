@@ -74,7 +74,7 @@ func Tunnel() (netip.AddrPort, error) {
 		if err != nil {
 			return netip.AddrPort{}, err
 		}
-		for _, chain := range []string{rawIn, rawOut, posingMasked} {
+		for _, chain := range []string{rawIn, rawOut, spoofedMasqueraded} {
 			if table == nil {
 				continue
 			}

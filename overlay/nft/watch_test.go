@@ -24,7 +24,7 @@ func awaitChange(t *testing.T, changed <-chan struct{}, what string, do func()) 
 
 func TestWatch(t *testing.T) {
 	f := newFirewall(t, false)
-	if err := PutWayOut(WayOut{"10.254.0.0/16", 7953}); err != nil {
+	if err := PutEgress(Egress{"10.254.0.0/16", 7953}); err != nil {
 		t.Fatal(err)
 	}
 	f.tables("-P INPUT ACCEPT")
@@ -47,5 +47,5 @@ func TestWatch(t *testing.T) {
 	}()
 	awaitChange(t, changed, "subscription", func() {})
 	awaitChange(t, changed, "new rule of the host", func() { f.tables("-A INPUT -j DROP") })
-	awaitChange(t, changed, "deletion of our table", func() { f.sh("nft", "flush ruleset"); _ = PutWayOut(WayOut{"10.254.0.0/16", 7953}) })
+	awaitChange(t, changed, "deletion of our table", func() { f.sh("nft", "flush ruleset"); _ = PutEgress(Egress{"10.254.0.0/16", 7953}) })
 }

@@ -23,8 +23,8 @@ const (
 	queries = "queries"
 )
 
-// WayOut is the configuration of the main table. Values are comparable.
-type WayOut struct {
+// Egress is the configuration of the main table. Values are comparable.
+type Egress struct {
 	// Subnets are those whose containers' connections to the world are masqueraded, as a Key.
 	Subnets string
 	// Resolver is the port on which the node answers its containers' queries. Containers send them to port 53,
@@ -35,34 +35,34 @@ type WayOut struct {
 // Masquerade lists the subnets that the main table masquerades. It omits an IP version whose table is missing
 // or differs from what Put creates.
 func Masquerade() ([]netip.Prefix, error) {
-	w, err := WayOutOf()
+	w, err := EgressOf()
 	return Prefixes(w.Subnets), err
 }
 
-// Put is PutWayOut for a resolver at port 53.
-func Put(subnets []netip.Prefix) error { return PutWayOut(WayOut{Key(subnets), dnsPort}) }
+// Put is PutEgress for a resolver at port 53.
+func Put(subnets []netip.Prefix) error { return PutEgress(Egress{Key(subnets), dnsPort}) }
 
-// WayOutOf reads the configuration of the main table. It omits the subnets of an IP version whose table is
-// missing or differs from what PutWayOut creates.
-func WayOutOf() (WayOut, error) {
+// EgressOf reads the configuration of the main table. It omits the subnets of an IP version whose table is
+// missing or differs from what PutEgress creates.
+func EgressOf() (Egress, error) {
 	c, err := nftables.New()
 	if err != nil {
-		return WayOut{}, fmt.Errorf("nftables: %w", err)
+		return Egress{}, fmt.Errorf("nftables: %w", err)
 	}
 	var (
-		out      WayOut
+		out      Egress
 		prefixes []netip.Prefix
 	)
 	for _, v6 := range []bool{false, true} {
-		w, err := wayOut(c, v6)
+		w, err := readEgress(c, v6)
 		if err != nil {
-			return WayOut{}, err
+			return Egress{}, err
 		}
 		if w.Subnets == "" {
 			continue
 		}
 		if out.Resolver != 0 && out.Resolver != w.Resolver {
-			return WayOut{}, nil
+			return Egress{}, nil
 		}
 		out.Resolver, prefixes = w.Resolver, append(prefixes, Prefixes(w.Subnets)...)
 	}
@@ -70,37 +70,37 @@ func WayOutOf() (WayOut, error) {
 	return out, nil
 }
 
-// wayOut reads the table of one IP version.
-func wayOut(c *nftables.Conn, v6 bool) (WayOut, error) {
+// readEgress reads the table of one IP version.
+func readEgress(c *nftables.Conn, v6 bool) (Egress, error) {
 	table, err := find(c, Table, family(v6))
 	if err != nil || table == nil {
-		return WayOut{}, err
+		return Egress{}, err
 	}
 	found := map[string][]string{} // comments by chain
 	for _, name := range []string{chain, forward, claims, queries, rawIn, rawOut} {
 		rules, err := c.GetRules(table, &nftables.Chain{Name: name, Table: table})
 		if err != nil {
-			return WayOut{}, nil // a chain is missing, so the table must be replaced
+			return Egress{}, nil // a chain is missing, so the table must be replaced
 		}
 		for _, r := range rules {
 			comment := commentIn(r.UserData)
 			found[name] = append(found[name], comment)
 		}
 	}
-	w := WayOut{Subnets: Key(Prefixes(strings.Join(found[chain], " ")))}
+	w := Egress{Subnets: Key(Prefixes(strings.Join(found[chain], " ")))}
 	if len(found[rawIn]) > 0 {
 		w.Resolver = resolverIn(found[rawIn][0])
 	}
 	for name, comments := range w.comments() {
 		if !slices.Equal(found[name], comments) {
-			return WayOut{}, nil // a rule of another program or version, so the table must be replaced
+			return Egress{}, nil // a rule of another program or version, so the table must be replaced
 		}
 	}
 	return w, nil
 }
 
 // comments returns the rules' comments by chain.
-func (w WayOut) comments() map[string][]string {
+func (w Egress) comments() map[string][]string {
 	out := map[string][]string{}
 	for _, s := range Prefixes(w.Subnets) {
 		for _, name := range []string{chain, forward, forward} { // closed has two rules
@@ -117,9 +117,9 @@ func (w WayOut) comments() map[string][]string {
 	return out
 }
 
-// PutWayOut replaces the main table in one transaction. Established connections keep their translation. An IP
+// PutEgress replaces the main table in one transaction. Established connections keep their translation. An IP
 // version without subnets has no table.
-func PutWayOut(w WayOut) error {
+func PutEgress(w Egress) error {
 	return change("table "+Table, func(c *nftables.Conn) error {
 		for _, v6 := range []bool{false, true} {
 			table, err := remove(c, Table, family(v6))
@@ -136,7 +136,7 @@ func PutWayOut(w WayOut) error {
 }
 
 // addTable creates the table of one IP version.
-func (w WayOut) addTable(c *nftables.Conn, table *nftables.Table, subnets []netip.Prefix) {
+func (w Egress) addTable(c *nftables.Conn, table *nftables.Table, subnets []netip.Prefix) {
 	c.AddTable(table)
 	post := c.AddChain(&nftables.Chain{
 		Name: chain, Table: table, Type: nftables.ChainTypeNAT,
@@ -151,7 +151,7 @@ func (w WayOut) addTable(c *nftables.Conn, table *nftables.Table, subnets []neti
 		Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityMangle,
 	})
 	for _, s := range subnets {
-		c.AddRule(narrowing(table, arriving, s))
+		c.AddRule(dropForeignICMPError(table, arriving, s))
 		c.AddRule(masquerade(table, post, s))
 		for _, r := range closed(table, filter, s) {
 			c.AddRule(r)
@@ -161,7 +161,7 @@ func (w WayOut) addTable(c *nftables.Conn, table *nftables.Table, subnets []neti
 }
 
 // Delete removes the main table. A missing table is no error.
-func Delete() error { return PutWayOut(WayOut{}) }
+func Delete() error { return PutEgress(Egress{}) }
 
 // masquerade: ip saddr <subnet> oifname != "mesh*" oifname != "mv*" masquerade; ip6 saddr for IPv6.
 func masquerade(t *nftables.Table, c *nftables.Chain, subnet netip.Prefix) *nftables.Rule {
@@ -186,10 +186,10 @@ func closed(t *nftables.Table, c *nftables.Chain, subnet netip.Prefix) []*nftabl
 	}
 }
 
-// narrowing: iifname "mv*" ip saddr <subnet> icmp type destination-unreachable @th,192,32 & <mask> != <subnet> drop;
+// dropForeignICMPError: iifname "mv*" ip saddr <subnet> icmp type destination-unreachable @th,192,32 & <mask> != <subnet> drop;
 // icmpv6 type <= parameter-problem and @th,256,128 for IPv6. A container has errors about packets to itself only. Otherwise it could make the node believe that
 // the path to another node has a small MTU, and all containers of the node would send smaller packets.
-func narrowing(t *nftables.Table, c *nftables.Chain, subnet netip.Prefix) *nftables.Rule {
+func dropForeignICMPError(t *nftables.Table, c *nftables.Chain, subnet netip.Prefix) *nftables.Rule {
 	number, kind, op := byte(unix.IPPROTO_ICMP), byte(3), expr.CmpOpEq
 	if subnet.Addr().Is6() {
 		number, kind, op = unix.IPPROTO_ICMPV6, 4, expr.CmpOpLte // all errors
@@ -247,7 +247,7 @@ const dnsPort = 53
 // The rules also exempt queries from connection tracking. Each query has a source port of its own and would be
 // remembered for at least 30 s, so that one busy container could fill the table, and the node would refuse all
 // new connections.
-func (w WayOut) addQueries(c *nftables.Conn, t *nftables.Table, subnets []netip.Prefix) {
+func (w Egress) addQueries(c *nftables.Conn, t *nftables.Table, subnets []netip.Prefix) {
 	in, out := addRaw(c, t)
 	local := c.AddChain(&nftables.Chain{
 		Name: queries, Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,
@@ -265,27 +265,27 @@ func (w WayOut) addQueries(c *nftables.Conn, t *nftables.Table, subnets []netip.
 			}
 			c.AddRule(&nftables.Rule{Table: t, Chain: in, Exprs: asks, UserData: comment})
 			c.AddRule(&nftables.Rule{Table: t, Chain: out, Exprs: answers, UserData: comment})
-			c.AddRule(&nftables.Rule{Table: t, Chain: local, Exprs: strangeQuery(protocol, w.Resolver, s), UserData: comment})
+			c.AddRule(&nftables.Rule{Table: t, Chain: local, Exprs: dropForeignQuery(protocol, w.Resolver, s), UserData: comment})
 		}
 	}
 }
 
-// strangeQuery: iifname != "mesh*" iifname != "mv*" iifname != "lo" udp dport <resolver> ip daddr <subnet> drop;
+// dropForeignQuery: iifname != "mesh*" iifname != "mv*" iifname != "lo" udp dport <resolver> ip daddr <subnet> drop;
 // or tcp, and ip6 daddr for IPv6. The resolver identifies a container by the source address of its queries, and
 // only our devices check that. A container on the engine's own network could use up the share of another one.
-func strangeQuery(protocol byte, resolver uint16, subnet netip.Prefix) []expr.Any {
+func dropForeignQuery(protocol byte, resolver uint16, subnet netip.Prefix) []expr.Any {
 	return slices.Concat(fromOthers(), fromOutside(), portOf(protocol, destinationPort, resolver), within(subnet, destination4, destination6), discard())
 }
 
 // protocols returns the IP protocols whose queries need rules.
-func (w WayOut) protocols() []byte {
+func (w Egress) protocols() []byte {
 	if w.Resolver == dnsPort {
 		return []byte{unix.IPPROTO_UDP}
 	}
 	return []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP}
 }
 
-func (w WayOut) queryComment(protocol byte, subnet netip.Prefix) string {
+func (w Egress) queryComment(protocol byte, subnet netip.Prefix) string {
 	return fmt.Sprintf("%s %d %d", subnet.Masked(), protocol, w.Resolver)
 }
 
