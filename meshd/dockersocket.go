@@ -81,7 +81,7 @@ func ServeDockerSocket(args []string) error {
 // Serve answers clients until ctx ends, or until there has been none for d.Idle. It closes l.
 func (d *DockerSocket) Serve(ctx context.Context, l *net.UnixListener) error {
 	d.lost.Store(time.Now().UnixNano()) // it may be about to start
-	alone := &passedOn{addr: l.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
+	alone := &connListener{addr: l.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
 	srv := http.Server{
 		Handler:           api.New(api.Config{Node: noDaemon{fixedNode{errNoDaemon}}, Engine: d.Engine, Logger: d.Logger}),
 		ReadHeaderTimeout: time.Minute,
@@ -111,7 +111,7 @@ func (d *DockerSocket) Serve(ctx context.Context, l *net.UnixListener) error {
 			return err
 		}
 		clients.Go(func() {
-			if d.hand(ctx, client) {
+			if d.handOff(ctx, client) {
 				client.Close()
 				return
 			}
@@ -120,8 +120,8 @@ func (d *DockerSocket) Serve(ctx context.Context, l *net.UnixListener) error {
 	}
 }
 
-// hand gives a connection to the daemon, for which it waits if the daemon may be restarting.
-func (d *DockerSocket) hand(ctx context.Context, client *net.UnixConn) bool {
+// handOff gives a connection to the daemon, for which it waits if the daemon may be restarting.
+func (d *DockerSocket) handOff(ctx context.Context, client *net.UnixConn) bool {
 	const retry = 50 * time.Millisecond
 	for {
 		err := sockets.Hand(client, handoffSocket(d.RunDir))
@@ -146,8 +146,8 @@ func (d *DockerSocket) hand(ctx context.Context, client *net.UnixConn) bool {
 
 func handoffSocket(runDir string) string { return filepath.Join(runDir, "handoff.sock") }
 
-// passedOn is a listener for connections that are open already.
-type passedOn struct {
+// connListener is a listener for connections that are open already.
+type connListener struct {
 	addr  net.Addr
 	conns chan net.Conn
 	open  atomic.Int64
@@ -156,7 +156,7 @@ type passedOn struct {
 	closed chan struct{}
 }
 
-func (p *passedOn) add(c *net.UnixConn) {
+func (p *connListener) add(c *net.UnixConn) {
 	p.open.Add(1)
 	counted := &countedConn{UnixConn: c, close: sync.OnceFunc(func() { p.open.Add(-1) })}
 	select {
@@ -167,7 +167,7 @@ func (p *passedOn) add(c *net.UnixConn) {
 }
 
 // Accept implements net.Listener.
-func (p *passedOn) Accept() (net.Conn, error) {
+func (p *connListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -177,13 +177,13 @@ func (p *passedOn) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Listener.
-func (p *passedOn) Close() error {
+func (p *connListener) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	return nil
 }
 
 // Addr implements net.Listener.
-func (p *passedOn) Addr() net.Addr { return p.addr }
+func (p *connListener) Addr() net.Addr { return p.addr }
 
 // countedConn calls close when the connection ends.
 type countedConn struct {

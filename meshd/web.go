@@ -49,14 +49,14 @@ func (d *Daemon) openWeb(cfg Config) *dataplane.Web {
 	d.proxy = launch.New(launch.Config{
 		Program: cfg.HTTPProxy, Dir: cfg.RunDir, Args: []string{"--storage", message.Socket(cfg.RunDir)}, Version: cfg.Version, Ready: changed, Logger: cfg.Logger,
 	})
-	given := secrets.New(secrets.Config{Connect: d.askManager, Changed: changed, Logger: cfg.Logger})
+	given := secrets.New(secrets.Config{Connect: d.managerClient, Changed: changed, Logger: cfg.Logger})
 	return &dataplane.Web{
 		Proxy: d.proxy, ForwardsFile: cfg.forwardsFile(), HTTP: []string{":80"}, HTTPS: []string{":443"}, AccessLog: cfg.HTTPAccessLog, Secrets: given.Of,
 	}
 }
 
-// askManager returns an RPC client and the address of a manager.
-func (d *Daemon) askManager(ctx context.Context) (*rpc.Client, string, error) {
+// managerClient returns an RPC client and the address of a manager.
+func (d *Daemon) managerClient(ctx context.Context) (*rpc.Client, string, error) {
 	s, err := d.connectStorage(ctx)
 	return s.Client, s.Manager, err
 }

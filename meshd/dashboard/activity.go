@@ -20,8 +20,8 @@ const (
 	parallelNodes = 32
 )
 
-// Ask fetches the activity report of a node.
-type Ask func(context.Context, *store.Node) (observe.Activity, error)
+// FetchFunc fetches the activity report of a node.
+type FetchFunc func(context.Context, *store.Node) (observe.Activity, error)
 
 // Meter collects the load and traffic of all nodes. It keeps the last reports, because rates are computed from two of them.
 type Meter struct {
@@ -38,12 +38,12 @@ type sample struct {
 }
 
 // Next waits until activityInterval has passed since the last collection, and returns the next one.
-func (m *Meter) Next(ctx context.Context, from *store.Store, ask Ask) (Activity, error) {
+func (m *Meter) Next(ctx context.Context, from *store.Store, fetch FetchFunc) (Activity, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	wait := activityInterval - time.Since(m.at)
 	if wait < -activityInterval { // the last samples are stale, so take a new baseline
-		m.collect(ctx, from, ask)
+		m.collect(ctx, from, fetch)
 		wait = firstInterval
 	}
 	select {
@@ -52,14 +52,14 @@ func (m *Meter) Next(ctx context.Context, from *store.Store, ask Ask) (Activity,
 	case <-time.After(wait):
 	}
 	before := m.last
-	m.collect(ctx, from, ask)
+	m.collect(ctx, from, fetch)
 	var out Activity
 	from.View(func(v *store.View) { out = compare(v, before, m.last) })
 	return out, ctx.Err()
 }
 
 // collect fetches a report from every node that is not down.
-func (m *Meter) collect(ctx context.Context, from *store.Store, ask Ask) {
+func (m *Meter) collect(ctx context.Context, from *store.Store, fetch FetchFunc) {
 	var nodes []*store.Node
 	from.View(func(v *store.View) { nodes = v.Nodes() })
 	reports := make([]sample, len(nodes))
@@ -70,7 +70,7 @@ func (m *Meter) collect(ctx context.Context, from *store.Store, ask Ask) {
 			continue
 		}
 		g.Go(func() error {
-			a, err := ask(ctx, n)
+			a, err := fetch(ctx, n)
 			reports[i] = sample{a, time.Now(), err}
 			return nil
 		})
@@ -83,3 +83,8 @@ func (m *Meter) collect(ctx context.Context, from *store.Store, ask Ask) {
 		}
 	}
 }
+
+// Ask is the former name of FetchFunc.
+//
+// Deprecated: use FetchFunc.
+type Ask = FetchFunc

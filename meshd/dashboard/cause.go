@@ -29,12 +29,12 @@ type failure struct {
 // taskProblem explains the newest error of a slot.
 func (r Reader) taskProblem(s *store.Service, t *slotFailures, level Level) *Problem {
 	p := &Problem{Level: level, Task: t.last.ID, Since: t.since}
-	p.Says, p.Advice = explain(r.failureOf(s, t.last))
+	p.Message, p.Advice = explain(r.failureOf(s, t.last))
 	if t.crashes >= crashes {
-		p.Says += fmt.Sprintf(" This has happened %d times in the last %d minutes.", t.crashes, int(crashWindow.Minutes()))
+		p.Message += fmt.Sprintf(" This has happened %d times in the last %d minutes.", t.crashes, int(crashWindow.Minutes()))
 	}
 	if t.final {
-		p.Says += " The service's restart policy allows no further attempt."
+		p.Message += " The service's restart policy allows no further attempt."
 		p.Advice += fmt.Sprintf(". Then start it again: `docker service update --force %s`", s.Spec.Name)
 	}
 	return p

@@ -65,7 +65,7 @@ func (f *feed) follow(ctx context.Context) {
 	leader, _ := f.from.Leader()
 	began := time.Now()
 	f.replace(f.read(f.topic.keys(f.from.Store()), later))
-	next := time.NewTimer(rest(began))
+	next := time.NewTimer(pauseAfter(began))
 	defer next.Stop()
 	slow := time.NewTicker(slowInterval)
 	defer slow.Stop()
@@ -94,14 +94,16 @@ func (f *feed) follow(ctx context.Context) {
 			began := time.Now()
 			f.update(f.read(slices.Collect(maps.Keys(now)), later))
 			clear(now)
-			next.Reset(rest(began))
+			next.Reset(pauseAfter(began))
 			resting = true
 		}
 	}
 }
 
-// rest returns how long to wait after an update.
-func rest(began time.Time) time.Duration { return max(updateInterval, idleShare*time.Since(began)) }
+// pauseAfter returns how long to wait after an update.
+func pauseAfter(began time.Time) time.Duration {
+	return max(updateInterval, idleShare*time.Since(began))
+}
 
 // read returns the objects for keys as JSON, with nil for those that do not exist. It adds the keys of objects that can change with
 // time alone to later.

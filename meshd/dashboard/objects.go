@@ -150,10 +150,10 @@ const (
 
 // Problem describes what is currently wrong with an object and how to fix it. Commands are enclosed in backticks.
 type Problem struct {
-	About  string    `json:"about"`
-	Level  Level     `json:"level"`
-	Says   string    `json:"says"`
-	Advice string    `json:"advice"`
-	Task   string    `json:"task,omitempty"` // a task that shows the problem
-	Since  time.Time `json:"since,omitzero"`
+	About   string    `json:"about"`
+	Level   Level     `json:"level"`
+	Message string    `json:"says"`
+	Advice  string    `json:"advice"`
+	Task    string    `json:"task,omitempty"` // a task that shows the problem
+	Since   time.Time `json:"since,omitzero"`
 }

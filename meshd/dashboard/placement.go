@@ -15,19 +15,19 @@ var wantedLabel = regexp.MustCompile(`node\.labels\.([\w.-]+)==([\w.-]+)`)
 // first.
 func placementSymptoms() []symptom {
 	nowhere := func(advice string) func(failure) (string, string) {
-		return func(f failure) (string, string) { return f.nowhere(), advice + " " + f.service + "`" }
+		return func(f failure) (string, string) { return f.unschedulable(), advice + " " + f.service + "`" }
 	}
 	return []symptom{
 		{[]string{scheduler.Constrained}, func(f failure) (string, string) {
 			if l := wantedLabel.FindStringSubmatch(f.err); l != nil {
-				return f.nowhere(), fmt.Sprintf("Give the label to a node that should run it: `docker node update --label-add %s=%s NODE`. Or remove the constraint: `docker service update --constraint-rm %s %s`",
+				return f.unschedulable(), fmt.Sprintf("Give the label to a node that should run it: `docker node update --label-add %s=%s NODE`. Or remove the constraint: `docker service update --constraint-rm %s %s`",
 					l[1], l[2], l[0], f.service)
 			}
-			return f.nowhere(), fmt.Sprintf("Remove or change the constraint: `docker service update --constraint-rm OLD --constraint-add NEW %s`", f.service)
+			return f.unschedulable(), fmt.Sprintf("Remove or change the constraint: `docker service update --constraint-rm OLD --constraint-add NEW %s`", f.service)
 		}},
 		{[]string{scheduler.Overbooked}, nowhere("Add a node, or reserve less: `docker service update --reserve-memory 256M --reserve-cpu 0.5")},
 		{[]string{scheduler.PortTaken}, func(f failure) (string, string) {
-			return f.nowhere(), "Remove the other service, or publish another port: " + f.otherPort()
+			return f.unschedulable(), "Remove the other service, or publish another port: " + f.otherPort()
 		}},
 		{[]string{scheduler.OtherPlatform}, nowhere("Use an image that is built for the nodes' processors: `docker service update --image NAME:TAG")},
 		{[]string{scheduler.TooMany}, nowhere("Add a node, or let each run more tasks: `docker service update --replicas-max-per-node 0")},
@@ -35,8 +35,8 @@ func placementSymptoms() []symptom {
 	}
 }
 
-// nowhere returns the message for an unschedulable task, including the scheduler's reason.
-func (f failure) nowhere() string {
+// unschedulable returns the message for an unschedulable task, including the scheduler's reason.
+func (f failure) unschedulable() string {
 	reason := strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(f.err, scheduler.NoNode), " ("), ")")
 	if reason == "" {
 		return "No node can run the task."

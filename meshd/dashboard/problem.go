@@ -16,7 +16,7 @@ import (
 func clusterProblem(c *store.Cluster, shown Cluster, nodes int) *Problem {
 	found := doctor.Quorum(shown.Managers, shown.Reached, shown.Leader != "")
 	if shown.Leader == "" { // without a leader, the counts in the store are stale
-		return &Problem{Level: LevelError, Says: "The managers have no leader, so nothing can be changed. What runs goes on.", Advice: sentence(found.Advice)}
+		return &Problem{Level: LevelError, Message: "The managers have no leader, so nothing can be changed. What runs goes on.", Advice: sentence(found.Advice)}
 	}
 	if found.Level == doctor.Problem {
 		return fromFinding(found)
@@ -24,7 +24,7 @@ func clusterProblem(c *store.Cluster, shown Cluster, nodes int) *Problem {
 	const few = 3 // cluster size that allows three managers
 	if shown.Managers == 1 && nodes >= few {
 		return &Problem{
-			Level: LevelWarning, Says: "There is only one manager. If it fails, nothing can be changed until it is back.",
+			Level: LevelWarning, Message: "There is only one manager. If it fails, nothing can be changed until it is back.",
 			Advice: "Make two more nodes managers: `docker node promote NODE NODE`",
 		}
 	}
@@ -40,7 +40,7 @@ func clusterProblem(c *store.Cluster, shown Cluster, nodes int) *Problem {
 }
 
 func fromFinding(f doctor.Finding) *Problem {
-	return &Problem{Level: LevelWarning, Says: sentence(f.Says), Advice: sentence(f.Advice)}
+	return &Problem{Level: LevelWarning, Message: sentence(f.Says), Advice: sentence(f.Advice)}
 }
 
 // plainName matches hostnames that are safe in shell commands. Nodes choose their own hostnames, and users paste the dashboard's
@@ -58,16 +58,16 @@ func nodeProblem(n *store.Node) *Problem {
 	switch availability := n.Spec.Availability; {
 	case identity.IsConflict(n.Status.Message):
 		f := doctor.Conflict(name, n.Status.Message)
-		p.Level, p.Says, p.Advice = LevelError, f.Says, f.Advice
+		p.Level, p.Message, p.Advice = LevelError, f.Says, f.Advice
 	case n.Status.State == swarm.NodeStateDown && n.Stopping:
-		p.Level, p.Says, p.Advice = LevelWarning, "The machine was shut down.", "Start it again. If it is gone for good: "+removal(n, name)
+		p.Level, p.Message, p.Advice = LevelWarning, "The machine was shut down.", "Start it again. If it is gone for good: "+removal(n, name)
 	case n.Status.State == swarm.NodeStateDown:
-		p.Level, p.Says = LevelError, "The node is down: the managers hear nothing from it."
+		p.Level, p.Message = LevelError, "The node is down: the managers hear nothing from it."
 		p.Advice = "Check that the machine runs and reaches the managers, and `systemctl status meshd` there. If it is gone for good: " + removal(n, name)
 	case n.Spec.Role == swarm.NodeRoleWorker && availability == swarm.NodeAvailabilityDrain:
-		p.Level, p.Says, p.Advice = LevelWarning, "The node is drained: no tasks run on it.", activation(name)
+		p.Level, p.Message, p.Advice = LevelWarning, "The node is drained: no tasks run on it.", activation(name)
 	case n.Spec.Role == swarm.NodeRoleWorker && availability == swarm.NodeAvailabilityPause:
-		p.Level, p.Says, p.Advice = LevelWarning, "The node is paused: it gets no new tasks.", activation(name)
+		p.Level, p.Message, p.Advice = LevelWarning, "The node is paused: it gets no new tasks.", activation(name)
 	default:
 		return nil
 	}

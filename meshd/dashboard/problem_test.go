@@ -21,13 +21,13 @@ func (s *source) problemOf(key string, after time.Duration) (p Problem) {
 	return p
 }
 
-// want checks the level, and that Says and Advice contain the given substrings, which are separated by "|".
+// want checks the level, and that Message and Advice contain the given substrings, which are separated by "|".
 func (p Problem) want(t *testing.T, level Level, says, advice string) {
 	t.Helper()
 	if p.Level != level {
 		t.Errorf("level %q, want %q: %+v", p.Level, level, p)
 	}
-	for text, parts := range map[string]string{p.Says: says, p.Advice: advice} {
+	for text, parts := range map[string]string{p.Message: says, p.Advice: advice} {
 		for part := range strings.SplitSeq(parts, "|") {
 			if !strings.Contains(text, part) {
 				t.Errorf("%q is missing in %q", part, text)
@@ -99,7 +99,7 @@ func TestOthersDoNotGiveAdvice(t *testing.T) {
 	if p := s.problemOf("node/node1", 0); strings.Contains(p.Advice, "reboot") || !strings.Contains(p.Advice, "docker node rm node1") {
 		t.Errorf("a node is called %s: %s", n.Hostname(), p.Advice)
 	}
-	if p := s.problemOf("service/service0", 0); !strings.Contains(p.Says, "run 'reboot'") || strings.Contains(p.Advice, "reboot") {
+	if p := s.problemOf("service/service0", 0); !strings.Contains(p.Message, "run 'reboot'") || strings.Contains(p.Advice, "reboot") {
 		t.Errorf("%+v", p)
 	}
 }
@@ -114,13 +114,13 @@ func TestReplacedTasks(t *testing.T) {
 		s.set(task)
 	}
 	fail(10)
-	if p := s.problemOf("service/service0", 0); p.Says != "" {
+	if p := s.problemOf("service/service0", 0); p.Message != "" {
 		t.Errorf("a task was replaced: %+v", p)
 	}
 	fail(11)
 	fail(12)
 	s.problemOf("service/service0", 0).want(t, LevelWarning, "exit code 1.|3 times", "docker service logs")
-	if p := s.problemOf("service/service0", 2*crashWindow); p.Says != "" {
+	if p := s.problemOf("service/service0", 2*crashWindow); p.Message != "" {
 		t.Errorf("long after the failures: %+v", p)
 	}
 	fail(0) // the currently running task
@@ -128,7 +128,7 @@ func TestReplacedTasks(t *testing.T) {
 	waiting := runningTask(13, 0, 1, 0)
 	waiting.Status.State, waiting.DesiredState = swarm.TaskStateAssigned, swarm.TaskStateReady
 	s.set(waiting)
-	if p := s.problemOf("service/service0", 0); p.Level != LevelError || strings.Contains(p.Says, "restart policy") {
+	if p := s.problemOf("service/service0", 0); p.Level != LevelError || strings.Contains(p.Message, "restart policy") {
 		t.Errorf("before the next attempt: %+v", p)
 	}
 	// A service update discards the failures of the previous version.
@@ -137,7 +137,7 @@ func TestReplacedTasks(t *testing.T) {
 	next := runningTask(20, 0, 1, 0)
 	next.SpecVersion, next.Status.State = 2, swarm.TaskStatePreparing
 	s.set(&service, next)
-	if p := s.problemOf("service/service0", 0); p.Says != "" {
+	if p := s.problemOf("service/service0", 0); p.Message != "" {
 		t.Errorf("after an update: %+v", p)
 	}
 	s.problemOf("service/service0", 2*slowStart).want(t, LevelWarning, "host0 is still preparing", "registry")
@@ -159,7 +159,7 @@ func TestStoppedUpdates(t *testing.T) {
 		service := *s.service("service0")
 		service.UpdateStatus = &swarm.UpdateStatus{State: tt.state, Message: tt.message}
 		s.set(&service)
-		if p := s.problemOf("service/service0", 0); p.Level != tt.want || tt.want != "" && !strings.Contains(p.Says, "due to failure") {
+		if p := s.problemOf("service/service0", 0); p.Level != tt.want || tt.want != "" && !strings.Contains(p.Message, "due to failure") {
 			t.Errorf("%s: %+v", tt.message, p)
 		}
 	}
@@ -168,7 +168,7 @@ func TestStoppedUpdates(t *testing.T) {
 func TestNodeAndClusterProblems(t *testing.T) {
 	s := newSource(t, 5, 1, 1)
 	for _, key := range []string{"cluster", "node/node0", "node/node4"} {
-		if p := s.problemOf(key, 0); p.Says != "" {
+		if p := s.problemOf(key, 0); p.Message != "" {
 			t.Errorf("%s: %+v", key, p)
 		}
 	}

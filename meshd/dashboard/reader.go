@@ -57,7 +57,7 @@ func (r Reader) Object(key string) (object any, problem *Problem) {
 	}
 	if problem != nil {
 		problem.About = key
-		problem.Says = strings.ReplaceAll(problem.Says, "`", "'") // text quoted from nodes and containers must not render as a command
+		problem.Message = strings.ReplaceAll(problem.Message, "`", "'") // text quoted from nodes and containers must not render as a command
 	}
 	return object, problem
 }

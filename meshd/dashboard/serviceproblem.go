@@ -46,11 +46,11 @@ type slotFailures struct {
 // serviceProblem returns the most important problem of a service, or nil. In order of priority, these are a failed slot, a stopped
 // update, a slot that keeps crashing, and a task that is slow to start.
 func (r Reader) serviceProblem(s *store.Service, tasks []*store.Task) *Problem {
-	found := r.troubles(s, tasks)
+	found := r.failuresBySlot(s, tasks)
 	running, wanted := map[slot]bool{}, map[slot]bool{}
 	if len(found) > 0 {
 		for _, t := range tasks {
-			running[slotOf(t)] = running[slotOf(t)] || works(s, t)
+			running[slotOf(t)] = running[slotOf(t)] || isHealthy(s, t)
 			wanted[slotOf(t)] = wanted[slotOf(t)] || tasklife.Wanted(t)
 		}
 	}
@@ -68,7 +68,7 @@ func (r Reader) serviceProblem(s *store.Service, tasks []*store.Task) *Problem {
 	case broken != nil:
 		p := r.taskProblem(s, broken, LevelError)
 		if updateStopped(s) != nil {
-			p.Says += " The update of the service has stopped."
+			p.Message += " The update of the service has stopped."
 		}
 		return p
 	case updateStopped(s) != nil:
@@ -87,20 +87,20 @@ func newerFailures(a, b *slotFailures) *slotFailures {
 	return a
 }
 
-// works reports whether a task is running as desired, or has completed as part of a job.
-func works(s *store.Service, t *store.Task) bool {
+// isHealthy reports whether a task is running as desired, or has completed as part of a job.
+func isHealthy(s *store.Service, t *store.Task) bool {
 	if t.Status.State == swarm.TaskStateComplete {
 		return spec.IsJob(s.Spec.Mode)
 	}
 	return t.Status.State == swarm.TaskStateRunning && tasklife.Wanted(t)
 }
 
-// troubles groups the tasks with errors by slot. It ignores earlier versions of the service and earlier runs of a job. It uses the
+// failuresBySlot groups the tasks with errors by slot. It ignores earlier versions of the service and earlier runs of a job. It uses the
 // managers' timestamps, since node clocks may be wrong.
-func (r Reader) troubles(s *store.Service, tasks []*store.Task) map[slot]*slotFailures {
+func (r Reader) failuresBySlot(s *store.Service, tasks []*store.Task) map[slot]*slotFailures {
 	out := map[slot]*slotFailures{}
 	for _, t := range tasks {
-		if t.SpecVersion != s.SpecVersion || t.DesiredState == swarm.TaskStateRemove || earlierRun(s, t) || !hasTrouble(s, t) {
+		if t.SpecVersion != s.SpecVersion || t.DesiredState == swarm.TaskStateRemove || earlierRun(s, t) || !isFailing(s, t) {
 			continue
 		}
 		since := t.UpdatedAt
@@ -129,8 +129,8 @@ func earlierRun(s *store.Service, t *store.Task) bool {
 	return t.JobIteration != nil && s.JobStatus != nil && *t.JobIteration != s.JobStatus.JobIteration
 }
 
-// hasTrouble reports whether a task failed, exited although it is not part of a job, or currently cannot start.
-func hasTrouble(s *store.Service, t *store.Task) bool {
+// isFailing reports whether a task failed, exited although it is not part of a job, or currently cannot start.
+func isFailing(s *store.Service, t *store.Task) bool {
 	if tasklife.Ended(t) {
 		return tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete && !spec.IsJob(s.Spec.Mode)
 	}
@@ -150,14 +150,14 @@ func updateStopped(s *store.Service) *Problem {
 	again := fmt.Sprintf("Find the reason: `docker service ps --no-trunc %s`. ", s.Spec.Name)
 	switch u.State {
 	case swarm.UpdateStatePaused, swarm.UpdateStateRollbackPaused:
-		p.Level, p.Says = LevelError, "The update has stopped: "+u.Message
+		p.Level, p.Message = LevelError, "The update has stopped: "+u.Message
 		p.Advice = again + fmt.Sprintf("Then update the service again, or go back to the previous version: `docker service rollback %s`", s.Spec.Name)
 	case swarm.UpdateStateRollbackCompleted, swarm.UpdateStateRollbackStarted:
 		_, reason, failed := strings.Cut(u.Message, services.RolledBack)
 		if !failed {
 			return nil // manual rollback
 		}
-		p.Level, p.Says = LevelWarning, "The last update was undone, and the previous version runs: it was rolled back "+reason
+		p.Level, p.Message = LevelWarning, "The last update was undone, and the previous version runs: it was rolled back "+reason
 		p.Advice = again + "Then update the service again."
 	case swarm.UpdateStateUpdating, swarm.UpdateStateCompleted:
 		return nil
@@ -178,6 +178,6 @@ func (r Reader) slowTask(s *store.Service, tasks []*store.Task) *Problem {
 		return nil
 	}
 	p := &Problem{Level: LevelWarning, Task: slow.ID, Since: slow.UpdatedAt}
-	p.Says, p.Advice = slowStep(s, slow, r.nodeName(slow))
+	p.Message, p.Advice = slowStep(s, slow, r.nodeName(slow))
 	return p
 }

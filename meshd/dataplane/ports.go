@@ -13,9 +13,9 @@ import (
 	"github.com/meshd/meshd/meshd/observe"
 )
 
-// maxClashes is the maximum number of processes that the log names at a time. Any process may listen on thousands of
+// maxConflicts is the maximum number of processes that the log names at a time. Any process may listen on thousands of
 // ports, and change them. "meshctl net check" lists all clashes.
-const maxClashes = 10
+const maxConflicts = 10
 
 // hostPorts compares the ports that services publish with those of this node's processes. It logs each clash once.
 type hostPorts struct {
@@ -50,7 +50,7 @@ func (h *hostPorts) free(ports []swarm.PortConfig) error {
 			if s.Protocol != protocol || uint32(s.Addr.Port()) != p.PublishedPort || s.Addr.Addr().IsLoopback() {
 				continue
 			}
-			if process := observe.ProcessOf(s); !h.besideSwarm || !ofEngine(process) {
+			if process := observe.ProcessOf(s); !h.besideSwarm || !isEngineProcess(process) {
 				return fmt.Errorf("port %d/%s is in use on this node by %s", p.PublishedPort, p.Protocol, process)
 			}
 		}
@@ -58,8 +58,8 @@ func (h *hostPorts) free(ports []swarm.PortConfig) error {
 	return nil
 }
 
-// ofEngine reports whether a process listens on a port that the engine has published.
-func ofEngine(process string) bool {
+// isEngineProcess reports whether a process listens on a port that the engine has published.
+func isEngineProcess(process string) bool {
 	return strings.HasPrefix(process, "docker-proxy ") || strings.HasPrefix(process, "dockerd ")
 }
 
@@ -83,8 +83,8 @@ func (h *hostPorts) check(s ipvs.State, now time.Time) {
 	known, told := map[observe.Clash]bool{}, 0
 	for _, c := range observe.Clashes(s, sockets) {
 		known[c] = true
-		moved := h.besideSwarm && ofEngine(c.Process)
-		if !h.known[c] && !moved && told < maxClashes {
+		moved := h.besideSwarm && isEngineProcess(c.Process)
+		if !h.known[c] && !moved && told < maxConflicts {
 			told++
 			h.log.Warn("port of a local process is also published by a service; connections from outside go to the service",
 				"port", c.String(), "service", c.Service, "process", c.Process)

@@ -12,7 +12,7 @@ import (
 
 func TestPortsOfTheEngineMoveHere(t *testing.T) {
 	for process, moves := range map[string]bool{"docker-proxy (process 7)": true, "dockerd (process 8)": true, "nginx (process 9)": false, "a process": false} {
-		if ofEngine(process) != moves {
+		if isEngineProcess(process) != moves {
 			t.Errorf("%s is of the engine: %v, want %v", process, !moves, moves)
 		}
 	}

@@ -33,7 +33,7 @@ type Finding struct {
 	Advice string `json:",omitempty"`
 }
 
-func fine(check, says string, args ...any) Finding {
+func passed(check, says string, args ...any) Finding {
 	return Finding{Check: check, Level: OK, Says: fmt.Sprintf(says, args...)}
 }
 
@@ -52,7 +52,7 @@ type Report struct {
 	// Time is the time on the node's clock at the end of the examination.
 	Time     time.Time
 	Findings []Finding
-	Ways     []Way
+	Ways     []Connection
 	// Open is the number of working connections that Trim removed, and Shut the number of others that it removed.
 	Open, Shut int `json:",omitempty"`
 	// Error is the reason why the node sent no report. All other fields are empty then.
@@ -79,12 +79,12 @@ func Skew(r Report, now time.Time) Finding {
 		return problem("clock", "set both machines' clocks by NTP: certificates, schedules and logs depend on them",
 			"it differs by %v from the manager's", skew.Round(time.Second))
 	}
-	return fine("clock", "it differs by less than %v from the manager's", skewLimit)
+	return passed("clock", "it differs by less than %v from the manager's", skewLimit)
 }
 
 // DataPath reports which driver carries a node's packets. Without eBPF, it refers to the documentation of the differences.
 func DataPath(driver overlay.Driver, why string) Finding {
-	f := fine("data path", "%s, %s", driver, why)
+	f := passed("data path", "%s, %s", driver, why)
 	if driver == overlay.DriverBridge {
 		f.Advice = "see docs/data-path.md for what is different without eBPF"
 	}
@@ -102,7 +102,7 @@ func Certificate(expires, now time.Time) Finding {
 		return problem("certificate", "nodes renew it at half of its validity: check the node's log for why meshd cannot reach a manager, and check its clock",
 			"it expires at %s", expires.Format(time.RFC3339))
 	}
-	return fine("certificate", "it is valid until %s", expires.Format(time.DateOnly))
+	return passed("certificate", "it is valid until %s", expires.Format(time.DateOnly))
 }
 
 // rootWarning is the remaining validity below which the root certificate counts as a problem.
@@ -114,7 +114,7 @@ func Root(expires, now time.Time) Finding {
 		return problem("root CA", "docker swarm ca --rotate, while all nodes are up: when it has expired, nodes refuse each other",
 			"it expires at %s", expires.Format(time.RFC3339))
 	}
-	return fine("root CA", "it is valid until %s", expires.Format(time.DateOnly))
+	return passed("root CA", "it is valid until %s", expires.Format(time.DateOnly))
 }
 
 // Encryption reports the nodes without a WireGuard session. all is the number of nodes that need one because they are in
@@ -126,7 +126,7 @@ func Encryption(silent []string, all int) []Finding {
 			"no WireGuard session with %s", name))
 	}
 	if all > 0 && len(out) == 0 {
-		out = append(out, fine("encryption", "WireGuard sessions with all %d nodes in encrypted networks", all))
+		out = append(out, passed("encryption", "WireGuard sessions with all %d nodes in encrypted networks", all))
 	}
 	return out
 }
@@ -144,7 +144,7 @@ func Quorum(managers, reachable int, leader bool) Finding {
 	if says, advice := Managers(managers); says != "" {
 		return problem("managers", advice, "%s", says)
 	}
-	return fine("quorum", "all %d managers are reachable; %d may fail", managers, managers-need)
+	return passed("quorum", "all %d managers are reachable; %d may fail", managers, managers-need)
 }
 
 // Conflict reports a node that has the name, the address or a key of another node.

@@ -29,8 +29,8 @@ func level(findings []Finding, check string) (Level, string) {
 func two() []Report {
 	open := overlay.Arrival{Small: true, Full: true, Size: 1500}
 	return []Report{
-		{Node: "a", Hostname: "one", Ways: []Way{{Peer: "b", Addr: netip.MustParseAddr("192.0.2.2"), Arrived: open}}},
-		{Node: "b", Hostname: "two", Ways: []Way{{Peer: "a", Addr: netip.MustParseAddr("192.0.2.1"), Arrived: open}}},
+		{Node: "a", Hostname: "one", Ways: []Connection{{Peer: "b", Addr: netip.MustParseAddr("192.0.2.2"), Arrived: open}}},
+		{Node: "b", Hostname: "two", Ways: []Connection{{Peer: "a", Addr: netip.MustParseAddr("192.0.2.1"), Arrived: open}}},
 	}
 }
 
@@ -83,7 +83,7 @@ func TestTrimmedReports(t *testing.T) {
 		all := []Report{r}
 		for i := range 300 {
 			id := fmt.Sprint("n", i+1)
-			w := Way{Peer: id, Arrived: overlay.Arrival{Small: true, Full: true}}
+			w := Connection{Peer: id, Arrived: overlay.Arrival{Small: true, Full: true}}
 			if i < shut {
 				w.GossipUDP = "late"
 			}
@@ -110,7 +110,7 @@ func TestTrimmedReports(t *testing.T) {
 		}
 		MergeReports(first, later)
 		found := Judge(first, 4789, 7946)
-		if len(found) != c.found || found[0].Says != c.says || len(first[0].Ways) > maxShut {
+		if len(found) != c.found || found[0].Says != c.says || len(first[0].Ways) > maxFailing {
 			t.Errorf("%d connections fail, then %d: %d findings, %+v", c.shut, c.later, len(found), found[0])
 		}
 	}

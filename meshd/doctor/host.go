@@ -20,15 +20,15 @@ func clock() Finding {
 	case err != nil:
 		return unseen(check, err)
 	case state == unix.TIME_ERROR || t.Status&unix.STA_UNSYNC != 0:
-		f := fine(check, "no time service has set the clock since the machine started")
+		f := passed(check, "no time service has set the clock since the machine started")
 		f.Advice = "certificates, schedules and logs need the right time: apt install chrony, or timedatectl set-ntp true"
 		return f
 	}
-	return fine(check, "the clock is synchronised")
+	return passed(check, "the clock is synchronised")
 }
 
-// leastSpace is the free space under which a manager may stop: its log, a snapshot and the next one have to fit.
-const leastSpace = 1 << 30
+// minFreeSpace is the free space under which a manager may stop: its log, a snapshot and the next one have to fit.
+const minFreeSpace = 1 << 30
 
 // disk reports whether there is space for the state of a manager.
 func disk(dir string) Finding {
@@ -46,8 +46,8 @@ func disk(dir string) Finding {
 		return unseen(check, err)
 	}
 	free := fs.Bavail * uint64(fs.Bsize)
-	if free < leastSpace {
+	if free < minFreeSpace {
 		return problem(check, "make room: managers stop when they cannot write, e.g. docker system prune", "%d MiB are free in %s", free>>20, dir)
 	}
-	return fine(check, "%d GiB are free in %s", free>>30, dir)
+	return passed(check, "%d GiB are free in %s", free>>30, dir)
 }

@@ -56,7 +56,7 @@ func kernel() Finding {
 	if n, _ := fmt.Sscanf(release, "%d.%d", &major, &minor); n == 2 && (major < least[0] || major == least[0] && minor < least[1]) {
 		return problem("kernel", "install a newer kernel; 6.6 and later is best", "%s is older than %d.%d", release, least[0], least[1])
 	}
-	return fine("kernel", "%s", release)
+	return passed("kernel", "%s", release)
 }
 
 func cgroups() Finding {
@@ -66,10 +66,10 @@ func cgroups() Finding {
 	}
 	for line := range strings.Lines(string(mounts)) {
 		if f := strings.Fields(line); len(f) > 2 && f[2] == "cgroup2" {
-			return fine("cgroup v2", "mounted on %s", f[1])
+			return passed("cgroup v2", "mounted on %s", f[1])
 		}
 	}
-	f := fine("cgroup v2", "not mounted: connections to virtual IPs are balanced for each packet instead of each socket")
+	f := passed("cgroup v2", "not mounted: connections to virtual IPs are balanced for each packet instead of each socket")
 	f.Advice = "to save CPU time: mount -t cgroup2 none /sys/fs/cgroup/unified, and restart meshd"
 	return f
 }
@@ -78,7 +78,7 @@ func cgroups() Finding {
 func needs(check, module string, err error) Finding {
 	switch {
 	case err == nil:
-		return fine(check, "supported by the kernel")
+		return passed(check, "supported by the kernel")
 	case errors.Is(err, os.ErrPermission):
 		return unseen(check, "only root can check it")
 	}
@@ -92,12 +92,12 @@ func bpf() Finding {
 	}
 	switch {
 	case err == nil:
-		return fine("eBPF", "the kernel supports all program types, maps and helpers that are needed")
+		return passed("eBPF", "the kernel supports all program types, maps and helpers that are needed")
 	case errors.Is(err, os.ErrPermission):
 		return unseen("eBPF", "only root can check it")
 	}
 	if overlay.CanForward() == nil {
-		f := fine("eBPF", "the kernel refuses it (%v); meshd works without it (--datapath=bridge, chosen automatically)", err)
+		f := passed("eBPF", "the kernel refuses it (%v); meshd works without it (--datapath=bridge, chosen automatically)", err)
 		f.Advice = "for all features, use a kernel from 5.10 on with CONFIG_BPF_SYSCALL, CONFIG_NET_CLS_BPF and CONFIG_CGROUP_BPF"
 		return f
 	}
@@ -105,7 +105,7 @@ func bpf() Finding {
 }
 
 // Balancer reports which load balancer the machine uses, and why.
-func Balancer(what string) Finding { return fine("load balancer", "%s", what) }
+func Balancer(what string) Finding { return passed("load balancer", "%s", what) }
 
 func tunnel() Finding { return needs("VXLAN", "vxlan", overlay.CanTunnel()) }
 
@@ -117,9 +117,9 @@ func wireGuard() Finding {
 	case err != nil:
 		return problem("WireGuard", "modprobe wireguard, or modprobe tun for wireguard-go; only encrypted networks need it", "neither the kernel's WireGuard nor wireguard-go works: %v", err)
 	case !inKernel:
-		return fine("WireGuard", "wireguard-go, since the kernel has no WireGuard: encrypted networks need several times as much CPU")
+		return passed("WireGuard", "wireguard-go, since the kernel has no WireGuard: encrypted networks need several times as much CPU")
 	}
-	return fine("WireGuard", "supported by the kernel")
+	return passed("WireGuard", "supported by the kernel")
 }
 
 func filter() Finding { return needs("nftables", "nf_tables", overlay.CanFilter()) }
@@ -138,7 +138,7 @@ func conntrack() Finding {
 	case count > most/10*9:
 		return problem("conntrack", "sysctl -w net.netfilter.nf_conntrack_max=...: new connections are dropped when the table is full", "%d of %d entries are in use", count, most)
 	}
-	return fine("conntrack", "%d of %d entries are in use", count, most)
+	return passed("conntrack", "%d of %d entries are in use", count, most)
 }
 
 func readNumber(path string) (int, error) {
@@ -149,8 +149,8 @@ func readNumber(path string) (int, error) {
 	return strconv.Atoi(strings.TrimSpace(string(text)))
 }
 
-// leastMTU is the smallest MTU that IPv6 allows (RFC 8200).
-const leastMTU = 1280
+// minMTU is the smallest MTU that IPv6 allows (RFC 8200).
+const minMTU = 1280
 
 func mtu() Finding {
 	all, err := net.Interfaces()
@@ -164,11 +164,11 @@ func mtu() Finding {
 			continue
 		}
 		says = append(says, fmt.Sprintf("%s %d", it.Name, it.MTU))
-		if it.MTU < leastMTU {
-			return problem("MTU", fmt.Sprintf("ip link set %s mtu 1500, if the network supports it", it.Name), "%s has %d bytes, less than the %d that IPv6 needs", it.Name, it.MTU, leastMTU)
+		if it.MTU < minMTU {
+			return problem("MTU", fmt.Sprintf("ip link set %s mtu 1500, if the network supports it", it.Name), "%s has %d bytes, less than the %d that IPv6 needs", it.Name, it.MTU, minMTU)
 		}
 	}
-	return fine("MTU", "%s", strings.Join(says, ", "))
+	return passed("MTU", "%s", strings.Join(says, ", "))
 }
 
 // engineTime is the timeout of requests to the engine. Engine 20.10 answers after several seconds while it looks for a registry that it cannot reach.
@@ -179,7 +179,7 @@ func engine(ctx context.Context, c Config) []Finding {
 	defer cancel()
 	socket := socketPath(c.Engine)
 	var info engineInfo
-	if err := askEngine(ctx, socket, "/info", &info); err != nil {
+	if err := queryEngine(ctx, socket, "/info", &info); err != nil {
 		if errors.Is(err, os.ErrPermission) {
 			return []Finding{unseen("engine", err)}
 		}
@@ -187,15 +187,15 @@ func engine(ctx context.Context, c Config) []Finding {
 	}
 	const least = 20
 	major, _, _ := strings.Cut(info.ServerVersion, ".")
-	out := []Finding{fine("engine", "Docker Engine %s at %s", info.ServerVersion, socket)}
+	out := []Finding{passed("engine", "Docker Engine %s at %s", info.ServerVersion, socket)}
 	if n, err := strconv.Atoi(major); err == nil && n < least {
 		out[0] = problem("engine", "install 20.10 or later", "Docker Engine %s is too old", info.ServerVersion)
 	}
 	switch {
 	case info.LiveRestoreEnabled:
-		out = append(out, fine(LiveRestore, "on: containers keep running while the engine restarts"))
+		out = append(out, passed(LiveRestore, "on: containers keep running while the engine restarts"))
 	case info.inSwarm() && c.BesideSwarm:
-		f := fine(LiveRestore, "off, since engines in a Docker swarm do not support it: a restart of the engine stops all tasks")
+		f := passed(LiveRestore, "off, since engines in a Docker swarm do not support it: a restart of the engine stops all tasks")
 		f.Advice = "when this machine has left that swarm, run \"meshctl setup\" again"
 		out = append(out, f)
 	default:
@@ -203,14 +203,14 @@ func engine(ctx context.Context, c Config) []Finding {
 	}
 	switch {
 	case info.inSwarm() && c.BesideSwarm:
-		out = append(out, fine("engine's swarm", "the engine is in a Docker swarm, and meshd works beside it"))
+		out = append(out, passed("engine's swarm", "the engine is in a Docker swarm, and meshd works beside it"))
 	case info.inSwarm():
 		out = append(out, problem("engine's swarm", SolveOwnSwarm(socket), OwnSwarm))
 	}
 	return out
 }
 
-func askEngine(ctx context.Context, socket, path string, out any) error {
+func queryEngine(ctx context.Context, socket, path string, out any) error {
 	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
@@ -251,7 +251,7 @@ func port(ctx context.Context, p ports.Port) Finding {
 	if err := it.Close(); err != nil {
 		return unseen(check, err)
 	}
-	return fine(check, "free for %s", p.For)
+	return passed(check, "free for %s", p.For)
 }
 
 func firewall(p ports.Ports) []Finding {
@@ -266,7 +266,7 @@ func firewall(p ports.Ports) []Finding {
 			"these chains drop the DNS queries of containers and connections to published ports, and only their owner can change them: %s", strings.Join(owned, ", ")))
 	}
 	if len(chains) == 0 {
-		return append(out, fine("firewall", "no chain drops incoming packets by default"))
+		return append(out, passed("firewall", "no chain drops incoming packets by default"))
 	}
 	return append(out, Finding{
 		Check: "firewall", Level: OK, Says: "these chains drop packets by default: " + strings.Join(chains, ", "),

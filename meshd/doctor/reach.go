@@ -28,11 +28,11 @@ func reachAny(ctx context.Context, machines []netip.Addr, port uint16) (netip.Ad
 		from netip.Addr
 		err  error
 	}
-	ways := []func(context.Context, netip.AddrPort) error{ping, query, connect}
-	answers := make(chan answer, len(machines)*len(ways))
+	probes := []func(context.Context, netip.AddrPort) error{ping, query, connect}
+	answers := make(chan answer, len(machines)*len(probes))
 	for _, m := range machines {
-		for _, way := range ways {
-			go func() { answers <- answer{m, way(ctx, netip.AddrPortFrom(m, port))} }()
+		for _, probe := range probes {
+			go func() { answers <- answer{m, probe(ctx, netip.AddrPortFrom(m, port))} }()
 		}
 	}
 	why := errSilent
@@ -54,8 +54,8 @@ var (
 	ErrNoWay = errors.New("no route to host")
 )
 
-// again repeats an attempt until ctx ends, since packets may be lost.
-func again(ctx context.Context, once func(deadline time.Time) error) error {
+// retry repeats an attempt until ctx ends, since packets may be lost.
+func retry(ctx context.Context, once func(deadline time.Time) error) error {
 	const patience = time.Second
 	for {
 		err := once(time.Now().Add(patience))
@@ -68,7 +68,7 @@ func again(ctx context.Context, once func(deadline time.Time) error) error {
 // query asks a name server for the name servers of the root zone, which each of them knows.
 func query(ctx context.Context, to netip.AddrPort) error {
 	message := []byte{'m', 'd', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1} // RFC 1035, section 4.1: recursion desired, one question: . NS IN
-	return again(ctx, func(deadline time.Time) error {
+	return retry(ctx, func(deadline time.Time) error {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "udp", to.String())
 		if err != nil {
 			return err
@@ -116,7 +116,7 @@ func ping(ctx context.Context, to netip.AddrPort) error {
 	if err != nil {
 		return err
 	}
-	return again(ctx, func(deadline time.Time) error {
+	return retry(ctx, func(deadline time.Time) error {
 		if err := conn.SetDeadline(deadline); err != nil {
 			return err
 		}

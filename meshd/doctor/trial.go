@@ -50,7 +50,7 @@ func (t Trial) Findings() []Finding {
 	if t.Error != "" {
 		return []Finding{problem("containers", "see journalctl -u meshd and journalctl -u docker", "cannot start a container to test names, the way out and published ports: %s", t.Error)}
 	}
-	return []Finding{t.names(), t.wayOut(), t.published()}
+	return []Finding{t.names(), t.egress(), t.published()}
 }
 
 func (t Trial) names() Finding {
@@ -60,9 +60,9 @@ func (t Trial) names() Finding {
 		return problem(check, fmt.Sprintf("allow packets from containers (interfaces mv*) to UDP and TCP port %d of this machine: %s. If no rule is the cause, see journalctl -u meshd", t.Resolver.Port(), ruleHint(t.Input)),
 			"a container does not get the cluster's names from this node's resolver at %s: %s", t.Resolver, t.Tried.Own)
 	case len(t.Servers) == 0:
-		return fine(check, "a container resolves the cluster's names; others were not tested, since /etc/resolv.conf has no name server")
+		return passed(check, "a container resolves the cluster's names; others were not tested, since /etc/resolv.conf has no name server")
 	case t.Tried.Outside == "":
-		return fine(check, "a container resolves the cluster's names, and others through %s", list(t.Servers))
+		return passed(check, "a container resolves the cluster's names, and others through %s", list(t.Servers))
 	case len(t.Silent) == len(t.Servers):
 		return problem(check, "correct /etc/resolv.conf, or allow this machine to reach UDP and TCP port 53 of the name servers",
 			"a container resolves only the cluster's names: this machine's name servers do not answer it: %s", list(t.Silent))
@@ -71,13 +71,13 @@ func (t Trial) names() Finding {
 		"a container resolves only the cluster's names, though the name servers %s answer this machine: %s", list(t.Servers), t.Tried.Outside)
 }
 
-func (t Trial) wayOut() Finding {
+func (t Trial) egress() Finding {
 	const check = "way out"
 	switch {
 	case len(t.Beyond) == 0:
-		return fine(check, "not tested: this machine has neither an IPv4 default gateway nor a name server on another machine")
+		return passed(check, "not tested: this machine has neither an IPv4 default gateway nor a name server on another machine")
 	case t.Tried.Reached.IsValid():
-		return fine(check, "a container reaches %s", t.Tried.Reached)
+		return passed(check, "a container reaches %s", t.Tried.Reached)
 	case t.Reached.IsValid():
 		return problem(check, fmt.Sprintf("allow forwarding from and to containers (interfaces mv*): %s. If no rule is the cause, see meshctl net check", ruleHint(t.Forward)),
 			"a container does not reach %s, which answers this machine: %s", t.Reached, t.Tried.Beyond)
@@ -102,13 +102,13 @@ func (t Trial) published() Finding {
 	}
 	switch {
 	case !t.Published.IsValid():
-		return fine(check, "not tested: with this meshd --publish-on, they are currently not open on any address of this machine")
+		return passed(check, "not tested: with this meshd --publish-on, they are currently not open on any address of this machine")
 	case !t.Known:
 		return problem(check, "see journalctl -u meshd, and meshctl net check", "port %d of a container was not published within seconds", t.Published.Port())
 	case len(failed) == 0 && len(reached) > 0:
-		return fine(check, "%s reaches a container at %s", strings.Join(reached, ", "), t.Published)
+		return passed(check, "%s reaches a container at %s", strings.Join(reached, ", "), t.Published)
 	case len(failed) == 0 && t.Self == "":
-		return fine(check, "this machine reaches a container at its own address %s; no other node could test it", t.Published)
+		return passed(check, "this machine reaches a container at its own address %s; no other node could test it", t.Published)
 	case len(failed) == 0:
 		return problem(check, "allow this machine to reach its own addresses: "+ruleHint(t.Input), "this machine does not reach a container at its own address %s: %s", t.Published, t.Self)
 	}

@@ -42,7 +42,7 @@ type Manager struct {
 	store      *store.Store
 	server     *rpc.Server
 	admission  *admission.Server
-	rights     *admission.Authorizer
+	authorizer *admission.Authorizer
 	dispatcher *dispatcher.Dispatcher
 	hub        *tunnel.Hub
 	journal    *journal.Journal
@@ -102,8 +102,8 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.Node = raft
 	mgr.admission = admission.New(admission.Config{Store: mgr.store, Raft: raft, Client: cfg.Client, Keeper: cfg.Keeper, Logger: cfg.Logger})
 	mgr.admission.Register(mgr.server)
-	mgr.rights = admission.NewAuthorizer(admission.AuthorizerConfig{Store: mgr.store, Raft: raft, Self: cfg.NodeID, Managers: cfg.Managers})
-	mgr.server.Authorize(mgr.rights)
+	mgr.authorizer = admission.NewAuthorizer(admission.AuthorizerConfig{Store: mgr.store, Raft: raft, Self: cfg.NodeID, Managers: cfg.Managers})
+	mgr.server.Authorize(mgr.authorizer)
 	mgr.dispatcher = dispatcher.New(dispatcher.Config{
 		Store: mgr.store, Proposer: raft, NodeID: cfg.NodeID, Caller: cfg.Client, Logger: cfg.Logger,
 		Leader: func() (string, string, bool) {
@@ -175,7 +175,7 @@ func (m *Manager) Routes() map[string][]certs.Role { return m.server.Routes() }
 func (m *Manager) Renew(ctx context.Context, k *certs.Keeper) error { return m.admission.Renew(ctx, k) }
 
 // SetExclusive refuses requests from all other managers, or accepts them again; see admission.Authorizer.
-func (m *Manager) SetExclusive(on bool) { m.rights.SetExclusive(on) }
+func (m *Manager) SetExclusive(on bool) { m.authorizer.SetExclusive(on) }
 
 // AddrOf returns the address of a manager in raft, or "" if there is no such manager.
 func (m *Manager) AddrOf(id string) string { return m.memberAddrs()[id] }

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// resumePatience is how long requests to the swarm's API wait for the first attempt to resume, and for a change that the node
+	// resumeTimeout is how long requests to the swarm's API wait for the first attempt to resume, and for a change that the node
 	// makes by itself.
-	resumePatience = 10 * time.Second
+	resumeTimeout = 10 * time.Second
 	// ownPoll is how often a request checks whether the node has ended its own change.
 	ownPoll = 20 * time.Millisecond
 )
@@ -18,7 +18,7 @@ const (
 // changeLock allows one change of the membership at a time. There are three kinds:
 //   - A request of a user. It is refused while another request is in progress.
 //   - The daemon resumes the membership on disk. Requests wait for the first attempt.
-//   - The node restarts because its role or address has changed. Requests wait up to resumePatience. A forced request to leave
+//   - The node restarts because its role or address has changed. Requests wait up to resumeTimeout. A forced request to leave
 //     interrupts it.
 type changeLock struct {
 	op sync.Mutex // held during a change
@@ -42,7 +42,7 @@ func (l *changeLock) request(ctx context.Context) (release func(), err error) {
 		return l.op.Unlock, nil
 	}
 	own := true
-	for until := time.Now().Add(resumePatience); !l.op.TryLock(); <-time.After(ownPoll) {
+	for until := time.Now().Add(resumeTimeout); !l.op.TryLock(); <-time.After(ownPoll) {
 		before := own // setOwn is called shortly after op is locked, and shortly before it is unlocked
 		if own = l.isOwn(); !own && !before || time.Now().After(until) {
 			return nil, errBusy
@@ -97,7 +97,7 @@ func (l *changeLock) interrupt() {
 
 // awaitResume waits until the first attempt to resume has ended, and reports whether it has.
 func (l *changeLock) awaitResume(ctx context.Context) bool {
-	patience := time.NewTimer(resumePatience)
+	patience := time.NewTimer(resumeTimeout)
 	defer patience.Stop()
 	select {
 	case <-l.resumed:

@@ -158,7 +158,7 @@ func status(n *node.Node) api.Status {
 			s.Error = err.Error()
 		}
 	}
-	if err := n.Liveness.Trouble(); err != nil && s.Error == "" {
+	if err := n.Liveness.Err(); err != nil && s.Error == "" {
 		s.Error = fmt.Sprintf("this node cannot detect failures of other nodes: %v", err)
 	}
 	switch ended, err := n.Ended(); {

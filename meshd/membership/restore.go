@@ -228,7 +228,7 @@ func (m *Membership) checkGone(ctx context.Context, managers []string, unlock ce
 	calls.Wait()
 	select {
 	case addr := <-alive:
-		return errStillWorks("a manager answers at " + addr)
+		return errSwarmAlive("a manager answers at " + addr)
 	default:
 		return nil
 	}
@@ -244,10 +244,10 @@ func checkAlone(ctx context.Context, self *node.Node) error {
 	if self.Manager.Barrier(ctx) != nil {
 		return nil
 	}
-	return errStillWorks("this manager and others have a leader")
+	return errSwarmAlive("this manager and others have a leader")
 }
 
-func errStillWorks(why string) error {
+func errSwarmAlive(why string) error {
 	return rpc.Errorf(errdefs.ErrFailedPrecondition,
 		"the swarm of this backup still works: %s. A second one would take over its nodes. Stop its managers first, try the backup in a separate network, or use --force", why)
 }

@@ -19,8 +19,8 @@ import (
 // When a daemon starts, it resumes the membership that is on disk. Obstacles are often temporary, for example an address that DHCP has
 // not assigned yet, or another program on the control port. The daemon keeps trying until it succeeds or the node leaves the swarm.
 
-// resumeFirst and resumeMost are the shortest and the longest pause between two attempts. Each attempt reads all of a manager's state.
-const resumeFirst, resumeMost = time.Second, 30 * time.Second
+// minResumePause and maxResumePause are the shortest and the longest pause between two attempts. Each attempt reads all of a manager's state.
+const minResumePause, maxResumePause = time.Second, 30 * time.Second
 
 // Resume makes the first attempt to resume the membership on disk. Pass its error to Run, which tries again.
 func (m *Membership) Resume() error {
@@ -31,7 +31,7 @@ func (m *Membership) Resume() error {
 // Run repeats the attempt until it succeeds, and again after an unlock, until ctx ends. err is the error of Resume.
 func (m *Membership) Run(ctx context.Context, err error) error {
 	var key certs.UnlockKey
-	for pause := resumeFirst; ; pause = min(2*pause, resumeMost) {
+	for pause := minResumePause; ; pause = min(2*pause, maxResumePause) {
 		var due <-chan time.Time
 		switch {
 		case errors.Is(err, certs.ErrLocked):
@@ -44,7 +44,7 @@ func (m *Membership) Run(ctx context.Context, err error) error {
 		case <-ctx.Done():
 			return nil
 		case key = <-m.unlocked:
-			pause = resumeFirst
+			pause = minResumePause
 		case <-due:
 		}
 		if err = m.tryResume(key); err == nil && m.Status().State == swarm.LocalNodeStateActive { // otherwise the node has left

@@ -19,7 +19,7 @@ func TestRequestsDuringOwnChange(t *testing.T) {
 		m := New(t.Context(), Config{})
 		close(m.lock.resumed)
 		_, release := m.lock.own(m.ctx)
-		time.AfterFunc(resumePatience/2, release)
+		time.AfterFunc(resumeTimeout/2, release)
 		if err := m.Leave(t.Context(), false); !errors.Is(err, ErrNotInSwarm) { // returned after the change has ended
 			t.Errorf("during a change: %v", err)
 		}

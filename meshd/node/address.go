@@ -55,12 +55,12 @@ func Addresses(control uint16, listen, advertise, data string) (Record, error) {
 		}
 		rec.DataAddr = p.Addr()
 	}
-	return rec.settleOn(ifs), nil
+	return rec.withDevices(ifs), nil
 }
 
-// settleOn returns the record with the interfaces that have the node's addresses. An address behind address translation is on none of
+// withDevices returns the record with the interfaces that have the node's addresses. An address behind address translation is on none of
 // them, and Moved never changes it.
-func (rec Record) settleOn(ifs []machine.Interface) Record {
+func (rec Record) withDevices(ifs []machine.Interface) Record {
 	if d := deviceOf(rec.AdvertiseAddr.Addr(), ifs); d != "" {
 		rec.AdvertiseDevice = d
 	}

@@ -18,7 +18,7 @@ func TestMoved(t *testing.T) {
 	}
 	before := Record{
 		ListenAddr: "0.0.0.0:2377", AdvertiseAddr: netip.MustParseAddrPort("192.0.2.1:2377"), DataAddr: netip.MustParseAddr("192.0.2.1"),
-	}.settleOn([]machine.Interface{on("eth0", "192.0.2.1"), on("eth1", "198.51.100.1")})
+	}.withDevices([]machine.Interface{on("eth0", "192.0.2.1"), on("eth1", "198.51.100.1")})
 	if before.AdvertiseDevice != "eth0" || before.DataDevice != "eth0" {
 		t.Fatalf("devices of %+v", before)
 	}

@@ -45,8 +45,8 @@ func (n *Node) others() []swarm.Peer {
 	return out
 }
 
-// askEach calls ask with the address of each manager until one call succeeds. It returns the last error if none does.
-func askEach(ctx context.Context, managers []swarm.Peer, ask func(addr string) error) error {
+// tryManagers calls ask with the address of each manager until one call succeeds. It returns the last error if none does.
+func tryManagers(ctx context.Context, managers []swarm.Peer, ask func(addr string) error) error {
 	err := errors.New("no manager known")
 	for _, p := range managers {
 		if err = ask(p.Addr); err == nil || ctx.Err() != nil {
@@ -62,7 +62,7 @@ func (n *Node) Enter(ctx context.Context, managers []swarm.Peer) error {
 		return nil
 	}
 	rec := n.Record()
-	err := askEach(ctx, managers, func(addr string) error {
+	err := tryManagers(ctx, managers, func(addr string) error {
 		return admission.JoinRaft(ctx, n.Client, addr, rec.AdvertiseAddr.String())
 	})
 	if err != nil {
@@ -75,7 +75,7 @@ func (n *Node) Enter(ctx context.Context, managers []swarm.Peer) error {
 func Withdraw(ctx context.Context, k *certs.Keeper, managers []swarm.Peer) error {
 	client := rpc.NewClient(k)
 	defer client.Close()
-	return askEach(ctx, managers, func(addr string) error { return admission.Leave(ctx, client, addr, true) })
+	return tryManagers(ctx, managers, func(addr string) error { return admission.Leave(ctx, client, addr, true) })
 }
 
 // leaveTimeout is the timeout for requests to managers that may be gone.
@@ -91,5 +91,5 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 		rec := n.Record()
 		managers = append(managers, swarm.Peer{NodeID: rec.NodeID, Addr: rec.AdvertiseAddr.String()})
 	}
-	return askEach(ctx, managers, func(addr string) error { return admission.Leave(ctx, n.Client, addr, force) })
+	return tryManagers(ctx, managers, func(addr string) error { return admission.Leave(ctx, n.Client, addr, force) })
 }

@@ -21,8 +21,8 @@ const (
 	// moveSettle is how long an address must be missing, since DHCP clients remove the old one before they add the new one. It is
 	// much shorter than a node's lease.
 	moveSettle = 250 * time.Millisecond
-	// moveLook is how often addresses are checked without a notification.
-	moveLook = 10 * time.Second
+	// movePoll is how often addresses are checked without a notification.
+	movePoll = 10 * time.Second
 	// moveRetry is the pause before keepRaftAddress tries again.
 	moveRetry = time.Second
 )
@@ -43,7 +43,7 @@ func (n *Node) awaitMove(ctx context.Context) error {
 		if moved && suspected {
 			return fmt.Errorf("%w: from %s to %s", ErrMoved, n.Record().DataAddr, rec.DataAddr)
 		}
-		suspected, wait = moved, moveLook
+		suspected, wait = moved, movePoll
 		if moved {
 			wait = moveSettle
 		}
@@ -57,7 +57,7 @@ func (n *Node) CurrentAddresses() (Record, bool) {
 	if err != nil {
 		return rec, false
 	}
-	if settled := rec.settleOn(ifs); settled.AdvertiseDevice != rec.AdvertiseDevice || settled.DataDevice != rec.DataDevice {
+	if settled := rec.withDevices(ifs); settled.AdvertiseDevice != rec.AdvertiseDevice || settled.DataDevice != rec.DataDevice {
 		n.mu.Lock()
 		n.record.AdvertiseDevice, n.record.DataDevice = settled.AdvertiseDevice, settled.DataDevice
 		rec = n.record
@@ -78,7 +78,7 @@ func (n *Node) keepRaftAddress(ctx context.Context) error {
 			return nil
 		} else if at != "" { // without an address, the manager is still joining
 			n.log.Info("reporting new address to the managers", "address", rec.AdvertiseAddr, "before", at)
-			if err := n.tellAddress(ctx, rec); err != nil {
+			if err := n.reportAddress(ctx, rec); err != nil {
 				n.log.Warn("cannot report new address to the managers yet", "error", err, "retry", moveRetry)
 			}
 		}
@@ -87,14 +87,14 @@ func (n *Node) keepRaftAddress(ctx context.Context) error {
 	return nil
 }
 
-// tellAddress sends the address to any other manager, which forwards it to the leader. The leader updates its own address itself.
-func (n *Node) tellAddress(ctx context.Context, rec Record) error {
+// reportAddress sends the address to any other manager, which forwards it to the leader. The leader updates its own address itself.
+func (n *Node) reportAddress(ctx context.Context, rec Record) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
 	if n.Manager.IsLeader() {
 		return n.Manager.AddVoter(ctx, rec.NodeID, rec.AdvertiseAddr.String())
 	}
-	return askEach(ctx, n.others(), func(addr string) error {
+	return tryManagers(ctx, n.others(), func(addr string) error {
 		ctx, cancel := context.WithTimeout(ctx, StartTimeout/3)
 		defer cancel()
 		return admission.JoinRaft(ctx, n.Client, addr, rec.AdvertiseAddr.String())

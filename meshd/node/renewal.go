@@ -58,7 +58,7 @@ func (n *Node) certify(ctx context.Context, want *protocol.Trust) error {
 	if want == nil {
 		return nil // no session with a manager yet
 	}
-	return askEach(ctx, n.preferred(), func(addr string) error { return admission.ReportTrust(ctx, n.Client, addr, n.Keeper) })
+	return tryManagers(ctx, n.preferred(), func(addr string) error { return admission.ReportTrust(ctx, n.Client, addr, n.Keeper) })
 }
 
 // renewOnce asks the managers in turn. If none renews the certificate, a refusal as removed takes precedence over other errors.
@@ -67,7 +67,7 @@ func (n *Node) renewOnce(ctx context.Context) error {
 		return nil
 	}
 	var removed error
-	err := askEach(ctx, n.preferred(), func(addr string) error {
+	err := tryManagers(ctx, n.preferred(), func(addr string) error {
 		err := admission.RenewIf(ctx, n.Client, addr, n.Keeper, n.acceptRole(ctx))
 		if errors.Is(err, certs.ErrBlocked) {
 			removed = err

@@ -14,9 +14,9 @@ type attachment = overlay.Attachment
 func (t *tracer) path(who string, p overlay.Path, e protocol.Endpoint, known bool) {
 	switch p.Place {
 	case overlay.PlaceHere:
-		t.here(who, p)
+		t.localHop(who, p)
 	case overlay.PlaceNode:
-		t.there(who, p, e, known)
+		t.remoteHop(who, p, e, known)
 	case overlay.PlaceSelf:
 		t.ok("endpoint", "%s is this node itself", who)
 		t.trace.Reaches = true
@@ -29,7 +29,7 @@ func (t *tracer) path(who string, p overlay.Path, e protocol.Endpoint, known boo
 	}
 }
 
-func (t *tracer) here(who string, p overlay.Path) {
+func (t *tracer) localHop(who string, p overlay.Path) {
 	if p.Device == "" || !p.Guarded {
 		t.broken("endpoint", "meshctl net check shows the differences", "%s should be on this node, but its interface is missing", who)
 		return
@@ -38,7 +38,7 @@ func (t *tracer) here(who string, p overlay.Path) {
 	t.trace.Reaches = true
 }
 
-func (t *tracer) there(who string, p overlay.Path, e protocol.Endpoint, known bool) {
+func (t *tracer) remoteHop(who string, p overlay.Path, e protocol.Endpoint, known bool) {
 	node := t.view.node(e.NodeID)
 	name := p.Node.String()
 	if known {

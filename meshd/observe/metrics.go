@@ -37,7 +37,7 @@ type descs struct {
 	handshake, sealed                                 *prometheus.Desc
 	drops, repairs, peers                             *prometheus.Desc
 	entries, capacity                                 *prometheus.Desc
-	endpoints, revision, toldRevision, lagTime        *prometheus.Desc
+	endpoints, revision, receivedRevision, lagTime    *prometheus.Desc
 	answers, answerTime                               *prometheus.Desc
 	tasks, certificate                                *prometheus.Desc
 }
@@ -67,7 +67,7 @@ func newCollector(o *Observer, version string) *collector {
 		sealed:             d("wireguard_bytes_total", "Bytes of encrypted packets to and from the node since its newest key.", "node", "direction"),
 		endpoints:          d("network_endpoints", "Tasks on the network, on all nodes.", "network", "state"),
 		revision:           d("network_revision", "Revision of the network that this node's kernel holds.", "network"),
-		toldRevision:       d("network_revision_told", "Newest revision of the network that a manager sent to this node.", "network"),
+		receivedRevision:   d("network_revision_told", "Newest revision of the network that a manager sent to this node.", "network"),
 		lagTime:            d("network_lag_seconds", "How long the kernel has held an older revision than the newest; 0 if it holds the newest.", "network"),
 		answers:            d("dns_answers_total", "Answers of the resolver.", "source", "rcode"),
 		answerTime:         d("dns_answer_seconds", "Time from a query's arrival to its answer.", "source"),
@@ -285,7 +285,7 @@ func (c *collector) networks(s sink, v View) {
 			s.gauge(c.descs.endpoints, float64(count), n.Name, string(state))
 		}
 		s.gauge(c.descs.revision, float64(v.Held[n.ID]), n.Name)
-		s.gauge(c.descs.toldRevision, float64(n.Revision), n.Name)
+		s.gauge(c.descs.receivedRevision, float64(n.Revision), n.Name)
 		lag := 0.0
 		if since, behind := v.Behind[n.ID]; behind {
 			lag = c.o.now().Sub(since).Seconds()

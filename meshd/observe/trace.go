@@ -109,7 +109,7 @@ func (t *tracer) broken(hop, advice, format string, args ...any) {
 // leave checks the container's own interfaces, and reports whether it can send from one of them.
 func (t *tracer) leave() bool {
 	sound := false
-	for _, p := range t.from.places {
+	for _, p := range t.from.addrs {
 		path := t.paths(p.network.VNI, p.addr)
 		t.isolated = t.isolated || path.Isolated
 		switch {
@@ -168,7 +168,7 @@ func (t *tracer) onNetwork(n protocol.Network, addr netip.Addr) {
 
 // outside follows a packet that leaves the overlay, to a node's published port or to another machine.
 func (t *tracer) outside(addr netip.Addr) {
-	if t.isolated && !t.from.wayOut {
+	if t.isolated && !t.from.hasGateway {
 		t.broken("way out", "connect it to an ordinary network with docker service update --network-add or docker network connect",
 			"%s is on internal networks only: such packets are dropped (internal)", t.from.name)
 		return
@@ -237,13 +237,13 @@ func (t *tracer) balanced(hop, what string, n protocol.Network, s ipvs.Service) 
 		}
 		if !b.Draining {
 			t.endpoint(n, b.Addr)
-			t.answer(n, s, b)
+			t.returnPath(n, s, b)
 		}
 	}
 }
 
-// answer describes the path of answers to outside clients if the service uses direct return.
-func (t *tracer) answer(n protocol.Network, s ipvs.Service, b ipvs.Backend) {
+// returnPath describes the path of answers to outside clients if the service uses direct return.
+func (t *tracer) returnPath(n protocol.Network, s ipvs.Service, b ipvs.Backend) {
 	if !s.DirectReturn || b.Local {
 		return
 	}

@@ -14,21 +14,21 @@ import (
 
 // container is the start of a trace.
 type container struct {
-	name   string
-	places []place
-	// wayOut is true if a network of the engine has the container's default route.
-	wayOut bool
+	name  string
+	addrs []networkAddr
+	// hasGateway is true if a network of the engine has the container's default route.
+	hasGateway bool
 }
 
-// place is a container's address on a network.
-type place struct {
+// networkAddr is a container's address on a network.
+type networkAddr struct {
 	network protocol.Network
 	addr    netip.Addr
 }
 
 // on returns the address that the container uses on a network to send to another address, preferably of the same IP version.
 func (c container) on(id string, to netip.Addr) (from netip.Addr, member bool) {
-	for _, p := range c.places {
+	for _, p := range c.addrs {
 		if p.network.ID != id {
 			continue
 		}
@@ -46,40 +46,40 @@ func findContainer(v View, attached []attachment, ref string) (container, error)
 	for _, a := range v.Tasks {
 		name := plan.ContainerName(a)
 		slot, _, _ := strings.Cut(strings.TrimPrefix(name, a.ServiceName+"."), ".")
-		c := container{name: name, wayOut: a.WayOut}
+		c := container{name: name, hasGateway: a.WayOut}
 		for _, at := range a.Task.NetworksAttachments {
 			for _, n := range v.Networks {
 				for _, p := range at.Addresses {
 					if n.ID == at.Network.ID {
-						c.places = append(c.places, place{n, p.Addr()})
+						c.addrs = append(c.addrs, networkAddr{n, p.Addr()})
 					}
 				}
 			}
 		}
-		has := slices.ContainsFunc(c.places, func(p place) bool { return p.addr == addr })
+		has := slices.ContainsFunc(c.addrs, func(p networkAddr) bool { return p.addr == addr })
 		if has || ref == name || ref == a.Task.ID || ref == a.ServiceName+"."+slot {
-			return withPlaces(c)
+			return requireAddrs(c)
 		}
 	}
 	for _, a := range attached {
 		for _, p := range a.Addrs {
 			if n, ok := v.network(a.VNI); ok && p.Addr() == addr {
-				return container{name: "container at " + ref, places: []place{{n, addr}}}, nil
+				return container{name: "container at " + ref, addrs: []networkAddr{{n, addr}}}, nil
 			}
 		}
 	}
-	return container{}, v.notHere(ref, addr)
+	return container{}, v.notFoundError(ref, addr)
 }
 
-func withPlaces(c container) (container, error) {
-	if len(c.places) == 0 {
+func requireAddrs(c container) (container, error) {
+	if len(c.addrs) == 0 {
 		return c, rpc.Errorf(errdefs.ErrFailedPrecondition, "container %s is not on a network of the swarm; the engine routes its packets", c.name)
 	}
 	return c, nil
 }
 
-// notHere returns the error for a container that does not run on this node.
-func (v View) notHere(ref string, addr netip.Addr) error {
+// notFoundError returns the error for a container that does not run on this node.
+func (v View) notFoundError(ref string, addr netip.Addr) error {
 	for _, n := range v.Networks {
 		for _, e := range n.Endpoints {
 			if e.NodeID != v.Self && (e.Name == ref || e.TaskID == ref || slices.Contains(e.Addrs, addr)) {

@@ -64,7 +64,7 @@ func (t *tracer) resolveElsewhere(host string, upstreams []netip.AddrPort, isola
 
 // resolverClient returns the address that the container's queries come from.
 func (t *tracer) resolverClient() (netip.Addr, bool) {
-	for _, p := range t.from.places {
+	for _, p := range t.from.addrs {
 		if p.network.Ingress {
 			return p.addr, true
 		}

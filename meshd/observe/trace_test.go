@@ -154,7 +154,7 @@ func TestTraceFindsTheContainer(t *testing.T) {
 func TestTraceUsesTheSameIPVersion(t *testing.T) {
 	four, six := netip.MustParseAddr("10.0.1.13"), netip.MustParseAddr("fd00::13")
 	front := protocol.Network{ID: "front"}
-	both := container{places: []place{{front, four}, {front, six}}}
+	both := container{addrs: []networkAddr{{front, four}, {front, six}}}
 	for _, c := range []struct {
 		from     container
 		to, want string
@@ -162,7 +162,7 @@ func TestTraceUsesTheSameIPVersion(t *testing.T) {
 	}{
 		{both, "10.0.1.2", "10.0.1.13", true},
 		{both, "fd00::2", "fd00::13", true},
-		{container{places: both.places[:1]}, "fd00::2", "10.0.1.13", true},
+		{container{addrs: both.addrs[:1]}, "fd00::2", "10.0.1.13", true},
 		{container{}, "10.0.1.2", "invalid IP", false},
 	} {
 		if got, member := c.from.on("front", netip.MustParseAddr(c.to)); got.String() != c.want || member != c.member {

@@ -93,7 +93,7 @@ func managerHandler(s *store.Store) http.HandlerFunc {
 		}
 		// Nodes report their own address. A remote node must not use that to reach services that are local to this machine.
 		source, e := netip.ParseAddrPort(r.RemoteAddr)
-		if err == nil && ofThisMachine(addr) && (e != nil || !ofThisMachine(source.Addr())) {
+		if err == nil && isLocalAddr(addr) && (e != nil || !isLocalAddr(source.Addr())) {
 			err = rpc.Errorf(errdefs.ErrInvalidArgument, "other machines cannot reach the node's address %s", addr)
 		}
 		if err != nil {
@@ -111,8 +111,8 @@ func managerHandler(s *store.Store) http.HandlerFunc {
 // noAnswer replaces the failure reason if the target address is not the source address of the request.
 const noAnswer = "the port does not answer"
 
-// ofThisMachine reports whether an address is local to this machine. The kernel treats an unspecified address as loopback.
-func ofThisMachine(a netip.Addr) bool {
+// isLocalAddr reports whether an address is local to this machine. The kernel treats an unspecified address as loopback.
+func isLocalAddr(a netip.Addr) bool {
 	a = a.Unmap().WithZone("")
 	own, _ := net.InterfaceAddrs() // on error, loopback addresses are still recognized
 	return a.IsLoopback() || a.IsUnspecified() || slices.ContainsFunc(own, func(o net.Addr) bool {

@@ -130,12 +130,12 @@ func TestAddressesOfThisMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, a := range own {
-		if p := netip.MustParsePrefix(a.String()); !ofThisMachine(p.Addr()) {
+		if p := netip.MustParsePrefix(a.String()); !isLocalAddr(p.Addr()) {
 			t.Errorf("%s is an address of this machine", p)
 		}
 	}
 	for text, want := range map[string]bool{"127.0.0.2": true, "::ffff:127.0.0.1": true, "0.0.0.0": true, "::": true, "192.0.2.1": false, "2001:db8::1": false} {
-		if got := ofThisMachine(netip.MustParseAddr(text)); got != want {
+		if got := isLocalAddr(netip.MustParseAddr(text)); got != want {
 			t.Errorf("%s: %v", text, got)
 		}
 	}

@@ -89,15 +89,15 @@ func Listen(ctx context.Context, k *certs.Keeper, addr string, found func(nodeID
 		calls.Go(func() {
 			defer func() { <-slots }()
 			defer c.Close()
-			if id, at, err := answer(c, k); err == nil {
+			if id, at, err := authenticate(c, k); err == nil {
 				found(id, at)
 			}
 		})
 	}
 }
 
-// answer authenticates the caller as a manager, and returns its node ID and address.
-func answer(raw net.Conn, k *certs.Keeper) (id string, at netip.AddrPort, err error) {
+// authenticate checks that the caller is a manager, and returns its node ID and address.
+func authenticate(raw net.Conn, k *certs.Keeper) (id string, at netip.AddrPort, err error) {
 	if err := raw.SetDeadline(time.Now().Add(callTimeout)); err != nil {
 		return "", at, err
 	}

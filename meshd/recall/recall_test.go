@@ -57,7 +57,7 @@ func TestRecall(t *testing.T) {
 }
 
 // An unauthenticated client that holds connections open does not lock out a manager.
-func TestStrangersLeaveRoom(t *testing.T) {
+func TestUnauthenticatedCallersDoNotBlockManagers(t *testing.T) {
 	ca, err := certs.NewCA()
 	if err != nil {
 		t.Fatal(err)

@@ -19,52 +19,52 @@ import (
 const peerCheckTime = 2500 * time.Millisecond
 
 // checkPeers tests connectivity to all other nodes.
-func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Way, error) {
+func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Connection, error) {
 	ctx, cancel := context.WithTimeout(ctx, peerCheckTime)
 	defer cancel()
 	var (
-		ways    []doctor.Way
+		conns   []doctor.Connection
 		arrived map[netip.Addr]overlay.Arrival
 		group   errgroup.Group
 		m       = n.Record()
 	)
 	for _, p := range e.cfg.Dataplane.View().Nodes {
 		if p.ID != m.NodeID {
-			ways = append(ways, doctor.Way{Peer: p.ID, Addr: p.DataAddr})
+			conns = append(conns, doctor.Connection{Peer: p.ID, Addr: p.DataAddr})
 		}
 	}
 	group.Go(func() (err error) {
 		arrived, err = e.cfg.Overlay.Reach(ctx)
 		return err
 	})
-	for i := range ways {
+	for i := range conns {
 		group.Go(func() error {
-			e.try(ctx, n, &ways[i])
+			e.try(ctx, n, &conns[i])
 			return nil
 		})
 	}
 	err := group.Wait()
-	for i := range ways {
-		ways[i].Arrived = arrived[ways[i].Addr]
+	for i := range conns {
+		conns[i].Arrived = arrived[conns[i].Addr]
 	}
-	return ways, err
+	return conns, err
 }
 
 // try connects to the ports of one peer.
-func (e *Examiner) try(ctx context.Context, n *node.Node, w *doctor.Way) {
+func (e *Examiner) try(ctx context.Context, n *node.Node, w *doctor.Connection) {
 	gossip := netip.AddrPortFrom(w.Addr, e.cfg.Ports.Gossip)
 	var group errgroup.Group
 	group.Go(func() error {
-		w.GossipTCP = why(dial(ctx, gossip.String()))
+		w.GossipTCP = errorText(dial(ctx, gossip.String()))
 		return nil
 	})
 	group.Go(func() error {
-		w.GossipUDP = why(n.Liveness.Ping(ctx, w.Peer, gossip))
+		w.GossipUDP = errorText(n.Liveness.Ping(ctx, w.Peer, gossip))
 		return nil
 	})
 	for _, p := range n.Record().Managers {
 		if p.NodeID == w.Peer {
-			w.Control = why(dial(ctx, p.Addr))
+			w.Control = errorText(dial(ctx, p.Addr))
 		}
 	}
 	_ = group.Wait() // the errors are in w
@@ -78,7 +78,7 @@ func dial(ctx context.Context, addr string) error {
 	return conn.Close()
 }
 
-func why(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return ""
 	}

@@ -90,7 +90,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	r.Findings = append(r.Findings, doctor.DataPath(e.cfg.Datapath.Driver, e.cfg.Datapath.Why), doctor.Balancer(e.cfg.Balancer))
 	r.Time = time.Now()
 	if n != nil {
-		if err := n.Liveness.Trouble(); err != nil {
+		if err := n.Liveness.Err(); err != nil {
 			r.Findings = append(r.Findings, doctor.Finding{Check: "gossip", Level: doctor.Problem, Says: machine.ExplainPortInUse(err, membership.OtherGossipPort).Error(), Advice: "without gossip, only managers detect dead nodes, which takes longer"})
 		}
 		r.Findings = append(r.Findings, doctor.Encryption(e.silentPeers(r.Time))...)

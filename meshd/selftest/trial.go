@@ -34,9 +34,9 @@ import (
 const (
 	// trialTime is the timeout of a trial without the removal of its container. tryTime is the timeout of each test.
 	trialTime, tryTime = 10 * time.Second, portcheck.Timeout + time.Second
-	// leastTrialPort and trialPorts are the start and size of the range from which a trial picks its published port. The range is
+	// firstTrialPort and trialPorts are the start and size of the range from which a trial picks its published port. The range is
 	// below the ports that managers assign and below the kernel's ephemeral ports.
-	leastTrialPort, trialPorts = 20_000, 10_000
+	firstTrialPort, trialPorts = 20_000, 10_000
 )
 
 // TryContainer starts a short-lived container and returns what it can reach. Concurrent calls share one container.
@@ -182,7 +182,7 @@ func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Tri
 	}
 	var all errgroup.Group
 	all.Go(func() error {
-		t.Self = why(doctor.Call(ctx, t.Published, word))
+		t.Self = errorText(doctor.Call(ctx, t.Published, word))
 		return nil
 	})
 	if others {
@@ -228,7 +228,7 @@ func publishedAt(v observe.View, port uint16) (out []netip.Addr) {
 // trialPort returns a port that is free in the swarm and on this machine.
 func trialPort(v observe.View) (uint16, error) {
 	for range 100 {
-		port := uint16(leastTrialPort + mathrand.IntN(trialPorts))
+		port := uint16(firstTrialPort + mathrand.IntN(trialPorts))
 		if slices.ContainsFunc(v.Desired.IPVS.Services, func(s ipvs.Service) bool { return s.Key.Port == port }) {
 			continue
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/meshd/meshd/overlay"
 )
 
-// Way is the connection from one node to another.
-type Way struct {
+// Connection is the result of testing the connection from one node to another.
+type Connection struct {
 	// Peer is the other node's ID, and Addr its address for tunnels.
 	Peer string
 	Addr netip.Addr
@@ -30,9 +30,9 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 		}
 	}
 	var out []Finding
-	ways := 0
+	connections := 0
 	for _, r := range reports {
-		ways += r.Open
+		connections += r.Open
 		if r.Shut > 0 {
 			out = append(out, problem("ways", "fix the others first", "%s: %d more connections to other nodes fail", r.Name(), r.Shut))
 		}
@@ -41,12 +41,12 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 			if !known {
 				continue // its own report has the reason
 			}
-			ways++
-			out = append(out, wayFindings(r.Name(), from, w, tunnelPort, gossipPort)...)
+			connections++
+			out = append(out, connectionFindings(r.Name(), from, w, tunnelPort, gossipPort)...)
 		}
 	}
-	if len(out) == 0 && ways > 0 {
-		out = append(out, fine("ways", "all %d connections between nodes work: control, gossip, overlay", ways))
+	if len(out) == 0 && connections > 0 {
+		out = append(out, passed("ways", "all %d connections between nodes work: control, gossip, overlay", connections))
 	}
 	slices.SortStableFunc(out, func(a, b Finding) int { return cmp.Compare(a.Check, b.Check) })
 	return out
@@ -55,8 +55,8 @@ func Judge(reports []Report, tunnelPort, gossipPort uint16) []Finding {
 // samePorts is another possible reason why a node does not answer.
 const samePorts = ", and start meshd with the same --gossip-port and --beside-swarm on all nodes"
 
-// wayFindings evaluates which ports of peer the node reached, and which packets arrived from peer.
-func wayFindings(node, peer string, w Way, tunnelPort, gossipPort uint16) (out []Finding) {
+// connectionFindings evaluates which ports of peer the node reached, and which packets arrived from peer.
+func connectionFindings(node, peer string, w Connection, tunnelPort, gossipPort uint16) (out []Finding) {
 	add := func(check, advice, says string, args ...any) {
 		out = append(out, problem(check, advice, "%s -> %s: "+says, append([]any{node, peer}, args...)...))
 	}
@@ -84,7 +84,7 @@ func wayFindings(node, peer string, w Way, tunnelPort, gossipPort uint16) (out [
 // MergeReports updates reports with connections that a later examination found working.
 func MergeReports(reports, later []Report) {
 	for i := range min(len(reports), len(later)) {
-		now := make(map[string]Way, len(later[i].Ways))
+		now := make(map[string]Connection, len(later[i].Ways))
 		for _, w := range later[i].Ways {
 			now[w.Peer] = w
 		}
@@ -99,13 +99,13 @@ func MergeReports(reports, later []Report) {
 			case seen:
 				have.merge(w)
 			case trimmed: // the connection works, so the report left it out
-				have.merge(Way{Arrived: overlay.Arrival{Small: true, Full: true}})
+				have.merge(Connection{Arrived: overlay.Arrival{Small: true, Full: true}})
 			}
 		}
 	}
 }
 
-func (w *Way) merge(now Way) {
+func (w *Connection) merge(now Connection) {
 	w.Arrived.Small = w.Arrived.Small || now.Arrived.Small
 	w.Arrived.Full = w.Arrived.Full || now.Arrived.Full
 	w.Arrived.Size = cmp.Or(now.Arrived.Size, w.Arrived.Size)
@@ -116,21 +116,21 @@ func (w *Way) merge(now Way) {
 	}
 }
 
-func (w *Way) open() bool {
+func (w *Connection) open() bool {
 	return w.Control == "" && w.GossipTCP == "" && w.GossipUDP == "" && w.Arrived.Full
 }
 
-// maxShut is the number of failing connections that Trim keeps for each node.
-const maxShut = 100
+// maxFailing is the number of failing connections that Trim keeps for each node.
+const maxFailing = 100
 
-// Trim removes working connections, and failing ones above maxShut. A thousand nodes have a million connections to each other.
+// Trim removes working connections, and failing ones above maxFailing. A thousand nodes have a million connections to each other.
 func (r *Report) Trim() {
-	var kept []Way
+	var kept []Connection
 	for _, w := range r.Ways {
 		switch {
 		case w.open():
 			r.Open++
-		case len(kept) == maxShut:
+		case len(kept) == maxFailing:
 			r.Shut++
 		default:
 			kept = append(kept, w)
@@ -138,3 +138,8 @@ func (r *Report) Trim() {
 	}
 	r.Ways = kept
 }
+
+// Way is the former name of Connection.
+//
+// Deprecated: use Connection.
+type Way = Connection
