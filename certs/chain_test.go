@@ -40,7 +40,7 @@ func newTestKey(t *testing.T, curve elliptic.Curve) *ecdsa.PrivateKey {
 }
 
 // A stranger's certificates must not cost much more than those of a node. The keys of a stranger may be slow.
-func TestStrangersChainIsCheap(t *testing.T) {
+func TestUntrustedChainIsCheapToReject(t *testing.T) {
 	k := newKeeper(t, newCA(t), manager("m"), 0)
 	slow := newTestKey(t, elliptic.P521())
 	var chain []*x509.Certificate

@@ -51,7 +51,7 @@ func (l *lab) connected(ns string, to netip.AddrPort) int {
 	return n
 }
 
-func TestSocketsAreLedToBackends(t *testing.T) {
+func TestSocketsConnectDirectlyToBackends(t *testing.T) {
 	for mode, want := range map[string]bool{"socket": true, "auto": true, "packet": false} {
 		t.Run(mode, func(t *testing.T) {
 			l := newLab(t, "DATAPLANE_TEST_MODE="+mode)

@@ -84,7 +84,7 @@ func TestChecksCatch(t *testing.T) {
 	}
 }
 
-func TestLinksLeadSomewhere(t *testing.T) {
+func TestLinksResolve(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)#]*)(?:#([^)]+))?\)`)
 	texts := documents(t)
 	for name, text := range texts {

@@ -16,7 +16,7 @@ import (
 var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z]\b`)
 
 // The reference must explain each label that users can set, and no page may name another one.
-func TestLabelsAreTheCodes(t *testing.T) {
+func TestLabelsMatchTheCode(t *testing.T) {
 	declared := map[string]bool{} // whether the reference contains the label
 	scope := constantsOf(t, "orchestrator/label").Scope()
 	for _, name := range scope.Names() {

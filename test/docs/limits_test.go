@@ -22,7 +22,7 @@ var limitRow = regexp.MustCompile("(?m)^\\| (.+?) \\| ([\\d,]+) ?([^|]*?) \\| `(
 var units = map[string]int64{"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30, "s": int64(time.Second)}
 
 // The limits in the manual must match the code.
-func TestLimitsAreTheCodes(t *testing.T) {
+func TestLimitsMatchTheCode(t *testing.T) {
 	text, err := os.ReadFile(root + "/docs/limits.md")
 	if err != nil {
 		t.Fatal(err)
