@@ -262,6 +262,9 @@ func (c *Client) dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.C
 	if err != nil {
 		return nil, &dialError{err}
 	}
+	if cfg.NextProtos[0] == protoRaft {
+		conn = withPriority(conn)
+	}
 	ctx, cancel = context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	tc := tls.Client(conn, cfg)
