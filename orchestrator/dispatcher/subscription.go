@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 
@@ -20,7 +21,7 @@ type subscription struct {
 // ownTasks has the tasks of a node on the mesh network whose services clients do not call at every node, and
 // these services. Other nodes do not get them.
 type ownTasks struct {
-	// servicesVersion is that of the feed when all tasks of the node were last checked.
+	// servicesVersion is that of the feed at the last refresh.
 	servicesVersion int
 	services        map[string]protocol.Service
 	endpoints       map[string]protocol.Endpoint
@@ -28,8 +29,8 @@ type ownTasks struct {
 	endpointCount map[string]int
 }
 
-func newOwnTasks(servicesVersion int) *ownTasks {
-	return &ownTasks{servicesVersion: servicesVersion, services: map[string]protocol.Service{}, endpoints: map[string]protocol.Endpoint{}, endpointCount: map[string]int{}}
+func newOwnTasks() *ownTasks {
+	return &ownTasks{services: map[string]protocol.Service{}, endpoints: map[string]protocol.Endpoint{}, endpointCount: map[string]int{}}
 }
 
 // refresh rebuilds the endpoints of tasks and adds what changed to c, where f is the feed of the
@@ -157,23 +158,44 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 	return change, next, true
 }
 
-// refreshOwn adds the changes of the node's own tasks on the mesh network. It checks the given
-// tasks, or all tasks of the node if services were added to the feed or removed from it.
+// refreshOwn adds the changes of the node's own tasks on the mesh network to c, which has those of the feed. It checks the given
+// tasks and those of services that were added to the feed or removed from it. For a new subscription it checks all tasks of the node.
 func (s *subscription) refreshOwn(v *store.View, n *store.Network, nodeID string, tasks map[string]bool, c *protocol.NetworkChange) {
-	if s.own == nil || s.own.servicesVersion != s.feed.servicesVersion {
-		tasks = map[string]bool{}
-		for _, t := range v.TasksOnNode(nodeID) {
-			tasks[t.ID] = true
+	switch {
+	case s.own == nil:
+		s.own, tasks = newOwnTasks(), nil
+		for t := range v.EachTaskOnNode(nodeID) {
+			tasks = addTo(tasks, t.ID)
 		}
-		if s.own == nil {
-			s.own = newOwnTasks(s.feed.servicesVersion)
-		}
-		for id := range s.own.endpoints {
-			tasks[id] = true
-		}
-		s.own.servicesVersion = s.feed.servicesVersion
+	case s.own.servicesVersion != s.feed.servicesVersion:
+		tasks = addTo(maps.Clone(tasks), s.own.tasksOfChanged(v, nodeID, c)...)
 	}
+	s.own.servicesVersion = s.feed.servicesVersion
 	s.own.refresh(v, n, s.feed, nodeID, tasks, c)
+}
+
+// tasksOfChanged returns the node's tasks of the services that c adds to the feed or removes from it. Most nodes have none.
+func (o *ownTasks) tasksOfChanged(v *store.View, nodeID string, c *protocol.NetworkChange) (tasks []string) {
+	changed := addTo(nil, c.ServicesGone...)
+	for _, s := range c.Services {
+		if o.endpointCount[s.ID] > 0 {
+			changed[s.ID] = true
+		}
+	}
+	if len(changed) == 0 {
+		return nil
+	}
+	for t := range v.EachTaskOnNode(nodeID) {
+		if changed[t.ServiceID] {
+			tasks = append(tasks, t.ID)
+		}
+	}
+	for id, e := range o.endpoints { // the store may no longer have them
+		if changed[e.ServiceID] {
+			tasks = append(tasks, id)
+		}
+	}
+	return tasks
 }
 
 func empty(c protocol.NetworkChange) bool {
