@@ -206,9 +206,8 @@ func (n *node) setLocked(ctx context.Context, addr string, a task) {
 	case t.state == swarm.TaskStateRunning:
 		go func() {
 			var late protocol.DrainedReply
-			if n.client.Call(ctx, addr, protocol.PathDrained, protocol.DrainedRequest{TaskID: a.ID}, &late) == nil {
-				n.move(a.ID, swarm.TaskStateShutdown)
-			}
+			_ = n.client.Call(ctx, addr, protocol.PathDrained, protocol.DrainedRequest{TaskID: a.ID}, &late) // agents stop the task in any case
+			n.move(a.ID, swarm.TaskStateShutdown)
 		}()
 	default:
 		n.moveLocked(a.ID, t, swarm.TaskStateShutdown)
