@@ -167,13 +167,18 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	if d.resolver, err = dataplane.OpenResolver(cfg.namesFile(), dns.Config{Logger: cfg.Logger}); err != nil {
 		return path, err
 	}
-	d.overlay, path, err = dataplane.OpenOverlay(overlay.Config{
-		Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(), WireGuardPort: cfg.WireGuardPort, RunDir: cfg.RunDir, VXLANPort: cfg.ports().DataPath,
-		Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, Logger: cfg.Logger,
-	}, cfg.BypassFirewall)
+	kernel, err := dataplane.OpenKernel(dataplane.KernelConfig{
+		Overlay: overlay.Config{
+			Driver: overlay.Driver(cfg.Datapath), KeyFile: cfg.keyFile(), WireGuardPort: cfg.WireGuardPort, RunDir: cfg.RunDir, VXLANPort: cfg.ports().DataPath,
+			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, Logger: cfg.Logger,
+		},
+		Balancer:       dataplane.BalancerConfig{Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), RunDir: cfg.RunDir, Logger: cfg.Logger},
+		BypassFirewall: cfg.BypassFirewall,
+	})
 	if err != nil {
-		return path, fmt.Errorf("open the overlay data plane: %w", err)
+		return path, err
 	}
+	d.overlay, d.edge, path = kernel.Overlay, kernel.Balancer, kernel.Path
 	if err := d.resolver.AnswerInKernel(d.overlay, path); err != nil {
 		d.log.Warn("the kernel answers no DNS queries, the resolver answers all", "error", err)
 	}
@@ -182,12 +187,6 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	})
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)
-	}
-	d.edge, err = dataplane.OpenBalancer(dataplane.BalancerConfig{
-		Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), RunDir: cfg.RunDir, Logger: cfg.Logger,
-	}, d.overlay, path)
-	if err != nil {
-		return path, fmt.Errorf("open the load balancer: %w", err)
 	}
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
 	// Containers mount this file. They may be created before the resolver's address is known.

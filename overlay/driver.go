@@ -9,6 +9,9 @@ import (
 	"github.com/meshd/meshd/overlay/nft"
 )
 
+// WhyEBPF is the reason for which DriverAuto chooses DriverEBPF.
+const WhyEBPF = "the kernel supports all of eBPF that is needed"
+
 // Choose returns the driver for a mode on this kernel, and why it was chosen. It tests
 // what the kernel supports, whatever its version. others report what else the node's eBPF programs need
 // that the kernel lacks.
@@ -29,7 +32,7 @@ func Choose(mode Driver, others ...func() error) (d Driver, why string, err erro
 			}
 		}
 		if lacks == nil {
-			return DriverEBPF, "the kernel supports all of eBPF that is needed", nil
+			return DriverEBPF, WhyEBPF, nil
 		}
 		if err := CanForward(); err != nil {
 			return "", "", fmt.Errorf("this kernel supports neither data path: %w", errors.Join(lacks, err))
@@ -37,6 +40,12 @@ func Choose(mode Driver, others ...func() error) (d Driver, why string, err erro
 		return DriverBridge, fmt.Sprintf("the kernel refuses eBPF: %v", lacks), nil
 	}
 	return "", "", fmt.Errorf("--datapath=%s: want %s, %s or %s", mode, DriverAuto, DriverEBPF, DriverBridge)
+}
+
+// BridgeInUse reports whether DriverBridge may carry this node's packets, as an earlier process left it.
+func BridgeInUse() bool {
+	_, _, exists, err := nft.EdgeOf()
+	return exists || err != nil
 }
 
 // CanForward reports what this kernel lacks for DriverBridge. It creates every kind of object that

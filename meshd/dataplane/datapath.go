@@ -1,8 +1,11 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
@@ -25,24 +28,68 @@ type Datapath struct {
 // String returns a description for users.
 func (d Datapath) String() string { return fmt.Sprintf("%s: %s", d.Driver, d.Why) }
 
-// OpenOverlay chooses the data path that fits the kernel, and takes over the state that an earlier process left. An empty cfg.Driver means
-// auto. With bypassFirewall, published ports ignore the host's packet filter. Without eBPF, Direct is false.
-func OpenOverlay(cfg overlay.Config, bypassFirewall bool) (*overlay.Overlay, Datapath, error) {
-	path := Datapath{Direct: cfg.Direct}
-	var err error
-	if path.Driver, path.Why, err = overlay.Choose(cfg.Driver, ebpf.Supported); err != nil {
-		return nil, path, err
+// Kernel has the parts of the data plane that depend on what the kernel supports.
+type Kernel struct {
+	Overlay  *overlay.Overlay
+	Balancer *Balancer
+	Path     Datapath
+}
+
+// KernelConfig configures OpenKernel.
+type KernelConfig struct {
+	// Overlay.Driver is auto if it is empty.
+	Overlay  overlay.Config
+	Balancer BalancerConfig
+	// BypassFirewall lets published ports ignore the host's packet filter.
+	BypassFirewall bool
+}
+
+// OpenKernel opens the overlay and the load balancer that fit the kernel, and takes over the state that an earlier process left.
+//
+// To verify the eBPF programs takes half of a start, and a trial would do it once more. So they are simply loaded, and the trial
+// follows only if that fails. A node that works without eBPF starts with the trial, since a failed attempt would interrupt its traffic.
+func OpenKernel(cfg KernelConfig) (k Kernel, err error) {
+	if auto := cmp.Or(cfg.Overlay.Driver, overlay.DriverAuto) == overlay.DriverAuto; auto && !overlay.BridgeInUse() {
+		k, _ = cfg.open(overlay.DriverEBPF, overlay.WhyEBPF) // the second attempt tells why this one failed
 	}
-	cfg.Logger.Info("data path", "driver", path.Driver, "why", path.Why)
-	if path.Driver == overlay.DriverBridge {
-		path.Direct = false
-		cfg.Logger.Warn("data path without eBPF: backends are not ejected after failures, flows are not counted, published ports do not answer on 127.0.0.1, and nodes on the same link use the tunnel; see docs/data-path.md")
-	} else if path.Admit = !bypassFirewall && overlay.CanAdmit(); !path.Admit && !bypassFirewall {
-		cfg.Logger.Warn("published ports ignore the host's packet filter: the kernel lacks nftables' dup (NFT_DUP_IPV4, NFT_DUP_IPV6)")
+	if k.Overlay == nil {
+		driver, why, err := overlay.Choose(cfg.Overlay.Driver, ebpf.Supported)
+		if err != nil {
+			return k, fmt.Errorf("open the overlay data plane: %w", err)
+		}
+		if k, err = cfg.open(driver, why); err != nil {
+			return k, err
+		}
 	}
-	cfg.Driver, cfg.Admit, cfg.Direct = path.Driver, path.Admit, path.Direct
-	o, err := overlay.New(cfg)
-	return o, path, err
+	k.Path.log(cfg.Overlay.Logger, cfg.BypassFirewall)
+	return k, nil
+}
+
+func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) {
+	path := Datapath{Driver: driver, Why: why}
+	if driver != overlay.DriverBridge {
+		path.Direct, path.Admit = cfg.Overlay.Direct, !cfg.BypassFirewall && overlay.CanAdmit()
+	}
+	cfg.Overlay.Driver, cfg.Overlay.Admit, cfg.Overlay.Direct = driver, path.Admit, path.Direct
+	o, err := overlay.New(cfg.Overlay)
+	if err != nil {
+		return Kernel{}, fmt.Errorf("open the overlay data plane: %w", err)
+	}
+	b, err := OpenBalancer(cfg.Balancer, o, path)
+	if err != nil {
+		return Kernel{}, errors.Join(fmt.Errorf("open the load balancer: %w", err), o.Close())
+	}
+	return Kernel{o, b, path}, nil
+}
+
+// log logs the data path and what it lacks.
+func (d Datapath) log(log *slog.Logger, bypassFirewall bool) {
+	log.Info("data path", "driver", d.Driver, "why", d.Why)
+	if d.Driver == overlay.DriverBridge {
+		log.Warn("data path without eBPF: backends are not ejected after failures, flows are not counted, published ports do not answer on 127.0.0.1, and nodes on the same link use the tunnel; see docs/data-path.md")
+	} else if !d.Admit && !bypassFirewall {
+		log.Warn("published ports ignore the host's packet filter: the kernel lacks nftables' dup (NFT_DUP_IPV4, NFT_DUP_IPV6)")
+	}
 }
 
 // edgeBalancer is the part of a balancer that works outside containers.

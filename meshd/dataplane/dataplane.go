@@ -1,7 +1,7 @@
 // Package dataplane applies the cluster's state to this node's networks, load balancer and resolver.
 //
 // Dataplane compiles each new view with meshd/plan, applies it, retries after errors, and acknowledges what the kernel holds. Liveness
-// removes unreachable nodes from service. OpenOverlay, OpenBalancer and OpenResolver open the parts that fit this machine's kernel.
+// removes unreachable nodes from service. OpenKernel and OpenResolver open the parts that fit this machine's kernel.
 package dataplane
 
 import (

@@ -73,12 +73,10 @@ func serve(dir string) error {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	driver := overlay.Driver(os.Getenv("DATAPLANE_TEST_DRIVER"))
 	if driver == overlay.DriverAuto {
-		var why string
 		var err error
-		if driver, why, err = overlay.Choose(driver, ebpf.Supported); err != nil {
+		if driver, err = chooseDriver(dir, log); err != nil {
 			return err
 		}
-		log.Info("data path", "driver", driver, "why", why)
 	}
 	// By default, published ports obey the packet filter.
 	admit := os.Getenv("DATAPLANE_TEST_BYPASS") == "" && driver != overlay.DriverBridge
@@ -107,6 +105,18 @@ func serve(dir string) error {
 	cancel()
 	<-ran
 	return errors.Join(err, b.Close(), o.Close())
+}
+
+// chooseDriver starts as meshd does, and returns the driver that it chose. What failed attempts left in the kernel stays.
+func chooseDriver(dir string, log *slog.Logger) (overlay.Driver, error) {
+	k, err := daemons.OpenKernel(daemons.KernelConfig{
+		Overlay:  overlay.Config{RunDir: dir, KeyFile: filepath.Join(dir, "wireguard.json"), Logger: log},
+		Balancer: daemons.BalancerConfig{RunDir: dir, Logger: log},
+	})
+	if err != nil {
+		return "", err
+	}
+	return k.Path.Driver, errors.Join(k.Balancer.Close(), k.Overlay.Close())
 }
 
 // openResolver answers the queries of containers, and has the kernel answer them if it can.
