@@ -157,7 +157,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if d.api, err = d.newAPI(cfg); err != nil {
 		return nil, err
 	}
-	d.answer(calls, engine)
+	d.registerHandlers(calls, engine)
 	return d, nil
 }
 
@@ -225,8 +225,8 @@ func (d *Daemon) newAPI(cfg Config) (*api.Server, error) {
 	}), nil
 }
 
-// answer registers the handlers for requests of managers.
-func (d *Daemon) answer(calls *http.ServeMux, engine *runner.Runner) {
+// registerHandlers registers the handlers for requests of managers.
+func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity"} {
 		calls.Handle("GET "+api.NetPath+path, d.api)

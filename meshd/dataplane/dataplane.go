@@ -60,7 +60,7 @@ type Dataplane struct {
 	cfg Config
 	log *slog.Logger
 	// machineConfig returns the machine's current addresses and resolvers.
-	machineConfig func() (interfaces []plan.Interface, upstreams []netip.AddrPort, asking dns.UpstreamOptions)
+	machineConfig func() (interfaces []plan.Interface, upstreams []netip.AddrPort, upstreamOptions dns.UpstreamOptions)
 	// machine is the last result of machineConfig. Only Run uses it.
 	machine        *machineState
 	machineChanged atomic.Bool
@@ -298,7 +298,7 @@ func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.
 	return plan.Input{
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, KeyEpoch: view.KeyEpoch,
 		Nodes: view.Nodes, Dead: d.Masked(), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
-		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.asking,
+		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 	}
 }
 

@@ -14,14 +14,14 @@ const checkPeriod = time.Minute
 
 // machineState is what machineConfig returns.
 type machineState struct {
-	interfaces []plan.Interface
-	upstreams  []netip.AddrPort
-	asking     dns.UpstreamOptions
+	interfaces      []plan.Interface
+	upstreams       []netip.AddrPort
+	upstreamOptions dns.UpstreamOptions
 }
 
 func (d *Dataplane) readMachine() *machineState {
 	var m machineState
-	m.interfaces, m.upstreams, m.asking = d.machineConfig()
+	m.interfaces, m.upstreams, m.upstreamOptions = d.machineConfig()
 	return &m
 }
 

@@ -33,8 +33,8 @@ type Member struct {
 	ID string
 	// Addr is the node's gossip address.
 	Addr netip.AddrPort
-	// MarkedDown is set if the managers already consider the node down.
-	MarkedDown bool
+	// GivenUp is set if the managers already consider the node down.
+	GivenUp bool
 	// Leaving is set if the managers know that the node is shutting down, so that it is expected to stop responding.
 	Leaving bool
 }

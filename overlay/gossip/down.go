@@ -40,7 +40,7 @@ func downNodes(self string, members []Member, suspects map[string]suspect, left,
 		if dead || left[m.ID] {
 			out[m.ID] = true
 		}
-		if m.MarkedDown || m.Leaving || left[m.ID] {
+		if m.GivenUp || m.Leaving || left[m.ID] {
 			continue
 		}
 		others++
@@ -88,7 +88,7 @@ func (w *missingWarning) due(missing int, now time.Time) bool {
 func missing(self string, members []Member, alive map[string]bool) []Member {
 	var out []Member
 	for _, m := range members {
-		if m.ID != self && !m.MarkedDown && !alive[m.ID] && m.Addr.IsValid() {
+		if m.ID != self && !m.GivenUp && !alive[m.ID] && m.Addr.IsValid() {
 			out = append(out, m)
 		}
 	}

@@ -19,9 +19,9 @@ func members(names string) []Member {
 	var out []Member
 	for i, name := range strings.Fields(names) {
 		out = append(out, Member{
-			ID:         strings.ToLower(name),
-			Addr:       netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), DefaultPort),
-			MarkedDown: name != strings.ToLower(name),
+			ID:      strings.ToLower(name),
+			Addr:    netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), DefaultPort),
+			GivenUp: name != strings.ToLower(name),
 		})
 	}
 	return out
