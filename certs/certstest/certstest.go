@@ -1,4 +1,6 @@
 // Package certstest gives tests nodes with real certificates.
+//
+// This package is internal to meshd. Other modules should not import it.
 package certstest
 
 import (

@@ -1,4 +1,6 @@
 // Package durable writes files that survive a loss of power: the file system may forget a new name until its directory is synced.
+//
+// This package is internal to meshd. Other modules should not import it.
 package durable
 
 import (

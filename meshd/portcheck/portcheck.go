@@ -1,5 +1,7 @@
 // Package portcheck tests whether a node's published port is reachable, by having another node connect to it.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // A worker sends a request to a manager, which connects only to the worker's own address. A manager may use any node.
 package portcheck
 

@@ -1,5 +1,7 @@
 // Package recall lets the manager of a restored swarm reconnect nodes that know only the addresses of the former managers.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // A node that has no manager listens on the control port, and the manager connects to it. Each side verifies the other's
 // certificate. The manager sends its address, and the node then connects to it as it would to any manager.
 //

@@ -1,5 +1,7 @@
 // Package web defines the messages between meshd and its node's HTTP proxy. Both programs import it, so it depends only on the
 // standard library.
+//
+// This package is internal to meshd. Other modules should not import it.
 package web
 
 import (

@@ -1,6 +1,8 @@
 // Package cron parses the labels of scheduled jobs and calculates when they are due.
 // It has no clock of its own, callers pass the time.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // | label                     | value                                                  |
 // |---------------------------|--------------------------------------------------------|
 // | mesh.schedule             | five fields as in crontab(5), or @daily, @every 1h ... |

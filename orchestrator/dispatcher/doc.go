@@ -2,6 +2,8 @@
 // of the nodes that connected to it, from its own replica of the store. Only leases and drains need
 // the leader.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // # Sessions
 //
 // One watcher of the store serves all sessions (loop.go). Each commit is reduced to a changeSet:

@@ -4,6 +4,8 @@
 // from the same commits and timestamps. After a restart, a journal is rebuilt from the raft
 // log, as far back as the log goes.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // | goroutine   | owns                            | ends     |
 // |-------------|---------------------------------|----------|
 // | Journal.Run | the watcher, and the last state | with ctx |

@@ -1,5 +1,7 @@
 // Package label declares the labels by which users ask for more than Docker's API has fields for. The packages that read a label check its
 // value; test/docs checks that the manual explains each of them.
+//
+// This package is internal to meshd. Other modules should not import it.
 package label
 
 // Labels of services.

@@ -2,6 +2,8 @@
 // (node.go). A manager calls the nodes through their tunnels and merges the lines
 // (collect.go).
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // Without Follow, the lines of all tasks are sorted by time. With Follow, they are passed
 // on as they arrive, and tasks that start later are included. If a node is unreachable,
 // there is one error message for each of its tasks, and the logs of the other tasks are

@@ -1,6 +1,8 @@
 // Package runner runs tasks as containers of the node's Docker Engine. It is the only
 // package that imports the client of the engine.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // Each task becomes one container. spec.go maps a task to the options of its container and
 // is free of side effects. networks.go creates the engine's networks on demand, with the
 // driver "meshd". The managers assign the addresses, so the engine's own IPAM only checks

@@ -1,4 +1,6 @@
 // Package tasklife defines the order of the states of a task. A task only moves forward.
+//
+// This package is internal to meshd. Other modules should not import it.
 package tasklife
 
 import (

@@ -3,6 +3,8 @@
 // and redirects containers' DNS queries to the node's resolver. Other tables have one purpose each: see
 // PutAdmit, PutTunnel, PutOpen and PutOutput.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // In the tables of other programs it changes only rules of its own, see PutAccept and PutOpening.
 //
 // On nodes without eBPF, EdgeTable isolates networks, see edge.go.

@@ -1,3 +1,5 @@
 // Package overlaytest helps to test encryption. It inspects the packets between nodes, and separates the
 // WireGuard processes of several nodes on one machine.
+//
+// This package is internal to meshd. Other modules should not import it.
 package overlaytest

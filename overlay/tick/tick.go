@@ -1,5 +1,7 @@
 // Package tick aligns the daemon's periodic work to reduce wakeups. An idle node spends more CPU time on waking up than on the work
 // itself. All components therefore run at multiples of their interval, so that one wakeup serves them all.
+//
+// This package is internal to meshd. Other modules should not import it.
 package tick
 
 import (

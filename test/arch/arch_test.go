@@ -77,7 +77,8 @@ func libraryRules() []libraryRule {
 type file struct {
 	path, folder string
 	test         bool
-	comment      bool // whether it has a package comment
+	main         bool
+	comment      string // of the package, if this file has it
 	imports      []string
 }
 
@@ -166,11 +167,25 @@ func TestPackageNames(t *testing.T) {
 func TestPackageComments(t *testing.T) {
 	documented := map[string]bool{}
 	for _, f := range goFiles(t) {
-		documented[f.folder] = documented[f.folder] || f.comment
+		documented[f.folder] = documented[f.folder] || f.comment != ""
 	}
 	for folder, has := range documented {
 		if !has {
 			t.Errorf("%s: no package comment", folder)
+		}
+	}
+}
+
+// Other modules may import five packages. Below them the layout follows the architecture, which a folder internal would hide.
+func TestOtherPackagesAreInternal(t *testing.T) {
+	const notice = "This package is internal to meshd."
+	for _, f := range goFiles(t) {
+		if f.comment == "" || f.main || f.test || within(f.folder, "test") || !strings.HasPrefix(f.comment, "Package ") {
+			continue
+		}
+		importable := slices.Contains([]string{"meshd", "overlay", "dns", "ipvs", "certs"}, f.folder)
+		if strings.Contains(f.comment, notice) == importable {
+			t.Errorf("%s: only the comments of packages that are not importable say %q, and all of them do", f.path, notice)
 		}
 	}
 }
@@ -205,7 +220,7 @@ func goFiles(t *testing.T) []file {
 		if err != nil {
 			return err
 		}
-		f := file{test: strings.HasSuffix(path, "_test.go"), comment: parsed.Doc != nil}
+		f := file{test: strings.HasSuffix(path, "_test.go"), main: parsed.Name.Name == "main", comment: parsed.Doc.Text()}
 		f.path, _ = filepath.Rel(root, path)
 		f.folder = filepath.ToSlash(filepath.Dir(f.path))
 		for _, spec := range parsed.Imports {

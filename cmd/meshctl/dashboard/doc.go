@@ -1,6 +1,8 @@
 // Package dashboard is the web server of `meshctl dashboard`. It authenticates browsers and proxies their requests to a manager's
 // API:
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 //	/            the page, from /mesh/dashboard/ of the API (forward.go)
 //	/session     login and logout (login.go, sessions.go, users.go, attempts.go)
 //	/api/...     the API, with the rights of the user's role (viewer.go)

@@ -1,4 +1,6 @@
 // Package cluster handles requests for services, tasks, nodes, secrets, configs, and the swarm itself.
+//
+// This package is internal to meshd. Other modules should not import it.
 package cluster
 
 import (

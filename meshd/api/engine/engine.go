@@ -1,5 +1,7 @@
 // Package engine connects to the node's own Docker Engine. It has a client for the API's handlers, and a proxy that translates
 // requests for engines that are older than the version of the API that meshd serves.
+//
+// This package is internal to meshd. Other modules should not import it.
 package engine
 
 import (

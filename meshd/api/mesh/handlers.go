@@ -1,5 +1,7 @@
 // Package mesh handles requests that Docker's API does not have. They are about the data plane, the health of nodes, and the
 // reasons why a task does not run.
+//
+// This package is internal to meshd. Other modules should not import it.
 package mesh
 
 import (

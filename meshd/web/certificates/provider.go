@@ -1,5 +1,7 @@
 // Package certificates selects the certificate for each TLS connection: either one that a service supplies, or one ordered
 // through ACME. Nodes share ordered certificates and challenge responses through a common storage.
+//
+// This package is internal to meshd. Other modules should not import it.
 package certificates
 
 import (

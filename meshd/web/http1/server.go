@@ -1,5 +1,7 @@
 // Package http1 is a fast path for ordinary HTTP/1.1 requests, in front of net/http's server.
 //
+// This package is internal to meshd. Other modules should not import it.
+//
 // While net/http's server handles a request, a second goroutine reads from the connection to detect a client disconnect. For a
 // small response, that costs more CPU time than the rest of the server. This package handles a request in the goroutine that read
 // it, with one system call to read and one to write, and watches for a disconnect only if the response is slow. An idle
