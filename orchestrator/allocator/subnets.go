@@ -155,7 +155,7 @@ func (al *allocations) subnets(n *store.Network, avoid []netip.Prefix) (*swarm.I
 		if !enabled || slices.ContainsFunc(out.Configs, func(c swarm.IPAMConfig) bool { return c.Subnet.Addr().Is6() == is6 }) {
 			continue
 		}
-		s, err := al.pools.Allocate(is6, avoid) // overlay/ipam/pools.go chooses
+		s, err := al.pools.Allocate(is6, avoid) // overlay/ipam/subnet_pools.go chooses
 		if err != nil {
 			return nil, err
 		}

@@ -29,10 +29,10 @@
 // # Leases
 //
 // Every request of a node is a heartbeat (ledger.go). Followers relay heartbeats and
-// acknowledgements to the leader (relay.go), which updates the node objects (leases.go). A follower
+// acknowledgements to the leader (relay.go), which updates the node objects (dead_nodes.go). A follower
 // that cannot reach the leader ends its sessions only if other managers can (cutoff.go). The number
 // of sessions that send at once is limited (slots.go), and large clusters have a longer heartbeat
-// period (heartbeat.go). Before the leader marks a node as down it probes the host (probe.go), so
+// period (heartbeat_period.go). Before the leader marks a node as down it probes the host (probe.go), so
 // that a restart of the daemon does not move tasks.
 //
 // # Trust

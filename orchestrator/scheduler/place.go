@@ -2,8 +2,6 @@ package scheduler
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,112 +9,10 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
-
-// Any change of a node may help the tasks that wait for one, and a node can cause changes all the time. With thousands
-// of nodes and waiting services a retry takes seconds. So the next one begins only after retryPause times as long, and
-// new tasks do not wait for it. Retries shorter than shortRetry need no pause.
-const retryPause, shortRetry = 2, 50 * time.Millisecond
-
-// Round implements control.Loop.
-func (l *Loop) Round(ctx context.Context) (time.Time, error) {
-	began, waiting := time.Now(), 0
-	if l.retryUnschedulable && !began.Before(l.retryAt) {
-		waiting = len(l.unschedulable)
-		for _, t := range slices.SortedFunc(maps.Values(l.unschedulable), byVersion) {
-			l.enqueue(t)
-		}
-		clear(l.unschedulable)
-		l.retryUnschedulable = false
-	}
-	total := max(len(l.queue), 1)
-	for len(l.queue) > 0 {
-		if err := l.batch(ctx); err != nil {
-			return time.Time{}, err
-		}
-	}
-	if took := time.Since(began) * time.Duration(waiting) / time.Duration(total); took > shortRetry {
-		l.retryAt = time.Now().Add(retryPause * took)
-	}
-	again, err := l.rebalance(ctx, time.Now().UTC())
-	if l.retryUnschedulable {
-		again = control.Earlier(again, l.retryAt)
-	}
-	return again, err
-}
-
-// byVersion sorts tasks by version and slot.
-func byVersion(a, b *store.Task) int {
-	return cmp.Or(cmp.Compare(a.ServiceID, b.ServiceID), cmp.Compare(a.SpecVersion, b.SpecVersion),
-		cmp.Compare(a.Slot, b.Slot), cmp.Compare(a.ID, b.ID))
-}
-
-// result is the outcome of scheduling one task.
-type result struct {
-	task *store.Task
-	// reason is the reason why no node qualifies, or "" if the task was assigned.
-	reason   string
-	node     string
-	generics []swarm.GenericResource
-	ports    []swarm.PortConfig
-}
-
-// batch schedules the first of the pending tasks.
-func (l *Loop) batch(ctx context.Context) error {
-	var tasks []*store.Task
-	taken := 0
-	for taken < len(l.queue) && len(tasks) < l.batchSize {
-		if t := l.pending[l.queue[taken]]; t != nil {
-			tasks = append(tasks, t)
-		}
-		taken++
-	}
-	slices.SortFunc(tasks, byVersion)
-	now := time.Now().UTC()
-	results := l.place(tasks, now)
-	err := l.propose(ctx, results, now)
-	tooLarge := errors.Is(err, store.ErrTooLarge) // many host-mode ports take much of a batch
-	if err != nil && !(tooLarge && len(tasks) == 1) {
-		for _, r := range results {
-			l.untrack(r.task.ID)
-		}
-		if tooLarge {
-			l.batchSize = len(tasks) / 2
-			return nil
-		}
-		return err
-	}
-	if tooLarge {
-		l.cfg.Log.Warn("task cannot be placed", "task", tasks[0].ID, "error", err)
-	}
-	l.batchSize = min(2*l.batchSize, control.MaxBatch)
-	if l.queue = l.queue[taken:]; len(l.queue) == 0 {
-		l.queue = nil // release the memory
-	}
-	l.confirm(results)
-	return nil
-}
-
-// confirm reverts assignments that are not in the store. The task or its node has changed
-// meanwhile, and the event of that change triggers a retry.
-func (l *Loop) confirm(results []result) {
-	l.cfg.Store.View(func(v *store.View) {
-		for _, r := range results {
-			id := r.task.ID
-			now := v.Task(id)
-			delete(l.pending, id)
-			if r.reason == "" && now != nil && tasklife.Placed(now) && now.NodeID == r.node {
-				continue
-			}
-			l.untrack(id)
-			l.unschedulable[id] = r.task
-		}
-	})
-}
 
 // group holds the state that tasks of one version share within a batch.
 type group struct {
@@ -239,36 +135,4 @@ func (l *Loop) assign(t *store.Task, n *node, g *group) result {
 	r.ports, _ = n.assignPorts(g.requirements)
 	l.add(t.ID, n, usage{reservation: l.reservationOf(versionOf(t)), active: tasklife.Wanted(t), exclusive: exclusiveOf(r.generics, portsOf(r.ports))})
 	return r
-}
-
-// propose stores the results, except for those that are outdated.
-func (l *Loop) propose(ctx context.Context, results []result, at time.Time) error {
-	return store.Transact(ctx, l.cfg.Store, l.cfg.Proposer, func(tx *store.Tx) error {
-		for _, r := range results {
-			now := tx.Task(r.task.ID)
-			if now == nil || !isPending(now) {
-				continue
-			}
-			if next := r.apply(now, at); next != nil && (r.reason != "" || placement.Open(tx.Node(r.node))) {
-				tx.Update(next)
-			}
-		}
-		return nil
-	})
-}
-
-// apply returns the task with the result, or nil if nothing changes.
-func (r result) apply(now *store.Task, at time.Time) *store.Task {
-	if r.reason == now.Status.Err && r.reason != "" || now.NodeID != "" && r.reason == "" && now.NodeID != r.node {
-		return nil
-	}
-	next := *now
-	if r.reason != "" {
-		next.Status.Err = r.reason
-		return &next
-	}
-	next.NodeID, next.GenericResources = r.node, r.generics
-	next.Status = swarm.TaskStatus{Timestamp: at, State: swarm.TaskStateAssigned, Message: "scheduler assigned task to node"}
-	next.Status.PortStatus.Ports = r.ports
-	return &next
 }

@@ -7,12 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/orchestrator/allocator"
-	"github.com/meshd/meshd/orchestrator/cron"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/reaper"
 )
 
 // Limits of Docker.
@@ -53,28 +48,8 @@ func ValidateUpdate(s *swarm.ServiceSpec) error {
 	if err := validateServiceSizes(s); err != nil {
 		return err
 	}
-	if err := plan.CheckBalance(s.Labels); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := allocator.CheckLabels(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := validateSchedule(s); err != nil {
+	if err := validateLabels(s); err != nil {
 		return err
-	}
-	if _, err := placement.Rebalances(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if _, err := reaper.KeepsFor(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := validateAddresses(s); err != nil {
-		return err
-	}
-	for _, l := range []string{label.Privileged, label.Devices} {
-		if _, found := s.Labels[l]; found {
-			return fault.Invalid("label %s is for containers: use --container-label", l)
-		}
 	}
 	if err := validateTask(s); err != nil {
 		return err
@@ -88,28 +63,6 @@ func ValidateUpdate(s *swarm.ServiceSpec) error {
 		}
 	}
 	return validateEndpoint(s.EndpointSpec)
-}
-
-func validateSchedule(s *swarm.ServiceSpec) error {
-	times, err := cron.Of(s.Labels)
-	if err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if times != nil && !IsJob(s.Mode) {
-		return fault.Invalid("label %s is for jobs: use mode replicated-job or global-job", label.Schedule)
-	}
-	return nil
-}
-
-func validateAddresses(s *swarm.ServiceSpec) error {
-	var ports []swarm.PortConfig
-	if s.EndpointSpec != nil {
-		ports = s.EndpointSpec.Ports
-	}
-	if err := plan.CheckPublish(s.Labels, ports); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	return nil
 }
 
 func validateTask(s *swarm.ServiceSpec) error {
