@@ -130,7 +130,7 @@ type held struct {
 }
 
 func newHolder(url string, n int) *holder {
-	h := &holder{url: url + "?text"}
+	h := &holder{url: url + "?" + hostnameOnly}
 	for range n {
 		h.held = append(h.held, &held{})
 	}

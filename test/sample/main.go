@@ -23,7 +23,9 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -53,6 +55,9 @@ func run(ctx context.Context, args []string) error {
 			rest = []string{"serve"}
 		}
 		command, rest = rest[0], rest[1:]
+	}
+	if !strings.HasPrefix(command, "bench-") {
+		runtime.GOMAXPROCS(1) // a second thread would take a quarter more processor time for each call
 	}
 	switch command {
 	case "serve":

@@ -165,7 +165,7 @@ func callOver(client *http.Client, url string) func(context.Context) (string, er
 	return func(ctx context.Context) (string, error) {
 		connected := false
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
-		body, err := getOnce(ctx, client, url+"?text")
+		body, err := getOnce(ctx, client, url+"?"+hostnameOnly)
 		if err != nil && connected {
 			return "", fmt.Errorf("after connecting: %w", err)
 		}

@@ -23,6 +23,10 @@ import (
 // drainTime is how long requests in progress may take after SIGTERM.
 const drainTime = 8 * time.Second
 
+// hostnameOnly is the query of probes. A whole Answer has the interfaces' addresses. To list them takes a lock of the whole kernel, which
+// other labs may hold for seconds, and the call would count as lost.
+const hostnameOnly = "hostname"
+
 // Answer is the response to GET /, as JSON or, with ?text, as lines of text.
 type Answer struct {
 	Hostname  string   `json:"hostname"`
@@ -82,6 +86,11 @@ func newHandler(chats *chats) http.Handler {
 	var sick atomic.Bool
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == hostnameOnly {
+			name, _ := os.Hostname() // empty after an error
+			fmt.Fprintln(w, "hostname", name)
+			return
+		}
 		a := answer(r)
 		if r.URL.Query().Has("text") {
 			fmt.Fprintf(w, "hostname %s\nversion %s\nclient %s\nport %d\nlocal %s\naddresses %s\n",
