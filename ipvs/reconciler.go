@@ -21,8 +21,9 @@ type Reconciler struct {
 	mu        sync.Mutex // guards all below; held during calls of the balancer
 	want      State
 	isSet     bool
-	inSync    bool // the last Set succeeded: a difference now is a change by others
-	failed    bool // the last Set failed, and Run has not noticed yet
+	inSync    bool         // the last Set succeeded: a difference now is a change by others
+	drift     []Difference // changes by other programs, until an attempt to repair them succeeds
+	failed    bool         // the last Set failed, and Run has not noticed yet
 	ejector   ejector
 	ejections map[EjectionCount]uint64
 
@@ -188,13 +189,13 @@ func (r *Reconciler) resync() error {
 	if !r.isSet {
 		return nil
 	}
-	var before []Difference
-	if r.inSync {
-		before, _ = r.differencesLocked(r.want) // Set returns the error if reading fails
+	if r.inSync && len(r.drift) == 0 {
+		r.drift, _ = r.differencesLocked(r.want) // Set returns the error if reading fails
 	}
 	err := r.balancer.Set(r.ejector.apply(r.want))
-	if r.inSync = err == nil; r.inSync && len(before) > 0 {
-		r.noteRepairsLocked(before)
+	if r.inSync = err == nil; r.inSync && len(r.drift) > 0 {
+		r.noteRepairsLocked(r.drift)
+		r.drift = nil
 	}
 	return err
 }

@@ -74,6 +74,22 @@ func webState(backends ...string) ipvs.State {
 	return ipvs.State{MeshVNI: 4096, Services: []ipvs.Service{s}}
 }
 
+func TestRepairCountsAfterFailedAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, r := reconcile(t)
+		if err := errors.Join(r.Set(webState("10.1.0.2")), f.Set(webState("10.1.0.66"))); err != nil {
+			t.Fatal(err)
+		}
+		f.Fail(errors.New("busy"))
+		time.Sleep(time.Minute)
+		f.Fail(nil)
+		time.Sleep(2 * time.Minute)
+		if n := r.Repairs(); n["service"] != 1 || len(n) != 1 {
+			t.Errorf("repairs: %v", n)
+		}
+	})
+}
+
 func TestReconcilerCountsRepairs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, r := reconcile(t)

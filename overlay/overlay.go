@@ -19,8 +19,9 @@ type Overlay struct {
 	mu sync.Mutex
 	// state is the newest desired state, or nil before the first Set.
 	state *State
-	// current are the objects in the kernel as far as we know, or nil if they must be read.
+	// current are the objects in the kernel as far as we know, or nil before the first reading. stale says that the last one failed.
 	current    objects
+	stale      bool
 	marks      nodeMarks
 	ports      portMonitor
 	direct     directRouting
@@ -154,13 +155,13 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	if err != nil {
 		return err
 	}
-	var drift map[object]bool
-	if before := o.current; reread || o.current == nil || host.tunnel == 0 {
-		if o.current, err = o.kernel.read(&host); err != nil {
-			o.current = nil
+	if reread || o.stale || o.current == nil || host.tunnel == 0 {
+		found, err := o.kernel.read(&host)
+		if o.stale = err != nil; o.stale {
 			return err
 		}
-		drift = drifted(before, o.current)
+		o.repairs.expect(drifted(o.current, found))
+		o.current = found
 	}
 	if o.cfg.Driver == DriverBridge {
 		o.marks = o.marks.assign(o.current, s.Peers)
@@ -168,7 +169,7 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	}
 	devices, removals := splitRemovals(o.allowed(diff(o.cfg.Driver.devices(s, host), o.current, 0, lastDeviceRank)))
 	err = o.apply(devices)
-	defer func() { o.repairs.note(o.cfg.Logger, drift, devices, o.current) }()
+	o.repairs.note(o.cfg.Logger, devices, o.current)
 	if len(devices) > 0 { // the other objects refer to the new devices' indexes
 		var herr error
 		if host, herr = o.host(s, false); herr != nil {
@@ -184,7 +185,8 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.removeDevices(o.kernel, s, host))
 	}
-	o.repairs.note(o.cfg.Logger, drift, rest, o.current)
+	o.repairs.note(o.cfg.Logger, rest, o.current)
+	o.repairs.retain(devices, rest)
 	return err
 }
 

@@ -37,6 +37,8 @@ type fakeKernel struct {
 	gateways []netip.Addr
 	// enter is the error of enterPort, if it must fail.
 	enter error
+	// unreadable is the error of read, if it must fail.
+	unreadable error
 }
 
 func newFake() *fakeKernel { return &fakeKernel{held: objects{}} }
@@ -65,7 +67,7 @@ func (k *fakeKernel) read(*hostInfo) (objects, error) {
 	defer k.mu.Unlock()
 	out := objects{}
 	maps.Copy(out, k.held)
-	return out, nil
+	return out, k.unreadable
 }
 
 func (k *fakeKernel) do(o op) error {
@@ -299,6 +301,32 @@ func TestEmptyStateIsNoRepair(t *testing.T) {
 		}
 	}
 	if got := o.Repairs(); len(got) != 0 {
+		t.Errorf("repairs: %v", got)
+	}
+}
+
+// While another program flushes the rules, reading and writing them fails.
+func TestRepairCountsAfterFailedAttempts(t *testing.T) {
+	k := newFake()
+	o := overlayOn(k)
+	if err := o.Set(onePeer("192.0.2.1")); err != nil {
+		t.Fatal(err)
+	}
+	delete(k.held, sysctlObject{"net/ipv4/ip_forward"})
+	busy := errors.New("busy")
+	if k.unreadable = busy; !errors.Is(o.reconcile(true), busy) {
+		t.Fatal("no error without a reading")
+	}
+	if k.unreadable, k.refuse = nil, func(op) error { return busy }; !errors.Is(o.reconcile(false), busy) {
+		t.Fatal("the kernel is not read again after a failed reading")
+	}
+	k.refuse = nil
+	for range 2 {
+		if err := o.reconcile(true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := o.Repairs(); !maps.Equal(got, map[string]uint64{"sysctl": 1}) {
 		t.Errorf("repairs: %v", got)
 	}
 }
