@@ -58,10 +58,10 @@ begin_lint
 # The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the
 # dashboard.
 step "end to end, in labs" tests standard-verbose "./test/e2e/... ./test/dashboard" -count=1 -timeout 25m -vet=off -parallel 2
-step "linters and generated files" end_lint
-# One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
-step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 1 -timeout 25m -vet=off
+# Not beside the others: a task that waits for a processor for seconds loses calls, whatever the cluster does.
+step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 2 -timeout 25m -vet=off
 step "commands of the documentation" test/docs/lab.sh # alone, since one of them builds bin/ anew
+step "linters and generated files" end_lint
 # Many tests wait for timers, so that more packages than processors can run at the same time. The linters have checked all of them.
 step "packages" tests pkgname "${packages[*]}" -timeout 10m -vet=off -p $(($(nproc) * 2))
 step "other kernels, in virtual machines" test/vm/run.sh
