@@ -58,7 +58,7 @@ func runAgents(ctx context.Context, args []string) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	g, life := errgroup.WithContext(ctx)
-	var total counters
+	total := counters{probe: probe{nodes: *count}}
 	addrs := strings.Split(*managers, ",")
 	kills := make([]context.CancelFunc, *count)
 	turns := make(chan struct{}, joinsAtOnce)

@@ -167,7 +167,7 @@ func (n *node) take(ctx context.Context, addr string, m message) {
 	for _, a := range m.Tasks.Set {
 		set[a.Task.ID] = true
 		n.total.probe.assign(a)
-		n.setLocked(ctx, addr, a.Task)
+		n.setLocked(ctx, addr, a.Task, n.start+n.total.probe.delay(a))
 	}
 	if m.Tasks.Full {
 		for id := range n.tasks {
@@ -185,8 +185,8 @@ func (n *node) take(ctx context.Context, addr string, m message) {
 	}
 }
 
-// setLocked carries out an assignment.
-func (n *node) setLocked(ctx context.Context, addr string, a task) {
+// setLocked carries out an assignment. start is how long its container takes to start.
+func (n *node) setLocked(ctx context.Context, addr string, a task, start time.Duration) {
 	t := n.tasks[a.ID]
 	if t == nil {
 		t = &container{state: swarm.TaskStateAssigned}
@@ -202,7 +202,7 @@ func (n *node) setLocked(ctx context.Context, addr string, a task) {
 		n.moveLocked(a.ID, t, swarm.TaskStateReady)
 	case t.desired == swarm.TaskStateRunning:
 		n.moveLocked(a.ID, t, swarm.TaskStatePreparing)
-		time.AfterFunc(n.start, func() { n.move(a.ID, swarm.TaskStateRunning) })
+		time.AfterFunc(start, func() { n.move(a.ID, swarm.TaskStateRunning) })
 	case t.state == swarm.TaskStateRunning:
 		go func() {
 			var late protocol.DrainedReply

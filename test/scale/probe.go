@@ -22,10 +22,16 @@ const (
 	probes = 5
 	// probePrefix is the beginning of the names of services whose task is a probe.
 	probePrefix = "probe-"
+	// singlePrefix follows it if the task's start must be the only change that spreads.
+	singlePrefix = "single-"
+	// spreadPerNode is more than the time in which the changes before that spread, for each node.
+	spreadPerNode = 600 * time.Microsecond
 )
 
 // probe measures how long it takes until nodes hear that a task serves. Its service publishes a port, so all nodes do.
 type probe struct {
+	nodes int
+
 	mu            sync.Mutex
 	service, task string
 	since         time.Time
@@ -68,6 +74,15 @@ func (p *probe) assign(a assignment) {
 	}
 }
 
+// delay returns how much longer a task takes to start. All nodes also hear of a probe's service, of its starting task and of the end
+// of the last probe, and a single change is measured after these.
+func (p *probe) delay(a assignment) time.Duration {
+	if !strings.HasPrefix(a.ServiceName, probePrefix+singlePrefix) {
+		return 0
+	}
+	return time.Duration(p.nodes) * spreadPerNode
+}
+
 // report records when the probe's node reports that it runs.
 func (p *probe) report(task string, state swarm.TaskState) {
 	p.mu.Lock()
@@ -102,7 +117,7 @@ func (p *probe) hear(node string, endpoints json.RawMessage) {
 func (s *scenario) reach(ctx context.Context) (string, error) {
 	var most, last []time.Duration
 	for i := range probes {
-		got, err := s.probe(ctx, s.api, fmt.Sprint(i), s.nodes)
+		got, err := s.probe(ctx, s.api, fmt.Sprint(singlePrefix, i), s.nodes)
 		if err != nil {
 			return "", err
 		}
