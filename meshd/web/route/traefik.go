@@ -147,9 +147,14 @@ func (r router) bypasses(guard router) bool {
 		return false // r redirects HTTP, and Traefik does not apply guard to HTTPS either
 	}
 	sameHost := slices.ContainsFunc(guard.hosts, func(h string) bool {
-		return slices.ContainsFunc(r.hosts, func(own string) bool { return strings.EqualFold(own, h) })
+		return slices.ContainsFunc(r.hosts, func(own string) bool { return hostsOverlap(own, h) })
 	})
 	return len(guard.hosts) == 0 || sameHost && strings.HasPrefix(guard.path, strings.TrimSuffix(r.path, "/"))
+}
+
+// hostsOverlap reports whether a request can match both of two host names or wildcards.
+func hostsOverlap(a, b string) bool {
+	return strings.EqualFold(a, b) || strings.EqualFold(Wildcard(a), b) || strings.EqualFold(a, Wildcard(b))
 }
 
 // service returns the settings of a Traefik service. If only one is defined, it is used regardless of name.

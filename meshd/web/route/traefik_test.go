@@ -44,6 +44,12 @@ traefik.http.services.shop.loadbalancer.server.port=8080`, "1.host=shop.example 
 		"a password for a path": {"traefik.http.routers.a.rule=Host(`A.example`)\ntraefik.http.routers.b.rule=Host(`b.example`)\n" +
 			"traefik.http.routers.admin.rule=Host(`a.example`) && PathPrefix(`/admin`)\ntraefik.http.routers.admin.middlewares=auth@file",
 			"1.host=b.example 1.path= 1.tls=off", "requests of router admin without"},
+		"a password for one host of a wildcard": {"traefik.http.routers.a.rule=Host(`*.a.example`)\ntraefik.http.routers.b.rule=Host(`*.b.example`)\n" +
+			"traefik.http.routers.admin.rule=Host(`admin.a.example`)\ntraefik.http.routers.admin.middlewares=auth@file",
+			"1.host=*.b.example 1.path= 1.tls=off", "requests of router admin without"},
+		"a password for a path of a wildcard": {"traefik.http.routers.a.rule=Host(`shop.a.example`)\n" +
+			"traefik.http.routers.admin.rule=Host(`*.a.example`) && PathPrefix(`/admin`)\ntraefik.http.routers.admin.middlewares=auth@file",
+			"", "requests of router admin without"},
 		"a public path beside a password": {"traefik.http.routers.a.rule=Host(`a.example`)\ntraefik.http.routers.a.middlewares=auth@file\n" +
 			"traefik.http.routers.b.rule=Host(`a.example`) && PathPrefix(`/public`)", "1.host=a.example 1.path=/public 1.tls=off", "no middleware auth"},
 		"a password for a method": {"traefik.http.routers.a.rule=Host(`a.example`)\n" +
