@@ -38,8 +38,8 @@ func ask(t *testing.T, socket, method, path string) string {
 	return fmt.Sprint(res.StatusCode, " ", string(body))
 }
 
-// TestDockerSocketOutlivesTheDaemon: clients reach the daemon while it runs, and wait while it starts. Without it the engine's
-// commands work, and those of the swarm are refused with the reason instead of reaching the engine.
+// TestDockerSocketOutlivesTheDaemon checks that clients reach the daemon while it runs, and wait while it starts. While it is
+// down, engine commands work, and swarm commands are rejected with the reason instead of reaching the engine.
 func TestDockerSocketOutlivesTheDaemon(t *testing.T) {
 	dir := t.TempDir()
 	engine := enginetest.New(t)

@@ -66,7 +66,7 @@ type simNode struct {
 	agent   *agent.Agent
 	client  *rpc.Client
 	up      bool
-	skew    time.Duration // of its clock
+	skew    time.Duration // offset of the node's clock
 	stop    func()
 }
 

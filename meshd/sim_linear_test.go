@@ -234,7 +234,7 @@ func (c *client) do(in registerCall, base uint64) (registerAnswer, uint64) {
 	case status == 0:
 		return out, 0
 	case out.status >= http.StatusInternalServerError:
-		// If there is only the message that there is no leader, nothing has changed.
+		// A request that failed only because there is no leader has changed nothing.
 		if in.method == http.MethodGet || strings.Contains(message, "does not have a leader") && !strings.Contains(message, "not known") {
 			return out, 0
 		}

@@ -105,7 +105,7 @@ func (s *simulation) dialRaft(from *simNode, to *simNode) net.Conn {
 	return c
 }
 
-// cut fails the test if the other end does not close a connection within two seconds.
+// cut fails the test if the peer does not close the connection within two seconds.
 func (s *simulation) cut(what string, c net.Conn) {
 	s.Helper()
 	defer c.Close()

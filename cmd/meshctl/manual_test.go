@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// There is a page for each command, and text is no macro of roff.
+// Each command has a manual page, and its text is escaped so that roff does not read it as a macro.
 func TestManual(t *testing.T) {
 	root, _ := newRoot(newTestCLI(t))
 	dir := t.TempDir()

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestRemoteScript runs the script with a shell as ssh does, and with programs in place of the machine's own.
+// TestRemoteScript runs the script in a shell, as ssh does, with stubs for the machine's programs.
 func TestRemoteScript(t *testing.T) {
 	join := []string{"--join", "[fd00::1]:2377", `a'b "$(c)"`}
 	const setup = "meshctl setup --yes --token - --join [fd00::1]:2377 a'b \"$(c)\" <SWMTKN-1-x>\n" // other users can see arguments, not the input

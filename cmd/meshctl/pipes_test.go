@@ -24,7 +24,7 @@ func pipeWith(t *testing.T, text string) string {
 		_ = os.WriteFile(path, []byte(text), 0o600) // a reader with a limit closes it early
 	}()
 	t.Cleanup(func() {
-		if f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil { // in case nobody has read it
+		if f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0); err == nil { // unblocks the writer if the pipe was never read
 			defer f.Close()
 		}
 		<-done

@@ -127,7 +127,7 @@ func TestConfigsAreEscapedAtTheTerminal(t *testing.T) {
 	}
 }
 
-// Each node can replace the certificate of the swarm's own authority.
+// The root certificate of the swarm's internal CA is untrusted text, because any node can replace it.
 func TestRootIsEscapedAtTheTerminal(t *testing.T) {
 	d := &maliciousDaemon{}
 	t.Setenv(client.EnvOverrideHost, "unix://"+string(daemon(t, d.ServeHTTP)))

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// TestUsage: help and version succeed, and what is wrong is said in one line.
+// TestUsage checks that help and version succeed, and that usage errors are reported in one line.
 func TestUsage(t *testing.T) {
 	for _, c := range []struct {
 		args, want string
@@ -49,7 +49,7 @@ func TestSocketIsNamedForAll(t *testing.T) {
 	}
 }
 
-// TestDefaultFile: the flags that the packages' configuration file shows are right.
+// TestDefaultFile checks that the example flags in the packaged configuration file are valid.
 func TestDefaultFile(t *testing.T) {
 	text, err := os.ReadFile("../packaging/meshd.default")
 	if err != nil {
@@ -63,7 +63,7 @@ func TestDefaultFile(t *testing.T) {
 		}
 		seen++
 		flags, _, _ := strings.Cut(example, "  ")
-		if _, err := parse(strings.Fields(flags), io.Discard); err != nil && !errors.Is(err, fs.ErrNotExist) { // a certificate
+		if _, err := parse(strings.Fields(flags), io.Discard); err != nil && !errors.Is(err, fs.ErrNotExist) { // example certificate files do not exist
 			t.Errorf("%s: %v", flags, err)
 		}
 	}

@@ -27,7 +27,7 @@ func TestInfo(t *testing.T) {
 	}
 }
 
-// TestVersionsOfPackages lists versions in the order in which they come to be.
+// TestVersionsOfPackages checks the conversion of module versions to package versions. The cases are in chronological order.
 func TestVersionsOfPackages(t *testing.T) {
 	for _, c := range []struct{ module, want string }{
 		{"v0.0.0-20261223234807-d778da177bc7", "0.0.0~20261223234807.d778da177bc7"},

@@ -73,7 +73,7 @@ func TestWebPagesAreRejected(t *testing.T) {
 		{host: "127.0.0.1:2375", header: []string{"Origin", "http://198.51.100.7"}, rejected: true},
 		{host: "127.0.0.1:2375", header: []string{"Origin", "null"}, rejected: true},
 		{host: "127.0.0.1:2375", header: []string{"Sec-Fetch-Site", "cross-site"}, rejected: true},
-		{host: "localhost:2375", header: []string{"Origin", "http://localhost:8080", "Sec-Fetch-Site", "same-site"}, rejected: true}, // perhaps of a container
+		{host: "localhost:2375", header: []string{"Origin", "http://localhost:8080", "Sec-Fetch-Site", "same-site"}, rejected: true}, // the page may come from a container
 	} {
 		// Requests for the swarm, for the engine and for meshd itself, some of which change something.
 		for call, status := range map[string]int{
@@ -109,7 +109,7 @@ func TestWebPagesWithCertificateAreRejected(t *testing.T) {
 	}{
 		{"POST", "cross-site", "no-cors", true}, {"POST", "cross-site", "navigate", true}, {"GET", "cross-site", "no-cors", true},
 		{"GET", "cross-site", "navigate", false},                                        // the user has followed a link
-		{"POST", "same-site", "no-cors", true}, {"GET", "same-site", "websocket", true}, // perhaps of a container that publishes another port
+		{"POST", "same-site", "no-cors", true}, {"GET", "same-site", "websocket", true}, // the page may come from a container that publishes another port
 		{"GET", "same-site", "navigate", false},
 		{"POST", "same-origin", "cors", false}, {"POST", "", "", false},
 	} {

@@ -257,7 +257,7 @@ func TestResolvConfNamesTheGateway(t *testing.T) {
 	}
 }
 
-// Containers have mounted the file. If they have filled the disk, there would be no room for it after it was made empty.
+// Containers bind-mount the file. If it were truncated while the disk is full, there would be no space to rewrite it.
 func TestResolvConfIsNeverEmpty(t *testing.T) {
 	d := New(Config{ResolvConf: filepath.Join(t.TempDir(), "resolv.conf"), Logger: slog.New(slog.DiscardHandler)})
 	resolvers := []netip.AddrPort{netip.MustParseAddrPort("10.255.0.1:53")}
@@ -293,7 +293,7 @@ func TestResolvConfIsNeverEmpty(t *testing.T) {
 	}
 }
 
-// To read the machine's addresses takes long while many containers run, and each of them is a new view.
+// Reading the machine's addresses is slow when many containers run, and each container causes a new view.
 func TestMachineIsReadAfterChangesOnly(t *testing.T) {
 	d := New(Config{Logger: slog.New(slog.DiscardHandler)})
 	reads := 0

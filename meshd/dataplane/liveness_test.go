@@ -36,7 +36,7 @@ func backends(t *testing.T, told <-chan ipvs.State, n int) {
 	}
 }
 
-// serving counts the backends that are not away.
+// serving counts the backends that are not marked Away.
 func serving(s ipvs.Service) (n int) {
 	for _, b := range s.Backends {
 		if !b.Away {
@@ -85,7 +85,7 @@ func background(t *testing.T, f func(context.Context) error) (stop func()) {
 	}
 }
 
-// TestDeadNodeIsMaskedWithoutManager tests the whole way from a view with keys and addresses through gossip to the
+// TestDeadNodeIsMaskedWithoutManager tests the whole path from a view with keys and addresses through gossip to the
 // balancer.
 func TestDeadNodeIsMaskedWithoutManager(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)

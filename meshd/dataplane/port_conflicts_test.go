@@ -18,7 +18,7 @@ func TestPortsOfTheEngineMoveHere(t *testing.T) {
 	}
 }
 
-// A process that is not the engine's keeps its port, also beside a Docker swarm.
+// A port held by a process other than the engine counts as in use, also when the engine is in a Docker swarm.
 func TestPortsInUse(t *testing.T) {
 	h := hostPorts{sockets: func() ([]observe.Socket, error) {
 		return []observe.Socket{{Protocol: ipvs.TCP, Addr: netip.MustParseAddrPort("0.0.0.0:80")}, {Protocol: ipvs.TCP, Addr: netip.MustParseAddrPort("127.0.0.1:81")}}, nil
@@ -32,7 +32,7 @@ func TestPortsInUse(t *testing.T) {
 	}
 }
 
-// Each task that starts asks, and most publish no port of the node.
+// The check runs at every task start, and most tasks publish no host port.
 func TestNoPortsNeedNoSockets(t *testing.T) {
 	h := hostPorts{sockets: func() ([]observe.Socket, error) {
 		t.Error("listed all sockets")

@@ -64,7 +64,7 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// A connection counts as working if one of several examinations found it so.
+// A connection counts as working if it worked in at least one of several examinations.
 func TestLaterExaminationsImproveReports(t *testing.T) {
 	first, later := two(), two()
 	first[0].Ways[0].Arrived, first[0].Ways[0].GossipUDP = overlay.Arrival{}, "late"
@@ -170,8 +170,8 @@ func TestEngines(t *testing.T) {
 	}
 }
 
-// TestEngineInSwarm: beside a Docker swarm, neither the swarm nor the missing live-restore is a problem. After the engine has left it,
-// live-restore is needed as everywhere.
+// TestEngineInSwarm checks that neither the Docker swarm nor the missing live-restore is a problem while meshd runs beside that
+// swarm. Once the engine has left it, live-restore is required again.
 func TestEngineInSwarm(t *testing.T) {
 	for state, want := range map[string]Level{"active": OK, "inactive": Problem} {
 		c := Config{Engine: fakeEngine(t, `{"ServerVersion":"28.0.0","Swarm":{"LocalNodeState":"`+state+`"}}`), BesideSwarm: true}

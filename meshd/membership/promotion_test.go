@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// A worker whose port the other managers cannot reach never becomes one. Its user demotes it again.
+// A promotion never completes if the other managers cannot reach the worker's port. The user then demotes the node.
 func TestDemotionDuringPromotion(t *testing.T) {
 	first, worker := newManagers(t, 1)[0], newTestMachine(t, 2)
 	control := first.Node().Manager

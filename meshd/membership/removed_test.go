@@ -94,7 +94,7 @@ func (m *testMachine) keepsRaft() bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// newManagers creates a swarm with so many managers.
+// newManagers creates a swarm with count managers.
 func newManagers(t *testing.T, count int) (all []*testMachine) {
 	t.Helper()
 	for i := range count {
@@ -257,7 +257,7 @@ func TestRemovedManagerOfTwoErasesRaft(t *testing.T) {
 	eventually(t, "the raft log is erased", func() bool { return !all[1].keepsRaft() })
 }
 
-// A manager that makes a new cluster refuses the others, whose logs may have newer data.
+// A manager recovered with --force-new-cluster rejects the other managers, whose logs may have newer data.
 func TestRecoveredManagerMakesNobodyEraseRaft(t *testing.T) {
 	for _, count := range []int{2, 3} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) { testRecoveredManagerMakesNobodyEraseRaft(t, count) })
@@ -286,7 +286,8 @@ func testRecoveredManagerMakesNobodyEraseRaft(t *testing.T, count int) {
 	}
 }
 
-// A manager that makes a new cluster takes those for workers that were promoted while it was cut off.
+// A manager recovered with --force-new-cluster still lists nodes as workers if they were promoted while it was cut off.
+// They must keep their newer raft logs.
 func TestRecoveredManagerDemotesNobody(t *testing.T) {
 	all := newManagers(t, 3)
 	cutOff, other := all[0], all[1]

@@ -8,12 +8,12 @@ import (
 	"github.com/meshd/meshd/meshd/node"
 )
 
-// A daemon that ends while it installs a restored membership continues after its next start.
+// If the daemon stops while it installs a restored membership, the installation resumes at the next start.
 func TestInstallRestored(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		old  string // ID of the node before, or empty
-		// moved are the parts that the former daemon has moved already.
+		old  string // previous ID of the node, or empty
+		// moved lists the parts that were moved before the interruption.
 		moved     []string
 		wantAgent bool
 	}{

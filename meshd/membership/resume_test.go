@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/node"
 )
 
-// A demoted manager may leave immediately. It may leave by force even if its change of role cannot end.
+// A demoted manager may leave immediately. It may leave by force even if its role change cannot complete.
 func TestRequestsDuringOwnChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := New(t.Context(), Config{})

@@ -62,7 +62,7 @@ func TestDataPathAddress(t *testing.T) {
 	}
 }
 
-// TestControlPort: Docker's clients always send port 2377, also if the node's default is another one.
+// Docker's clients always send port 2377, even if the node has a different default port.
 func TestControlPort(t *testing.T) {
 	for _, c := range []struct{ listen, advertise, wantListen, wantAdvertise string }{
 		{"0.0.0.0:2377", "127.0.0.1", "0.0.0.0:2378", "127.0.0.1:2378"},

@@ -107,7 +107,7 @@ func (n *lockedNode) opens(unlock certs.UnlockKey) bool {
 	return err == nil
 }
 
-// found stores a cluster with these managers.
+// found creates a cluster with these managers in the store.
 func (n *lockedNode) found(ids ...string) {
 	n.t.Helper()
 	cluster := &store.Cluster{}

@@ -47,7 +47,7 @@ func TestCheckReportsLastingDifferences(t *testing.T) {
 	}
 }
 
-// The tunnel must fit IPv6 only if there is a network with IPv6.
+// The tunnel's MTU must be large enough for IPv6 only if a network uses IPv6.
 func TestCheckReportsANarrowTunnel(t *testing.T) {
 	for limit, want := range map[int]int{0: 0, 1230: 1, 1280: 0} {
 		f := twoNodes()

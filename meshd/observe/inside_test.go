@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// With the host "cluster", other machines than those of the cluster must get no answer.
+// If the listen host is "cluster", machines outside the cluster must get no response.
 func TestMetricsForTheClusterOnly(t *testing.T) {
 	o := twoNodes().observer(t)
 	o.Inside = func(from netip.Addr) bool { return from == at("127.0.0.2") }

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// One client must not keep others from the metrics by holding connections.
+// A client that holds connections open must not block other clients' scrapes.
 func TestConnectionsOfOneSourceAreLimited(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -78,7 +78,7 @@ func (c *slowClient) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// A client that starts as many scrapes as possible and reads no response must not keep others from the metrics.
+// A client that starts as many scrapes as possible and reads no response must not block other clients' scrapes.
 func TestScrapesOfOneSourceAreLimited(t *testing.T) {
 	h := twoNodes().observer(t).server().Handler
 	scrape := func(w http.ResponseWriter, source string) {

@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// Sockets finds the sockets of this process, and ProcessOf its name.
+// Sockets finds the sockets of this process, and ProcessOf finds its name.
 func TestSocketsOfThisProcess(t *testing.T) {
 	tcp, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -109,7 +109,7 @@ func TestProcessesOf(t *testing.T) {
 	if got := processesOf(dir, sockets, maxOpenFiles); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	// A container may have millions of open files, and no change of a network is applied meanwhile.
+	// A container may have millions of open files, and network changes are blocked during the scan.
 	found := 0
 	for _, name := range processesOf(dir, sockets, 8) {
 		if name != "a process" {

@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// names returns the fixture with everything that adds names.
+// names returns the fixture, extended with every source of DNS names.
 func names() Input {
 	in := fixture()
 	in.Nodes[0].Hostname, in.Nodes[1].Hostname = "Alpha", "beta"
@@ -34,7 +34,7 @@ func names() Input {
 	return in
 }
 
-// addrsOf returns the last parts of a name's addresses.
+// addrsOf returns a name's addresses without the common prefix 10.0.1.
 func addrsOf(n dns.Name, known bool) string {
 	if !known {
 		return "unknown"
@@ -92,7 +92,7 @@ func TestAttachedContainersHaveNoPrecedence(t *testing.T) {
 	}
 }
 
-// Anybody with access to a node can start a container on an attachable network. It must not receive traffic that
+// Any user with access to a node can start a container on an attachable network. It must not receive traffic that
 // a client there sends to a service on another network.
 func TestAttachedContainersHaveNoPrecedenceOnOtherNetworks(t *testing.T) {
 	in := names()

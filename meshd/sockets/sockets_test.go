@@ -104,7 +104,7 @@ func TestSocketOfAGroup(t *testing.T) {
 		{"", os.Getgid(), ""}, {strconv.Itoa(os.Getgid()), os.Getgid(), ""}, {"root", 0, ""}, {"no-such-group", 0, "no-such-group"},
 	} {
 		if c.group != "" && c.says == "" && os.Getuid() != 0 {
-			continue // in a user namespace the process's own group may have no number
+			continue // in a user namespace, the process's own group may be unmapped
 		}
 		l, err := Listen(path, c.group)
 		if c.says != "" {

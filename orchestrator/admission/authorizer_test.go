@@ -22,7 +22,7 @@ import (
 type peers struct {
 	members []string
 	leader  string
-	// index and made belong to the newest log entry.
+	// index and made are the index and the time of the newest log entry.
 	index uint64
 	made  time.Time
 	// catchUp is called by Barrier. If it is nil, Barrier fails.

@@ -22,7 +22,7 @@ func publishing(port uint32, protocol network.IPProtocol) *store.Service {
 	return s
 }
 
-// The routing mesh would take the packets for a new manager's port, and its vote would count all the same.
+// The routing mesh would intercept the packets for the new manager's port, but the manager would still count toward the quorum.
 func TestManagersDoNotGetPortsOfServices(t *testing.T) {
 	h := newCluster(t)
 	noError(t, store.Transact(ctx(t), h.store, h.raft, func(tx *store.Tx) error {

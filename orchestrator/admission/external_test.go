@@ -164,7 +164,7 @@ func TestInitWithExternalCA(t *testing.T) {
 		t.Errorf("the first node is %+v", id)
 	}
 
-	// A CA of the user's own. Its key must not be in the spec.
+	// The user supplies a CA. Its key must not be in the spec.
 	c, _, err = establish(swarm.CAConfig{SigningCACert: string(ca.CertPEM()), SigningCAKey: string(ca.KeyPEM())})
 	noError(t, err)
 	if string(c.RootKey) != string(ca.KeyPEM()) || c.Spec.CAConfig.SigningCAKey != "" || c.Spec.CAConfig.SigningCACert != "" {

@@ -137,7 +137,7 @@ func TestNewClusterHasGossipKey(t *testing.T) {
 	}
 }
 
-// A new leader that finds a rotation rotates once more: a node may have been removed during it.
+// A new leader that finds a rotation in progress rotates once more, because a node may have been removed during it.
 func TestRotationAfterChangeOfLeader(t *testing.T) {
 	s, p := storetest.New()
 	now := time.Now()

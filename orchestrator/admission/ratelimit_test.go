@@ -110,7 +110,7 @@ func TestRejectedJoinsAreLimited(t *testing.T) {
 	noError(t, err)
 }
 
-// Whoever has a join token can invent nodes, but not fill the managers' memory and log with them at once.
+// A client with a join token can register fake nodes. The rate limit keeps it from quickly filling the managers' memory and log.
 func TestNewNodesAreLimited(t *testing.T) {
 	h := newCluster(t)
 	addr, _, _ := secondPort(t, h)

@@ -47,8 +47,8 @@ func TestRecoveredClusterRefusesUnknownManager(t *testing.T) {
 	}
 }
 
-// Certificates may be older than a short lifetime of new ones. A lost manager that is not blocked any more would become a worker and
-// erase its log, which may have newer data.
+// Existing certificates may outlive the lifetime that is configured for new ones. If its block expired too early, a lost manager
+// would become a worker and erase its log, which may have newer data.
 func TestRecoverBlocksUntilOldCertificatesExpire(t *testing.T) {
 	s, found := backedUp(t)
 	change := func(fn func(*store.Tx)) {

@@ -39,7 +39,7 @@ func TestRestore(t *testing.T) {
 	for name, c := range map[string]struct {
 		hostname, addr string
 		sameKey        bool
-		// down are the nodes that the restored one replaces, and label is what it keeps.
+		// down lists the nodes that the restored node replaces. label is the node label that it keeps.
 		down, label string
 	}{
 		"another machine":               {hostname: "new", addr: "192.0.2.9"},
@@ -95,7 +95,7 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// A node that was removed from the cluster cannot have its former ID.
+// A node that was removed from the cluster does not get its former ID back.
 func TestRestoreOnRemovedNode(t *testing.T) {
 	s, found := backedUp(t)
 	noError(t, store.Transact(ctx(t), s, s.Local(), func(tx *store.Tx) error {
@@ -117,7 +117,7 @@ func TestRestoreOnRemovedNode(t *testing.T) {
 	}
 }
 
-// A restored log begins after any that nodes may know, also if the same backup is restored twice.
+// A restored log starts above any index that nodes may have seen, even if the same backup is restored twice.
 func TestNextIndex(t *testing.T) {
 	now := time.Now()
 	first := nextIndex(now, 1000)

@@ -111,7 +111,7 @@ func TestRootRotation(t *testing.T) {
 		t.Fatalf("the rotation did not end: %+v", c.TLSInfo)
 	}
 
-	// Nodes that have not been notified of the end can still connect, in both directions.
+	// Nodes that do not know yet that the rotation has ended can still connect, in both directions.
 	noError(t, ReportTrust(ctx(t), w.client, h.addr, w.keeper))
 	self.renew(t, h)
 	noError(t, ReportTrust(ctx(t), w.client, h.addr, w.keeper))

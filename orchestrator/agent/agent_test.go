@@ -49,7 +49,7 @@ func TestNetworkOverlapsRoute(t *testing.T) {
 	}
 }
 
-// Texts of registries and thousands of ports must not make a report larger than managers accept,
+// Long registry errors and thousands of ports must not make a report larger than managers accept,
 // or the node could not report any task.
 func TestReportsFitRequests(t *testing.T) {
 	r := newRig(t)
@@ -199,7 +199,7 @@ func TestPullRetriesAreLimited(t *testing.T) {
 	}
 }
 
-// A registry that does not respond at all is given up after PullTimeout, whatever the number of
+// If a registry does not respond at all, the pull fails after PullTimeout, whatever the number of
 // attempts.
 func TestPullTimeout(t *testing.T) {
 	r := newRig(t)

@@ -60,8 +60,8 @@ func TestMissedChange(t *testing.T) {
 	}
 }
 
-// A new session keeps the nodes only if the manager says so. A manager of an earlier version sends no digest, and the
-// one from before must not be used again.
+// A new session keeps the node list only if the manager sets NodesKept. A manager of an earlier version sends no digest,
+// and the previous digest must then be discarded.
 func TestNodesOutliveSessions(t *testing.T) {
 	c := newClusterView(nil, 0)
 	full := &protocol.Tasks{Full: true}

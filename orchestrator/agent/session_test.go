@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// A node acknowledges heartbeats, so that it rarely has to send anything by itself.
+// A node acknowledges heartbeats, so that it rarely has to send unsolicited messages.
 func TestAcknowledgeHeartbeats(t *testing.T) {
 	r := newRig(t)
 	r.cfg.AckPeriod = time.Hour
@@ -99,8 +99,8 @@ func TestSessionTimeout(t *testing.T) {
 	})
 }
 
-// A manager whose heartbeats are always late is slow, not dead. The agent must keep the session
-// in the end.
+// A manager whose heartbeats are always late is slow, not dead. The agent must eventually keep
+// the session.
 func TestTimeoutGrowsForSlowManager(t *testing.T) {
 	r := newRig(t)
 	r.start()
@@ -154,7 +154,7 @@ func TestRejectStaleAssignments(t *testing.T) {
 		}
 	}
 	r.stopAgent()
-	r.cfg.StaleTimeout = time.Nanosecond // accepted in the end, as if the cluster was restored from a backup
+	r.cfg.StaleTimeout = time.Nanosecond // eventually accepted, as if the cluster was restored from a backup
 	r.start()
 	r.waitFor("the older state is accepted", func() bool {
 		r.managers.Send(at(9, full()))
@@ -186,7 +186,7 @@ func TestNewSessionNamesKnownNodes(t *testing.T) {
 	r.waitFor("a session with the digest", func() bool { return r.managers.Request().NodesDigest == "digest" })
 }
 
-// A manager that has just started is stale, and knows itself by an address that it may no longer have.
+// A manager that has just started has stale state, which may list an outdated address for the manager itself.
 func TestStaleManagerDoesNotReplaceTheList(t *testing.T) {
 	r := newRig(t)
 	r.cfg.StaleTimeout = time.Hour
@@ -203,7 +203,7 @@ func TestStaleManagerDoesNotReplaceTheList(t *testing.T) {
 	}
 }
 
-// In a large cluster the managers have a longer period, and acknowledgements in between would only load them.
+// In a large cluster the managers use a longer heartbeat period. More frequent acknowledgements would only add load.
 func TestAcknowledgementsFollowThePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

@@ -310,7 +310,7 @@ func TestLeaderChanges(t *testing.T) {
 	})
 }
 
-// A former manager still has its certificate. At the address of a member it gets nothing.
+// A former manager still has its certificate. It must not receive the log if it listens on a member's address.
 func TestFormerManagerGetsNoLog(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)

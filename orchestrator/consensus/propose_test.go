@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Every manager would halt at such an entry, and again after each start.
+// An entry that cannot be decoded would halt every manager, and halt it again after each restart.
 func TestProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
 	c := newCluster(t, 2)
 	lead := c.leader(c.peers...)

@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// A seeded cluster continues with the state and after its index, and other managers can join.
+// A seeded cluster starts with the seed's state, its log continues after the seed's index, and other managers can join.
 func TestSeed(t *testing.T) {
 	state := store.New()
 	state.Advance(1 << 50)

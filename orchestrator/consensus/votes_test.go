@@ -15,7 +15,7 @@ func TestVotesReachARestartedPeer(t *testing.T) {
 	id, addr := raft.ServerID(asked.id), raft.ServerAddress(asked.addr)
 	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(asker.id), Addr: []byte(asker.addr)}
 	transport := voteRetrier{asker.transport}
-	for name, ask := range map[string]func() error{ // for term 0, which nobody grants
+	for name, ask := range map[string]func() error{ // term 0, for which no peer grants a vote
 		"vote": func() error {
 			return transport.RequestVote(id, addr, &raft.RequestVoteRequest{RPCHeader: header}, &raft.RequestVoteResponse{})
 		},
@@ -32,7 +32,7 @@ func TestVotesReachARestartedPeer(t *testing.T) {
 	}
 }
 
-// Without a quorum nothing may wait for an election.
+// Without a quorum, callers must not keep waiting for an election.
 func TestElectingEndsWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2)

@@ -70,7 +70,7 @@ func TestChangesTriggerRounds(t *testing.T) {
 	})
 }
 
-// A node can cause a hundred such updates each second. The loops would place waiting tasks again after each.
+// A node can cause a hundred no-op updates per second. Each would make the loops retry the placement of pending tasks.
 func TestUpdatesWithoutChangesAreNotObserved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, prop := storetest.New()

@@ -149,7 +149,7 @@ func TestAttachFailsWithoutNetwork(t *testing.T) {
 	}
 }
 
-// A request that fails does not give a container back an address that it has released meanwhile: it may belong to another task now.
+// A failed request must not restore an address that the container has released meanwhile. Another task may have it now.
 func TestFailedAttachKeepsReleases(t *testing.T) {
 	w := newTestCluster(t) // has no allocator
 	addr := netip.MustParsePrefix("10.1.0.10/24")

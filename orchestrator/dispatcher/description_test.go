@@ -53,7 +53,7 @@ func TestNodesKeepHostnamesAndAddresses(t *testing.T) {
 	}
 }
 
-// A node in a container connects from the address of the node below it.
+// A node in a container connects from the address of the node that hosts it.
 func TestNodesKeepTheAddressTheyConnectFrom(t *testing.T) {
 	w := newTestCluster(t)
 	d := w.start(Config{})

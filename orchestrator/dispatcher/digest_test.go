@@ -36,7 +36,7 @@ func (n *movingNode) apply(m *protocol.Message) {
 	}
 }
 
-// A node moves between managers that have read the store at different moments. It must always know the same as a new node.
+// A node moves between managers that have read the store at different times. Its node list must always equal that of a new node.
 func TestSessionsResumeOnOtherManagers(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	s, prop := storetest.New()

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// checkEncoding checks that a message put together from common parts is the same as one that was encoded as a whole.
+// checkEncoding checks that a message assembled from shared parts equals one that was encoded as a whole.
 func checkEncoding(t *testing.T, s *session, m *protocol.Message) {
 	t.Helper()
 	parts, err := s.encode(m)
@@ -72,7 +72,7 @@ func TestLargeFilesAreSent(t *testing.T) {
 	}
 }
 
-// Sessions that were sent the same get a change from one encoding, and those that were sent less from another.
+// Sessions at the same revision share one encoding of a change. Sessions that are behind share another.
 func TestChangesAreEncodedOnce(t *testing.T) {
 	w := newTestCluster(t)
 	c := newCache(time.Now)

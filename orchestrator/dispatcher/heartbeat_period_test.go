@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-// A node leaves a manager that is silent for three periods. So it must learn of a longer one with the next message of any kind.
+// A node disconnects from a manager that is silent for three periods, so the next message of any kind must announce a longer period.
 func TestPeriodFollowsTheSizeOfTheCluster(t *testing.T) {
 	w := newTestCluster(t)
 	d := w.start(Config{Heartbeat: time.Hour, Lease: 3 * time.Hour})
@@ -42,7 +42,7 @@ func TestPeriodFollowsTheSizeOfTheCluster(t *testing.T) {
 	}
 }
 
-// Few sessions send at a time, and those whose nodes do not read hold the others up only briefly.
+// Only a few sessions send at a time. A session whose node does not read delays the others only briefly.
 func TestSendSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(Config{})

@@ -100,7 +100,7 @@ func TestChangesOfContainersAreLimited(t *testing.T) {
 	}
 }
 
-// All nodes hear of the ports on which the tasks of published services listen. A node may state others with each report.
+// The listening ports of tasks of published services are sent to all nodes. A node may change them with each report.
 func TestChangesOfPortsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t)

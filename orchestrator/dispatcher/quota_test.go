@@ -255,7 +255,7 @@ func TestAliasQuota(t *testing.T) {
 			t.Errorf("stored: %q, %q", a.Name, a.Spec.Networks[1].Aliases)
 		}
 	}
-	if size > protocol.MaxNodeAliases || named != most+1 { // and the first one
+	if size > protocol.MaxNodeAliases || named != most+1 { // +1 for the first container
 		t.Errorf("%d of %d containers have aliases of %d bytes", named, len(report.Containers), size)
 	}
 	_, err := d.attach(t.Context(), "n1", protocol.AttachRequest{Networks: []protocol.AttachTo{{Target: "att", Aliases: full}}})

@@ -15,8 +15,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-// Random changes of nodes. Readers that skip some of them must have the same state as one that
-// starts anew.
+// Nodes change at random. Readers that skip some changes must end up with the same state as a
+// new reader.
 func TestRoster(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -70,7 +70,7 @@ func (r *rosterReader) read(v *store.View, c *cache) {
 	changes, position, ok := c.rosterSince(v, r.position)
 	if r.position = position; !ok {
 		r.position, r.nodes = 0, nil
-		r.read(v, c) // as a session that starts anew
+		r.read(v, c) // like a new session
 		return
 	}
 	m := changes.value

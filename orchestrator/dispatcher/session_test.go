@@ -333,7 +333,7 @@ func (s *blockedWriter) SetWriteDeadline(time.Time) error {
 	return nil
 }
 
-// Otherwise a node could fill the manager's memory with the first messages of many sessions.
+// A replaced session must end at once, or a node could fill the manager's memory with the first messages of many sessions.
 func TestReplacedSessionEndsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newTestCluster(t).start(Config{})

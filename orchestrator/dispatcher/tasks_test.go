@@ -80,7 +80,7 @@ func TestTasksWithLargeFiles(t *testing.T) {
 	for _, c := range []struct {
 		state swarm.TaskState
 		most  int // SessionRequest.MaxMessage
-		// first says that the full set has all tasks, even if files follow later. files says that
+		// first is true if the full set has all tasks, even if files follow later. files is true if
 		// files are sent.
 		first, files bool
 	}{

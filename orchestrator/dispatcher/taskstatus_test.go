@@ -324,7 +324,7 @@ func TestAcksOfUnknownNodeAreNotKept(t *testing.T) {
 	}
 }
 
-// A node that is taken over may report the same container for thousands of tasks. Each further
+// A compromised node may report the same container for thousands of tasks. Each further
 // report would have to be compared with all of them, while the store is locked.
 func TestContainerOfManyTasks(t *testing.T) {
 	w := newTestCluster(t)

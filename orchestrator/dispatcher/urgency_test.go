@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The more sessions a manager has, the rarer it tells them of other nodes. A node's own tasks do not wait for that.
+// The more sessions a manager has, the less often it sends updates about other nodes. A node's own tasks are not delayed.
 func TestTurnsOfManySessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := New(Config{})

@@ -123,7 +123,7 @@ func TestNodesFromTheSameAddress(t *testing.T) {
 		t.Fatalf("the address of a node that is down: %s", d.Conflict)
 	}
 	a.Status.State = swarm.NodeStateReady
-	if d := describe(b, here); d.Conflict == "" || a.DataAddr != addr { // faster than the node that is back
+	if d := describe(b, here); d.Conflict == "" || a.DataAddr != addr { // b reports before the returning node does
 		t.Fatalf("another node kept the address: %+v", d)
 	}
 	if d := describe(a, here); d.Conflict != "" || a.DataAddr != addr || b.DataAddr.IsValid() {
@@ -143,7 +143,7 @@ func TestNodesFromTheSameAddress(t *testing.T) {
 	}
 }
 
-// The same is true for the keys, which all nodes know.
+// A returning node gets its keys back, as it does its address. All nodes know these keys, so another node may have claimed them.
 func TestKeysOfNodesFromTheSameAddress(t *testing.T) {
 	a, b := node("a", "a", "192.0.2.1", swarm.NodeStateDown), node("b", "b", "192.0.2.9", swarm.NodeStateReady)
 	nodes, addr, keys := []*store.Node{a, b}, a.DataAddr, a.Keys

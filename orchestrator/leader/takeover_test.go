@@ -17,8 +17,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-// BenchmarkReset measures how long each control loop of a new leader reads the state of 5,000 nodes and 200,000 tasks. Others
-// cannot write for the time of "copy".
+// BenchmarkReset measures how long each control loop of a new leader takes to read the state of 5,000 nodes and 200,000 tasks.
+// Writers are blocked for the time reported as "copy".
 func BenchmarkReset(b *testing.B) {
 	const nodes, count, each = 5000, 2000, 100
 	s, prop := storetest.New()

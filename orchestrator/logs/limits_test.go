@@ -190,7 +190,7 @@ func TestWaitingLinesAreLimited(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- c.merge(ctx, all, Options{Tail: -1}, func(Message) error { return nil }) }()
 	last := int64(-1)
-	for now := taken.Load(); now != last || now < tasks*size; now = taken.Load() { // until all wait
+	for now := taken.Load(); now != last || now < tasks*size; now = taken.Load() { // until all readers are blocked
 		last = now
 		time.Sleep(200 * time.Millisecond)
 	}

@@ -303,7 +303,7 @@ func TestHistoryOfLargeServices(t *testing.T) {
 
 func TestOldestRunInLimit(t *testing.T) {
 	for _, c := range []struct {
-		runs []int // tasks of each
+		runs []int // number of tasks in each run
 		want uint64
 	}{
 		{nil, 0}, {[]int{5, 5, 5}, 0}, {[]int{40_000, 40_000, 40_000}, 1}, {[]int{1, 1, limits.HistoryOfService}, 2}, {[]int{1, limits.HistoryOfService + 1}, 1},

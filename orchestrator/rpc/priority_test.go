@@ -33,7 +33,7 @@ func tcpPair(t testing.TB) (near, far *net.TCPConn) {
 	return near, far
 }
 
-// polling returns a connection that takes the process for congested.
+// polling returns a connection that always treats the process as congested.
 func polling(c net.Conn) net.Conn {
 	p := withPriority(c).(*priorityConn)
 	p.congested = func() bool { return true }

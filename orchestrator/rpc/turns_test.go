@@ -62,7 +62,7 @@ func TestHandshakesLeaveProcessorsFree(t *testing.T) {
 	}
 }
 
-// A connection that is closed while it waits for a processor keeps none.
+// A connection that is closed while it waits for a handshake slot must not leak the slot.
 func TestClosedHandshakeKeepsNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newTurnsFor(1)
@@ -91,7 +91,8 @@ func firstRead(t *testing.T, c *Client) []byte {
 	return hello[:n]
 }
 
-// A manager's handshake does not wait for those of many workers, and a flood in the managers' name does not keep workers out.
+// A manager's handshake does not queue behind those of many workers, and a flood of clients that claim to be managers does not
+// starve workers.
 func TestManagersAndOthersTakeTurns(t *testing.T) {
 	ca, err := certs.NewCA()
 	noError(t, err)

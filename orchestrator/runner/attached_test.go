@@ -52,7 +52,7 @@ func TestAttachedContainer(t *testing.T) {
 	c.NetworkSettings.Networks["inner"] = &network.EndpointSettings{}
 	want.Beside = true
 	compare("on an internal bridge, too")
-	c.Mounts = []container.MountPoint{{Destination: "/etc/resolv.conf"}} // only ours, which must not decline names then
+	c.Mounts = []container.MountPoint{{Destination: "/etc/resolv.conf"}} // meshd's resolver is the only one, so it must not decline names
 	want.Beside = false
 	compare("created on ours")
 	c.Mounts = nil
@@ -89,7 +89,7 @@ func TestLimitPorts(t *testing.T) {
 	}
 }
 
-// Listing all containers takes the engine long, so the starts of tasks must not cause it.
+// Listing all containers is slow in the engine, so starting a task must not trigger it.
 func TestIsTaskEvent(t *testing.T) {
 	r, err := New(Config{Socket: "/nowhere"})
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // docker commit copies the labels of a task's container into the image, and so into all containers
-// of that image. meshd must neither take them for the task nor remove them.
+// of that image. meshd must neither mistake them for the task nor remove them.
 func (f *fixture) testCopiedLabels(t *testing.T) {
 	const image = "127.0.0.1:1/copy:1"
 	task := f.run(t, testTask("copied1"))

@@ -65,7 +65,7 @@ func (f *fixture) testHelper(t *testing.T) {
 	}
 }
 
-// Images of others may have the label of helpers. Their containers and the images themselves must stay.
+// Third-party images may have the helper label. These images and their containers must not be removed.
 func TestForeignHelper(t *testing.T) {
 	r := &Runner{helpers: map[string]bool{HelperPrefix + "own": true}}
 	for _, c := range []struct {

@@ -17,8 +17,8 @@ import (
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
-// Each further request to the engine saves the container again, so new engines get all networks at once. The
-// network driver finds the container's hosts file with both.
+// The engine saves the container again at each request, so newer engines get all networks in the create request. The
+// network driver must find the container's hosts file with both old and new engines.
 func TestNetworksAtCreate(t *testing.T) {
 	for version, connects := range map[string]int{"1.41": 1, "1.44": 0} {
 		t.Run(version, func(t *testing.T) {

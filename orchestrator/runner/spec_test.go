@@ -45,7 +45,7 @@ func TestPlanNetworks(t *testing.T) {
 	}
 }
 
-// The engine's DNS server forwards queries of a task without a way out to ours, which refuses them.
+// For a task without external connectivity, the engine's DNS server forwards queries to meshd's resolver, which refuses them.
 func TestNoForwardingFromInternalNetworks(t *testing.T) {
 	mesh := stubNetwork("i", "ingress", 4096, "10.255.0.0/16", true)
 	inner, outer := stubNetwork("a", "inner", 4097, "10.0.1.0/24", false), stubNetwork("b", "outer", 4098, "10.0.2.0/24", false)

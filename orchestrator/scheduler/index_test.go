@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-// Thousands of services may have long constraints of their own. To check each of them on all nodes
+// Thousands of services may have long constraints of their own. Checking each of them on all nodes
 // would keep the scheduler busy for minutes.
 func TestConstraintsAreNotCheckedOnAllNodes(t *testing.T) {
 	s, prop := storetest.New()
@@ -51,7 +51,7 @@ func TestConstraintsAreNotCheckedOnAllNodes(t *testing.T) {
 	}
 }
 
-// The constraint that one node does not satisfy is the first that others are checked for.
+// A constraint that fails on one node is checked first on the other nodes.
 func TestUnsatisfiedConstraintComesFirst(t *testing.T) {
 	template := &swarm.TaskSpec{Placement: &swarm.Placement{Constraints: []string{"node.id!=a", "node.id!=b", "node.labels.zone==east", "node.id!=c"}}}
 	req := requirementsOf(version{}, template, nil)

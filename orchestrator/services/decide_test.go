@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// A leader that panics here would be followed by one that does, too.
+// A panic here would also crash every later leader.
 func TestServiceWithoutTemplateIsLeftAlone(t *testing.T) {
 	now := time.Now()
 	s := &store.Service{}

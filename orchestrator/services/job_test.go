@@ -98,7 +98,7 @@ func TestJobWithFewerCompletionsRemovesOldSlots(t *testing.T) {
 	})
 }
 
-// The next run's task of a slot starts after the last one's has stopped.
+// A slot's task of the next run starts only after its task of the previous run has stopped.
 func TestJobRunsDoNotOverlapInSlot(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
 		cl.nodes(1)

@@ -120,7 +120,7 @@ func TestScheduleContinuesAfterFailedRun(t *testing.T) {
 	})
 }
 
-// Runs that were missed while there was no leader are made up for once, or skipped.
+// Runs that were missed while there was no leader cause a single catch-up run, or are skipped.
 func TestMissedRuns(t *testing.T) {
 	for rule, want := range map[string]struct{ run, skipped, tasks uint64 }{"run": {0, 0, 1}, "skip": {0, 1, 0}} {
 		t.Run(rule, func(t *testing.T) {

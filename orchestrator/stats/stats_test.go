@@ -76,7 +76,7 @@ func TestTaskStarts(t *testing.T) {
 	}
 }
 
-// Jobs want no tasks once they have finished, and global services want one for each node that has one.
+// A finished job has no desired tasks. A global service has one desired task for each node that has one of its tasks.
 func TestWanted(t *testing.T) {
 	s, p := storetest.New()
 	job, global := service("job", 1), service("global", 1)

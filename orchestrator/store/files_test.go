@@ -108,8 +108,8 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// Managers of earlier versions must be able to read the log. They know these fields of a Spec since the first
-// release, and keep what has no service.
+// Managers of earlier versions must be able to read the log. They have known these Spec fields since the first
+// release, and they keep Specs that have no service.
 func TestFilesInLogsOfEarlierVersions(t *testing.T) {
 	s := New()
 	p := &loggedProposer{store: s}

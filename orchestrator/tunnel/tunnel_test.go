@@ -162,7 +162,7 @@ func TestRequestToDownNodeFailsAtOnce(t *testing.T) {
 	}
 }
 
-// A node that replaces its session has none for a moment, and an invitation in the old one may be
+// A node briefly has no session while it replaces one, and an invitation sent in the old session may be
 // lost.
 func TestRequestWaitsForNextSession(t *testing.T) {
 	ca := newCA(t)

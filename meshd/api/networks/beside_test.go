@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
-// TestBesideDockerSwarm: the engine is in a Docker swarm, whose networks have the same names as meshd's.
+// TestBesideDockerSwarm uses an engine in a Docker swarm whose networks have the same names as meshd's.
 func TestBesideDockerSwarm(t *testing.T) {
 	r := apitest.New(t)
 	mesh := slices.IndexFunc(r.Engine.Networks, func(n map[string]any) bool { return n["Name"] == "ingress" })

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// TestManyNetworks checks by the allocated memory that the search for unused networks does not read all services for each
+// TestManyNetworks measures allocations to check that the search for unused networks does not read all services for each
 // network.
 func TestManyNetworks(t *testing.T) {
 	const count = 3000

@@ -36,8 +36,8 @@ func TestNetworkStatus(t *testing.T) {
 		r.Create(task)
 	}
 	got := apitest.Decode[network.Inspect](r.Do("GET", "/networks/front", nil).Want(200, "")).Status
-	// In use are the first and the last address, the gateway, the printer, the virtual IP and two tasks. The range has 127
-	// host addresses, of which the tasks use two.
+	// The first and the last address, the gateway, the printer, the virtual IP and two task addresses are in use. The range
+	// has 127 host addresses, of which the tasks use two.
 	want := network.SubnetStatuses{
 		netip.MustParsePrefix("10.7.0.0/24"): {IPsInUse: 7, DynamicIPsAvailable: 125},
 		netip.MustParsePrefix("fd00::/120"):  {IPsInUse: 4, DynamicIPsAvailable: 252},

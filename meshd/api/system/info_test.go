@@ -57,7 +57,7 @@ func TestInfoWarnsOfTwoManagers(t *testing.T) {
 	}
 }
 
-// Then further machines cannot join, perhaps because somebody else has a join token.
+// No more machines can join once the node limit is reached. A leaked join token may be the cause.
 func TestInfoWarnsOfTooManyNodes(t *testing.T) {
 	r := apitest.New(t)
 	const warning = "4 of at most 5 nodes; remove those that are gone"

@@ -42,7 +42,7 @@ func TestResponsesAreCoalesced(t *testing.T) {
 			go ready.Store(true)
 			_, _ = conn.Write(nil)
 		}
-		// Once in 61 times, the scheduler resumes the same goroutine.
+		// Go's scheduler resumes the same goroutine after 1 in 61 yields.
 		if (joined > tries/2) != (protocol == "h2") {
 			t.Errorf("%s: other responses are joined in %d of %d cases", protocol, joined, tries)
 		}

@@ -22,7 +22,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// Tasks and clients cannot tell relay from httputil.ReverseProxy.
+// For tasks and clients, relay behaves exactly like httputil.ReverseProxy.
 func TestRelay(t *testing.T) {
 	requests := map[string]string{
 		"GET /":                           "",

@@ -38,7 +38,7 @@ func TestClientThatDoesNotRead(t *testing.T) {
 		const pause = 90 * time.Second
 		x := exchange{ResponseWriter: full{ended: make(chan struct{})}, request: &http.Request{ProtoMajor: 2}}
 		x.stall.begin(x.ResponseWriter)
-		time.Sleep(pause) // a task may take its time
+		time.Sleep(pause) // a task may be slow
 		start := time.Now()
 		if _, err := x.Write([]byte("answer")); err == nil || time.Since(start) != stallTime {
 			t.Errorf("%v after %v", err, time.Since(start))

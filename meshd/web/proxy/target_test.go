@@ -49,7 +49,7 @@ func TestStickySessions(t *testing.T) {
 	}
 }
 
-// Services share a host by weight, and tasks of a service, too.
+// Requests for a host are split by weight among its services, and among the tasks of each service.
 func TestWeights(t *testing.T) {
 	n := newNode(t)
 	light, heavy, off := task(t, "light", says("light")), task(t, "heavy", says("heavy")), task(t, "off", says("off"))

@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 )
 
-// A change of one task while there are 1,000 routes.
+// BenchmarkNewView measures a change of one task with 1,000 routes.
 func BenchmarkNewView(b *testing.B) {
 	s := web.State{HTTP: []string{":80"}, HTTPS: []string{":443"}}
 	for i := range 1000 {
