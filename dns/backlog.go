@@ -3,24 +3,24 @@ package dns
 import "net/netip"
 
 const (
-	// maxBacklog limits a backlog, in units of unitSize bytes of which each query takes at least one.
+	// maxBacklog limits the size of a backlog, in units of unitSize bytes. Each query takes at least one unit.
 	maxBacklog = 4096
 	unitSize   = 512
 )
 
-// backlog holds queries that one socket has received and not answered yet. Clients take turns, so that a query waits for few of
-// another client, however many that one sends. The zero value is empty.
+// backlog holds queries that one socket has received and not answered yet. Clients are served round-robin, so a query waits for only a few
+// queries of another client, however many that client sends. The zero value is empty.
 type backlog struct {
 	clients map[netip.Addr]*clientQueue
-	// last is the client whose turn is last. Its next one has the first turn.
+	// last is the client that is served last. Its next field points to the one that is served first.
 	last *clientQueue
 	used int
-	// spareQueues and spareQueries are used again, linked by next.
+	// spareQueues and spareQueries are free lists, linked by next.
 	spareQueues  *clientQueue
 	spareQueries *waitingQuery
 }
 
-// clientQueue has the queries of one client, in their order.
+// clientQueue holds the queries of one client, oldest first.
 type clientQueue struct {
 	client      netip.Addr
 	first, last *waitingQuery
@@ -38,8 +38,8 @@ func (q *waitingQuery) units() int { return 1 + len(q.packet)/unitSize }
 
 func (b *backlog) empty() bool { return b.last == nil }
 
-// add appends a query to those of its client. It returns false if there is no room. A client may use as much as it leaves free, so there always
-// is some for others.
+// add appends a query to its client's queue. It returns false if there is no room. A client may use only as much space as it leaves free, so
+// there is always room for others.
 func (b *backlog) add(client netip.Addr, packet []byte, from *rawAddr) bool {
 	l := b.last // usually there is one busy client
 	if l == nil || l.client != client {
@@ -73,7 +73,7 @@ func (b *backlog) add(client netip.Addr, packet []byte, from *rawAddr) bool {
 	return true
 }
 
-// join gives a client the last turn.
+// join adds a client at the end of the round.
 func (b *backlog) join(client netip.Addr) *clientQueue {
 	l := b.spareQueues
 	if l == nil {
@@ -93,7 +93,7 @@ func (b *backlog) join(client netip.Addr) *clientQueue {
 	return l
 }
 
-// take removes the query whose turn it is, and copies it to packet and from. It returns the length. The backlog must not be empty.
+// take removes the next query, and copies it to packet and from. It returns the length. The backlog must not be empty.
 func (b *backlog) take(packet []byte, from *rawAddr) int {
 	l := b.last.next
 	q := l.first
@@ -102,7 +102,7 @@ func (b *backlog) take(packet []byte, from *rawAddr) int {
 	l.first = q.next
 	l.used -= q.units()
 	b.used -= q.units()
-	if cap(q.packet) <= unitSize { // long ones are rare, and would keep much memory
+	if cap(q.packet) <= unitSize { // large buffers are rare, and would retain much memory
 		q.next, b.spareQueries = b.spareQueries, q
 	}
 	if l.first != nil {

@@ -17,7 +17,7 @@ const (
 	batchSize = 32
 	// querySize is the size of the receive buffer for one query. Longer queries are truncated.
 	querySize = 4096
-	// maxReceives limits the system calls of one read. They take more queries than the receive buffer has room for.
+	// maxReceives limits the system calls of one read. That many can drain a full receive buffer.
 	maxReceives = 128
 )
 
@@ -25,8 +25,8 @@ const (
 type rawAddr [unix.SizeofSockaddrInet6]byte
 
 // batch receives queries and sends answers with few system calls (recvmmsg(2), sendmmsg(2)).
-// Without load, a batch is a single query. While more queries wait than fit into a batch, it has
-// those whose turn it is (backlog). A batch is used by one goroutine and does not allocate.
+// Without load, a batch is a single query. While more queries wait than fit into a batch, the backlog
+// selects them round-robin by client. A batch is used by one goroutine and does not allocate.
 type batch struct {
 	raw syscall.RawConn
 	// recv and send are the callbacks for raw. They are stored because creating them for each
@@ -35,7 +35,7 @@ type batch struct {
 	// err and done are the results of the last system call.
 	err  syscall.Errno
 	done int
-	// poll says that recv does not wait for queries.
+	// poll makes recv return without waiting for queries.
 	poll bool
 
 	in, out       [batchSize]mmsghdr
@@ -88,7 +88,7 @@ func (b *batch) read() (int, error) {
 	b.first, b.queued = 0, 0
 	if b.backlog.empty() {
 		n, err := b.receive(false)
-		if err != nil || n < batchSize { // no others wait
+		if err != nil || n < batchSize { // no other queries are waiting
 			return n, err
 		}
 		b.postpone(n)
@@ -96,7 +96,7 @@ func (b *batch) read() (int, error) {
 	for range maxReceives {
 		n, err := b.receive(true)
 		if err != nil {
-			break // if it lasts, the next read returns it
+			break // if the error persists, the next read returns it
 		}
 		b.postpone(n)
 		if n < batchSize {

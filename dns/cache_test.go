@@ -153,7 +153,7 @@ func TestOneClientDoesNotEvictOthers(t *testing.T) {
 			t.Errorf("%s was evicted: %v", k.name, got)
 		}
 	}
-	// A client may use all slots that no other needs, and shares them when others come.
+	// A client may use all slots that no other needs, and gives some up when other clients arrive.
 	if got := len(c.byClient[defaultClient].keys); got != 60 {
 		t.Errorf("the client has %d entries, want 60", got)
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// clientLocks lets each client have one large answer processed at a time, so that no client uses all processors: a small query may
+// clientLocks lets each client have one large answer processed at a time, so that no client uses all CPUs. A small query may
 // cause an answer that takes milliseconds.
 type clientLocks struct {
 	mu      sync.Mutex
@@ -14,10 +14,10 @@ type clientLocks struct {
 
 type clientLock struct {
 	sync.Mutex
-	users int // that have it or wait
+	users int // goroutines that hold the lock or wait for it
 }
 
-// take waits for the client's turn, and returns a function that ends it.
+// take acquires the client's lock, and returns a function that releases it.
 func (t *clientLocks) take(client netip.Addr) (release func()) {
 	t.mu.Lock()
 	if t.clients == nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Offload answers queries in place of the Server, before they reach its sockets. Package dns/ebpf has one.
+// Offload answers queries in place of the Server, before they reach its sockets. Package dns/ebpf implements it.
 type Offload interface {
 	// Put stores the answer to a query. From now on the Offload may answer each message that the client sends to
 	// port 53 of the server's address and that differs from the query in its ID only. Put may ignore the answer.
@@ -19,15 +19,15 @@ type Offload interface {
 	Answered() ([rcodes]uint64, error)
 }
 
-// Offload has o answer queries that clients repeat, if all their answers are equal: those from the tables, except
-// lists in random order. It may be called once.
+// Offload makes o answer repeated queries whose answer is always the same. Those are the answers from the tables,
+// except lists in random order. It may be called once.
 func (s *Server) Offload(o Offload) {
 	s.replacing.Lock()
 	defer s.replacing.Unlock()
 	s.offload.Store(&o)
 }
 
-// replace makes t the current tables. Answers from former ones end before it returns.
+// replace makes t the current tables. No answer from earlier tables is served after it returns.
 func (s *Server) replace(t *tables) {
 	s.replacing.Lock()
 	defer s.replacing.Unlock()
@@ -52,8 +52,8 @@ func (s *Server) share(t *tables, server, client netip.Addr, query, answer []byt
 // repeatedWithin is the longest time between two equal queries that makes an answer worth the Offload's memory.
 const repeatedWithin = time.Second
 
-// recent remembers the last queries of clients. Each row is for the clients whose addresses end alike, so that a
-// client with many different queries displaces those of few others.
+// recent remembers the last queries of clients. The low bits of a client's address select its row, so a client
+// with many different queries displaces those of only a few others.
 type recent struct {
 	seed  maphash.Seed
 	began time.Time
@@ -62,7 +62,7 @@ type recent struct {
 
 type recentQuery struct {
 	hash uint64
-	at   time.Duration // since recent.began, or zero if the place is free
+	at   time.Duration // since recent.began, or zero if the slot is free
 }
 
 func newRecent(now time.Time) *recent {

@@ -11,7 +11,7 @@ import (
 	mdns "github.com/miekg/dns"
 )
 
-// fakeOffload lists the answers that it was given, and answers none.
+// fakeOffload records the answers that it is given, and answers no queries.
 type fakeOffload struct {
 	mu       sync.Mutex
 	answers  []string
@@ -48,7 +48,7 @@ func (f *fakeOffload) held() []string {
 	return slices.Sorted(slices.Values(f.answers))
 }
 
-// The offload gets answers that do not change, once they are asked for again.
+// The offload gets answers that do not vary, as soon as their query is repeated.
 func TestRepeatedQueriesAreOffloaded(t *testing.T) {
 	up := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) { address(w, r, "192.0.2.9") })
 	state := localClient(up)

@@ -67,7 +67,7 @@ type Name struct {
 	Fallback bool
 }
 
-// NotKept as Name.TTL gives answers that must not be cached (TTL 0).
+// NotKept is the value of Name.TTL for answers that must not be cached (TTL 0).
 const NotKept time.Duration = -1
 
 // Target is the target of an SRV record.

@@ -90,7 +90,7 @@ type pendingQuery struct {
 	began  time.Time
 }
 
-// forward answers a query from upstreams. The caller has acquired a place in s.forwards.
+// forward answers a query from upstreams. The caller has acquired a slot in s.forwards.
 func (s *Server) forward(ctx context.Context, conn *net.UDPConn, f pendingQuery) {
 	s.inFlight.Go(func() {
 		defer s.forwards.release(f.client)

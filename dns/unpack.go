@@ -78,7 +78,7 @@ func unpackAnswer(packet []byte) (*mdns.Msg, error) {
 	return unpackWithin(packet, maxUnpacked)
 }
 
-// unpackWithin unpacks a message. It stops when the records have more bytes without compression than most.
+// unpackWithin unpacks a message. It stops when the uncompressed size of the records exceeds most bytes.
 func unpackWithin(packet []byte, most int) (*mdns.Msg, error) {
 	at := afterName(packet, headerSize) + 4
 	bare := slices.Clone(packet[:at])

@@ -54,7 +54,7 @@ type parseResult int
 
 const (
 	parsed parseResult = iota
-	// ignored packets are no queries, or too short to answer.
+	// ignored packets are not queries, or are too short to answer.
 	ignored
 	malformed
 	unsupported

@@ -11,7 +11,7 @@ type Balancer interface {
 	// concern a single network are NetworkErrors. After an error, another Set with the
 	// same state tries again.
 	Set(State) error
-	// Close releases what this process needs. The kernel goes on balancing.
+	// Close releases the resources of this process. The kernel continues to balance.
 	Close() error
 }
 
@@ -28,7 +28,7 @@ type Inspector interface {
 }
 
 // Difference is something in the kernel that differs from the desired state. Want and
-// Have are for people.
+// Have are human-readable.
 type Difference struct {
 	Kind, What string
 	Want, Have string
@@ -41,7 +41,7 @@ type OutlierDetector interface {
 }
 
 // Suspect is a backend that reached the number of consecutive failures of its service's
-// Ejection, while another backend succeeded at the same.
+// Ejection, while another backend succeeded where it failed.
 type Suspect struct {
 	Key  Key
 	Addr netip.Addr

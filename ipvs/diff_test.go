@@ -95,7 +95,7 @@ func TestDiff(t *testing.T) {
 	}
 }
 
-// Whatever the two states, doing the plan leads from one to the other.
+// For any two states, applying the plan to the first yields the second.
 func TestDiffReachesTheDesiredState(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	have := State{}
@@ -131,7 +131,7 @@ func follow(have State, p Plan, want State) State {
 	return out
 }
 
-// followClients keeps what a balancer keeps: for each address, the whole client.
+// followClients applies a plan to clients as a balancer does, which stores the whole client under each of its addresses.
 func followClients(have []Client, p Plan) []Client {
 	held := byAddr(have)
 	for _, c := range p.PutClients {

@@ -21,7 +21,7 @@ func TestLayersConform(t *testing.T) {
 	}
 }
 
-// What was led inside for a former process is taken away, once, when the node leads.
+// When Inside is disabled, the services that an earlier process left in containers are removed, and only once.
 func TestLayersRemoveFormerServicesInContainers(t *testing.T) {
 	inside := &ipvstest.Fake{}
 	b := ipvs.Layers{Node: &ipvstest.Fake{}, Inside: inside, Leads: true, Marker: filepath.Join(t.TempDir(), "marker")}

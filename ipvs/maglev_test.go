@@ -60,7 +60,7 @@ func TestMaglevIgnoresOrder(t *testing.T) {
 	}
 }
 
-// When one of many goes, hardly anybody else's connections move.
+// When one of many backends is removed, few connections of the others move.
 func TestMaglevMovesFewEntries(t *testing.T) {
 	b := tasks(20)
 	before := owners(b)

@@ -30,7 +30,7 @@ type backendID struct {
 }
 
 // record is the history of a backend. It is kept for a while after Until, so that the next ejection
-// of a backend that goes on failing lasts longer.
+// of a backend that keeps failing lasts longer.
 type record struct {
 	Ejected
 	duration time.Duration

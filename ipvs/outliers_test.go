@@ -155,7 +155,7 @@ func TestEjectedFollowTheDesiredState(t *testing.T) {
 	}
 }
 
-// Whatever happens, half serve.
+// At least half of the backends stay in service after any sequence of events.
 func TestHalfOfTheBackendsServe(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -21,7 +21,7 @@ type Reconciler struct {
 	mu        sync.Mutex // guards all below; held during calls of the balancer
 	want      State
 	isSet     bool
-	inSync    bool         // the last Set succeeded: a difference now is a change by others
+	inSync    bool         // the last Set succeeded, so any difference is a change by another program
 	drift     []Difference // changes by other programs, until an attempt to repair them succeeds
 	failed    bool         // the last Set failed, and Run has not noticed yet
 	ejector   ejector
@@ -35,8 +35,8 @@ type Reconciler struct {
 type ReconcilerConfig struct {
 	// Retry is the first pause after a failure. It doubles up to Resync. Default 500 ms.
 	Retry time.Duration
-	// Look is the time between comparisons with the kernel. It grows, up to Resync, so
-	// that comparing takes at most a hundredth of the time. Default 10 s.
+	// Look is the interval between drift checks. It grows, up to Resync, so that
+	// the checks take at most 1% of the time. Default 10 s.
 	Look time.Duration
 	// Resync is the time after which the state is set again in any case. Default 30 s.
 	Resync time.Duration
@@ -292,7 +292,7 @@ func backendText(s Suspect) string {
 	return fmt.Sprintf("%s port %d", s.Addr, s.Port)
 }
 
-// endEjections returns backends to service whose ejection is over.
+// endEjections puts backends whose ejection is over back into service.
 func (r *Reconciler) endEjections() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

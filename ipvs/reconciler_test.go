@@ -96,11 +96,11 @@ func TestReconcilerCountsRepairs(t *testing.T) {
 		if err := r.Set(webState("10.1.0.2")); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2*time.Minute + time.Second) // between two looks
+		time.Sleep(2*time.Minute + time.Second) // between two checks
 		if n := r.Repairs(); len(n) != 0 {
 			t.Fatalf("repairs of what nobody changed: %v", n)
 		}
-		// Somebody else changes what the kernel holds.
+		// Another program changes the kernel's state.
 		if err := f.Set(webState("10.1.0.66")); err != nil {
 			t.Fatal(err)
 		}
@@ -176,7 +176,7 @@ func TestReconcilerEjectsForAWhile(t *testing.T) {
 		if e := r.Ejected(); len(e) != 1 || e[0].Service != "web" || e[0].Times != 1 {
 			t.Errorf("told: %+v", e)
 		}
-		// Neither a resync nor a new state takes it back, and it is no difference.
+		// Neither a resync nor a new state ends the ejection, and it does not count as drift.
 		time.Sleep(5 * time.Second)
 		if err := r.Set(want); err != nil {
 			t.Fatal(err)

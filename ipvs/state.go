@@ -27,14 +27,14 @@ type State struct {
 	// Clients are the containers of this node. A Balancer may connect their sockets directly to
 	// backends. Packets of other containers are balanced as well.
 	Clients []Client
-	// Targets are what published ports lead to on this node, on whichever node's addresses they are
-	// published. Other nodes reach no other ports of containers through the mesh network: otherwise any
+	// Targets are the container ports on this node that published ports forward to, on whichever node's addresses
+	// they are published. Other nodes reach no other ports of containers through the mesh network. Otherwise any
 	// node could reach all containers, and divert what they send. If it is nil, EntryTargets derives it
 	// from Services.
 	Targets []Target
 }
 
-// Target is a container's port that published ports lead to.
+// Target is a container port that published ports forward to.
 type Target struct {
 	Addr     netip.Addr
 	Port     uint16

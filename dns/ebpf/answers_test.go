@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// passedOn is what the stand-in for the load balancer returns.
+	// passedOn is what the stub for the load balancer returns.
 	passedOn = 100
 	// redirected is TC_ACT_REDIRECT.
 	redirected = 7
@@ -27,7 +27,7 @@ func addrs() (server, client netip.Addr) {
 	return netip.AddrFrom4([4]byte{10, 255, 0, 1}), netip.AddrFrom4([4]byte{10, 255, 0, 9})
 }
 
-// newAnswers loads the program beside a stand-in for the load balancer.
+// newAnswers loads the program with a stub for the load balancer.
 func newAnswers(t *testing.T) *Answers {
 	t.Helper()
 	if os.Getuid() != 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// Clients return to their backends after somebody has sent a SYN from more forged addresses than the table has room for.
+// Clients keep their affinity after an attacker has sent SYNs from more forged addresses than the table can hold.
 func TestForgedClientsKeepAffinities(t *testing.T) {
 	r := newRig(t)
 	state := publishedState(nodeA, ipvs.TCP, backend("10.1.0.2"), backend("10.1.0.3"), backend("10.1.0.4"))

@@ -23,7 +23,7 @@ func weighted(s string, w uint16) ipvs.Backend {
 	return b
 }
 
-// spread opens connections from one client's ports and counts who got them.
+// spread opens n connections from consecutive ports of one client, and counts them by backend.
 func (r *rig) spread(client string, from, n int) map[string]int {
 	r.t.Helper()
 	got := map[string]int{}
@@ -47,7 +47,7 @@ func TestLeastConnBalancesConnections(t *testing.T) {
 	if got := r.spread("10.1.0.9", 20000, 30); got["10.1.0.2"] != 20 || got["10.1.0.3"] != 10 {
 		t.Errorf("got %v, want 20 and 10", got)
 	}
-	// The ends of connections count, from either side and once.
+	// A connection that both sides close is subtracted from its backend's count only once.
 	ended := 0
 	for i := range 30 {
 		client := fmt.Sprintf("10.1.0.9:%d", 20000+i)
@@ -93,8 +93,8 @@ func TestRecountCorrectsConnections(t *testing.T) {
 	}
 }
 
-// Three quarters for who weighs three times as much, whatever the algorithm: exactly
-// where it counts, and by chance within ten standard deviations where it does not.
+// With every algorithm, a backend with three times the weight gets three quarters of the connections. The share
+// is exact for deterministic algorithms, and within ten standard deviations for the others.
 func TestAlgorithmsRespectWeights(t *testing.T) {
 	r := newRig(t)
 	for n, algorithm := range ipvs.Algorithms() {
@@ -111,7 +111,7 @@ func TestAlgorithmsRespectWeights(t *testing.T) {
 	}
 }
 
-// TestUnansweredConnectionsAreNotCounted: clients gave up on a backend that was cut off.
+// Connections that clients abandoned while a backend was unreachable do not count as its load.
 func TestUnansweredConnectionsAreNotCounted(t *testing.T) {
 	r := newRig(t)
 	change := by(ipvs.LeastConn)
@@ -131,7 +131,7 @@ func TestUnansweredConnectionsAreNotCounted(t *testing.T) {
 	}
 }
 
-// All nodes lead a connection to the same backend, and go on doing so without memory.
+// All nodes choose the same backend for a connection, and do not need a flow entry to choose it again.
 func TestMaglevIsTheSameOnAllNodes(t *testing.T) {
 	a, b := newRig(t), newRig(t)
 	backends := []ipvs.Backend{backend("10.1.0.2"), backend("10.1.0.3"), backend("10.1.0.4")}
@@ -172,7 +172,7 @@ func TestAffinity(t *testing.T) {
 			if len(used) < 2 {
 				t.Errorf("all clients went to %v", used)
 			}
-			// Away from who drains or is gone, and still all together.
+			// The client leaves a backend that drains or is removed, and its connections still share one backend.
 			b2.Draining = true
 			r.setService(change, b2, b4)
 			if got := r.spread("10.1.0.20", 30000, 5); got["10.1.0.4"] != 5 {

@@ -261,7 +261,7 @@ func (t *table) addTargets(want map[targetKey]bool) error {
 	return nil
 }
 
-// removeTargets deletes the targets that are not in want. Their connections go on.
+// removeTargets deletes the targets that are not in want. Their connections continue.
 func (t *table) removeTargets(want map[targetKey]bool) error {
 	for k := range t.targets {
 		if want[k] {

@@ -27,7 +27,7 @@ type Balancer struct {
 	// countedAt is the time of the last recount.
 	countedAt time.Time
 	running   bool // our programs are in the overlay's program array
-	carrying  bool // they leave unknown connections to the former programs
+	carrying  bool // they pass unknown connections to the former programs
 	// socketsAttached reports that our programs are attached to the cgroup root.
 	socketsAttached bool
 	names           map[ipvs.Key]string
@@ -247,8 +247,8 @@ func (b *Balancer) growLocked(err error) bool {
 	return true
 }
 
-// liveSeconds is the time for which a silent connection counts as load. Idle connections cost a
-// backend little, and look like those whose end was missed.
+// liveSeconds is the time for which an idle connection counts as load. Idle connections cost a
+// backend little, and cannot be told from those whose end was missed.
 const liveSeconds = 300
 
 // recount corrects the number of connections of each backend by the map of flows. The programs

@@ -43,7 +43,7 @@ func BenchmarkPacket(b *testing.B) {
 		{"direct/underlay", o.BalanceUnderlay, 0, tcp(client, nodeA+":22", ack)},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			// The programs change the packet, so that the kernel cannot repeat it.
+			// The programs modify the packet, so the kernel cannot repeat the run with it.
 			opts := &ebpf.RunOptions{Data: c.f.bytes(), Context: buff{Ifindex: 1, CB: [5]uint32{c.vni << 8}}}
 			stop := programTime(b, c.p)
 			for b.Loop() {
@@ -56,7 +56,7 @@ func BenchmarkPacket(b *testing.B) {
 	}
 }
 
-// BenchmarkConnection measures a new connection with its first three packets: of many clients, and of a single one.
+// BenchmarkConnection measures the first three packets of a new connection, with many clients and with a single one.
 func BenchmarkConnection(b *testing.B) {
 	for _, c := range []struct {
 		name    string
@@ -81,7 +81,7 @@ func BenchmarkConnection(b *testing.B) {
 	}
 }
 
-// programTime reports the time that programs run from now until the function that it returns is called, without the system calls around them.
+// programTime reports the run time of the programs until the returned function is called. It excludes system call overhead.
 func programTime(b *testing.B, programs ...*ebpf.Program) (stop func()) {
 	b.Helper()
 	on, err := ebpf.EnableStats(unix.BPF_STATS_RUN_TIME)
@@ -105,7 +105,7 @@ func programTime(b *testing.B, programs ...*ebpf.Program) (stop func()) {
 	}
 }
 
-// BenchmarkLoad measures what it takes to load all programs, as at each start; cpu-ms/op is the processor time of it.
+// BenchmarkLoad measures loading all programs, as at each start. cpu-ms/op is the CPU time.
 func BenchmarkLoad(b *testing.B) {
 	r := newRigOf(b, ModeAuto, 65536)
 	before := cpuTime(b)

@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// upgrade ends the process and loads a version with another layout, which does not work yet.
+// upgrade closes the balancer and loads a version with another layout. Its programs are not active yet.
 func (r *rig) upgrade() {
 	r.t.Helper()
 	if err := r.b.Close(); err != nil {
@@ -28,7 +28,7 @@ func (r *rig) upgrade() {
 	r.start()
 }
 
-// busyState has a VIP and a published port; more services give these other numbers than they had in an empty map.
+// busyState returns a state with a VIP and a published port. Additional VIPs change the IDs that these two would get in an empty map.
 func busyState(more ...string) ipvs.State {
 	s := vipState(backend("10.1.0.2"), backend("10.1.0.3"), backend("10.1.0.4"))
 	s.Services = append(s.Services, publishedState(nodeA, ipvs.UDP, backend("10.255.0.2:80"), backend("10.255.0.3:80")).Services...)
@@ -38,7 +38,7 @@ func busyState(more ...string) ipvs.State {
 	return s
 }
 
-// connections are some that go on for a while: who has each of them.
+// connections records the backends of long-lived connections.
 type connections struct {
 	r             *rig
 	tcp, datagram map[string]string // client -> backend
@@ -57,7 +57,7 @@ func (r *rig) begin(from, to int) *connections {
 	return &c
 }
 
-// goOn sends a packet more on each of them, both ways.
+// goOn sends one more packet on each connection, in both directions.
 func (c *connections) goOn(what string) {
 	c.r.t.Helper()
 	for client, task := range c.tcp {
@@ -85,7 +85,7 @@ func TestConnectionsSurviveAnotherLayout(t *testing.T) {
 	if r.b.held.node.Flags&carrying != 0 {
 		t.Error("our programs still leave packets to others")
 	}
-	r.set(vipState(backend("10.1.0.2"))) // what was taken over belongs to the right services
+	r.set(vipState(backend("10.1.0.2"))) // the copied connections must belong to the right services
 	for client, task := range before.tcp {
 		got := r.container(net1, tcp(client, vip+":80", ack))
 		if gone := task != "10.1.0.2:80"; gone != (got.code == redirected && got.flags == rst) {
@@ -94,7 +94,7 @@ func TestConnectionsSurviveAnotherLayout(t *testing.T) {
 	}
 }
 
-// Another size of the map is another layout, too.
+// A different map size also counts as a different layout.
 func TestConnectionsSurviveAnotherSize(t *testing.T) {
 	r := newRig(t)
 	r.set(busyState())
@@ -111,7 +111,7 @@ func TestConnectionsSurviveAnotherSize(t *testing.T) {
 	}
 }
 
-// Maps without room for another backend become larger, also twice in one step, and no connection notices.
+// Full maps grow, even twice in one Set, without affecting any connection.
 func TestConnectionsSurviveGrowth(t *testing.T) {
 	r := newRig(t)
 	r.b.Close()
@@ -142,7 +142,7 @@ func TestConnectionsSurviveGrowth(t *testing.T) {
 	}
 }
 
-// A process that dies before its programs work leaves the connections to the former ones; the next one takes them over.
+// If a process dies before its programs are active, the old programs keep the connections. The next process takes them over.
 func TestInterruptedUpgrade(t *testing.T) {
 	r := newRig(t)
 	r.set(busyState())
@@ -161,7 +161,7 @@ func TestInterruptedUpgrade(t *testing.T) {
 	}
 }
 
-// takeSlots is as much of an upgrade as comes before connections are carried over.
+// takeSlots runs an upgrade up to the point where connections are copied.
 func (r *rig) takeSlots(s ipvs.State) {
 	r.t.Helper()
 	r.upgrade()
@@ -179,7 +179,7 @@ func (r *rig) takeSlots(s ipvs.State) {
 	}
 }
 
-// While connections are carried over, those that are not there yet are the former programs'.
+// During an upgrade, the old programs handle the connections that have not been copied yet.
 func TestFormerProgramsKeepTheirConnections(t *testing.T) {
 	r := newRig(t)
 	r.set(busyState())
@@ -198,8 +198,8 @@ func TestFormerProgramsKeepTheirConnections(t *testing.T) {
 	meanwhile.goOn("what began meanwhile")
 }
 
-// On the task's node, too, a connection belongs to the programs that saw it begin: the
-// others would take it for another one from a port that is in use, and change the port.
+// On the task's node, too, a connection stays with the programs that saw it begin. The other programs
+// would treat it as a new connection from a port that is in use, and change its source port.
 func TestPortsStayWhileConnectionsAreCarriedOver(t *testing.T) {
 	const nodeC = "192.0.2.3"
 	r := newRig(t)
@@ -239,7 +239,7 @@ func TestPortsStayWhileConnectionsAreCarriedOver(t *testing.T) {
 	goOn("carried over")
 }
 
-// An answer that the task's node could not return itself comes by the node where the connection entered.
+// A reply that the task's node could not send directly returns through the entry node.
 func TestAnswersReturnWhileConnectionsAreCarriedOver(t *testing.T) {
 	r := newRig(t)
 	state := returnState(nodeA, ipvs.TCP, backend(task))
@@ -253,7 +253,7 @@ func TestAnswersReturnWhileConnectionsAreCarriedOver(t *testing.T) {
 	}
 }
 
-// A client that is to stay with its backend does so from the first packet that our programs see.
+// Affinity applies from the first packet that the new programs see.
 func TestAffinityWhileConnectionsAreCarriedOver(t *testing.T) {
 	r := newRig(t)
 	state := vipState(backend("10.1.0.2"), backend("10.1.0.3"), backend("10.1.0.4"))
@@ -282,7 +282,7 @@ func countFlows(t *testing.T, b *Balancer) (n int) {
 	return n
 }
 
-// A layout whose fields stood elsewhere, one of them smaller, one not there yet and one not needed any more.
+// The old layout has fields at other offsets. One field is smaller, one is missing and one is obsolete.
 func TestConversionFollowsNames(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: needs root for BPF")

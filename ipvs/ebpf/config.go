@@ -17,8 +17,8 @@ type Config struct {
 	PinDir string
 	// CgroupPath is the root of the cgroup2 tree. The default is a private mount of it.
 	CgroupPath string
-	// Connections is the number of connections that can be remembered. Each takes two entries of about
-	// 170 bytes. There is room for half as many more of clients beyond their share. Default 65536.
+	// Connections is the number of connections that can be tracked. Each takes two entries of about
+	// 170 bytes. There is room for another 50% from clients that exceed their share. Default 65536.
 	Connections uint32
 	// Mode selects where VIPs are translated. The default is ModeAuto.
 	Mode Mode
@@ -30,7 +30,7 @@ type Config struct {
 	// Logger logs warnings. The default is slog's.
 	Logger *slog.Logger
 
-	backends uint32 // size of the maps that growing lists
+	backends uint32 // size of the maps returned by growing
 }
 
 // Mode selects where VIPs are translated to backends.
@@ -47,7 +47,7 @@ const (
 	ModePacket Mode = "packet"
 )
 
-// ErrUnknownMode is a Mode that is none of the above.
+// ErrUnknownMode is returned for a Mode that is none of the above.
 var ErrUnknownMode = errors.New("load balancer mode must be auto, socket or packet")
 
 // flags returns the flags of struct node.
@@ -77,7 +77,7 @@ const (
 	defaultConnections = 1 << 16
 	// clientConnections is the share of one client.
 	clientConnections = defaultConnections / 8
-	// unassuredConnections is the common share of all whose client may have a forged address.
+	// unassuredConnections is the combined share of all connections whose client address may be forged.
 	unassuredConnections = defaultConnections / 4
 	// replaceableConnections is the additional room for clients beyond their share.
 	replaceableConnections = defaultConnections / 2

@@ -10,8 +10,8 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// What the programs cost a packet that is not theirs, as nearly all are. Run with -v
-// to see; the bound only catches what has gone badly wrong.
+// This measures the overhead for packets that are not balanced, which are nearly all packets. Run with -v
+// to see the figures. The limit only catches severe regressions.
 func TestCostOfUnbalancedPackets(t *testing.T) {
 	r := newRig(t)
 	r.set(publishedState(nodeA, ipvs.TCP, backend(task)))
@@ -36,8 +36,8 @@ func TestCostOfUnbalancedPackets(t *testing.T) {
 	}
 }
 
-// Each start of meshd loads the programs, and the verifier's time grows with the instructions that it follows. A loop that is inlined
-// where many ways lead to it multiplies them.
+// Each start of meshd loads the programs, and verification time grows with the instructions that the verifier processes. An inlined loop
+// that many code paths reach multiplies their number.
 func TestCostOfLoading(t *testing.T) {
 	newBPFFS(t) // skips without root
 	for _, load := range []func() (*ebpf.CollectionSpec, error){loadBalance, loadLocal} {

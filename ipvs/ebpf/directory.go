@@ -11,7 +11,7 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// backendsBefore returns the size of the maps of an earlier process that growing lists.
+// backendsBefore returns the size that the growing maps had in an earlier process, or minBackends if there are none.
 func backendsBefore(c Config) uint32 {
 	m, err := ebpf.LoadPinnedMap(filepath.Join(layoutDir(c.PinDir), balanceMapBackends), nil)
 	if err != nil {
@@ -103,5 +103,5 @@ func inUse(c Config) (bool, error) {
 	return slices.Contains(maps, id), nil
 }
 
-// linksDir is the directory of pinned links to the programs of bpf/local.c, in that of the layout.
+// linksDir is the subdirectory of a layout with the pinned links to the programs of bpf/local.c.
 const linksDir = "links"

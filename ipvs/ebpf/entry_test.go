@@ -6,7 +6,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// A packet from another node must not divert what a container sends to others: only published ports have connections that enter elsewhere.
+// A packet from another node must not divert a container's traffic to other hosts. Only connections to published ports have an entry node.
 func TestOtherNodesCannotDivertConnections(t *testing.T) {
 	const (
 		foreign  = "10.255.0.9:41000"
@@ -43,7 +43,7 @@ func (r *rig) answersTo(what, node string, answer frame) {
 	}
 }
 
-// Connections of a backend go on after it is removed.
+// A backend's connections continue after it is removed.
 func TestEntryOfRemovedBackend(t *testing.T) {
 	both(t, func(t *testing.T, proto ipvs.Protocol, pkt func(src, dst string, flags uint8) frame) {
 		r := newRig(t)
@@ -62,7 +62,7 @@ func TestEntryOfRemovedBackend(t *testing.T) {
 	})
 }
 
-// A port may be published on addresses that only other nodes have, and lead to any port of a container.
+// A port may be published on addresses that only other nodes have, and may map to any port of a container.
 func TestEntryOfPortPublishedElsewhere(t *testing.T) {
 	both(t, func(t *testing.T, proto ipvs.Protocol, pkt func(src, dst string, flags uint8) frame) {
 		const high = "10.255.0.3:51820"
@@ -104,7 +104,7 @@ func TestOtherNodesReachOnlyPublishedPorts(t *testing.T) {
 	})
 }
 
-// Packets whose ports cannot be read do not pass either. ICMP does, for errors and pings.
+// Packets whose ports cannot be read are dropped, too. ICMP passes, for errors and pings.
 func TestOtherNodesCannotHidePorts(t *testing.T) {
 	r := newRig(t)
 	r.set(publishedState(nodeB, ipvs.TCP, backend(task)))

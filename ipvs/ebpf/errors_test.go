@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// icmpError is an error of from about a packet; it goes to who sent that.
+// icmpError returns an ICMP error about a packet, sent by from to the packet's source.
 func icmpError(from string, about frame) frame {
 	quote := about.bytes()[14:]
 	return frame{
@@ -16,7 +16,7 @@ func icmpError(from string, about frame) frame {
 	}
 }
 
-// about reads the addresses of the quoted packet, whose IP checksum must be right.
+// about returns the addresses of the quoted packet, and checks its IP checksum.
 func about(t *testing.T, r result) string {
 	t.Helper()
 	q := r.payload
@@ -44,7 +44,7 @@ func TestICMPErrorsForVIP(t *testing.T) {
 	isError(t, "remote task", r.tunnel(net1, nodeB, closed), tunnelled, vip, "10.1.0.9", "10.1.0.9:5000 -> "+vip+":53")
 	isError(t, "local task", r.container(net1, closed), container, vip, "10.1.0.9", "10.1.0.9:5000 -> "+vip+":53")
 
-	// The client has gone away, and says so to the VIP.
+	// The client's socket is gone, so the client sends an error to the VIP.
 	answer := udp(vip+":53", "10.1.0.9:5000", "x")
 	isError(t, "client", r.container(net1, icmpError("10.1.0.9", answer)), container, "10.1.0.9", "10.1.0.2", "10.1.0.2:53 -> 10.1.0.9:5000")
 
@@ -60,7 +60,7 @@ func TestICMPErrorsForPublishedPort(t *testing.T) {
 		a.underlay(pkt(client, nodeA+":8080", syn))
 		b.tunnel(mesh, nodeA, pkt(client, task, syn))
 
-		// A router on the way to the client: path MTU discovery.
+		// A router on the path to the client sends an error for path MTU discovery.
 		const router = "203.0.113.1"
 		got := a.underlay(icmpError(router, pkt(nodeA+":8080", client, ack)))
 		isError(t, "router, at A", got, underlay, router, "10.255.0.2", task+" -> "+client)
@@ -93,7 +93,7 @@ func TestICMPErrorsForTheNode(t *testing.T) {
 	}
 }
 
-// What is too long for the way to other nodes comes back with the length that is not.
+// A packet that is too large for the path to other nodes causes an ICMP error with the MTU.
 func TestPathMTUOfPublishedPort(t *testing.T) {
 	r := newRig(t)
 	state := published6(node6A, ipvs.UDP, backend(task6))
@@ -140,8 +140,8 @@ func TestPathMTUOfPublishedPort(t *testing.T) {
 	delivered(t, "IPv4 that fits", r.underlay(fits), underlay, client, task)
 }
 
-// A container cannot send errors about connections of others. One without a way out could otherwise send data in them to a client
-// of any published port.
+// A container cannot send ICMP errors about other containers' connections. Otherwise, a container without external access could use them
+// to send data to a client of any published port.
 func TestICMPErrorsAboutConnectionsOfOthers(t *testing.T) {
 	both(t, func(t *testing.T, proto ipvs.Protocol, pkt func(src, dst string, flags uint8) frame) {
 		const other = "10.255.0.66"

@@ -41,7 +41,7 @@ func TestFlows(t *testing.T) {
 	}
 }
 
-// All of them are read, in however many batches.
+// All flows are read, however many batches that takes.
 func TestFlowsAreReadInBatches(t *testing.T) {
 	r := newRigOf(t, ModeAuto, 8192)
 	r.set(vipState(backend("10.1.0.2")))

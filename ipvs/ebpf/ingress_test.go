@@ -13,7 +13,7 @@ const (
 	nodeB  = "192.0.2.2"
 	client = "198.51.100.7:40000"
 	task   = "10.255.0.2:80"
-	// Of an underlay or lo program that leaves the packet to the forwarding half.
+	// Verdicts of the underlay and lo programs when they pass the packet to the overlay's forwarding program.
 	underlay = forwarded + 6
 	local    = forwarded + 7
 )
@@ -159,8 +159,8 @@ func TestIngressFragments(t *testing.T) {
 	delivered(t, "later", r.underlay(later), underlay, "198.51.100.7:0", "10.255.0.2:0")
 }
 
-// One client, one source port, two entry nodes, one task: the task's node tells the
-// two connections apart by giving one another source port.
+// A client connects from one source port through two entry nodes to the same task. The task's node
+// distinguishes the connections by changing the source port of one.
 func TestIngressSameClientThroughTwoNodes(t *testing.T) {
 	both(t, func(t *testing.T, proto ipvs.Protocol, pkt func(src, dst string, flags uint8) frame) {
 		b := newRig(t)
@@ -188,8 +188,8 @@ func TestIngressSameClientThroughTwoNodes(t *testing.T) {
 	})
 }
 
-// The task's kernel knows an ended connection for a minute, and may take a SYN from
-// the same ports for a stray one of it.
+// The task's kernel remembers a closed connection for a minute, and may treat a SYN with
+// the same ports as a stray packet of that connection.
 func TestIngressPortIsFreeAfterTimeWait(t *testing.T) {
 	const nodeC = "192.0.2.3"
 	b := newRig(t)
@@ -213,7 +213,7 @@ func TestIngressPortIsFreeAfterTimeWait(t *testing.T) {
 	is(t, "a client knows its own ended ones", b.tunnel(mesh, nodeC, tcp(client, task, syn)), tunnelled, client, task)
 }
 
-// What was reset is over at once for both ends.
+// A reset ends the connection immediately on both sides.
 func TestIngressPortIsFreeAfterAReset(t *testing.T) {
 	const nodeC = "192.0.2.3"
 	for what, reset := range map[string]func(b *rig){
@@ -234,8 +234,8 @@ func TestIngressPortIsFreeAfterAReset(t *testing.T) {
 	}
 }
 
-// A client that has used up its ports on a task within a minute gets those of ended
-// connections, and never a live one's.
+// If a client exhausts its ports to a task within a minute, the ports of closed
+// connections are reused, but never those of open ones.
 func TestIngressWithoutFreePorts(t *testing.T) {
 	const nodeC, live = "192.0.2.3", 40000
 	b := newRigOf(t, ModeAuto, 1<<17)

@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// damage reads anew what is wrong, by kind.
+// damage reads the maps again, and returns the kinds of damage found.
 func (r *rig) damage() (kinds []string) {
 	r.t.Helper()
 	if _, err := r.b.Held(); err != nil {
@@ -42,7 +42,7 @@ func (r *rig) linkPin(hook string) string {
 	return filepath.Join(r.dir, "ipvs", layoutVersion, linksDir, hook)
 }
 
-// What 127.0.0.1 and ::1 lead to follows from the first of the node's addresses: the map has no order.
+// The first of the node's addresses determines where connections to 127.0.0.1 and ::1 go, but the map is unordered.
 func TestFirstAddressesAreReadBack(t *testing.T) {
 	r := newRig(t)
 	state := publishedState(nodeA, ipvs.TCP, backend(task))
@@ -57,7 +57,7 @@ func TestFirstAddressesAreReadBack(t *testing.T) {
 	}
 }
 
-// Whatever somebody changes is named, and put right by the next Set.
+// Every change by another program is reported, and the next Set repairs it.
 func TestDamageIsReportedAndRepaired(t *testing.T) {
 	r := newRig(t)
 	state := publishedState(nodeA, ipvs.TCP, backend(task))

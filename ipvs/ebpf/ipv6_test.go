@@ -114,7 +114,7 @@ func TestIngressOfIPv6(t *testing.T) {
 	})
 }
 
-// A node without an IPv4 address to the world answers its own processes on the one that it has on the mesh network, and nobody else.
+// A node without an external IPv4 address serves published ports on its mesh address, but only to its own processes.
 func TestIngressByTheMeshAddress(t *testing.T) {
 	const inside = "10.255.0.1"
 	both(t, func(t *testing.T, proto ipvs.Protocol, pkt func(src, dst string, flags uint8) frame) {

@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// The structures of bpf/maps.h, in its names. Ports are in network byte order.
+// The structures of bpf/maps.h, with the same names. Ports are in network byte order.
 type (
 	addr [16]byte
 	port [2]byte
@@ -26,7 +26,7 @@ type (
 		Affinity              uint32 // seconds
 		Algorithm             uint8
 		Local                 uint8
-		// All but the first in seconds.
+		// EjectAfter is a count. The others are in seconds.
 		EjectAfter                            uint16
 		EjectWithin, EjectFirst, EjectLongest uint32
 	}
@@ -89,7 +89,7 @@ type (
 )
 
 const (
-	// What a backend is: bits, and the weight above.
+	// A backend's value has state flags in the low bits, and the weight above them.
 	serving     uint32 = 0
 	draining    uint32 = 1
 	onThisNode  uint32 = 2
@@ -199,14 +199,14 @@ func (k backendKey) backend(state uint32) ipvs.Backend {
 	}
 }
 
-// What service.Local says.
+// Values of service.Local.
 const (
 	preferLocal  = 1
 	localOnly    = 2
-	directReturn = 4 // SERVICE_RETURN, beside one of them
+	directReturn = 4 // SERVICE_RETURN, may be combined with either
 )
 
-// What an address of the node is: one, NODE_ADDR_TUNNEL, or NODE_ADDR_MESH.
+// Kinds of node addresses: ordinary, NODE_ADDR_TUNNEL and NODE_ADDR_MESH.
 const (
 	nodeAddr   uint32 = 1
 	tunnelAddr uint32 = 2
@@ -294,7 +294,7 @@ type (
 	}
 )
 
-// What flows.go reads of enum direction and of the flags.
+// The values of enum direction and the flags that flows.go reads.
 const (
 	forwardFlow   = 0
 	flowIngress   = 1

@@ -85,7 +85,7 @@ func TestMissingOverlay(t *testing.T) {
 	}
 }
 
-// One half of a connection may be pushed out of the map before the other.
+// One of a connection's two entries may be evicted before the other.
 func TestEvictedReverseEntryIsRestored(t *testing.T) {
 	r := newRig(t)
 	r.set(vipState(backend("10.1.0.2")))
@@ -120,7 +120,7 @@ func TestEvictedReverseEntryIsRestored(t *testing.T) {
 	}
 }
 
-// Many services and backends: what a Set costs. Run with -v to see.
+// This measures Set with many services and backends. Run with -v to see the figures.
 func TestLargeState(t *testing.T) {
 	r := newRig(t)
 	const services, backends = 300, 60
@@ -160,7 +160,7 @@ func TestLargeState(t *testing.T) {
 	}
 }
 
-// A service that cannot be written keeps no other from being, nor old ones from going.
+// A service that cannot be written does not block writing other services or removing old ones.
 func TestErrorOfOneServiceDoesNotBlockOthers(t *testing.T) {
 	r := newRig(t)
 	at := func(vip string, backends ...ipvs.Backend) ipvs.Service {
@@ -183,7 +183,7 @@ func TestErrorOfOneServiceDoesNotBlockOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer turns.Close()
-	maps.Turns = turns // where new services have no room beside the one that is there
+	maps.Turns = turns // has no room for new services beside the existing one
 	table, err := read(&maps, r.b.netns, r.b.config.flags())
 	if err != nil {
 		t.Fatal(err)

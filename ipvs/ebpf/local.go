@@ -114,7 +114,7 @@ func (o *objects) programID(p *ebpf.Program) (uint32, error) {
 		return 0, err
 	}
 	id, _ := info.ID()
-	o.ids[p] = uint32(id) // to ask for it takes some 100 us
+	o.ids[p] = uint32(id) // cached because the query takes some 100 us
 	return uint32(id), nil
 }
 
@@ -136,7 +136,7 @@ func (o *objects) attached(a localAttachment, pin string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", a.name, err)
 	}
-	// The kernel names no cgroup once a link was detached.
+	// The kernel reports no cgroup for a detached link.
 	if c := info.Cgroup(); c == nil || c.CgroupId == 0 {
 		return "detached", nil
 	}

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Numbers of entries that one system call reads: at first, and at most, unless a single bucket has more. Most
+// The initial and maximum number of entries that one system call reads. A single large bucket may exceed the maximum. Most
 // maps have few entries and are read every two seconds. Larger buffers would only cost garbage collection.
 const (
 	firstBatch = 64
@@ -39,7 +39,7 @@ func inBatches[K comparable, V any](m *ebpf.Map, cpus int, yield func(K, V) bool
 				return nil
 			}
 		}
-		tight := errors.Is(err, unix.ENOSPC) && len(keys) < int(m.MaxEntries()) // for the entries of one bucket
+		tight := errors.Is(err, unix.ENOSPC) && len(keys) < int(m.MaxEntries()) // one bucket does not fit
 		switch {
 		case errors.Is(err, ebpf.ErrKeyNotExist):
 			return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// A service for which there is no room says so; one that has its entry works on and can go.
+// Set returns an error for a service that does not fit. A service that is already in the map keeps working and can be removed.
 func TestFullMapError(t *testing.T) {
 	r := newRig(t)
 	r.set(publishedState(nodeA, ipvs.TCP, backend(task)))
@@ -20,7 +20,7 @@ func TestFullMapError(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The programs keep the map that they have: only its writer meets the small one.
+	// The programs keep their map. Only the Go side uses the small one.
 	small, err := ebpf.NewMap(&ebpf.MapSpec{
 		Name: info.Name, Type: info.Type, KeySize: info.KeySize, ValueSize: info.ValueSize, MaxEntries: 2, Flags: unix.BPF_F_NO_PREALLOC,
 	})

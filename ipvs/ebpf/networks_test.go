@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// wide is a container on as many networks as it may have. It has an address of its own on each.
+// wide is a container on the maximum number of networks, with an address on each.
 func wide(i int) (vni uint32, from string) {
 	n := i % clientNetworks
 	return uint32(net1 + n), fmt.Sprintf("10.1.%d.66", n)
@@ -47,7 +47,7 @@ func TestContainerOnManyNetworksKeepsConnectionsOfOthers(t *testing.T) {
 	idle.goOn("after the flood")
 }
 
-// The kernel's entry of a container has no room for all its networks, which is no difference to repair.
+// The container's map entry cannot hold all its networks. That must not count as drift.
 func TestContainerWithMoreNetworksThanItsEntry(t *testing.T) {
 	r := newRig(t)
 	s := wideState()

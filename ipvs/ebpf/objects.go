@@ -97,7 +97,7 @@ func (o *objects) Close() error {
 	return errors.Join(o.local.Close(), o.balanceObjects.Close())
 }
 
-// hook installs the programs in the overlay's program array. Packets meanwhile pass the former or the new ones.
+// hook installs the programs in the overlay's program array. Meanwhile, each packet passes through either the former or the new ones.
 func (o *objects) hook() error {
 	hooks, err := ebpf.LoadPinnedMap(o.hooks, nil)
 	if err != nil {
@@ -163,12 +163,12 @@ func (o *objects) slots() map[uint32]*ebpf.Program {
 
 func verifierDetail(err error) error {
 	if ve, ok := errors.AsType[*ebpf.VerifierError](err); ok {
-		return fmt.Errorf("%w\n%+v", err, ve) //nolint:errorlint // its whole log
+		return fmt.Errorf("%w\n%+v", err, ve) //nolint:errorlint // includes the whole verifier log
 	}
 	return err
 }
 
-// follow makes the active programs callable for ours, which pass them unknown connections.
+// follow lets our programs call the active ones, to which they pass unknown connections.
 func (o *objects) follow() error {
 	hooks, err := ebpf.LoadPinnedMap(o.hooks, nil)
 	if err != nil {

@@ -16,11 +16,11 @@ type frame struct {
 	offset       uint16 // of a fragment, in bytes
 	more         bool
 	payload      []byte
-	noChecksum   bool // UDP without one
+	noChecksum   bool // UDP only
 	options      []byte
 	icmpType     uint8
-	icmpRest     uint32 // read only: the word before the quotation
-	whole        bool   // IPv4: not to be fragmented
+	icmpRest     uint32 // read only: the word before the quoted packet
+	whole        bool   // IPv4: the DF flag
 	sumOK, ipOK  bool   // read only
 	transportLen int
 	note         [4]byte // the end of the source MAC, if not zero
@@ -64,7 +64,7 @@ func pseudoHeader(f frame, n int) []byte {
 	return b
 }
 
-// transport makes the part behind the IP header; of a later fragment just bytes.
+// transport returns the bytes after the IP header. For a non-first fragment, that is only the payload.
 func (f frame) transport() []byte {
 	if f.offset > 0 {
 		return f.payload
@@ -101,7 +101,7 @@ func (f frame) transport() []byte {
 	return b
 }
 
-// icmpPseudo is what an ICMP checksum covers beside the message: ICMPv6's only.
+// icmpPseudo returns the pseudo header for the ICMP checksum. Only ICMPv6 has one.
 func (f frame) icmpPseudo(n int) []byte {
 	if f.proto == 58 {
 		return pseudoHeader(f, n)
@@ -109,8 +109,8 @@ func (f frame) icmpPseudo(n int) []byte {
 	return nil
 }
 
-// bytes6 is an IPv6 packet; of a fragment with its header (RFC 8200 4.5), and with
-// options, which are taken for a hop-by-hop header.
+// bytes6 encodes an IPv6 packet. A fragment gets a fragment header (RFC 8200 4.5), and a frame
+// with options gets a hop-by-hop header.
 func (f frame) bytes6() []byte {
 	l4, proto := f.transport(), f.proto
 	var extensions []byte
@@ -255,7 +255,7 @@ func parseHeader6(t testing.TB, ip []byte) (frame, []byte) {
 
 func ap(s string) netip.AddrPort { return netip.MustParseAddrPort(s) }
 
-// tcp returns a packet that acknowledges a SYN of this function.
+// tcp returns a TCP packet whose acknowledgement number matches a SYN built by this function.
 func tcp(src, dst string, flags uint8) frame {
 	return frame{proto: 6, src: ap(src), dst: ap(dst), flags: flags, seq: 1000, ack: 1001}
 }

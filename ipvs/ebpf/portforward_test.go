@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// A port on the node's address on the mesh network leads processes of the node to one task, and nobody else.
+// A port on the node's mesh address forwards to one task. Only processes of the node can use it.
 func TestPortForwards(t *testing.T) {
 	const inside = "10.255.0.1"
 	both(t, func(t *testing.T, proto ipvs.Protocol, pkt func(src, dst string, flags uint8) frame) {

@@ -10,7 +10,7 @@ import (
 // giveBack is MESH_RETURN.
 const giveBack = 3
 
-// returnState publishes port 8080 with answers that return directly.
+// returnState publishes port 8080 with direct server return.
 func returnState(node string, proto ipvs.Protocol, backends ...ipvs.Backend) ipvs.State {
 	s := publishedState(node, proto, backends...)
 	s.TunnelAddr = netip.MustParseAddr(node)
@@ -18,11 +18,11 @@ func returnState(node string, proto ipvs.Protocol, backends ...ipvs.Backend) ipv
 	return s
 }
 
-// noteOf is what the entry node tells the task's node with a packet.
+// noteOf returns the note that the entry node attaches to a packet for the task's node.
 func noteOf(r result) (note [4]byte) {
 	all := r.node.As16()
 	if r.node.Is4() {
-		return note // of ::ffff:0:0/96: the first word is zero
+		return note // the first word of ::ffff:0:0/96 is zero
 	}
 	copy(note[:], all[:])
 	return note
@@ -54,7 +54,7 @@ func TestDirectReturn(t *testing.T) {
 		is(t, "by A", a.tunnel(mesh, nodeB, pkt(nodeA+":8080", client, syn|ack)), redirected, nodeA+":8080", client)
 		is(t, "of no connection", a.tunnel(mesh, nodeB, pkt(nodeA+":8080", "198.51.100.9:1", ack)), tunnelled, nodeA+":8080", "198.51.100.9:1")
 
-		// A does not allow it any more: the next packet tells.
+		// A has disabled direct return. B learns that from the next packet.
 		is(t, "without a note", b.tunnel(mesh, nodeA, pkt(client, task, ack)), tunnelled, client, task)
 		answer = b.container(mesh, pkt(task, client, ack))
 		is(t, "answer by A", answer, container, task, client)
@@ -64,7 +64,7 @@ func TestDirectReturn(t *testing.T) {
 	})
 }
 
-// What the task's node could not restore as the client expects it comes back by the entry node.
+// Replies that the task's node cannot translate as the client expects return through the entry node.
 func TestDirectReturnThroughEntryNode(t *testing.T) {
 	const second = "192.0.2.129"
 	r := newRig(t)
@@ -100,7 +100,7 @@ func TestDirectReturnThroughEntryNode(t *testing.T) {
 	}
 }
 
-// A SYN that comes again says nothing of a task whose answers are not seen.
+// A retransmitted SYN is not a failure if the task's replies bypass this node.
 func TestDirectReturnCausesNoSuspects(t *testing.T) {
 	r := newRig(t)
 	s := returnState(nodeA, ipvs.TCP, backend(task))

@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// What the stand-in for the overlay's forwarding half returns, plus its slot.
+// forwarded plus the slot number is what the stubs for the overlay's forwarding programs return.
 const forwarded = 100
 
 const (
@@ -24,17 +24,17 @@ const (
 	redirected = 7 // TC_ACT_REDIRECT
 )
 
-// rig is one node's balancer without a node: programs are run on single packets,
-// and the overlay's half is a program that says it was called.
+// rig is the balancer of one node, without a real node. It runs the programs on single packets,
+// and replaces the overlay's programs with stubs that report that they were called.
 type rig struct {
 	t           testing.TB
 	dir         string
 	b           *Balancer
 	hooks       *ebpf.Map
-	ifindex     uint32 // where packets come in
+	ifindex     uint32 // of the ingress interface
 	mode        Mode
 	connections uint32
-	backends    uint32 // room for so many at first; zero: as usual
+	backends    uint32 // initial capacity, or zero for the default
 }
 
 func newBPFFS(t testing.TB) string {
@@ -54,7 +54,7 @@ func newBPFFS(t testing.TB) string {
 	return dir
 }
 
-// newHooks makes the overlay's program array with stand-ins for its halves.
+// newHooks creates the overlay's program array with stubs for its programs.
 func newHooks(t testing.TB, dir string) *ebpf.Map {
 	t.Helper()
 	m, err := ebpf.NewMap(&ebpf.MapSpec{Name: "mesh_hooks", Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 8})
@@ -81,7 +81,7 @@ func newHooks(t testing.TB, dir string) *ebpf.Map {
 	return m
 }
 
-// newRig is a node of its own; several rigs in a test are several nodes.
+// newRig returns a separate node. A test uses several rigs for several nodes.
 func newRig(t testing.TB) *rig {
 	t.Helper()
 	return newRigIn(t, ModeAuto)
@@ -92,7 +92,7 @@ func newRigIn(t testing.TB, mode Mode) *rig {
 	return newRigOf(t, mode, 4096)
 }
 
-// newRigOf remembers so many connections.
+// newRigOf returns a rig that tracks the given number of connections.
 func newRigOf(t testing.TB, mode Mode, connections uint32) *rig {
 	t.Helper()
 	dir := newBPFFS(t)
@@ -114,7 +114,7 @@ func (r *rig) start() {
 	r.t.Cleanup(func() { b.Close() })
 }
 
-// restart is a new process.
+// restart simulates a restart of the process.
 func (r *rig) restart() {
 	r.t.Helper()
 	if err := r.b.Close(); err != nil {
@@ -130,7 +130,7 @@ func (r *rig) set(s ipvs.State) {
 	}
 }
 
-// pass makes all connections older; seen is the last word but one of struct flow.
+// pass ages all connections. It changes seen, the second to last word of struct flow.
 func (r *rig) pass(seconds uint32) {
 	r.t.Helper()
 	var err error
@@ -170,7 +170,7 @@ const (
 	refuse  = 4 // MESH_ANSWER: the overlay rejects the packet
 )
 
-// run gives a packet to a program, as the overlay does.
+// run passes a packet to a program, as the overlay does.
 func (r *rig) run(p *ebpf.Program, vni uint32, peer string, f frame) result {
 	r.t.Helper()
 	res, data := r.runBytes(p, vni, peer, f.bytes())

@@ -12,7 +12,7 @@ import (
 // shareConnections is the size of the tables here.
 const shareConnections = 2048
 
-// Idle connections survive a client, or many with forged addresses, that opens five times as many connections as the table has room for.
+// Idle connections survive when one client, or an attacker with many forged addresses, opens five times as many connections as the table holds.
 func TestFloodKeepsConnectionsOfOthers(t *testing.T) {
 	inside := func(i int) string { return fmt.Sprintf("10.1.0.66:%d", 1024+i) }
 	outside := func(i int) string { return fmt.Sprintf("203.0.113.66:%d", 1024+i) }
@@ -163,8 +163,8 @@ func TestClientBeyondItsShareKeepsActiveConnections(t *testing.T) {
 	}
 }
 
-// A real client's connections leave the share of those that are not assured, whoever sees its handshake. Others then
-// cannot replace them.
+// A real client's connection stops counting as unassured after the handshake, on whichever node sees it. Other
+// connections then cannot replace it.
 func TestHandshakeAssuresConnection(t *testing.T) {
 	const to = "10.255.0.2:80"
 	reply := tcp(to, client, ack)
@@ -209,7 +209,7 @@ func TestHandshakeAssuresConnection(t *testing.T) {
 // usage is struct usage of bpf/share.h.
 type usage struct{ Entries, Made uint32 }
 
-// First fragments of packets that never become complete do not make the node forget the ports of others' packets.
+// First fragments of packets that are never completed do not evict the ports recorded for other senders' packets.
 func TestFloodKeepsFragmentsOfOthers(t *testing.T) {
 	first := func(src, dst string, id int) frame {
 		f := udp(src, dst, "the first part")
@@ -222,7 +222,7 @@ func TestFloodKeepsFragmentsOfOthers(t *testing.T) {
 	const inner = "10.1.0.9"
 	for name, c := range map[string]struct {
 		send   func(r *rig, i int)
-		forged bool // other packets from outside may be forgotten
+		forged bool // entries of other packets from outside may be evicted
 	}{
 		"from a container":      {func(r *rig, i int) { r.container(net1, first("10.1.0.66:1", "10.1.0.77:2", i)) }, false},
 		"from outside":          {func(r *rig, i int) { r.underlay(first("203.0.113.66:1", nodeA+":8080", i)) }, false},
@@ -254,7 +254,7 @@ func TestFloodKeepsFragmentsOfOthers(t *testing.T) {
 	}
 }
 
-// Packets with a client's forged address do not use up its share: connections that it opens afterwards are as safe as others.
+// Packets that forge a client's address do not use up its share. Connections that it opens afterwards are as safe as any others.
 func TestForgedAddressKeepsShareOfItsOwner(t *testing.T) {
 	r := newRigOf(t, ModeAuto, shareConnections)
 	state := busyState()

@@ -6,8 +6,8 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// slotsOf returns the slots that the programs choose from with equal probability. Backends have as many
-// slots as they weigh, except with LeastConn, which compares connections by weight.
+// slotsOf returns the slots that the programs choose from with equal probability. A backend gets slots in proportion
+// to its weight, except with LeastConn, which compares connections by weight.
 func slotsOf(s ipvs.Service) []slot {
 	backends := s.Choosable()
 	var order []int
@@ -53,14 +53,14 @@ func shares(backends []ipvs.Backend) (of []int, total int) {
 // interleave returns indexes of backends. Each one occurs as often as it has slots, evenly distributed.
 func interleave(backends []ipvs.Backend) []int {
 	of, total := shares(backends)
-	alike, before := map[int]int{}, map[int]int{} // numbers of backends by their slots
+	alike, before := map[int]int{}, map[int]int{} // numbers of backends, by slot count
 	for _, n := range of {
 		alike[n]++
 	}
 	type turn struct{ at, backend int }
 	order := make([]turn, 0, total)
 	for i, n := range of {
-		// Those with equally many slots take turns: the k-th time at (k + their place among them) / n of the whole.
+		// Backends with the same slot count n alternate. The k-th slot is at (k + the backend's relative position among them) / n of the list.
 		for k := range n {
 			order = append(order, turn{(2*(k*alike[n]+before[n]) + 1) * total / (2 * n * alike[n]), i})
 		}

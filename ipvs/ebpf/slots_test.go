@@ -17,7 +17,7 @@ func manyBackends(n int, weight func(i int) uint16) []ipvs.Backend {
 	return out
 }
 
-// Every node computes the slots of each service again and again. Weights of a few nodes must not make that take minutes.
+// Every node recomputes the slots of each service often. The weights of a few nodes must not make that take minutes.
 func TestSlotsOfManyBackends(t *testing.T) {
 	for name, weight := range map[string]func(int) uint16{
 		"without weights": func(int) uint16 { return 1 },

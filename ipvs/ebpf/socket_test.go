@@ -16,7 +16,7 @@ func (r *rig) inContainer(a ipvs.ClientAddr, do func() error) {
 	r.t.Helper()
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with this goroutine
+		runtime.LockOSThread() // never unlocked: the thread ends with this goroutine
 		done <- func() error {
 			if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 				return err
@@ -53,7 +53,7 @@ func loopbackUp() error {
 	return unix.IoctlIfreq(fd, unix.SIOCSIFFLAGS, lo)
 }
 
-// A container that sends to very many ports of a VIP does not change where the answers to others come from.
+// A container that sends to very many ports of a VIP does not change the source of replies to other containers.
 func TestFloodKeepsTranslationsOfOtherSockets(t *testing.T) {
 	r := newRig(t)
 	state := vipState(backend("127.0.0.2"))

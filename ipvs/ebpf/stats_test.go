@@ -6,7 +6,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// service is the reading of the only service.
+// service returns the counters of the only service.
 func (r *rig) service() ServiceStats {
 	r.t.Helper()
 	s, err := r.b.Stats()
@@ -42,7 +42,7 @@ func TestBackendsAreCounted(t *testing.T) {
 	if b := r.service().Backends; len(b) != 1 || b[0].Counts != want || b[0].Addr.String() != "10.1.0.2" {
 		t.Errorf("by backend: %+v", b)
 	}
-	// What a backend got stays with its service when it goes.
+	// A service keeps the counts of a backend that is removed.
 	r.set(vipState(backend("10.1.0.3")))
 	r.counted("after it went", want)
 	if b := r.service().Backends; len(b) != 0 {
@@ -65,7 +65,7 @@ func TestFailuresAreCounted(t *testing.T) {
 	}
 	r.container(net1, udp("10.1.0.9:1003", vip+":53", "x"))
 	r.tunnel(net1, nodeB, icmpError("10.1.0.2", udp("10.1.0.9:1003", "10.1.0.2:53", "x")))
-	// Its own end of a connection that the client ends is no reset.
+	// A backend's RST does not count as a reset if the client closed the connection first.
 	r.container(net1, tcp("10.1.0.9:1004", vip+":80", syn))
 	r.container(net1, tcp("10.1.0.9:1004", vip+":80", fin|ack))
 	r.tunnel(net1, nodeB, tcp("10.1.0.2:80", "10.1.0.9:1004", rst))

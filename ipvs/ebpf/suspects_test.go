@@ -11,7 +11,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// watched reads what the balancer notices, in the background.
+// watched collects the suspects that the balancer reports, in the background.
 type watched struct {
 	mu  sync.Mutex
 	all []ipvs.Suspect
@@ -49,7 +49,7 @@ func (w *watched) forget() {
 	w.all = nil
 }
 
-// await waits until something is noticed.
+// await waits until a suspect is reported.
 func (w *watched) await(t *testing.T, what string) ipvs.Suspect {
 	t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
@@ -61,8 +61,8 @@ func (w *watched) await(t *testing.T, what string) ipvs.Suspect {
 	return ipvs.Suspect{}
 }
 
-// ejecting is round-robin, so that each backend gets every other connection. The window
-// is long: machines that test are slow. Another number forgets former failures.
+// ejecting enables ejection with round-robin, so that each backend gets every other connection. The window
+// is long because test machines are slow. Changing after resets the failure counts.
 func ejecting(after int) func(s *ipvs.Service) {
 	return func(s *ipvs.Service) {
 		s.Algorithm = ipvs.RoundRobin
@@ -72,7 +72,7 @@ func ejecting(after int) func(s *ipvs.Service) {
 
 const bad, good = "10.1.0.2", "10.1.0.3"
 
-// call opens a connection whose backend answers as it is told to: by flags, and ICMP for 0.
+// call opens a connection. The backend replies with the TCP flags that answer returns, or with an ICMP error if they are 0.
 func (r *rig) call(port int, answer func(backend string) uint8) string {
 	r.t.Helper()
 	client := fmt.Sprintf("10.1.0.9:%d", port)
@@ -123,7 +123,7 @@ func TestFailingBackendsAreReported(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w.forget()
 			r.setService(ejecting(3), backend("10.1.0.4"), backend("10.1.0.5"))
-			r.setService(ejecting(3), backend(bad), backend(good)) // both as new
+			r.setService(ejecting(3), backend(bad), backend(good)) // both start without history
 			c.fail(t, from)
 			from += 100
 			s := w.await(t, name)
@@ -174,7 +174,7 @@ func (r *rig) sendToTheDeaf(from int) {
 	}
 }
 
-// Nothing is held against a backend that now and then works, or where nobody does better.
+// A backend is not reported if it succeeds now and then, or if all other backends fail too.
 func TestNoFalseSuspects(t *testing.T) {
 	r := newRig(t)
 	r.setService(ejecting(3), backend(bad), backend(good))
@@ -194,7 +194,7 @@ func TestNoFalseSuspects(t *testing.T) {
 	for i := range 20 {
 		r.call(40000+i, refuses(rst|ack))
 	}
-	// What is noticed afterwards shows that the rest was read.
+	// A later report proves that all earlier ones have been read.
 	r.setService(ejecting(3), backend(bad), backend("10.1.0.4"))
 	for i := range 20 {
 		r.call(50000+i, func(to string) uint8 {
@@ -209,7 +209,7 @@ func TestNoFalseSuspects(t *testing.T) {
 	}
 }
 
-// That a port is closed counts only if the backend itself says so: a container can quote whatever it has sent, or guesses.
+// An ICMP error for a closed port counts only if the backend itself sends it. A container can quote any packet that it has sent or guessed.
 func TestForgedICMPErrorsAreIgnored(t *testing.T) {
 	for name, proto := range map[string]func(client string) frame{
 		"TCP": func(client string) frame { return tcp(client, vip+":80", syn) },
@@ -238,9 +238,9 @@ func TestForgedICMPErrorsAreIgnored(t *testing.T) {
 				}
 				r.container(net1, icmpError("10.1.0.9", got.frame))        // the client itself
 				r.container(net1, icmpError("10.1.0.66", got.frame))       // another container
-				r.tunnel(net1, nodeB, icmpError("203.0.113.1", got.frame)) // and one elsewhere
+				r.tunnel(net1, nodeB, icmpError("203.0.113.1", got.frame)) // and a host behind another node
 			})
-			// What is noticed afterwards shows that the rest was read.
+			// A later report proves that all earlier ones have been read.
 			send(30000, func(got result) {
 				if got.dst.Addr().String() == bad {
 					works(got)
@@ -255,7 +255,7 @@ func TestForgedICMPErrorsAreIgnored(t *testing.T) {
 	}
 }
 
-// A client can have itself refused and reset: that says nothing of a backend that works for others.
+// A client can provoke refusals and resets. They must not count against a backend that works for other clients.
 func TestFailuresOfASingleClientAreIgnored(t *testing.T) {
 	r := newRig(t)
 	r.setService(ejecting(3), backend(bad), backend(good))
@@ -279,7 +279,7 @@ func TestFailuresOfASingleClientAreIgnored(t *testing.T) {
 	}
 }
 
-// Anybody can forge the address of a client, and have the backend reset the connection by a wrong acknowledgement. That must not eject it.
+// An attacker can forge a client's address and send a wrong acknowledgement, so that the backend resets the connection. That must not eject the backend.
 func TestFailuresOfForgedClientsAreIgnored(t *testing.T) {
 	const first, second = "10.255.0.2:80", "10.255.0.3:80"
 	r := newRig(t)
@@ -304,7 +304,7 @@ func TestFailuresOfForgedClientsAreIgnored(t *testing.T) {
 	for i := range 40 {
 		call(fmt.Sprintf("198.51.100.%d:41000", i+1), first, false)
 	}
-	for i := range 40 { // what is noticed afterwards shows that the rest was read
+	for i := range 40 { // a later report proves that all earlier ones have been read
 		call(fmt.Sprintf("203.0.113.%d:41000", i+1), second, true)
 	}
 	if s := w.await(t, "resets of real clients"); netip.AddrPortFrom(s.Addr, s.Port).String() != second {
@@ -325,7 +325,7 @@ func TestEjectedBackendKeepsConnections(t *testing.T) {
 			from := 10000 * (n + 1)
 			change := func(s *ipvs.Service) { ejecting(3)(s); s.Algorithm = algorithm }
 			r.setService(change, backend("10.1.0.4"))
-			r.setService(change, backend(bad), backend(good)) // both as new
+			r.setService(change, backend(bad), backend(good)) // both start without history
 			var old []string
 			for i := range 40 {
 				client := fmt.Sprintf("10.1.0.9:%d", from+i)
@@ -340,7 +340,7 @@ func TestEjectedBackendKeepsConnections(t *testing.T) {
 			for _, client := range old {
 				is(t, "an old one", r.container(net1, tcp(client, vip+":80", ack)), container, client, bad+":80")
 			}
-			// A first packet that comes again has another chance.
+			// A retransmitted SYN is balanced again.
 			if len(old) == 0 {
 				t.Fatal("it never got any")
 			}
@@ -353,7 +353,7 @@ func TestEjectedBackendKeepsConnections(t *testing.T) {
 	}
 }
 
-// Who returns is on trial: one failure is enough, unless a success comes before.
+// A backend that returns is on probation: one more failure ejects it again, unless a connection succeeds first.
 func TestReturnedBackendIsOnProbation(t *testing.T) {
 	for name, first := range map[string]uint8{"fails": rst | ack, "works": syn | ack} {
 		t.Run(name, func(t *testing.T) {
@@ -364,7 +364,7 @@ func TestReturnedBackendIsOnProbation(t *testing.T) {
 			w := r.watch()
 			r.call(20001, refuses(first))
 			r.call(20002, refuses(first))
-			want := 3 // failures in a row that it takes
+			want := 3 // the threshold of consecutive failures
 			if first == syn|ack {
 				for i := range 10 {
 					r.call(20010+i, refuses(rst|ack))

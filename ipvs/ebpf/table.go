@@ -30,7 +30,7 @@ type table struct {
 	held   map[ipvs.Key]entry
 	nextID uint32
 	bits   []uint64
-	// targets are the containers' ports that published ports lead to.
+	// targets are the container ports that published ports forward to.
 	targets map[targetKey]bool
 	// stray entries belong to no service. A process that died while writing left them.
 	strayBackends []backendKey
@@ -76,8 +76,8 @@ func read(maps *balanceMaps, netns uint64, flags uint32) (*table, error) {
 	return t, err
 }
 
-// readClients groups addresses to clients by the first address in their entries, which have room for clientNetworks of them. An address
-// that is missing in its own entry becomes a client of its own. No desired client equals it, so that the entry is replaced.
+// readClients groups addresses into clients by the first address in their entries, which hold up to clientNetworks addresses. An address
+// that is missing from its own entry becomes a separate client. No desired client equals it, so the entry is replaced.
 func (t *table) readClients(err *error) {
 	beyond := map[ipvs.ClientAddr][]ipvs.ClientAddr{}
 	for k, v := range all[clientKey, clientEntry](t.maps.Clients, err) {

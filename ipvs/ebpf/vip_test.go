@@ -95,8 +95,8 @@ func TestVIPWithoutBackend(t *testing.T) {
 	}
 }
 
-// A backend that drains keeps clients that are in the middle of something: none that were silent for a while, since their ports may be
-// another socket's by now, and none that it refuses.
+// A draining backend keeps its active UDP flows. It loses flows that it refuses, and flows that were idle for a while,
+// since another socket may be using their port by now.
 func TestDrainingBackendKeepsActiveUDPFlows(t *testing.T) {
 	question := udp("10.1.0.9:5000", vip+":53", "question")
 	other := []ipvs.Backend{drainingBackend("10.1.0.2"), backend("10.1.0.3")}
@@ -149,7 +149,7 @@ func TestVIPDraining(t *testing.T) {
 	is(t, "same port anew", r.container(net1, tcp("10.1.0.9:40000", vip+":80", syn)), container, "10.1.0.9:40000", "10.1.0.3:80")
 }
 
-// A node that does not answer may be hidden for a moment only.
+// A node may be unreachable for only a moment.
 func TestVIPBackendAway(t *testing.T) {
 	r := newRig(t)
 	r.set(vipState(backend("10.1.0.2")))
@@ -185,7 +185,7 @@ func TestClosedVIPConnectionDoesNotAffectDirectOnes(t *testing.T) {
 		r.set(vipState(backend("10.1.0.2")))
 		r.container(net1, tcp("10.1.0.9:40000", vip+":80", syn))
 		r.tunnel(net1, "192.0.2.2", tcp("10.1.0.2:80", "10.1.0.9:40000", last))
-		if last != rst { // else the task knows nothing of it any more
+		if last != rst { // after a reset, the task has already forgotten the connection
 			soon := r.container(net1, tcp("10.1.0.9:40000", "10.1.0.2:80", syn))
 			if soon.src.Port() == 40000 {
 				t.Fatalf("while the task may know the former connection: %v", soon)

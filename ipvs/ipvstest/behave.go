@@ -288,10 +288,10 @@ func thousand(t *testing.T, r Rig) {
 		s.Services = append(s.Services, svc)
 	}
 	set(t, r, s)
-	if got := calls(t, r, ipvs.TCP, 16); len(got) < 2 { // all to one of four by chance: once in 1e9
+	if got := calls(t, r, ipvs.TCP, 16); len(got) < 2 { // the chance that all go to one of four is 1 in 1e9
 		t.Errorf("among a thousand: %v", got)
 	}
-	// One of them changes, and all but one go.
+	// One service shrinks to a single backend. Then all other services are removed.
 	s.Services[0].Backends = real.Backends[:1]
 	set(t, r, s)
 	if got := calls(t, r, ipvs.TCP, 4); got[real.Backends[0].Addr] != 4 {

@@ -16,7 +16,7 @@ var ErrRefused = errors.New("refused")
 type FakeRig struct {
 	*Fake
 	turn   int
-	sticky netip.Addr // whom affinity leads the one client to
+	sticky netip.Addr // the backend to which the only client has affinity
 }
 
 // State returns a state with a VIP and four backends.

@@ -60,7 +60,7 @@ type Balancer struct {
 	synced map[ipvs.ClientAddr]syncState
 	// failures has the containers that could not be set up lately.
 	failures map[ipvs.ClientAddr]failure
-	// waited limits for how many containers that fail Set reports it.
+	// waited limits the rate of failing containers that Set reports.
 	waited *rate.Limiter
 }
 
@@ -89,8 +89,8 @@ func newBalancer(c Config) *Balancer {
 	}
 }
 
-// Set writes the VIPs to the namespaces of the state's clients. Run does so for containers that start later. A container that fails
-// again and again is left to Run: it can have caused that itself, and must not keep the node from holding the state.
+// Set writes the VIPs to the namespaces of the state's clients. Run does so for containers that start later. A container that keeps
+// failing is left to Run. It may have caused the failure itself, and must not block the node from applying the state.
 func (b *Balancer) Set(s ipvs.State) error {
 	s, err := ipvs.Normalize(s)
 	if err != nil {
@@ -127,7 +127,7 @@ func (b *Balancer) syncClient(c ipvs.Client) error {
 		return err
 	}
 	defer ns.Close()
-	want := wanted(b.state, c) // not before: Run asks often for containers that do not run yet
+	want := wanted(b.state, c) // computed late, because Run often polls containers that do not run yet
 	var marks map[netip.Addr]uint32
 	err = inside(ns, func() (err error) {
 		marks, err = put(want, c, last)
@@ -226,7 +226,7 @@ func (b *Balancer) examine(c ipvs.Client, last syncState) ([]ipvs.Difference, er
 		found = s.differences(last.held)
 		return nil
 	})
-	if err != nil { // the container may have caused it, and then it is no failure of the node
+	if err != nil { // the container may have caused it, so it is not a failure of the node
 		found = []string{err.Error()}
 	}
 	var out []ipvs.Difference
@@ -236,7 +236,7 @@ func (b *Balancer) examine(c ipvs.Client, last syncState) ([]ipvs.Difference, er
 	return out, nil
 }
 
-// Close does nothing. IPVS goes on balancing.
+// Close does nothing. IPVS continues to balance.
 func (b *Balancer) Close() error { return nil }
 
 // Remove removes everything from the containers' namespaces, when the node changes to another balancer.

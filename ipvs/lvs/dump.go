@@ -133,7 +133,7 @@ func checkEntries(most int) error {
 // earlier process of this node.
 const foreignEntries = 50_000
 
-// maxEntries returns how many services and backends a container may have that should have these, or had them before.
+// maxEntries returns how many services and backends a container may have, given its desired and previous services.
 func maxEntries(known ...map[key]service) int {
 	n := foreignEntries
 	for _, services := range known {

@@ -3,12 +3,12 @@ package lvs
 import "time"
 
 const (
-	// firstPause and lastPause bound the pause before a container that failed is set up again. It doubles with each failure.
+	// firstPause and lastPause bound the backoff before a failed container is set up again. It doubles with each failure.
 	firstPause, lastPause = 100 * time.Millisecond, time.Minute
-	// reported is the number of failures of a container that Set reports. They take some seconds.
+	// reported is the number of failures of a container that Set reports. Together they span a few seconds.
 	reported = 5
-	// newFailures is the number of containers whose failures Set reports, and newFailureEvery the time after which it reports those of
-	// another one. A container that ends after it has failed is replaced by another one, with another address.
+	// newFailures is the burst of failing containers that Set reports, and newFailureEvery the interval at which it may report
+	// one more. A container that exits after a failure is replaced by a new one with another address.
 	newFailures, newFailureEvery = 10, time.Minute
 	// resetAfter is the time without a failure after which the next one counts as the first.
 	resetAfter = time.Hour

@@ -40,7 +40,7 @@ func TestContainerThatAlwaysFailsDoesNotFailSet(t *testing.T) {
 	}
 }
 
-// Tasks that are replaced again and again have another address each time.
+// A task that is replaced repeatedly has a new address each time.
 func TestContainersThatFailInTurnDoNotFailSet(t *testing.T) {
 	b := newBalancer(Config{Namespace: func(ipvs.ClientAddr) (*os.File, error) { return os.Open(os.DevNull) }})
 	failed, addr := 0, netip.MustParseAddr("10.1.0.2")

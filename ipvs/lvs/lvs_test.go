@@ -37,7 +37,7 @@ func (r *rig) set(s ipvs.State) {
 	r.check(r.Set(s))
 }
 
-// The client's address stays, over IPv4 and IPv6, and its own service leads to itself, too.
+// Backends see the client's address, over IPv4 and IPv6. A container also reaches itself through its own service.
 func TestBackendsSeeTheClient(t *testing.T) {
 	r := newRig(t)
 	r.serve(r.client)
@@ -71,13 +71,13 @@ func TestBackendsSeeTheClient(t *testing.T) {
 	}
 }
 
-// entry is what IPVS tells of a connection.
+// entry is a connection as IPVS lists it.
 type entry struct {
 	state   string
 	expires time.Duration
 }
 
-// entries are those of a container, by protocol.
+// entries returns the IPVS connections of a container, by protocol.
 func (r *rig) entries(c *container) map[string]entry {
 	r.t.Helper()
 	out := map[string]entry{}
@@ -94,7 +94,7 @@ func (r *rig) entries(c *container) map[string]entry {
 	return out
 }
 
-// Silent connections are kept for as long as the kernel can, and IPVS' switches are ours in each container.
+// Idle connections are kept for as long as the kernel allows, and each container has our IPVS settings.
 func TestSilentConnectionsAreKept(t *testing.T) {
 	r := newRig(t)
 	r.set(r.State())
@@ -128,7 +128,7 @@ func TestSilentConnectionsAreKept(t *testing.T) {
 	}))
 }
 
-// A client's port that is used anew is led anew.
+// A new connection from a reused client port is balanced again.
 func TestReusedPort(t *testing.T) {
 	r := newRig(t)
 	s := r.State()
@@ -141,7 +141,7 @@ func TestReusedPort(t *testing.T) {
 		who, err := c.Exchange()
 		r.check(err)
 		answered[who]++
-		r.check(c.Conn.(*net.TCPConn).SetLinger(0)) // ends it by a reset, so that the port is free at once
+		r.check(c.Conn.(*net.TCPConn).SetLinger(0)) // closes with a reset, so that the port is free at once
 		r.check(c.Close())
 	}
 	if len(answered) != 2 {
@@ -155,7 +155,7 @@ func TestWithoutBackend(t *testing.T) {
 	s.Services[0].Backends = nil
 	r.set(s)
 	for name, p := range both() {
-		// A datagram that the kernel drops on its way out is not permitted.
+		// Sending fails with EPERM if the kernel drops the datagram on output.
 		if _, err := r.Call(p); !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, syscall.EPERM) {
 			t.Errorf("%s: %v, want it refused at once", name, err)
 		}
@@ -193,7 +193,7 @@ func TestContainersThatStartLater(t *testing.T) {
 	go func() { ran <- r.Run(ctx) }()
 	defer func() { stop(); <-ran }()
 	made := r.container(20)
-	r.mu.Lock() // Run looks at late, too
+	r.mu.Lock() // Run also reads late
 	*late = *made
 	r.mu.Unlock()
 	r.eventually("the new container is led", func() bool {
@@ -210,8 +210,8 @@ func TestContainersThatStartLater(t *testing.T) {
 	}
 }
 
-// What somebody changes is named and put right. A connection to a backend that IPVS was made to forget may end, by a
-// reset; others go on.
+// Changes by another program are reported and repaired. Connections to a backend that was deleted from IPVS may be
+// reset. The others continue.
 func TestDriftIsReportedAndRepaired(t *testing.T) {
 	r := newRig(t)
 	r.set(r.State())
@@ -264,11 +264,11 @@ func TestDriftIsReportedAndRepaired(t *testing.T) {
 	}
 }
 
-// A container can fill IPVS. It is not read then, but emptied.
+// A container can fill IPVS with entries. They are then removed without being read.
 func TestNamespaceWithTooManyEntriesIsEmptied(t *testing.T) {
 	r := newRig(t)
 	r.set(r.State())
-	const most = 5 // the kernel's list has three lines of headings
+	const most = 5 // the kernel's list has three header lines
 	r.check(r.within(r.client, func() error {
 		if _, err := openNamespace(nil, most); !errors.Is(err, errTooManyEntries) {
 			t.Errorf("with more entries than allowed: %v", err)

@@ -24,16 +24,16 @@ const (
 	vip6    = "fd00:1::100"
 	ownVIP  = "10.1.0.101"
 	port    = 7000
-	// A container that answers nobody takes as long as this to be given up.
+	// patience is the timeout for a container that does not answer.
 	patience = 20 * time.Second
 )
 
-// rig is a client and four backends on one bridge, which stands for an overlay of any kind. What is not led gets to the hub, which has the
-// VIPs and refuses all, as nodes do.
+// rig is a client and four backends on one bridge, which stands in for any overlay. Packets that IPVS does not balance reach the hub,
+// which owns the VIPs and refuses all connections, as nodes do.
 type rig struct {
 	*Balancer
 	t        *testing.T
-	vip      string // whose service it tests
+	vip      string // of the service under test
 	hub      string
 	client   *container
 	backends []*container
@@ -126,7 +126,7 @@ func (r *rig) within(c *container, f func() error) error {
 	return inside(ns, f)
 }
 
-// serve has a container answer each line or datagram with its own address and the client's.
+// serve makes a container answer each line or datagram with its own address and the client's.
 func (r *rig) serve(c *container) {
 	r.t.Helper()
 	var listener net.Listener
@@ -214,7 +214,7 @@ func (r *rig) dial(c *container, p ipvs.Protocol, to string) (*session, error) {
 	return r.dialFrom(c, nil, p, to)
 }
 
-// dialFrom takes a source of the container's; nil: any.
+// dialFrom connects from the given address of the container, or from any if it is nil.
 func (r *rig) dialFrom(c *container, from net.Addr, p ipvs.Protocol, to string) (*session, error) {
 	s := &session{}
 	if p == ipvs.UDP && from == nil {

@@ -21,7 +21,7 @@ const (
 	selfChain = "self"
 )
 
-// afterIPVS is behind IPVS' place in the output hook, NF_IP_PRI_NAT_DST+2.
+// afterIPVS is a priority after that of IPVS in the output hook, NF_IP_PRI_NAT_DST+2.
 const afterIPVS = nftables.ChainPriority(-90)
 
 // ipFamily is the part of the table for one IP version.
@@ -71,7 +71,7 @@ func readTable(most int) (marks map[netip.Addr]uint32, whole bool, err error) {
 	return marks, whole, err
 }
 
-// elementSize is more than the number of bytes in which the kernel describes an element of ours.
+// elementSize is an upper bound for the bytes in which the kernel describes one of our elements.
 const elementSize = 100
 
 // isTableComplete reports whether the table has the rules of putTable, by their number in each chain.
@@ -136,8 +136,8 @@ func addTable(c *nftables.Conn, marks map[netip.Addr]uint32) error {
 	return nil
 }
 
-// toSelf: meta mark & 0xff000000 == 0x6d000000 fib daddr type local meta mark set 0. IPVS keeps the route that the packet had, to the VIP's link,
-// where it chooses this container itself; a chain of type route asks for another one when a rule of it changes the mark.
+// toSelf returns the rule "meta mark & 0xff000000 == 0x6d000000 fib daddr type local meta mark set 0". When IPVS chooses this container itself,
+// it keeps the packet's route to the VIP's link. A chain of type route repeats the route lookup when one of its rules changes the mark.
 func toSelf() []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
@@ -151,7 +151,7 @@ func toSelf() []expr.Any {
 	}
 }
 
-// transport: meta nfproto, meta l4proto.
+// transport returns the expressions that match meta nfproto and meta l4proto.
 func (h ipFamily) transport(protocol byte) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1},
@@ -161,7 +161,7 @@ func (h ipFamily) transport(protocol byte) []expr.Any {
 	}
 }
 
-// mark: meta mark set daddr map @vips | bit; another destination passes the rule over.
+// mark returns the expressions "meta mark set daddr map @vips | bit". Packets to other destinations do not match.
 func (h ipFamily) mark(set *nftables.Set, bit byte) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: h.offset, Len: h.size},

@@ -51,7 +51,7 @@ func TestConnectionsFromNodeAndBackends(t *testing.T) {
 	for what, to := range ways() {
 		for who, from := range map[string]string{"the node": r.node, "the only backend that is asked": r.ns(firstBackend)} {
 			if from == r.node && to.Port() == 80 {
-				continue // nodes have no way to virtual addresses
+				continue // nodes have no route to VIPs
 			}
 			c, err := r.dial(from, "tcp", to)
 			if err != nil {
@@ -62,7 +62,7 @@ func TestConnectionsFromNodeAndBackends(t *testing.T) {
 			if n != firstBackend || err != nil {
 				t.Errorf("%s calls %s: %d, %v", who, what, n, err)
 			}
-			// Then the answer takes the interface by which the connection came, also if the backend has several.
+			// With the called address as the source, the reply leaves by the interface on which the connection arrived, even if the backend has several.
 			if from != r.node && seen != to.Addr().String() {
 				t.Errorf("%s calls %s, and sees %s as the client", who, what, seen)
 			}
@@ -71,7 +71,7 @@ func TestConnectionsFromNodeAndBackends(t *testing.T) {
 	}
 }
 
-// A port that is published on all addresses, and on one of them by another service, is the other's there.
+// A port that is published on a specific address takes precedence there over the same port published on all addresses.
 func TestSpecificAddressHasPriority(t *testing.T) {
 	r := newRig(t)
 	s := state(nil)
@@ -163,7 +163,7 @@ func TestFlushedRulesAreDetected(t *testing.T) {
 	}
 }
 
-// Programs may write beside a rule what they like, also a length that goes past the end.
+// Other programs may write any user data to a rule, including a length that points past its end.
 func TestForeignRulesAreDetected(t *testing.T) {
 	r := newRig(t)
 	r.set(state(nil))

@@ -11,7 +11,7 @@ import (
 )
 
 // forget deletes connections to removed backends from connection tracking, and UDP flows to backends that are away. Their next
-// packets get another backend. It answers datagrams, and resets TCP connections, which it does not know. The latter
+// packets go to another backend, which answers datagrams and resets TCP connections that it does not know. The latter
 // needs nf_conntrack_tcp_loose, which is on by default.
 func forget(before, now ipvs.State) error {
 	removed := map[netlink.InetFamily]removedBackends{unix.AF_INET: {}, unix.AF_INET6: {}}

@@ -1,6 +1,6 @@
-// Package nat balances with network address translation of nftables, on nodes without eBPF. A map leads the first packet
-// of a connection to the chain of its service. The rule there takes a backend from another map, by a random number, in
-// turn, or by a hash of the client's address. Connection tracking translates all further packets. So the cost of a connection does not depend on the
+// Package nat balances with network address translation of nftables, on nodes without eBPF. A map dispatches the first packet
+// of a connection to the chain of its service. The rule there takes a backend from another map, at random, round-robin,
+// or by a hash of the client's address. Connection tracking translates all further packets. So the cost of a connection does not depend on the
 // number of services. All services share the maps, because the kernel searches all sets of a table for each set that it creates.
 //
 // This package is internal to meshd. Other modules should not import it.

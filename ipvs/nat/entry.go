@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// EntryTable closes all ports of this node's containers on the mesh network to other nodes, except those that published ports lead
+// EntryTable closes all ports of this node's containers on the mesh network to other nodes, except those that published ports forward
 // to. Otherwise any node could reach every port of every container, whatever networks it is on.
 const EntryTable = "meshd_entry"
 
@@ -129,8 +129,8 @@ func (e entries) write(c *nftables.Conn, t *nftables.Table, comment []byte) erro
 	return nil
 }
 
-// closed: iifname mesh-vx0 ct state != { established, related } ip daddr @containers4 meta l4proto != icmp ip daddr . meta l4proto . th dport != @targets4
-// counter drop; ip6 for IPv6. Connections go on when their port is closed.
+// closed returns the rule "iifname mesh-vx0 ct state != { established, related } ip daddr @containers4 meta l4proto != icmp
+// ip daddr . meta l4proto . th dport != @targets4 counter drop", with ip6 for IPv6. Established connections continue when their port is closed.
 func (v version) closed(containers, targets *nftables.Set) []expr.Any {
 	destination := &expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: v.source + v.size, Len: v.size}
 	behind := first + v.size/4

@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// A port on the node's address on the mesh network leads processes of the node to one task, and nobody else.
+// A port on the node's mesh address forwards to one task. Only processes of the node can use it.
 func TestPortForwards(t *testing.T) {
 	r := newRig(t)
 	s := state(nil)

@@ -95,7 +95,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// serve says on port 80, TCP and UDP, whose namespace it is and who asks.
+// serve answers on port 80, over TCP and UDP, with the namespace's number and the client's address.
 func (r *rig) serve(n int) {
 	r.t.Helper()
 	err := within(r.ns(n), func() error {
@@ -156,7 +156,7 @@ func (r *rig) dial(from string, network string, to netip.AddrPort) (c net.Conn, 
 	return c, err
 }
 
-// ask gives the number of who answers on a connection, and whom it took us for.
+// ask returns the number of the backend that answers on a connection, and the client address that it saw.
 func ask(c net.Conn) (n int, seen string, err error) {
 	_ = c.SetDeadline(time.Now().Add(wait))
 	if _, err = c.Write([]byte("who\n")); err != nil {
@@ -171,7 +171,7 @@ func ask(c net.Conn) (n int, seen string, err error) {
 	return n, seen, err
 }
 
-// call asks once on a connection of its own, from the client.
+// call opens a new connection from the client, and asks once.
 func (r *rig) call(network string, to netip.AddrPort) (int, string, error) {
 	c, err := r.dial(r.ns(client), network, to)
 	if err != nil {
@@ -236,7 +236,7 @@ func ways() map[string]netip.AddrPort {
 	}
 }
 
-// many is often enough for four backends to all be chosen: (3/4)^80 is one in 1e10.
+// many is enough calls to reach all four backends: (3/4)^80 is one in 1e10.
 const many = 80
 
 func (r *rig) chosen(network string, to netip.AddrPort) map[int]int {

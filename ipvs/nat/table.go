@@ -32,7 +32,7 @@ func chains() []*nftables.Chain {
 	chain := func(name string, hook *nftables.ChainHook, priority *nftables.ChainPriority) *nftables.Chain {
 		return &nftables.Chain{Name: name, Table: table(), Type: nftables.ChainTypeNAT, Hooknum: hook, Priority: priority}
 	}
-	// Other programs may lead the same port elsewhere, as Docker does. The first translation counts.
+	// Other programs, such as Docker, may translate the same port to another destination. The first translation wins.
 	first := new(*nftables.ChainPriorityNATDest - 1)
 	return []*nftables.Chain{
 		{Name: chainServices, Table: table()},
@@ -52,7 +52,7 @@ type rule struct {
 	service ipvs.Service
 	// nodes are the addresses of the service, all of the same IP version.
 	nodes []netip.Addr
-	// slots are the backends for new connections. Each one occurs as often as it weighs.
+	// slots are the backends for new connections. Each one occurs in proportion to its weight.
 	slots []ipvs.Backend
 }
 

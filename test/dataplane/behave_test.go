@@ -157,7 +157,7 @@ func (b *behaving) ledInside(c *task) {
 	})
 }
 
-// hasIPVS reports whether a container's namespace has services of IPVS.
+// hasIPVS reports whether a container's namespace has IPVS services.
 func (b *behaving) hasIPVS(c *task) bool {
 	b.t.Helper()
 	var text []byte
@@ -168,7 +168,7 @@ func (b *behaving) hasIPVS(c *task) bool {
 	return strings.Contains(string(text), "FWM")
 }
 
-// live runs a process in a container, by which the overlay finds its namespace.
+// live runs a process in a container, so that the overlay can find its namespace.
 func (l *lab) live(c *task) {
 	l.t.Helper()
 	p := exec.Command("sleep", "infinity")

@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/overlay"
 )
 
-// dockerRules are those of an engine in a Docker swarm for a published port: nat of iptables leads it to the swarm's own load balancer.
+// dockerRules are the iptables NAT rules with which an engine in a Docker swarm forwards a published port to that swarm's load balancer.
 const dockerRules = `
 table ip nat {
 	chain ingress {
@@ -28,8 +28,8 @@ table ip nat {
 	}
 }`
 
-// A service is published here and in a Docker swarm of the same nodes. New connections lead here as soon as there is a backend, and back to the Docker swarm when
-// there is none. Connections stay where they are.
+// A service is published both by meshd and by a Docker swarm on the same nodes. New connections go to meshd as soon as it has a backend, and to the Docker swarm
+// when it has none. Existing connections do not move.
 func TestPublishedPortBesideDockerSwarm(t *testing.T) {
 	for _, driver := range []overlay.Driver{overlay.DriverEBPF, overlay.DriverBridge} {
 		t.Run(string(driver), func(t *testing.T) {
@@ -83,7 +83,7 @@ func TestPublishedPortBesideDockerSwarm(t *testing.T) {
 			l.check(err)
 			defer young.Close()
 
-			l.filter(n, "delete table ip nat; "+dockerRules) // Docker adds its rules again when it restarts, and they must not come first then
+			l.filter(n, "delete table ip nat; "+dockerRules) // Docker adds its rules again when it restarts, and they must not take precedence then
 			leadsTo("with newer rules of Docker", near.ns, far.ns)
 
 			near.draining, far.draining = true, true

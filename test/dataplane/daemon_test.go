@@ -107,7 +107,7 @@ func serve(dir string) error {
 	return errors.Join(err, b.Close(), o.Close())
 }
 
-// chooseDriver starts as meshd does, and returns the driver that it chose. What failed attempts left in the kernel stays.
+// chooseDriver starts as meshd does, and returns the driver that it chose. It does not clean up what failed attempts left in the kernel.
 func chooseDriver(dir string, log *slog.Logger) (overlay.Driver, error) {
 	k, err := daemons.OpenKernel(daemons.KernelConfig{
 		Overlay:  overlay.Config{RunDir: dir, KeyFile: filepath.Join(dir, "wireguard.json"), Logger: log},

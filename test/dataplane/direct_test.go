@@ -26,7 +26,7 @@ func (l *lab) inTunnels() (packets int) {
 	return packets
 }
 
-// Nodes on one link send each other the packets of published ports without the tunnel, whoever the client is.
+// Nodes on one link send each other the packets of published ports without the tunnel, for any client.
 func TestPublishedPortWithoutTunnel(t *testing.T) {
 	for name, env := range map[string]string{"tcx": "", "clsact": "DATAPLANE_TEST_NOTCX=1"} {
 		t.Run(name, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestPublishedPortWithoutTunnel(t *testing.T) {
 	}
 }
 
-// A frame from a peer leads to published ports only, and one from another machine nowhere.
+// Frames from a peer reach only published ports. Frames from other machines reach nothing.
 func TestForgedFramesToPublishedPorts(t *testing.T) {
 	l := newLab(t, "DATAPLANE_TEST_DIRECT=1")
 	l.transport = overlay.TransportDirect

@@ -14,7 +14,7 @@ func (l *lab) filter(n *node, rules string) {
 	l.sh("ip", "netns", "exec", n.ns, "nft", rules)
 }
 
-// refusedOrLost reports whether a call failed because of a REJECT or a DROP.
+// refusedOrLost reports whether a call failed because of a REJECT or a DROP rule.
 func refusedOrLost(err error) bool {
 	var late net.Error
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.As(err, &late) && late.Timeout()

@@ -57,7 +57,7 @@ func TestIPsecPoliciesSeeAnswers(t *testing.T) {
 	}
 }
 
-// sealed makes a machine exchange packets with another one only by IPsec in tunnel mode.
+// sealed makes a machine exchange packets with another one only over IPsec in tunnel mode.
 func (l *lab) sealed(ns, own, other string) {
 	l.t.Helper()
 	const cipher = "aead rfc4106(gcm(aes)) 0x000102030405060708090a0b0c0d0e0f10111213 128"
