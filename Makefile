@@ -11,7 +11,7 @@ export CGO_ENABLED := 0
 demo: setup build
 	@test/demo/demo.sh
 
-# With what was built: a tree that does not compile any more can be cleaned up after, too.
+# Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.
 demo-down:
 	@[ -x bin/meshctl ] || $(MAKE) build
 	@bin/meshctl lab down --name $${LAB:-lab}
@@ -85,14 +85,14 @@ build/lint/golangci-lint: Makefile | go-is-there
 browser:
 	@test/setup.sh browser
 
-# Takes the pictures in docs/images, which the tests of the dashboard do on the way.
+# Regenerates the screenshots in docs/images by running the dashboard tests.
 pictures: setup browser build
 	MESHD_PICTURES=1 go test -count=1 ./test/dashboard
 
 test: setup build
 	@test/run.sh
 
-# Part of make test: the kernel's edges under Debian's 6.12, 6.1 and 5.10. One package there: go run ./test/vm -kernel 6.1 ./overlay -run TestX
+# Part of make test. Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
 test-vm: setup build
 	@test/vm/run.sh
 
@@ -102,7 +102,7 @@ test-migration: setup build
 	go build -o bin/ ./test/vm
 	bin/vm -kernel 6.12 -processors 1 -memory 4096 -timeout 40m test/migration/ingress.sh $(NODES)
 
-# What containers need, tried on Debian machines with ufw, firewalld and the like: 15 minutes. HOSTS="ufw dnsmasq" makes it shorter.
+# Tests container networking on Debian machines with ufw, firewalld and the like, in 15 minutes. HOSTS="ufw dnsmasq" makes it shorter.
 test-hosts: setup build
 	@test/hosts/run.sh $(HOSTS)
 
@@ -134,11 +134,11 @@ bench-encryption: setup build
 	bin/bench -rounds 3 encryption
 	bin/vm -kernel 6.12 -memory 4096 -timeout 40m bin/bench -rounds 3 encryption
 
-# Ten minutes; how fast others take over when the leader or a worker loses its power.
+# Measures failover after the leader or a worker loses power. Takes ten minutes.
 bench-failover: setup build
 	go run ./test/bench -rounds 20 failover
 
-# The same services on Docker Swarm and on meshd, and the network; then what takes IPVS, in a virtual machine whose kernel has it.
+# Compares services and the network on Docker Swarm and on meshd. The parts that need IPVS then run in a virtual machine whose kernel has it.
 bench-swarm: setup build
 	test/vm/setup.sh
 	go build -o bin/ ./test/bench ./test/vm
@@ -159,11 +159,11 @@ bench-dns: setup build
 bench-scale: go-is-there
 	go run ./test/scale $(ARGS)
 
-# A newer Docker Engine than Debian 12 has, and its client. All else here runs with them that finds them first: PATH="$$PWD/build/engine:$$PATH" make test
+# A newer Docker Engine than Debian 12 has, and its client. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make test
 engine: go-is-there
 	@test/engine.sh $(VERSION)
 
-# Needs the clang that the go:generate lines name; go build never does.
+# Needs the clang version that the go:generate lines name. go build does not need clang.
 generate: go-is-there
 	go generate ./...
 

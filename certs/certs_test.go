@@ -310,7 +310,7 @@ func TestHandshakes(t *testing.T) {
 	}
 }
 
-// A server that presents the right root must also have a certificate of it.
+// A server that presents the right root must also have a certificate that this root issued.
 func TestJoinVerifiesServerCertificate(t *testing.T) {
 	ca, foreign := newCA(t), newCA(t)
 	token, err := NewToken(ca.CertPEM())

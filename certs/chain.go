@@ -15,9 +15,9 @@ const maxChain = 16
 // VerifyChain verifies the first certificate of a chain against the roots, with the others as
 // intermediates.
 //
-// Anybody can present certificates. Package crypto/x509 would check up to 100 signatures with
-// keys of a stranger's choice, which takes a tenth of a second of processor time. So it only gets
-// the intermediates that lead to a root.
+// Any client can present certificates. Package crypto/x509 would check up to 100 signatures with keys of an
+// attacker's choice, which takes a tenth of a second of CPU time. So it only gets the intermediates that chain
+// to a root.
 func VerifyChain(roots, chain []*x509.Certificate, now time.Time, usages ...x509.ExtKeyUsage) error {
 	if len(chain) > maxChain {
 		return fmt.Errorf("certs: a chain of %d certificates is too long, at most %d are allowed", len(chain), maxChain)

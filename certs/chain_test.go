@@ -39,7 +39,7 @@ func newTestKey(t *testing.T, curve elliptic.Curve) *ecdsa.PrivateKey {
 	return key
 }
 
-// A stranger's certificates must not cost much more than those of a node. The keys of a stranger may be slow.
+// An attacker's certificates must not cost much more to check than those of a node, even if their keys are slow to verify.
 func TestUntrustedChainIsCheapToReject(t *testing.T) {
 	k := newKeeper(t, newCA(t), manager("m"), 0)
 	slow := newTestKey(t, elliptic.P521())

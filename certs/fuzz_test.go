@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A parsed token must have the same text, and any other text must be rejected.
+// A token that parses must format to the same text. Any other text must be rejected.
 func FuzzParseToken(f *testing.F) {
 	whole := Token{Digest: strings.Repeat("0a", digestLen/2), Secret: strings.Repeat("z", secretLen)}.String()
 	for _, seed := range []string{"", whole, " " + whole + "\n", whole[:len(whole)-1], strings.ToUpper(whole), whole + "x", "SWMTKN-1-", "SWMTKN-2" + whole[8:]} {

@@ -22,8 +22,7 @@ const (
 const (
 	// maxPEMSize limits the size of parsed texts. A certificate takes about 1 KiB.
 	maxPEMSize = 64 << 10
-	// maxRequestSize limits the size of certificate requests, which anybody may send. One
-	// takes 400 bytes.
+	// maxRequestSize limits the size of certificate requests, which any client may send. A request takes 400 bytes.
 	maxRequestSize = 4 << 10
 )
 
@@ -160,8 +159,8 @@ func parseRequest(text []byte) (*x509.CertificateRequest, error) {
 	if err != nil {
 		return nil, fmt.Errorf("certs: parse certificate request: %w", err)
 	}
-	// Nodes only use ECDSA keys on this curve. Anybody may send requests, and checking the signature
-	// of a huge RSA key would take seconds, and that of a key on a larger curve 50 times as long.
+	// Nodes only use ECDSA keys on this curve. Any client may send requests. Checking a signature would take seconds
+	// with a huge RSA key, and 50 times as long as usual with a key on a larger curve.
 	if key, ok := r.PublicKey.(*ecdsa.PublicKey); !ok || key.Curve != elliptic.P256() {
 		return nil, fmt.Errorf("certs: certificate request for a key of type %T, want ECDSA on the curve P-256", r.PublicKey)
 	}

@@ -60,8 +60,8 @@ func TestVault(t *testing.T) {
 	}
 }
 
-// A new unlock key must cause a new data key. Otherwise somebody with a copy of the old key
-// file and the old unlock key could decrypt data that is written later.
+// A new unlock key must cause a new data key. Otherwise an attacker with a copy of the old key file and the old
+// unlock key could decrypt data that is written later.
 func TestOldKeyFileCannotDecryptNewData(t *testing.T) {
 	first, second := NewUnlockKey(), NewUnlockKey()
 	for _, tc := range []struct {

@@ -30,8 +30,8 @@ func MACFor(a netip.Addr) string {
 	return net.HardwareAddr{0x02, 0x42, b[12], b[13], b[14], b[15]}.String()
 }
 
-// routerMAC returns the source of frames to containers ("mesh" in ASCII, locally administered). It also is the answer to containers that ask for a
-// MAC address, see link.Silence.
+// routerMAC returns the source of frames to containers ("mesh" in ASCII, locally administered). It is also the answer to containers that
+// resolve a MAC address, see link.Silence.
 func routerMAC() datapath.MAC { return datapath.MAC{0x02, 0x6d, 0x65, 0x73, 0x68, 0x01} }
 
 // nodeMAC returns the source address of a node's tunnelled frames (0x6e is "n"). Nodes of earlier versions without eBPF

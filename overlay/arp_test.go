@@ -35,8 +35,8 @@ func testARPAddsNoNeighbours(t *testing.T, _ Driver, env ...string) {
 	}
 }
 
-// All namespaces of a machine share the kernel's neighbour tables. A container must not fill them by calling many addresses,
-// so its neighbours are of the kind that the kernel removes as soon as it needs the room (NUD_NOARP).
+// All namespaces of a machine share the kernel's neighbour tables. A container must not fill them by contacting many addresses,
+// so its entries are in the state NUD_NOARP, which the kernel evicts as soon as it needs the space.
 func TestContainersNeighboursMakeRoom(t *testing.T) {
 	onEachDriver(t, testContainersNeighboursMakeRoom)
 }
@@ -70,7 +70,7 @@ func testContainersNeighboursMakeRoom(t *testing.T, d Driver, env ...string) {
 	}
 }
 
-// adoptWithARP restarts the node's daemon, which finds a container as earlier versions left it: the container asks for MAC addresses.
+// adoptWithARP restarts the node's daemon, which finds a container as earlier versions left it, with ARP enabled.
 func (l *lab) adoptWithARP(c *container) {
 	l.t.Helper()
 	n, router := c.node, routerMAC()

@@ -11,10 +11,9 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 )
 
-// Attach creates a container's interface and returns the name of the end that is
-// to be moved into the container. To attach the same again changes nothing. An
-// older attachment with the same address is removed: its container has ended, but
-// was not detached.
+// Attach creates a container's interface and returns the name of the end to move into the container. It is
+// idempotent. An older attachment with the same address is removed, because its container has ended without
+// being detached.
 func (o *Overlay) Attach(a Attachment) (peerName string, err error) {
 	if err := a.check(); err != nil {
 		return "", err
@@ -89,7 +88,7 @@ func (o *Overlay) Attachments() []Attachment {
 	return out
 }
 
-// absentFor is how long Namespace believes that a container has no interface.
+// absentFor is how long Namespace caches the result that a container has no interface.
 const absentFor = 50 * time.Millisecond
 
 // Namespace opens the network namespace of the container with an address on a network. It returns nil if

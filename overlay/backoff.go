@@ -2,7 +2,7 @@ package overlay
 
 import "time"
 
-// backoff returns pauses that double from first to most.
+// backoff returns pauses that start at first and double up to most.
 type backoff struct {
 	first, most time.Duration
 	last        time.Duration

@@ -52,7 +52,7 @@ func TestDiffAddsBeforeItRemoves(t *testing.T) {
 	}
 }
 
-// For any two states, the operations lead from one to the other.
+// For any two states, the operations transform one into the other.
 func TestDiffReachesAnyState(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	some := func() objects {
@@ -160,7 +160,7 @@ func TestAliasRoundTrip(t *testing.T) {
 	if back, _ := decodeAlias(s); back.MAC != a.MAC {
 		t.Errorf("MAC decoded as %s", back.MAC)
 	}
-	// The format of the first version.
+	// Aliases in the format of the first version must still decode.
 	if back, ok := decodeAlias(`mesh:{"i":"x","a":["10.0.1.2/24"],"m":"02:42:0a:00:01:99"}`); !ok || back.MAC != "02:42:0a:00:01:99" {
 		t.Errorf("old alias: %+v", back)
 	}

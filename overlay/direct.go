@@ -13,11 +13,11 @@ type directRouting struct {
 	// probes are those to send.
 	probes []probe.Direct
 	health map[netip.Addr]probe.Health
-	// left is for how many more probes the peers' MAC addresses need not be read again, unless a peer does not answer.
+	// left is the number of probes until the peers' MAC addresses are read again. A peer that stops answering resets it to zero.
 	left int
 }
 
-// rereadMACs is after how many probes the MAC addresses are read again.
+// rereadMACs is the number of probes between two reads of the MAC addresses.
 const rereadMACs = 4
 
 // check evaluates the answers to the previous probes, and sends new ones. It reports whether the

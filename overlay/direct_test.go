@@ -128,7 +128,7 @@ func TestDirectRouting(t *testing.T) {
 			}
 			l.pings(b.ns, worldAddr)
 
-			// The link grows a router between: back to the tunnel, and its MTU.
+			// With a router between the nodes, they fall back to the tunnel and its MTU.
 			for i, n := range l.nodes {
 				l.ip(n.ns, "route", "add", l.nodes[1-i].addr.String(), "via", worldAddr)
 			}

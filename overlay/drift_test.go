@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// drift is a change by another program, and the kind that its repair is counted as.
+// drift is a change by another program, and the kind under which its repair is counted.
 type drift struct {
 	kind  string
 	harm  func()

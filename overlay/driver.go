@@ -12,9 +12,9 @@ import (
 // WhyEBPF is the reason for which DriverAuto chooses DriverEBPF.
 const WhyEBPF = "the kernel supports all of eBPF that is needed"
 
-// Choose returns the driver for a mode on this kernel, and why it was chosen. It tests
-// what the kernel supports, whatever its version. others report what else the node's eBPF programs need
-// that the kernel lacks.
+// Choose returns the driver for a mode on this kernel, and why it was chosen. It tests what the kernel supports,
+// regardless of its version. The functions in others report missing kernel features that the node's other eBPF
+// programs need.
 func Choose(mode Driver, others ...func() error) (d Driver, why string, err error) {
 	switch mode {
 	case DriverEBPF:

@@ -67,7 +67,7 @@ func TestQueriesAreNotTracked(t *testing.T) {
 	l.addressed(a)
 	for _, gateway := range []string{"10.255.0.1", "fd00:255::1"} {
 		l.within(n.ns, func() error { return answersBack(t, gateway, 53, 54) })
-		for _, port := range []string{"54", "53"} { // in this order: tracking is at work
+		for _, port := range []string{"54", "53"} { // port 54 comes first, so that tracking is already active for port 53
 			c, err := dial(a.ns, "udp", net.JoinHostPort(gateway, port), patience)
 			l.check(err)
 			defer c.Close()

@@ -17,10 +17,10 @@ type encryption struct {
 	ring *wireguard.Keyring
 	// changed is closed when the keys change.
 	changed chan struct{}
-	// settled is since when all peers have the newest keys during a rotation, or zero.
+	// settled is the time since which all peers have had the newest keys during a rotation, or zero.
 	settled time.Time
-	// unsaved is the reason why the keys are not stored, or nil. They are in use nevertheless: peers would not wait for others, and the
-	// node must go on to acknowledge changes.
+	// unsaved is the error that kept the keys from being stored, or nil. They are used anyway, because peers would not wait for other keys,
+	// and the node must keep acknowledging changes.
 	unsaved error
 	// devices are the WireGuard devices as of the last reconcile, by name.
 	devices map[string]wgDevice

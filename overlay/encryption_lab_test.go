@@ -118,7 +118,7 @@ func TestEncryptedNetworks(t *testing.T) {
 					t.Log(n.ns, n.ask(request{Op: "drops"}).Drops)
 				}
 			}
-			// The test can fail: without encryption it is all there to read.
+			// As a control, the capture must find the plain text when encryption is off.
 			l.encrypted = false
 			l.settle(a, near, b)
 			l.talk(a.ns, "10.0.1.4")
@@ -127,7 +127,7 @@ func TestEncryptedNetworks(t *testing.T) {
 	}
 }
 
-// A short test for other kernels, see test/vm/tests: it uses the kernel's own WireGuard if there is one.
+// This test is short, for runs on other kernels (test/vm/tests). It uses the kernel's own WireGuard if there is one.
 func TestKernelWireGuard(t *testing.T) {
 	l := encryptedLab(t, false, 2)
 	a := l.nodes[0].container().process().join(userNetwork(1), "10.0.1.2", "fd00:0:0:1::2")

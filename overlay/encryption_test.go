@@ -246,7 +246,7 @@ func TestRemovedPeer(t *testing.T) {
 	l.talk(a.ns, "10.0.1.3")
 }
 
-// Unencrypted packets for a container on an encrypted network are dropped, whoever sends them.
+// Unencrypted packets for a container on an encrypted network are dropped, regardless of their sender.
 func TestUnencryptedPacketsAreDropped(t *testing.T) {
 	l, a, b := twoSecret(t)
 	l.transport = TransportDirect
@@ -312,7 +312,7 @@ func TestNoCommonKey(t *testing.T) {
 	a := l.nodes[0].container().process().join(userNetwork(1), "10.0.1.2")
 	b := l.nodes[1].container().process().join(userNetwork(1), "10.0.1.3")
 	wire := l.capture(l.nodes[0].ns, [2]string{"10.0.1.2", "10.0.1.3"})
-	for _, n := range l.nodes { // which know no keys of each other
+	for _, n := range l.nodes { // the nodes do not have each other's keys
 		n.ask(request{Op: "set", State: l.stateOf(n, []*container{a, b})})
 	}
 	l.eventually("packets are dropped and counted", func() bool {
@@ -345,7 +345,7 @@ func (l *lab) behindNAT(n *node) {
 		return nil
 	})
 	for _, other := range l.nodes {
-		if other != n { // as to a host that is somewhere beyond; it never answers at its own address
+		if other != n { // the node looks like a remote host, and never answers at its own address
 			l.ip(other.ns, "route", "add", "default", "via", worldAddr)
 		}
 	}
@@ -364,7 +364,7 @@ func TestNodeBehindNAT(t *testing.T) {
 	l.talk(a.ns, "10.0.1.3")
 	l.talk(b.ns, "10.0.1.2")
 	l.tellsNothing(wire)
-	l.epoch++ // and takes part in a change of keys
+	l.epoch++ // key rotation must also work behind NAT
 	l.settle(a, b)
 	l.eventually("both nodes have only the new key", func() bool {
 		l.spreadKeys(a, b)

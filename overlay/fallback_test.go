@@ -75,7 +75,7 @@ func TestSwitchDirectRouting(t *testing.T) {
 			l.settle(a, b)
 			l.echo(a.ns)
 			l.echo(b.ns)
-			// An IPv6 underlay's first packet is lost now and then, with and without us.
+			// An IPv6 underlay sometimes loses its first packet, even without the overlay.
 			l.eventually("reached", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
 			there, back := l.stream(a.ns, "10.0.1.3"), l.stream(b.ns, "10.0.1.2")
 			run := func() {

@@ -11,7 +11,7 @@ import (
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
-// hostInfo is what the objects depend on beside the desired state: how this node is now.
+// hostInfo is the current state of this node. The objects depend on it as well as on the desired state.
 type hostInfo struct {
 	// active says that there is an overlay, so that the node needs its own devices.
 	active bool
@@ -22,11 +22,11 @@ type hostInfo struct {
 	// underlay are the indexes of the devices on which clients reach the node: those
 	// to the world, and the engine's bridges.
 	underlay []int
-	// mtu is the underlay's, in bytes.
+	// mtu is the underlay's MTU in bytes.
 	mtu int
 	// paths are the routes to peers, by address. Unreachable peers have none.
 	paths map[netip.Addr]link.Path
-	// macs are those of peers with an IPv6 address, as far as known.
+	// macs are the known MAC addresses of peers with an IPv6 address.
 	macs map[netip.Addr]datapath.MAC
 	// sendsDirect says that this node sends direct frames to peers where health shows that they arrive.
 	sendsDirect bool
@@ -38,7 +38,7 @@ type hostInfo struct {
 	forwarding, forwarding6 nft.Forwarding
 	// closed are the chains of the host's firewall that drop by default what the overlay needs.
 	closed map[nft.Opening]nft.Passes
-	// keepFirewall is Config.KeepFirewall: others open the firewall for packets with our marks.
+	// keepFirewall is Config.KeepFirewall. If it is set, the operator opens the firewall for packets with our marks.
 	keepFirewall bool
 	// marks are the packet marks that identify the peers, by address; see nodeMarks.
 	marks map[netip.Addr]uint32

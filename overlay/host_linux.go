@@ -56,8 +56,8 @@ func (k *linuxKernel) underlay(host *hostInfo, devices map[int]link.Device, loca
 	return nil
 }
 
-// firewall reads what the host's packet filter does by default. Its rules may be many, so that
-// the closed chains are those that read found last.
+// firewall reads what the host's packet filter does by default. There may be many rules, so it reuses the closed
+// chains from the last call of read.
 func (k *linuxKernel) firewall(host *hostInfo, fresh bool) (err error) {
 	if fresh || k.forwarding == nil {
 		k.forwarding = map[bool]nft.Forwarding{}

@@ -78,7 +78,7 @@ func testInternalNetworks(t *testing.T, d Driver, env ...string) {
 		}
 	}
 
-	// An ordinary network provides a way out for as long as the container is on it.
+	// An ordinary network provides external access for as long as the container is on it.
 	a.join(userNetwork(1), "10.0.1.2")
 	for _, to := range l.outside() {
 		l.eventually("on an ordinary network "+to+" answers", func() bool { return ping(a.ns, to, 8, retry) == nil })
@@ -87,8 +87,8 @@ func testInternalNetworks(t *testing.T, d Driver, env ...string) {
 	l.unreachable(a.ns, l.outside()...)
 }
 
-// A restart must not open a way out, neither for existing containers nor for those that start before the first
-// state.
+// A restart must not open external access, either for existing containers or for those that start before the
+// first state.
 func TestInternalNetworksDuringRestart(t *testing.T) {
 	parallel(t)
 	onEachDriver(t, testInternalNetworksDuringRestart)
@@ -125,7 +125,7 @@ func testInternalNetworksDuringRestart(t *testing.T, d Driver, env ...string) {
 	}
 }
 
-// A container may delete its interface on the internal network, which is restored later each time.
+// A container may delete its interface on the internal network. The delay before it is restored grows each time.
 func TestInternalNetworkWithoutInterface(t *testing.T) {
 	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
@@ -138,7 +138,7 @@ func TestInternalNetworkWithoutInterface(t *testing.T) {
 		n.ask(request{Op: "set", State: s})
 		l.echo(l.world)
 		l.unreachable(a.ns, worldAddr)
-		for range 5 { // after which it is missing for 4 s
+		for range 5 { // after these deletions, the interface is missing for 4 s
 			l.eventually("the interface is there", func() bool {
 				out, err := exec.Command("ip", "-n", a.ns, "-br", "addr", "show", "dev", "eth1").Output()
 				return err == nil && strings.Contains(string(out), " UP ") && strings.Contains(string(out), "10.0.2.2")
@@ -185,7 +185,8 @@ func TestIsolate(t *testing.T) {
 	}
 }
 
-// An ICMP error may quote a connection of others. On internal networks it must not take data to the other end of such a connection.
+// An ICMP error may quote a connection that its sender is not part of. On internal networks it must not carry data to the other end of such a
+// connection.
 func TestInternalNetworksWithForgedErrors(t *testing.T) {
 	parallel(t)
 	onEachDriver(t, func(t *testing.T, d Driver, env ...string) {
@@ -207,7 +208,7 @@ func TestInternalNetworksWithForgedErrors(t *testing.T) {
 		}
 		const secret = "what nobody outside may read"
 		for range 5 {
-			l.injectFrame(l.world, slices.Concat(l.mac(n.ns), l.mac(l.world), []byte{8, 0}, datagram(worldAddr, n.addr.String()))) // the node is to know the connection
+			l.injectFrame(l.world, slices.Concat(l.mac(n.ns), l.mac(l.world), []byte{8, 0}, datagram(worldAddr, n.addr.String()))) // makes the node track the connection
 			l.inject(a.ns, l.mac(a.ns), node, unreachable("10.255.0.2", worldAddr, append(datagram(worldAddr, n.addr.String()), secret...)))
 		}
 		_ = errors4.SetReadDeadline(time.Now().Add(absence))

@@ -52,7 +52,7 @@ func (l *lab) throw(ns, to string, payload []byte) {
 		}
 		defer c.Close()
 		if _, err = c.Write(payload); errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.ECONNREFUSED) {
-			return nil // refused on the spot is as good
+			return nil // an immediate rejection is as good as a drop
 		}
 		return err
 	})
@@ -108,7 +108,7 @@ func testTunnelledPacketsAreTakenFromNodesOnly(t *testing.T, d Driver, env ...st
 			// What a container sends to other ports goes through.
 			l.echo(l.nodes[0].ns)
 			l.eventually("the container reaches the node", func() bool { return udpWithin(evil.ns, l.nodes[0].addr.String(), 8, absence) == nil })
-			if six { // nor behind headers that hide the port
+			if six { // extension headers that hide the port must not bypass the filter
 				l.throwRaw6(evil.ns, l.nodes[0].addr, forged[0])
 				if packets.arrives() {
 					t.Error("a packet with extension headers was accepted as a node's")
@@ -198,7 +198,7 @@ func TestForgedARP(t *testing.T) {
 	other := n.container().process().join(userNetwork(1), "10.0.1.4")
 	l.settle(victim, evil, other)
 	l.pings(victim.ns, "10.0.1.4")
-	claim := []byte{0, 1, 8, 0, 6, 4, 0, 2} // a reply: 10.0.1.4 is at evil's
+	claim := []byte{0, 1, 8, 0, 6, 4, 0, 2} // an ARP reply that maps 10.0.1.4 to evil's MAC
 	evilMAC, victimMAC := l.mac(evil.ns), l.mac(victim.ns)
 	claim = append(append(claim, evilMAC...), 10, 0, 1, 4)
 	claim = append(append(claim, victimMAC...), 10, 0, 1, 2)
@@ -233,7 +233,7 @@ func TestTaggedFrames(t *testing.T) {
 		t.Error("the frame was delivered")
 	}
 
-	// Nor may another node tunnel such frames: with an answer to a client, the tag would go on to the link of the node that the client called.
+	// Tunnelled frames with a tag are dropped, too. In a reply to a client, the tag would reach the link of the entry node.
 	frame := tunnelled(4097, "10.0.1.2", "10.0.1.3")
 	const macsEnd = 8 + 12
 	frame = slices.Insert(frame, macsEnd, 0x81, 0x00, 0x00, 0x05)
@@ -265,10 +265,10 @@ func TestForgedICMPErrors(t *testing.T) {
 		refused := func(ns, from string) bool {
 			mac := routerMAC()
 			node := net.HardwareAddr(mac[:])
-			if d == DriverBridge { // both ends of an interface have the same
+			if d == DriverBridge { // both ends of the veth pair have the same MAC
 				node = l.mac(ns)
 			}
-			_, _ = c.Write([]byte("x")) // the node is to know the connection
+			_, _ = c.Write([]byte("x")) // makes the node track the connection
 			packet := unreachable(from, "10.0.1.2", datagram("10.0.1.2", "10.0.1.3"))
 			l.inject(ns, l.mac(ns), node, packet)
 			time.Sleep(absence)
@@ -347,7 +347,7 @@ func TestTunnelLeadsToContainersOnly(t *testing.T) {
 	})
 }
 
-// Nobody outside reaches a container on the mesh network, not even with packets that connection tracking finds invalid.
+// No external machine can reach a container on the mesh network, even with packets that connection tracking finds invalid.
 func TestInvalidPacketsFromOutside(t *testing.T) {
 	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
@@ -367,7 +367,7 @@ func TestInvalidPacketsFromOutside(t *testing.T) {
 					return err
 				}
 				defer c.Close()
-				_, err = c.Write([]byte{0, 0, 0xff, 0xff, 0, 0, 0, 0}) // an echo reply that nobody asked for
+				_, err = c.Write([]byte{0, 0, 0xff, 0xff, 0, 0, 0, 0}) // an unsolicited echo reply
 				return err
 			})
 		}

@@ -33,7 +33,7 @@ type kernel interface {
 	removeWireGuard(name string) error
 	// drops counts dropped packets by reason.
 	drops() (map[string]uint64, error)
-	// sendProbes sends a probe to each peer, to the MAC addresses of the last time unless it should read them again. It reports whether
+	// sendProbes sends a probe to each peer. It uses the cached MAC addresses unless it is asked to read them again, and reports whether
 	// one has changed.
 	sendProbes(probes []probe.Direct, reread bool) (changed bool, err error)
 	// probeAnswer returns the time of a peer's newest answer, by the monotonic clock, or zero.

@@ -51,7 +51,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	flag.Parse()
-	if n := runtime.NumCPU(); n > 1 { // else it is an emulated machine, which has enough to do with one
+	if n := runtime.NumCPU(); n > 1 { // a single processor means an emulated machine, which one lab keeps busy
 		if err := flag.Set("test.parallel", strconv.Itoa(labsPerProcessor*n)); err != nil {
 			panic(err)
 		}
@@ -79,7 +79,7 @@ var labs atomic.Int64
 // onBridge is the environment variable for a node with DriverBridge.
 const onBridge = "OVERLAY_TEST_DRIVER=bridge"
 
-// everyWay returns environments for the two ways to attach programs, and for DriverBridge.
+// everyWay returns environments for both methods of attaching programs, and for DriverBridge.
 func everyWay() map[string][]string {
 	return map[string][]string{"tcx": nil, "clsact": {"OVERLAY_TEST_NOTCX=1"}, "bridge": {onBridge}}
 }

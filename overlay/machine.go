@@ -81,7 +81,7 @@ func LocalAddrs() ([]netip.Addr, error) {
 // The following functions test what the kernel supports. They need no Overlay, and leave nothing
 // behind. Without privileges they return os.ErrPermission.
 
-// CanRunPrograms returns an error that says what the kernel lacks of eBPF.
+// CanRunPrograms returns an error that names the eBPF features which the kernel lacks.
 func CanRunPrograms() error { return datapath.Supported() }
 
 // CanTunnel returns an error if the kernel has no VXLAN.

@@ -33,7 +33,7 @@ func TestMarksAreUnique(t *testing.T) {
 	var m nodeMarks
 	var held objects
 	var here []netip.Addr
-	had := map[uint32]netip.Addr{} // since the last restart, and of those that were here then
+	had := map[uint32]netip.Addr{} // marks assigned since the last restart, and those in use at that restart
 	for step := range 2000 {
 		switch n := r.IntN(20); {
 		case n < 12:

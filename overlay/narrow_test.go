@@ -19,7 +19,7 @@ func TestForgedPathMTU(t *testing.T) {
 		l.settle(a, evil)
 		l.eventually("the usual MTU", func() bool { return a.hasMTU(1450) })
 		near, far := l.nodes[0].addr, l.nodes[1].addr
-		// Both nodes track this one, as they do with gossip.
+		// Both nodes track this connection, as they track those of gossip.
 		tracked, err := dial(l.nodes[0].ns, "udp", far.String()+":9", patience)
 		l.check(err)
 		defer tracked.Close()
@@ -52,13 +52,13 @@ func TestForgedPathMTU(t *testing.T) {
 				t.Errorf("%s was accepted about a tracked connection: %s", who, route)
 			}
 		}
-		l.sh("ip", "netns", "exec", l.nodes[0].ns, "nft", "list", "ruleset") // which aborts at some rules
-		// What a router says counts, but no way is taken for narrower than any link is.
+		l.sh("ip", "netns", "exec", l.nodes[0].ns, "nft", "list", "ruleset") // nft aborts on some rules, and must not on ours
+		// An MTU that a router reports is accepted, but the overlay never assumes a path MTU below 1280 bytes.
 		if route := tell(l.world, 40000, defaultVXLANPort); !strings.Contains(route, "mtu 600") {
 			t.Fatalf("the test's errors are invalid: %s", route)
 		}
 		if d == DriverBridge {
-			return // it takes half a minute, and is the same
+			return // the rest takes half a minute, and is the same for both drivers
 		}
 		l.settle(a, evil)
 		l.eventually("the minimum MTU", func() bool { return a.hasMTU(1280 - 50) })

@@ -68,7 +68,7 @@ func (l *lab) stateOf(n *node, containers []*container) State {
 	return s
 }
 
-// Any node can announce an address that a route of other nodes forbids.
+// Any node can announce an address that a route on other nodes prohibits.
 func TestUnreachablePeer(t *testing.T) {
 	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {

@@ -34,8 +34,8 @@ func (k *linuxKernel) do(o op) error {
 	return o.object.put(k, o.value)
 }
 
-// rank orders the creation of objects. What a packet meets first is created last,
-// so that the packet finds everything that it needs.
+// rank orders the creation of objects. The objects that a packet passes first are created last, so that the rest
+// of its path already exists.
 type rank int
 
 const (

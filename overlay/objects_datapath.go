@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 )
 
-// Objects of DriverEBPF: entries of its maps, and its programs. After each kind stands the type of its values.
+// Objects of DriverEBPF: entries of its maps, and its programs. The comment after each kind gives the type of its values.
 type (
 	settingsObject  struct{}                           // datapath.Settings
 	selfObject      struct{}                           // datapath.Self

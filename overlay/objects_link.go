@@ -170,8 +170,8 @@ func requiredSysctls() map[string]string {
 // but searches for them again and again.
 const neighbours = 1 << 18
 
-// minSysctls returns settings below /proc/sys that must be at least as high. Only the machine's own network namespace has them.
-// Above gc_thresh2, the kernel looks for entries to remove.
+// minSysctls returns minimum values for settings below /proc/sys. Only the machine's own network namespace has these settings.
+// Above gc_thresh2, the kernel searches for entries to evict.
 func minSysctls() map[string]int {
 	return map[string]int{
 		"net/ipv4/neigh/default/gc_thresh2": neighbours / 2, "net/ipv4/neigh/default/gc_thresh3": neighbours,

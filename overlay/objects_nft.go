@@ -11,7 +11,7 @@ import (
 
 // Objects that are nftables rules, and the type of their values.
 type (
-	masqueradeObject struct{}                    // nft.WayOut
+	masqueradeObject struct{}                    // nft.Egress
 	untrackedObject  struct{}                    // netip.AddrPort: this node's end of the tunnel
 	acceptObject     struct{ v6 bool }           // nft.Accepting
 	openObject       struct{}                    // nft.Open
@@ -21,7 +21,7 @@ type (
 	// Only DriverBridge has the following.
 	edgeObject    struct{}                    // nft.Edge
 	sourceObject  struct{ source nft.Source } // present: the container may send from this address
-	isolateObject struct{ addr netip.Addr }   // present: the container with this address has no way out
+	isolateObject struct{ addr netip.Addr }   // present: the container with this address has no external access
 	arriveObject  struct{}                    // int: index of the tunnel device
 	nodeObject    struct{ addr netip.Addr }   // uint32: the peer's mark
 	upObject      struct{ mark uint32 }       // present: the peer with this mark is up

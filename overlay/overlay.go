@@ -84,8 +84,8 @@ func (o *Overlay) HooksPath() string { return HooksPath(o.cfg.RunDir) }
 // HooksPath is like Overlay.HooksPath, for a Config.RunDir.
 func HooksPath(runDir string) string { return filepath.Join(bpfDir(runDir), datapath.HooksName) }
 
-// AnswerQueries has an eBPF program, given by its file descriptor, see the DNS queries of containers before the
-// load balancer does, until this process ends; see datapath/bpf/hook.h. It requires DriverEBPF.
+// AnswerQueries passes the DNS queries of containers to the eBPF program with the given file descriptor before the
+// load balancer sees them, until this process ends; see datapath/bpf/hook.h. It requires DriverEBPF.
 func (o *Overlay) AnswerQueries(program int) error {
 	k, ok := o.kernel.(interface{ answerQueries(program int) error })
 	if !ok || o.cfg.Driver == DriverBridge {

@@ -26,7 +26,7 @@ type fakeKernel struct {
 	held objects
 	// existing are the containers' interfaces.
 	existing []port
-	// created counts interfaces, since the kernel gives no index twice.
+	// created counts interfaces, since the kernel never reuses an index.
 	created int
 	refuse  func(op) error
 	// last are the times of the peers' answers, and asked counts probes.
@@ -102,7 +102,7 @@ func (k *fakeKernel) removePort(id string) error {
 	return nil
 }
 
-// namespace says that containers whose number is 0 have ended.
+// namespace treats containers with nsid 0 as ended.
 func (k *fakeKernel) namespace(nsid int) (*os.File, error) {
 	if nsid == 0 {
 		return nil, nil

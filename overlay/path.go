@@ -32,7 +32,7 @@ type Path struct {
 	Attachment Attachment
 	// Guarded says that the program or rules that check the container's packets are in place.
 	Guarded bool
-	// Isolated says that the address is on the mesh network and the container has no way out.
+	// Isolated says that the address is on the mesh network and the container has no external access.
 	Isolated bool
 
 	// The following are set for a container of another node.

@@ -13,7 +13,7 @@ type port struct {
 	unused bool
 	// nsid is the node's number for the namespace that the container's end is in.
 	nsid int
-	// isolated says that this interface is on the mesh network and the container has no way out.
+	// isolated says that this interface is on the mesh network and the container has no external access.
 	isolated bool
 }
 
@@ -40,10 +40,10 @@ func (p port) defaultRoutes(s State) []netip.Addr {
 	return out
 }
 
-// isolate sets isolated for interfaces on the mesh network whose containers have no way out:
-// those on an internal network, on no ordinary one, and not in State.WaysOut. A container
-// that is only on the mesh network has a way out, unless State.Isolated says that it should be
-// on an internal network, too. Interfaces of one container share its task's ID.
+// isolate sets isolated for interfaces on the mesh network whose containers have no external access. These are
+// on an internal network, on no ordinary one, and not in State.WaysOut. A container that is only on the mesh
+// network has external access, unless State.Isolated says that it should be on an internal network, too.
+// Interfaces of one container share its task's ID.
 func isolate(s State, ports []port) {
 	internal := map[uint32]bool{}
 	for _, n := range s.Networks {
@@ -63,7 +63,7 @@ func isolate(s State, ports []port) {
 		switch {
 		case p.Internal || isInternal:
 			n.internal = true
-		case known, len(s.Networks) == 0: // before the first state, only the attachment tells
+		case known, len(s.Networks) == 0: // before the first state, only the attachment has this information
 			n.ordinary = true
 		}
 		of[p.TaskID] = n

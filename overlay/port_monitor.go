@@ -11,7 +11,7 @@ const (
 	// the container within a second, or within minutes on an overloaded machine. An interface that
 	// came back belongs to a container that ended while the driver could not be called.
 	maxUnused = 10 * time.Minute
-	// firstPause and maxPause bound the pause before a container gets its interface back that deletes it repeatedly.
+	// firstPause and maxPause bound the backoff before restoring an interface that its container deletes repeatedly.
 	firstPause, maxPause = 500 * time.Millisecond, time.Minute
 	// resetPause is how long after its pause an interface must have stayed for the next repair to be immediate.
 	resetPause = time.Minute

@@ -53,7 +53,7 @@ func TestRestorePauses(t *testing.T) {
 	}
 	now = now.Add(maxPause)
 	repair()
-	now = now.Add(maxPause + resetPause + 1) // it stays at last
+	now = now.Add(maxPause + resetPause + 1) // the interface stays long enough to reset the backoff
 	repair()
 	if rest := o.nextRepair(now); rest != o.cfg.Resync {
 		t.Errorf("the next repair is in %v, want %v", rest, o.cfg.Resync)

@@ -8,8 +8,8 @@ import (
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
-// State is the whole desired state of a node's overlay networks. It is a plain
-// value: to set the same state again changes nothing.
+// State is the whole desired state of a node's overlay networks. It is a plain value, and setting the same state
+// again changes nothing.
 type State struct {
 	// ID is this node's ID, as peers know it.
 	ID string
@@ -30,12 +30,12 @@ type State struct {
 	// Endpoints are the containers on other nodes, on these networks. Those on
 	// this node are known from their attachments.
 	Endpoints []Endpoint
-	// WaysOut are the IDs of this node's tasks that have a gateway on a network of the
-	// engine's own. They also have a way out on internal networks, since older engines
-	// give them a default route to the mesh network anyway.
+	// WaysOut are the IDs of this node's tasks that have a gateway on one of the engine's own networks. They have
+	// external access even on internal networks, since older engines give them a default route to the mesh network
+	// anyway.
 	WaysOut []string
-	// Isolated are the IDs of this node's tasks that are on internal networks only, beside the
-	// mesh network. Their interfaces do not tell reliably: a container can delete its own.
+	// Isolated are the IDs of this node's tasks that are on internal networks only, apart from the mesh network.
+	// This cannot be derived reliably from their interfaces, since a container can delete its own.
 	Isolated []string
 }
 
@@ -85,8 +85,8 @@ type Network struct {
 	// routing mesh. Its containers reach their node and the world beyond it, but
 	// not each other.
 	Mesh bool
-	// Internal networks have no way out: a container that is on no other kind of network
-	// reaches neither its node nor the world. It answers clients of its published ports.
+	// Internal networks have no external access. A container that is on no other kind of network reaches neither its
+	// node nor the world. It still answers clients of its published ports.
 	Internal bool
 	// MTU is the longest packet in bytes, with the tunnel's headers, that the network's
 	// containers may cause between nodes. With 0, or more than the paths support, the

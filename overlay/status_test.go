@@ -50,7 +50,7 @@ func TestRepairs(t *testing.T) {
 	}
 }
 
-// Changes by this process, and what an earlier one left, are not repairs.
+// Neither changes by this process nor cleaning up after an earlier one count as repairs.
 func TestOwnChangesAreNoRepairs(t *testing.T) {
 	k := newFake()
 	k.held[peerAt("192.0.2.9")] = present{}

@@ -127,7 +127,7 @@ func wantOutput(w objects, s State, host hostInfo) {
 	}
 }
 
-// wantEncryption adds what leads packets into WireGuard devices, and out of them.
+// wantEncryption adds the objects that route packets into and out of WireGuard devices.
 func wantEncryption(w objects, s State, host hostInfo) {
 	for _, n := range s.Networks {
 		switch {

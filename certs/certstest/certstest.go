@@ -1,4 +1,4 @@
-// Package certstest gives tests nodes with real certificates.
+// Package certstest creates real node certificates for tests.
 //
 // This package is internal to meshd. Other modules should not import it.
 package certstest
@@ -9,10 +9,10 @@ import (
 	"github.com/meshd/meshd/certs"
 )
 
-// Cluster is the cluster of every node made here.
+// Cluster is the cluster ID in all certificates of this package.
 const Cluster = "c"
 
-// Keeper gives a node its certificate, of the usual length, and keeps it in dir.
+// Keeper issues a node certificate with the default lifetime, stores it in dir, and returns its Keeper.
 func Keeper(t testing.TB, ca *certs.CA, dir, node string, role certs.Role) *certs.Keeper {
 	t.Helper()
 	key, csr, err := certs.NewRequest()

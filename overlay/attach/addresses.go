@@ -7,9 +7,10 @@ import (
 	"net/netip"
 )
 
-// The driver can also be the engine's source of addresses (IPAM) for its networks. The engine's own one refuses a network whose subnet
-// overlaps another one. With this one, the cluster's networks and those of a Docker swarm on the same engine may have the same subnets.
-// They do not meet, since the swarm's are in network namespaces of their own. The managers choose all addresses, so nothing is stored.
+// The driver can also be the engine's IPAM driver for its networks. The default IPAM driver refuses a network whose subnet overlaps
+// another one. With this driver, the cluster's networks and those of a Docker swarm on the same engine may have the same subnets. They do
+// not conflict, since the Docker swarm's networks are in separate network namespaces. The managers choose all addresses, so nothing is
+// stored.
 
 // Bodies of the calls (libnetwork's docs/ipam.md), with the fields that are used here.
 type (
@@ -56,8 +57,8 @@ func requestPool(r poolRequest) (any, error) {
 	return map[string]string{"PoolID": text, "Pool": text}, nil
 }
 
-// requestAddress returns the requested address. If the engine wants any address, nobody uses it: the subnet is one that only older engines
-// need (netopt.NoIPv4), or the network has no gateway.
+// requestAddress returns the requested address. If the engine requests no specific address, the result is never used. Either the subnet
+// exists only for older engines (netopt.NoIPv4), or the network has no gateway.
 func requestAddress(r addressRequest) (any, error) {
 	pool, err := netip.ParsePrefix(r.PoolID)
 	if err != nil {

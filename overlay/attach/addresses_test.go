@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestAddresses: the engine gets what meshd has chosen, also when two networks have the same subnet.
+// TestAddresses checks that the engine gets the addresses that meshd has chosen, even if two networks have the same subnet.
 func TestAddresses(t *testing.T) {
 	e := newEngine(t)
 	for range 2 {

@@ -20,8 +20,8 @@ import (
 
 // Attacher is the part of the overlay that the driver needs.
 type Attacher interface {
-	// Attach creates a container's interface and returns the name of the end that the engine moves. To attach
-	// the same again changes nothing.
+	// Attach creates a container's interface and returns the name of the end that the engine moves. It is
+	// idempotent.
 	Attach(overlay.Attachment) (peerName string, err error)
 	// Detach removes the interface. An unknown ID is no error.
 	Detach(id string) error
@@ -33,7 +33,7 @@ type Config struct {
 	// without ".sock" is the driver's name.
 	Socket  string
 	Overlay Attacher
-	// Dir stores what the engine says only once. It must last as long as the engine's networks do.
+	// Dir stores the data that the engine sends only once. It must last as long as the engine's networks do.
 	Dir    string
 	Logger *slog.Logger
 }
@@ -207,8 +207,8 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 	out := joinResponse{
 		InterfaceName: interfaceName{SrcName: peer, DstPrefix: cmp.Or(a.Interface, defaultInterface)},
 		StaticRoutes:  n.routes(a.Addrs),
-		// Otherwise the engine adds a bridge interface of its own to containers without a gateway, and with it
-		// a second way out.
+		// Otherwise the engine adds its own bridge interface to containers without a gateway, which gives them a second
+		// egress path.
 		DisableGatewayService: true,
 	}
 	if n.Mesh && !a.NoGateway {

@@ -52,7 +52,7 @@ func TestOwnAddress(t *testing.T) {
 	tell("second000000", "mesh00000000")
 	want(local + "10.0.2.7\tme\n")
 
-	e.stop() // a restart may fall in between
+	e.stop() // a restart may happen in between
 	e.start()
 	endpoint("n2", "first0000000", "10.0.1.7/24", `,"mesh.interface":"eth"`)
 	if a, b := named("n2", "first0000000"), named("n2", "second000000"); a != "eth" || b != "eth1" {

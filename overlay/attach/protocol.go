@@ -68,7 +68,7 @@ type (
 	}
 )
 
-// network says what a network of the engine is in the cluster.
+// network maps a network of the engine to a network of the cluster.
 type network struct {
 	NetworkID string
 	VNI       uint32

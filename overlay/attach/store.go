@@ -12,8 +12,8 @@ import (
 	"github.com/google/renameio/v2"
 )
 
-// store stores what the engine says only once, in a file that is replaced as a whole. It has endpoints from
-// CreateEndpoint to DeleteEndpoint, since a restart may happen between CreateEndpoint and Join.
+// store persists the data that the engine sends only once, in a file that is replaced as a whole. It holds
+// endpoints from CreateEndpoint to DeleteEndpoint, since a restart may happen between CreateEndpoint and Join.
 type store struct {
 	// write replaces the file.
 	write func(text []byte) error

@@ -8,7 +8,7 @@ import (
 )
 
 // Containers that start together must not wait for the disk one after the other, and each must be in the file
-// before the engine goes on.
+// before the engine continues.
 func TestChangesShareWrites(t *testing.T) {
 	dir := t.TempDir()
 	s, err := openStore(dir)

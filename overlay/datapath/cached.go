@@ -8,20 +8,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CachedTable is a large Table that hardly changes. To list a hash table, the kernel looks at every bucket: 6 ms for a million of them, most of
-// which are empty. So All first finds out whether the table still has the entries of the last time.
+// CachedTable is a large Table that rarely changes. To list a hash table, the kernel visits every bucket, which takes 6 ms for a million
+// mostly empty ones. So All first checks whether the table still has the entries of the previous call.
 type CachedTable[K, V comparable] struct {
 	Table[K, V]
 
 	mu sync.Mutex
-	// last is what All returned last, and memory what the table took before. last is nil if nothing is known.
+	// last is the previous result of All, or nil if none is cached. memory is the table's memory use just before that listing.
 	last   map[K]V
 	memory uint64
-	// counted says that the memory tells the number of entries.
+	// counted is set if the table's memory use reflects its number of entries.
 	counted bool
 }
 
-// mostLookups is up to how many entries are looked up one by one: that takes as long as to list the table.
+// mostLookups is the maximum number of entries to look up one by one. That many lookups take as long as listing the table.
 const mostLookups = 4096
 
 func cached[K, V comparable](t Table[K, V]) *CachedTable[K, V] {

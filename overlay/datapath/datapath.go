@@ -96,7 +96,7 @@ func (d *Datapath) idOf(p *ebpf.Program) (uint32, error) {
 		return 0, err
 	}
 	id, _ := info.ID()
-	d.ids.Store(p, uint32(id)) // to ask for it takes some 100 us
+	d.ids.Store(p, uint32(id)) // querying the ID takes about 100 us
 	return uint32(id), nil
 }
 
@@ -133,7 +133,7 @@ func (d *Datapath) PutSlot(slot uint32) error {
 	return nil
 }
 
-// AnswerQueries has a program, given by its file descriptor, see the DNS queries of containers first
+// AnswerQueries passes the DNS queries of containers first to the program with the given file descriptor
 // (bpf/hook.h), until Close or the end of this process.
 func (d *Datapath) AnswerQueries(program int) error {
 	if err := d.obj.MeshQueries.Put(uint32(0), uint32(program)); err != nil {

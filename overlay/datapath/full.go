@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FullError means that a map of the data path has no room for another entry. Existing entries work. What has
-// no entry is unreachable until there is room.
+// FullError means that a map of the data path is full. Existing entries keep working. Destinations without an
+// entry are unreachable until space is freed.
 type FullError struct {
 	Map string
 	// Capacity is the maximum number of entries.

@@ -40,7 +40,7 @@ func TestFullTable(t *testing.T) {
 	}
 }
 
-// small returns a map like m with room for two entries.
+// small returns a map like m with a capacity of two entries.
 func small(t *testing.T, m *ebpf.Map) *ebpf.Map {
 	t.Helper()
 	out, err := ebpf.NewMap(&ebpf.MapSpec{Type: m.Type(), KeySize: m.KeySize(), ValueSize: m.ValueSize(), MaxEntries: 2, Flags: unix.BPF_F_NO_PREALLOC})

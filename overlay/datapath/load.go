@@ -16,8 +16,8 @@ func Load(dir string) (*Datapath, error) {
 	d := &Datapath{dir: dir}
 	err := loadOverlayObjects(&d.obj, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: dir}})
 	if errors.Is(err, ebpf.ErrMapIncompatible) {
-		// The maps have the layout of another version. Its programs keep them until they are replaced. Ours
-		// start with empty maps: to lose some packets until they are filled is better than to misread the old
+		// The maps have the layout of another version, whose programs keep them until they are replaced. Our programs
+		// start with empty maps, because losing some packets until they are filled is better than misreading the old
 		// ones.
 		if err = d.unpinMaps(); err == nil {
 			err = loadOverlayObjects(&d.obj, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: dir}})

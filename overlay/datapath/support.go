@@ -10,8 +10,8 @@ import (
 	"github.com/cilium/ebpf/rlimit"
 )
 
-// Supported returns an error that says what this kernel lacks of eBPF for the overlay and the load balancer.
-// Without the privilege to test that the error is os.ErrPermission.
+// Supported returns an error that names the eBPF features which the overlay and the load balancer need and this
+// kernel lacks. Without the privilege to test them, the error is os.ErrPermission.
 func Supported() error {
 	var errs []error
 	for _, t := range []ebpf.ProgramType{ebpf.SchedCLS, ebpf.CGroupSockAddr} {

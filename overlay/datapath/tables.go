@@ -62,13 +62,13 @@ func NewIface(vni uint32, mesh bool, mac MAC, addrs []netip.Prefix) Iface {
 	return v
 }
 
-// Internal returns i for a container that has no way out.
+// Internal returns i for a container without external access.
 func (i Iface) Internal() Iface {
 	i.Flags |= ifaceInternal
 	return i
 }
 
-// IsInternal reports whether the container has no way out.
+// IsInternal reports whether the container has no external access.
 func (i Iface) IsInternal() bool { return i.Flags&ifaceInternal != 0 }
 
 // EndpointKey is an address on a network (struct endpoint_key).

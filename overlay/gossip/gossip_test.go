@@ -127,7 +127,7 @@ func TestMostNodesLostAtOnce(t *testing.T) {
 	})
 	c.start(1, key(1))
 	c.eventually(limit, "with one back, the remaining two are down", func() error {
-		for _, i := range []int{0, 4} { // node 1 never met them
+		for _, i := range []int{0, 4} { // node 1 has never reached them
 			if down := c.nodes[i].Down(); len(down) != 2 || down[c.all[1].ID] {
 				return fmt.Errorf("node %d considers %v down", i, down)
 			}

@@ -39,7 +39,7 @@ type testNode struct {
 // key returns the key with number n.
 func key(n byte) []byte { return bytes.Repeat([]byte{n}, KeySize) }
 
-// testPort separates test processes that run at the same time.
+// testPort returns a port based on the process ID, so that concurrent test processes do not collide.
 func testPort() uint16 { return uint16(20000 + os.Getpid()%10000) }
 
 func newCluster(t *testing.T, n int) *cluster {

@@ -295,7 +295,7 @@ func testUnlistedNodes(t *testing.T) {
 	if err := g.NotifyAlive(describe("another")); !errors.Is(err, errUnlisted) {
 		t.Errorf("another list, which any member can cause, makes room: %v", err)
 	}
-	// There is room again once memberlist has removed dead nodes.
+	// New nodes are accepted again once memberlist has removed dead ones.
 	for i := range maxUnlisted {
 		g.joined(fmt.Sprint(i))
 	}

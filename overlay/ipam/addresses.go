@@ -9,17 +9,16 @@ import (
 	"net/netip"
 )
 
-// Errors that allocations and reservations fail with; the text around them
-// names the subnet or the address.
+// Errors of allocations and reservations. They are wrapped in an error that names the subnet or the address.
 var (
-	// ErrExhausted: nothing is free. Something must be released first.
+	// ErrExhausted means that no address is free until one is released.
 	ErrExhausted = errors.New("no free address")
-	// ErrInUse: the address or the subnet is taken.
+	// ErrInUse means that the address or the subnet is already allocated.
 	ErrInUse = errors.New("already in use")
-	// ErrOutside: the address does not belong to the subnet, or is one that no
-	// host may have (network and broadcast address).
+	// ErrOutside means that the address is not in the subnet, or is not a host address (such as the network or
+	// broadcast address).
 	ErrOutside = errors.New("outside of the subnet")
-	// ErrNoPool: no pool has room for a further subnet.
+	// ErrNoPool means that no pool has a free subnet.
 	ErrNoPool = errors.New("no free subnet in the address pools")
 )
 
@@ -29,33 +28,31 @@ const wordBits = 64
 type Subnet struct {
 	prefix  netip.Prefix
 	gateway netip.Addr
-	// dynamic is the configured range; invalid for the whole prefix.
+	// dynamic is the configured range. It is invalid if the whole prefix is used.
 	dynamic netip.Prefix
-	// first and last bound what Allocate hands out, as offsets into the prefix.
+	// first and last are the bounds of Allocate, as offsets into the prefix.
 	first, last uint64
 	next        uint64
 	words       map[uint64]uint64
-	// far holds reserved addresses beyond the offsets that a uint64 can count.
+	// far holds reserved addresses whose offsets do not fit into a uint64.
 	far  map[netip.Addr]struct{}
 	used int
-	// busy counts those used that Allocate could hand out.
+	// busy counts the used addresses between first and last.
 	busy uint64
 }
 
 // SubnetConfig describes a subnet.
 type SubnetConfig struct {
 	Prefix netip.Prefix
-	// Gateway is reserved; the first host address if not set.
+	// Gateway is reserved. The default is the first host address.
 	Gateway netip.Addr
-	// Range, if set, bounds the addresses that Allocate hands out. Reserve takes
-	// any of the prefix.
+	// Range, if set, limits the addresses that Allocate returns. Reserve accepts any host address of the prefix.
 	Range netip.Prefix
-	// Reserved are auxiliary addresses that somebody else has.
+	// Reserved are auxiliary addresses that are in use elsewhere.
 	Reserved []netip.Addr
 }
 
-// NewSubnet returns a subnet of which only the gateway and the reserved
-// addresses are taken.
+// NewSubnet returns a subnet in which only the gateway and the reserved addresses are in use.
 func NewSubnet(c SubnetConfig) (*Subnet, error) {
 	if !c.Prefix.IsValid() {
 		return nil, errors.New("ipam: the subnet is not a valid prefix")
@@ -106,7 +103,7 @@ func (s *Subnet) applyRange(r netip.Prefix) error {
 	return nil
 }
 
-// String is the prefix, and the range within it if addresses come from that only.
+// String returns the prefix, and the range if one is configured.
 func (s *Subnet) String() string {
 	if s.dynamic.IsValid() {
 		return fmt.Sprintf("%s, range %s", s.prefix, s.dynamic)
@@ -114,23 +111,23 @@ func (s *Subnet) String() string {
 	return s.prefix.String()
 }
 
-// Prefix is the subnet's prefix, host bits zero.
+// Prefix returns the subnet's prefix with the host bits cleared.
 func (s *Subnet) Prefix() netip.Prefix { return s.prefix }
 
-// Gateway is the address reserved for the gateway.
+// Gateway returns the address reserved for the gateway.
 func (s *Subnet) Gateway() netip.Addr { return s.gateway }
 
-// Used is the number of addresses taken, gateway and reserved ones included.
+// Used returns the number of addresses in use, including the gateway and reserved addresses.
 func (s *Subnet) Used() int { return s.used }
 
-// Usage is how many of the addresses that Allocate may hand out are taken, and
-// how many there are; gateway and reserved ones count where they are among them.
+// Usage returns how many addresses of the allocation range are in use, and the size of that range. The gateway
+// and reserved addresses count if they are within it.
 func (s *Subnet) Usage() (taken, of uint64) {
 	return s.busy, s.last - s.first + 1
 }
 
-// Resume has Allocate go on behind an address, as if it had been handed out
-// last: whoever rebuilds a subnet says so, lest what was freed comes back early.
+// Resume makes Allocate continue after a, as if a had been allocated last. Call it after rebuilding a subnet, so
+// that released addresses are not reused early.
 func (s *Subnet) Resume(a netip.Addr) {
 	if !s.prefix.Contains(a) {
 		return
@@ -140,10 +137,10 @@ func (s *Subnet) Resume(a netip.Addr) {
 	}
 }
 
-// Allocate takes the next free address. It fails with ErrExhausted.
+// Allocate allocates the next free address. It returns ErrExhausted if there is none.
 func (s *Subnet) Allocate() (netip.Addr, error) {
 	taken, of := s.Usage()
-	if taken == of { // not worth a search
+	if taken == of { // the range is full, so skip the search
 		return netip.Addr{}, fmt.Errorf("subnet %s: %w (%d of %d in use)", s.prefix, ErrExhausted, taken, of)
 	}
 	off, ok := s.find(s.next, s.last)
@@ -165,7 +162,7 @@ func (s *Subnet) find(from, to uint64) (uint64, bool) {
 	for w := from / wordBits; w <= to/wordBits; w++ {
 		word := s.words[w]
 		if w == from/wordBits {
-			word |= 1<<(from%wordBits) - 1 // what lies before from does not count
+			word |= 1<<(from%wordBits) - 1 // ignore offsets below from
 		}
 		if word == math.MaxUint64 {
 			continue
@@ -176,7 +173,7 @@ func (s *Subnet) find(from, to uint64) (uint64, bool) {
 	return 0, false
 }
 
-// Reserve takes a given address. It fails with ErrInUse or ErrOutside.
+// Reserve allocates the given address. It fails with ErrInUse or ErrOutside.
 func (s *Subnet) Reserve(a netip.Addr) error {
 	if !s.usable(a) {
 		return fmt.Errorf("address %s: %w %s", a, ErrOutside, s.prefix)
@@ -193,7 +190,7 @@ func (s *Subnet) Reserve(a netip.Addr) error {
 	return nil
 }
 
-// Release frees an address; one that is not taken stays free.
+// Release frees an address. It does nothing if the address is not in use.
 func (s *Subnet) Release(a netip.Addr) {
 	if !s.Taken(a) {
 		return
@@ -213,7 +210,7 @@ func (s *Subnet) Release(a netip.Addr) {
 	}
 }
 
-// Taken says whether the address is of this subnet and in use.
+// Taken reports whether the address is in this subnet and in use.
 func (s *Subnet) Taken(a netip.Addr) bool {
 	if !s.prefix.Contains(a) {
 		return false
@@ -243,8 +240,8 @@ func (s *Subnet) mark(off uint64) {
 	}
 }
 
-// offset is the distance of an address of the prefix from its base; false if a
-// uint64 cannot hold it (IPv6 prefixes shorter than /64).
+// offset returns the distance of an address from the start of the prefix. It returns false if that does not fit
+// into a uint64 (IPv6 prefixes shorter than /64).
 func (s *Subnet) offset(a netip.Addr) (uint64, bool) {
 	high, low := split(a)
 	baseHigh, baseLow := split(s.prefix.Addr())
@@ -256,10 +253,9 @@ func (s *Subnet) addr(off uint64) netip.Addr {
 	return join(high, low+off, s.prefix.Addr().Is4())
 }
 
-// hosts gives the first and last offset that hosts of a prefix may have. In IPv4
-// the network and the broadcast address are not among them (RFC 1122 3.2.1.3;
-// there are none in a /31, RFC 3021), in IPv6 the subnet-router anycast address
-// is not (RFC 4291 2.6.1).
+// hosts returns the offsets of the first and the last host address of a prefix. In IPv4 this excludes the
+// network and the broadcast address (RFC 1122 3.2.1.3), which a /31 does not have (RFC 3021). In IPv6 it
+// excludes the subnet-router anycast address (RFC 4291 2.6.1).
 func hosts(p netip.Prefix) (first, last uint64) {
 	last = size(p) - 1
 	switch {
@@ -272,7 +268,7 @@ func hosts(p netip.Prefix) (first, last uint64) {
 	}
 }
 
-// size is the number of addresses of a prefix, at most what a uint64 can count.
+// size returns the number of addresses in a prefix, capped at math.MaxUint64.
 func size(p netip.Prefix) uint64 {
 	host := p.Addr().BitLen() - p.Bits()
 	if host >= wordBits {

@@ -119,7 +119,7 @@ func TestSubnetUsage(t *testing.T) {
 			t.Errorf("%d of %d in use, want %d of %d", gotTaken, gotOf, taken, of)
 		}
 	}
-	want(2, 7) // gateway .1 and .3 of .1 to .7
+	want(2, 7) // .1 (the gateway) and .3 are in use, out of .1 to .7
 	for range 5 {
 		if _, err := s.Allocate(); err != nil {
 			t.Fatal(err)

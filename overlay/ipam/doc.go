@@ -1,15 +1,14 @@
-// Package ipam hands out addresses and subnets. It holds plain values and
-// touches nothing: whoever uses it keeps it in step with what is stored.
+// Package ipam allocates addresses and subnets. It keeps its state in memory and does no I/O. The caller keeps
+// that state consistent with what is stored.
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// A Subnet gives addresses of one prefix, a Pools gives prefixes of one or more
-// pools. Both go round: the cursor moves on with every allocation, so that what
-// was freed is reused as late as possible. A neighbour entry, a DNS answer or a
-// client that still knows the old owner then meets nobody instead of a stranger.
+// A Subnet allocates addresses from one prefix, and a Pools allocates prefixes from one or more pools. Both
+// allocate round-robin, so that a released address or subnet is reused as late as possible. A stale neighbour
+// entry, DNS answer or client then points to an unused address instead of an unrelated container.
 //
-// Marks are kept in a sparse bitmap (64 addresses a word), so that a /8 or an
-// IPv6 /64 costs only what is used of it.
+// Allocations are recorded in a sparse bitmap (64 addresses per word), so that a /8 or an IPv6 /64 takes memory
+// only for the addresses in use.
 //
 // Neither type is safe for concurrent use.
 package ipam

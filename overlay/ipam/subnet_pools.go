@@ -8,41 +8,39 @@ import (
 	"strings"
 )
 
-// Pool is a range that subnets of one size are cut from.
+// Pool is a range from which subnets of one size are allocated.
 type Pool struct {
 	Prefix netip.Prefix
 	// Size is the prefix length of its subnets. A pool smaller than that is one subnet.
 	Size int
 }
 
-// IPv6Size is the prefix length of IPv6 subnets, what stateless address
-// configuration expects.
+// IPv6Size is the prefix length of IPv6 subnets, as stateless address autoconfiguration expects.
 const IPv6Size = 64
 
-// UniqueLocal derives a range of unique local addresses (RFC 4193) from what is
-// the cluster's own and random, its ID: fd, and 40 bits of the ID's SHA-256 as the
-// global ID. It is the same whenever and wherever it is asked for.
+// UniqueLocal derives a range of unique local addresses (RFC 4193) from the cluster's random ID. The prefix is
+// fd, followed by 40 bits of the ID's SHA-256 as the global ID. The result is deterministic.
 func UniqueLocal(clusterID string) netip.Prefix {
 	const bits = 48
 	sum := sha256.Sum256([]byte(clusterID))
 	return netip.PrefixFrom(netip.AddrFrom16([16]byte{0xfd, sum[0], sum[1], sum[2], sum[3], sum[4]}), bits)
 }
 
-// UniqueLocalMesh is the first subnet of that range, which the mesh network has.
+// UniqueLocalMesh returns the first subnet of UniqueLocal, which the mesh network uses.
 func UniqueLocalMesh(clusterID string) netip.Prefix {
 	return netip.PrefixFrom(UniqueLocal(clusterID).Addr(), IPv6Size)
 }
 
-// DefaultSize is the prefix length of subnets where the user names no pool, as
-// long as half of DefaultRange lasts.
+// DefaultSize is the prefix length of subnets if the user configures no pool. It applies until the first half of
+// DefaultRange is used up.
 const DefaultSize = 18
 
-// DefaultRange is where subnets come from if the user names no pool.
+// DefaultRange returns the range that subnets are allocated from if the user configures no pool.
 func DefaultRange() netip.Prefix { return netip.MustParsePrefix("10.0.0.0/8") }
 
-// DefaultPools parts DefaultRange: 512 networks have room for 16,381 tasks and
-// virtual addresses each, the next 1,024 for 4,093, and 16,384 more for 253. So
-// neither does a network fill up early, nor do many networks run out of subnets.
+// DefaultPools divides DefaultRange into pools. The first 512 networks hold 16,381 tasks and virtual addresses
+// each, the next 1,024 hold 4,093, and another 16,384 hold 253. This way a network does not fill up early, and a
+// cluster with many networks does not run out of subnets.
 func DefaultPools() []Pool {
 	return []Pool{
 		{netip.MustParsePrefix("10.0.0.0/9"), DefaultSize},
@@ -51,16 +49,16 @@ func DefaultPools() []Pool {
 	}
 }
 
-// Pools cuts subnets out of address pools.
+// Pools allocates subnets from address pools.
 type Pools struct {
 	pools []Pool
-	// taken is in the order of addresses; none of them overlap.
+	// taken holds the allocated subnets, sorted by address. They do not overlap.
 	taken []netip.Prefix
-	// last is the subnet of each kind given out last; the search goes on behind it.
+	// last is the most recently allocated subnet of each kind. The next search starts after it.
 	last map[kind]netip.Prefix
 }
 
-// kind is what is alike in subnets that may stand for one another.
+// kind is the address family and size of a subnet. Subnets of one kind are interchangeable.
 type kind struct {
 	is6  bool
 	size int
@@ -68,8 +66,8 @@ type kind struct {
 
 func (p Pool) kind() kind { return kind{p.Prefix.Addr().Is6(), p.Size} }
 
-// NewPools returns an allocator over the given pools, tried in order; those of
-// one family and size count as one.
+// NewPools returns an allocator that tries the given pools in order. Pools of the same family and size are
+// treated as one.
 func NewPools(pools []Pool) *Pools {
 	p := &Pools{last: map[kind]netip.Prefix{}}
 	for _, pool := range pools {
@@ -78,11 +76,11 @@ func NewPools(pools []Pool) *Pools {
 	return p
 }
 
-// Allocate takes the next free subnet of the family (is6) that overlaps neither
-// with one taken nor with one to avoid. It fails with ErrNoPool.
+// Allocate allocates the next free subnet of the family (is6) that overlaps neither an allocated subnet nor one
+// in avoid. It returns ErrNoPool if there is none.
 func (p *Pools) Allocate(is6 bool, avoid []netip.Prefix) (netip.Prefix, error) {
 	for _, k := range p.kinds(is6) {
-		// First round: from the last one on; second: from the start.
+		// Search after the last allocated subnet first, and then from the start.
 		for _, after := range []netip.Prefix{p.last[k], {}} {
 			for _, pool := range p.from(after, k) {
 				if s, ok := p.cut(pool, after, avoid); ok {
@@ -96,7 +94,7 @@ func (p *Pools) Allocate(is6 bool, avoid []netip.Prefix) (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("%w (%s; %d subnets in use, %d nodes and routes to keep clear of)", ErrNoPool, p.names(is6), len(p.taken), len(avoid))
 }
 
-// Resume has Allocate go on behind a subnet, as if it had been given out last.
+// Resume makes Allocate continue after s, as if s had been allocated last.
 func (p *Pools) Resume(s netip.Prefix) {
 	for _, pool := range p.pools {
 		if pool.Size == s.Bits() && pool.Prefix.Contains(s.Addr()) {
@@ -125,7 +123,7 @@ func (p *Pools) names(is6 bool) string {
 	return strings.Join(out, ", ")
 }
 
-// from lists the pools of a kind, beginning with the one that has after.
+// from lists the pools of a kind, beginning with the one that contains after.
 func (p *Pools) from(after netip.Prefix, k kind) []Pool {
 	var out []Pool
 	seen := !after.IsValid()
@@ -155,15 +153,15 @@ func (p *Pools) cut(pool Pool, after netip.Prefix, avoid []netip.Prefix) (netip.
 			return next, true
 		}
 		if hit.Bits() > bits {
-			hit = next // something smaller lies in it: go on behind the candidate
+			hit = next // the candidate contains a smaller subnet, so skip the whole candidate
 		}
 		next = nextPrefix(hit, bits)
 	}
 	return netip.Prefix{}, false
 }
 
-// Reserve takes a given subnet, of a pool or not. It fails with ErrInUse if it
-// overlaps with one that is taken.
+// Reserve allocates the given subnet, which need not be in a pool. It returns ErrInUse if the subnet overlaps an
+// allocated one.
 func (p *Pools) Reserve(s netip.Prefix) error {
 	s = s.Masked()
 	if hit, ok := p.overlapping(s); ok {
@@ -178,13 +176,13 @@ func (p *Pools) take(s netip.Prefix) {
 	p.taken = slices.Insert(p.taken, i, s)
 }
 
-// search returns the index that a subnet has, or would have, among those taken.
+// search returns the index that a subnet has, or would have, in p.taken.
 func (p *Pools) search(s netip.Prefix) (int, bool) {
 	return slices.BinarySearchFunc(p.taken, s, netip.Prefix.Compare)
 }
 
-// overlapping gives a taken subnet that overlaps with s. As the taken ones do not
-// overlap each other, only its neighbours can.
+// overlapping returns an allocated subnet that overlaps s. Allocated subnets do not overlap each other, so it
+// only checks the neighbours of s in the sorted list.
 func (p *Pools) overlapping(s netip.Prefix) (netip.Prefix, bool) {
 	i, _ := p.search(s)
 	for _, j := range []int{i - 1, i} {
@@ -211,8 +209,8 @@ func overlap(s netip.Prefix, among []netip.Prefix) (netip.Prefix, bool) {
 	return netip.Prefix{}, false
 }
 
-// nextPrefix returns the first prefix of the given length after p; invalid at the end of
-// the address space.
+// nextPrefix returns the first prefix of the given length after p, or an invalid prefix at the end of the
+// address space.
 func nextPrefix(p netip.Prefix, bits int) netip.Prefix {
 	high, low := split(p.Masked().Addr())
 	is4 := p.Addr().Is4()

@@ -23,7 +23,7 @@ func TestPoolsSkipWhatOverlaps(t *testing.T) {
 	if err := p.Reserve(prefix("10.0.0.0/16")); !errors.Is(err, ErrInUse) {
 		t.Errorf("overlap: %v", err)
 	}
-	// Freed ones come back only after the others.
+	// Released subnets are reused only after the others.
 	p.Release(prefix("10.0.0.0/24"))
 	if got, err := p.Allocate(false, nil); err != nil || got != prefix("10.0.9.0/24") {
 		t.Errorf("got %s %v", got, err)
@@ -85,7 +85,7 @@ func TestUniqueLocal(t *testing.T) {
 	}
 }
 
-// Where no pool is named, networks are large as long as there are not very many.
+// With the default pools, subnets are large unless there are very many networks.
 func TestDefaultPools(t *testing.T) {
 	p := NewPools(DefaultPools())
 	if err := p.Reserve(prefix("10.255.0.0/16")); err != nil { // the mesh network
@@ -107,7 +107,7 @@ func TestDefaultPools(t *testing.T) {
 	if got[0] != prefix("10.0.0.0/18") || sizes[18] != 512 || sizes[20] != 1024 || sizes[24] != 300 {
 		t.Errorf("first %s, sizes %v", got[0], sizes)
 	}
-	// A large one that came free is used again before small ones are.
+	// A large subnet that was released is reused before a small one is allocated.
 	p.Release(got[7])
 	if s, err := p.Allocate(false, nil); err != nil || s != got[7] {
 		t.Errorf("got %s %v, want %s", s, err, got[7])
@@ -124,7 +124,7 @@ func TestPoolsResume(t *testing.T) {
 	}
 }
 
-// The sorted list must find what a look at all would.
+// The sorted list must find the same overlaps as a linear search.
 func TestPoolsAgainstList(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	p := NewPools([]Pool{{prefix("10.0.0.0/20"), 26}})

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Devices lists all devices of the namespace, by index. It is called several times for each container that starts, and most devices are
-// containers' then. So it reads of veth pairs only what is needed, and leaves the others to the library.
+// Devices lists all devices of the namespace, by index. It is called several times for each container that starts, and most devices then
+// belong to containers. So it parses only the needed attributes of veth pairs, and leaves other devices to the library.
 func (c *Netlink) Devices() (map[int]Device, error) {
 	devices, err := dump(func() ([]Device, error) {
 		var out []Device
@@ -72,7 +72,7 @@ func deviceOf(l netlink.Link, manyMACs bool) Device {
 	return d
 }
 
-// readVeth reads a message about a device (rtnetlink(7)). It returns false if that is no end of a veth pair.
+// readVeth parses a message about a device (rtnetlink(7)). It returns false if the device is not a veth.
 func readVeth(m []byte) (Device, bool) {
 	const index, flags = 4, 8 // offsets in struct ifinfomsg
 	if len(m) < unix.SizeofIfInfomsg {
@@ -96,7 +96,7 @@ func readVeth(m []byte) (Device, bool) {
 // text returns the text of an attribute without its final zero.
 func text(b []byte) string { return strings.TrimSuffix(string(b), "\x00") }
 
-// number returns the value of an attribute, or another one if there is none.
+// number returns the value of a uint32 attribute, or missing if there is none.
 func number(b []byte, missing uint32) uint32 {
 	if len(b) != 4 {
 		return missing

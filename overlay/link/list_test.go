@@ -8,7 +8,7 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// Devices must read the same of veth pairs as the library does.
+// Devices must report the same values for veth pairs as the library does.
 func TestDevices(t *testing.T) {
 	err := withNetlink(t, func(c *Netlink) error {
 		for _, id := range []string{"aaaaaaaaaaaa", "bbbbbbbbbbbb"} {

@@ -52,7 +52,7 @@ func TestContainerCanRefuseAnMTU(t *testing.T) {
 	}
 }
 
-// The kernel's answer about an interface with hundreds of long names is longer than package netlink reads.
+// For an interface with hundreds of long names, the kernel's response exceeds the receive buffer of package netlink.
 func TestContainerWithManyNamesCannotKeepAnMTU(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: needs root for network namespaces")

@@ -23,7 +23,7 @@ func (c *Netlink) Neighbours() (map[Neighbour][6]byte, error) {
 	return c.neighbours(netlink.NUD_PERMANENT)
 }
 
-// KnownNeighbours lists the neighbours with a valid MAC address (NUD_VALID), or only those of them that are asked for.
+// KnownNeighbours lists the neighbours with a valid MAC address (NUD_VALID). If only is not empty, the result is limited to those.
 func (c *Netlink) KnownNeighbours(only ...Neighbour) (map[Neighbour][6]byte, error) {
 	return c.neighbours(netlink.NUD_PERMANENT|netlink.NUD_NOARP|netlink.NUD_REACHABLE|
 		netlink.NUD_PROBE|netlink.NUD_STALE|netlink.NUD_DELAY, only...)

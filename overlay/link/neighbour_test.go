@@ -8,7 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Others can fill the kernel's neighbour table, and the overlay reads it twice a second.
+// Other machines and containers can fill the kernel's neighbour table, and the overlay reads it twice a second.
 func TestReadingManyNeighboursTakesLittleMemory(t *testing.T) {
 	err := withNetlink(t, func(c *Netlink) error {
 		const id = "abcdefabcdef"

@@ -13,13 +13,13 @@ import (
 // Path is the underlay's route to another node.
 type Path struct {
 	Ifindex int
-	// MAC is the device's.
+	// MAC is the device's MAC address.
 	MAC [6]byte
-	// MTU in bytes: the route's, which path MTU discovery lowers, else the device's.
+	// MTU is the route's MTU in bytes, which path MTU discovery lowers, or the device's if the route has none.
 	MTU int
 	// OnLink says that there is no router in between.
 	OnLink bool
-	// ManyMACs is the device's.
+	// ManyMACs is Device.ManyMACs.
 	ManyMACs bool
 }
 

@@ -16,9 +16,9 @@ import (
 // Silence disables ARP and neighbour discovery on both ends of a container's interface. All frames that the
 // container sends then have its own MAC address as their destination, which the node's end gets as well.
 //
-// The kernel's neighbour tables have one limit for all network namespaces. The container's neighbours are then in the state NUD_NOARP, and the
-// kernel removes such entries when it needs the room. So a container that calls many addresses does not keep others from
-// calling theirs. The node's end must ignore ARP because containers can still send it, and the kernel would add each sender.
+// The kernel's neighbour tables have one limit for all network namespaces. After Silence, the container's entries are in the state NUD_NOARP,
+// which the kernel evicts when it needs the space. So a container that contacts many addresses cannot block other containers. The node's end
+// must ignore ARP because containers can still send it, and the kernel would add each sender.
 func (c *Netlink) Silence(id string, mac [6]byte) error {
 	host, err := c.h.LinkByName(HostName(id))
 	if missing(err) {
@@ -68,7 +68,8 @@ func (c *Netlink) atPeer(id string, host *netlink.LinkAttrs, change func(*netlin
 	return changed(peer, err, inside, change)
 }
 
-// changed returns the result of change, or of looking for the interface. A container may have deleted it.
+// changed calls change unless the lookup of the interface failed, and wraps either error in ErrRefused. A missing interface is no error, since
+// the container may have deleted it.
 func changed(peer netlink.Link, err error, h *netlink.Handle, change func(*netlink.Handle, netlink.Link) error) error {
 	if err == nil {
 		err = change(h, peer)
@@ -95,8 +96,8 @@ func (c *Netlink) namespaceOf(nsid int) (netns.NsHandle, error) {
 	return c.findNamespaces(nsid)
 }
 
-// findNamespaces looks at all processes, and remembers one of each namespace. That takes milliseconds for each hundred
-// processes, and a new MTU is set in all containers of the node at once. It returns the namespace with a number. c.mu is held.
+// findNamespaces scans all processes, and caches one for each namespace. A scan takes milliseconds per hundred processes, and a
+// new MTU is set in all containers of the node at once. It returns the namespace with the given number. c.mu is held.
 func (c *Netlink) findNamespaces(nsid int) (netns.NsHandle, error) {
 	processes, err := filepath.Glob("/proc/[0-9]*/ns/net")
 	if err != nil {

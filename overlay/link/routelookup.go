@@ -10,7 +10,7 @@ type Way struct {
 	Device  string
 	Gateway netip.Addr // unset if the address is on the link
 	Source  netip.Addr
-	// MTU in bytes: the route's, which path MTU discovery lowers, else the device's.
+	// MTU is the route's MTU in bytes, which path MTU discovery lowers, or the device's if the route has none.
 	MTU int
 }
 

@@ -14,15 +14,15 @@ import (
 // This file lets the host's packet filter decide about published ports. The load balancer runs before the
 // filter (tc comes before netfilter). It passes the first packet of a connection on as if it were for a
 // process of the node, with a mark in the packet's priority, so that all rules for the node's own ports apply
-// to it. What reaches the end of the input hook meets our rule, which sends a copy through lo (nft's dup) and
-// drops the packet. The load balancer takes the copy there.
+// to it. A packet that reaches the end of the input hook matches our rule, which sends a copy through lo (nft's
+// dup) and drops the packet. The load balancer takes the copy there.
 //
 // The mark is in the priority because other programs use packet marks, and rules that restore packet marks
 // from connections would overwrite it.
 //
-// Rules that lead the same port elsewhere, such as Docker's, must not apply to these packets: they would never
-// reach the input hook. The kernel translates a connection only once, so our chains come first and translate its
-// address to itself. For connections of the node's own processes, the load balancer marks the socket.
+// Rules that forward the same port elsewhere, such as Docker's, must not apply to these packets, or they would
+// never reach the input hook. The kernel translates a connection only once, so our chains come first and translate
+// its address to itself. For connections of the node's own processes, the load balancer marks the socket.
 
 // AdmitTable has the rule. It is separate from Table, which is replaced with every new subnet.
 const AdmitTable = "meshd_input"

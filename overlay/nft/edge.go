@@ -178,7 +178,7 @@ func (e Edge) rules() []edgeRule {
 	// A UDP client may switch to another node at any time.
 	add(edgeArrive, "entry", "", tunnel, direction(original), noEntryNode(), markConnection())
 	add(edgeArrive, "entry", "udp", tunnel, direction(original), protocol(unix.IPPROTO_UDP), markConnection())
-	add(edgeArrive, "entry", "answers", tunnel, direction(reply), unmark()) // their addresses lead them back
+	add(edgeArrive, "entry", "answers", tunnel, direction(reply), unmark()) // replies are routed by their destination address
 	add(edgeArrive, "return", "", container, direction(reply), markByConnection())
 	add(edgeArrive, "answers", "", direction(reply), unrelated(), accept())
 	for _, s := range networks { // before a virtual IP is translated, after which the packet would pass as one to a published port

@@ -25,7 +25,7 @@ const (
 	// setEntries is what earlier versions had instead of setMarks4 and setMarks6: marks by the source MAC of
 	// tunnelled frames.
 	setEntries = "entries"
-	// The addresses on the mesh network of containers that have no way out.
+	// The addresses on the mesh network of containers without external access.
 	setIsolated4 = "isolated4"
 	setIsolated6 = "isolated6"
 )

@@ -187,8 +187,8 @@ func closed(t *nftables.Table, c *nftables.Chain, subnet netip.Prefix) []*nftabl
 }
 
 // dropForeignICMPError: iifname "mv*" ip saddr <subnet> icmp type destination-unreachable @th,192,32 & <mask> != <subnet> drop;
-// icmpv6 type <= parameter-problem and @th,256,128 for IPv6. A container has errors about packets to itself only. Otherwise it could make the node believe that
-// the path to another node has a small MTU, and all containers of the node would send smaller packets.
+// icmpv6 type <= parameter-problem and @th,256,128 for IPv6. A container may only report errors about packets sent to it. Otherwise it could
+// forge a small MTU for the path to another node, and all containers of the node would send smaller packets.
 func dropForeignICMPError(t *nftables.Table, c *nftables.Chain, subnet netip.Prefix) *nftables.Rule {
 	number, kind, op := byte(unix.IPPROTO_ICMP), byte(3), expr.CmpOpEq
 	if subnet.Addr().Is6() {

@@ -12,9 +12,9 @@ import (
 // errLegacy means that iptables-legacy has rules, whose changes nftables does not count.
 var errLegacy = errors.New("iptables-legacy has rules")
 
-// Generation returns a number that changes with the rules in this network namespace. As long as it stays the
-// same, nothing has to be read again. It costs one request, while the rules of a host can be many. It returns an
-// error if that says nothing about all rules.
+// Generation returns a number that changes with the rules in this network namespace. As long as it stays the same,
+// nothing has to be read again. It costs one request, while a host can have many rules. It returns an error if the
+// number does not cover all rules.
 func Generation() (uint32, error) {
 	if err := eachLegacyTable(func(legacyTool) error { return errLegacy }); err != nil {
 		return 0, err

@@ -8,7 +8,7 @@ import (
 	"github.com/google/nftables/expr"
 )
 
-// PutIsolated denies a container any way out. a is its address on the mesh network.
+// PutIsolated denies a container all external access. a is its address on the mesh network.
 func PutIsolated(a netip.Addr) error {
 	return changeSets(isolatedElement(a), (*nftables.Conn).SetAddElements)
 }
@@ -18,7 +18,7 @@ func DeleteIsolated(a netip.Addr) error {
 	return changeSets(isolatedElement(a), (*nftables.Conn).SetDeleteElements)
 }
 
-// Isolated lists the addresses of containers without a way out.
+// Isolated lists the addresses of containers without external access.
 func Isolated() ([]netip.Addr, error) {
 	all, err := readSets(setIsolated4, setIsolated6)
 	if err != nil {

@@ -147,7 +147,7 @@ func (t foreignTable) bases() map[string]baseChain {
 }
 
 // PutOpening adds rules to a chain of another program that accept packets which the chain drops by default.
-// They stand behind everything that its other rules deny. Earlier rules of ours are replaced.
+// They come after the chain's other rules, so that what those deny stays denied. Earlier rules of ours are replaced.
 func PutOpening(o Opening, p Passes) error {
 	if o.Tool != "" {
 		return putLegacy(o, p)

@@ -10,7 +10,7 @@ import (
 func TestDefaults(t *testing.T) {
 	for name, c := range map[string]struct {
 		rules string
-		want  string // chain, and number of the rule of others that ours precede
+		want  string // the chain, and the number of the foreign rule that our rules precede
 	}{
 		"open":                   {"-P INPUT ACCEPT\n-A INPUT -s 192.0.2.1/32 -j DROP", ""},
 		"policy":                 {"-P INPUT DROP\n-A INPUT -p tcp -m tcp --dport 22 -j ACCEPT", "INPUT 1"},

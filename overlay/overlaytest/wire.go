@@ -20,8 +20,8 @@ type Wire struct {
 	fd      int
 	port    uint16
 	secrets [][]byte
-	// sealed counts packets of WireGuard, clear all others with one of the secrets, and rests how often there
-	// was nothing more to read.
+	// sealed counts WireGuard packets, and clear counts other packets that contain a secret. rests counts the reads
+	// that found no packet.
 	sealed, clear, rests atomic.Int64
 	stop, done           chan struct{}
 }

@@ -38,8 +38,8 @@ func CanServe() error {
 // Serve with the arguments after it, the device's name and MTU.
 const HelperCommand = "wireguard"
 
-// ready is the helper's output when it can be configured. That usually takes milliseconds, and startTime at
-// most.
+// ready is what the helper prints once it can be configured. That usually takes milliseconds, and startTime is
+// the timeout.
 const (
 	ready     = "ready"
 	startTime = 30 * time.Second

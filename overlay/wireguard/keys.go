@@ -40,7 +40,7 @@ type Keyring struct {
 	// port is the UDP port of even epochs. Odd ones use the next.
 	port uint16
 	keys []privateKey
-	// public are the public keys, by the text of the private ones: to compute them takes longer than all else that Public does.
+	// public caches the public keys by the text of the private ones, since computing them is the slowest part of Public.
 	public map[string]Key
 	// unsaved says that the file does not have the keys yet.
 	unsaved bool

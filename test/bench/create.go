@@ -34,8 +34,8 @@ type creator struct {
 	engines []*client.Client
 }
 
-// benchCreate prints a table with a row for each number of replicas: the medians of both ways, and
-// the median of the ratios. Each ratio is that of two measurements in the same round.
+// benchCreate prints a table with a row for each number of replicas: the medians of both methods, and the median
+// of the ratios. Each ratio is that of two measurements in the same round.
 func benchCreate(ctx context.Context, l *lab.Lab, rounds int) error {
 	c, err := newCreator(ctx, l)
 	if err != nil {

@@ -37,7 +37,7 @@ func goalOf(row string) string {
 	return ""
 }
 
-// moreIsBetter reports whether a row counts things a second, and not time or use.
+// moreIsBetter reports whether a row is a rate, and not a duration or resource usage.
 func moreIsBetter(row string) bool { return strings.HasSuffix(row, "/s") }
 
 // regressions returns an error for each ratio that is clearly worse than published.
@@ -93,7 +93,7 @@ func ratiosIn(table string) map[string]float64 {
 	return out
 }
 
-// regressions returns an error for each way with a goal whose ratio is clearly worse than in the text of benchmarksPage, in every round.
+// regressions returns an error for each path with a goal whose ratio is clearly worse than in the text of benchmarksPage, in every round.
 // Single rounds vary by more than that.
 func (b *netBench) regressions(ways []way, results map[string][]float64, page string) error {
 	var errs []error
@@ -111,7 +111,7 @@ func (b *netBench) regressions(ways []way, results map[string][]float64, page st
 	return errors.Join(errs...)
 }
 
-// publishedShares returns a way's ratios to the bare path in the text of benchmarksPage, one for each of netModes, or nil if there are none.
+// publishedShares returns a path's ratios to the bare path in the text of benchmarksPage, one for each of netModes, or nil if there are none.
 func publishedShares(page, way string) (shares []float64) {
 	const cell = ` [^|]*\((\d\.\d+)\) \|`
 	row := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(way) + ` \|` + strings.Repeat(cell, len(netModes()))).FindStringSubmatch(page)

@@ -59,7 +59,7 @@ type way struct {
 	target string
 	// goal is the ratio to the first of against that meshd aims at, or zero if there is none.
 	goal float64
-	// against names the ways to which this one is compared.
+	// against names the paths to which this one is compared.
 	against []string
 	// again requests another measurement after many services have been added.
 	again bool
@@ -94,7 +94,7 @@ func newNetBench(ctx context.Context, l *lab.Lab, o netOptions, modes []mode) (*
 	return b, err
 }
 
-// benchNet prints a table for each mode with the result of each way and its ratio to the ways that it is compared to in the same round.
+// benchNet prints a table for each mode with the result of each path and its ratio to the paths that it is compared to in the same round.
 func benchNet(ctx context.Context, l *lab.Lab, o netOptions) error {
 	if o.services > maxServices {
 		return fmt.Errorf("%d services are too many: there are published ports for %d", o.services, maxServices)
@@ -189,7 +189,7 @@ func (b *netBench) onNetwork(ctx context.Context, name string, options map[strin
 	return err
 }
 
-// deploy creates the services and returns the ways to measure.
+// deploy creates the services and returns the paths to measure.
 func (b *netBench) deploy(ctx context.Context) ([]way, error) {
 	if err := b.onNetwork(ctx, "bench", nil); err != nil {
 		return nil, err
@@ -232,7 +232,7 @@ func (b *netBench) deploy(ctx context.Context) ([]way, error) {
 
 func at(host string, port int) string { return net.JoinHostPort(host, strconv.Itoa(port)) }
 
-// Names of the ways to which others are compared.
+// Names of the paths to which others are compared.
 const (
 	bareNodes   = "node to node, bare"
 	acrossNodes = "container to container, across nodes"
@@ -242,7 +242,7 @@ const (
 	farPort     = "published port, task on another node"
 )
 
-// manyServices adds services without tasks to the network and returns the ways to measure again.
+// manyServices adds services without tasks to the network and returns the paths to measure again.
 func (b *netBench) manyServices(ctx context.Context, ways []way) ([]way, error) {
 	start := time.Now()
 	making, mctx := errgroup.WithContext(ctx)

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// measure measures the ways alternately, so that other load on the machine affects all of them alike.
+// measure measures the paths alternately, so that other load on the machine affects all of them alike.
 func (b *netBench) measure(ctx context.Context, ways []way, results map[string][]float64) error {
 	for round := range b.rounds + 1 {
 		for _, w := range ways {

@@ -18,7 +18,7 @@ type bareKind struct{ name, network string }
 
 const bareBridge = "bare"
 
-// bareKinds returns the least that a container takes, and the least that one takes whose address the engine knows.
+// bareKinds returns the cheapest network setup of a container, and the cheapest one in which the engine knows its address.
 func bareKinds() []bareKind {
 	return []bareKind{{"no network", network.NetworkNone}, {"one bridge network", bareBridge}}
 }

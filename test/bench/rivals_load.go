@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
-// requests measures the rates of requests on each way to the server, and of DNS queries, with eight clients in parallel.
+// requests measures the rates of requests on each path to the server, and of DNS queries, with eight clients in parallel.
 func (r *rival) requests(_ context.Context, t *table) error {
 	const atOnce = 8
 	ways := []way{
@@ -82,7 +82,7 @@ func idle(ctx context.Context, rivals []*rival, t *table) error {
 // daemon identifies a daemon. The workers of a rival share one entry with their average.
 type daemon struct{ rival, role, name string }
 
-// use is what daemons take of a machine.
+// use is the resource usage of daemons.
 type use struct {
 	memory    float64 // resident, in MiB
 	anonymous float64 // the part of memory that is not pages of files

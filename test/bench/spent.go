@@ -11,7 +11,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
-// ticks is the number of a second's units in proc_pid_stat(5).
+// ticks is the number of clock ticks per second in proc_pid_stat(5).
 const ticks = 100
 
 // spent returns the processor time in milliseconds that the nodes of a lab have used, with their containers and with processes that have ended. Other

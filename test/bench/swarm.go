@@ -15,8 +15,8 @@ import (
 	"github.com/meshd/meshd/test/labname"
 )
 
-// besideSwarm starts two containers on an overlay network of Docker Swarm, on two nodes, and returns the way between them. Virtual
-// addresses of Docker Swarm are not measured, because they need IPVS, which not every kernel has. The caller must call end even after an error.
+// besideSwarm starts two containers on an overlay network of Docker Swarm, on two nodes, and returns the path between them. Virtual addresses
+// of Docker Swarm are not measured, because they need IPVS, which not every kernel has. The caller must call end even after an error.
 func (b *netBench) besideSwarm(ctx context.Context) (_ []way, end func() error, err error) {
 	l, end, err := engineLab(ctx, 2, b.netOptions)
 	if err != nil {

@@ -24,14 +24,14 @@ type turnoverOptions struct {
 }
 
 const (
-	// The service has so many tasks, and the least of them after it was scaled down.
+	// turnoverTasks is the service's usual number of tasks, and turnoverLeast the number after it is scaled down.
 	turnoverTasks, turnoverLeast = 6, 1
 	// answerLimit is long, because a call is lost only if no answer comes. On a busy machine one may take seconds.
 	answerLimit = 20 * time.Second
 )
 
-// benchTurnover counts the calls by host name that fail while a service changes again and again: with Traefik on Docker Swarm, and with meshd. Both have a
-// proxy on node1, and settings as they are by themselves.
+// benchTurnover counts the calls by host name that fail while a service changes repeatedly, with Traefik on Docker Swarm and with meshd. Both
+// have a proxy on node1, and use their default settings.
 func benchTurnover(ctx context.Context, l *lab.Lab, o turnoverOptions) (err error) {
 	ours, err := newNetBench(ctx, l, o.netOptions, nil)
 	if err != nil {

@@ -137,7 +137,7 @@ func (p *page) click(text string) {
 	p.do("click "+text, func(ctx context.Context, t *chromedp.Target) (chromedp.Void, error) {
 		for {
 			done, err := action(ctx, t)
-			if err == nil || !strings.Contains(err.Error(), "Could not find node") { // the page has just drawn it anew
+			if err == nil || !strings.Contains(err.Error(), "Could not find node") { // the page has just re-rendered the element
 				return done, err
 			}
 		}

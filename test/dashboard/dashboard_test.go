@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
-// TestDashboard looks at one cluster, with failures at the end.
+// TestDashboard runs all subtests against one cluster. Those that cause failures come last.
 func TestDashboard(t *testing.T) {
 	if os.Geteuid() != 0 || testing.Short() {
 		t.Skip("a lab needs root")
@@ -89,7 +89,7 @@ func testPages(_ *scene, p *page) {
 	p.see("shop_db.1 running")
 }
 
-// Names, labels and logs are users' text, and must stay text.
+// Names, labels and logs are user input, and must be rendered as plain text.
 func testMarkup(_ *scene, p *page) {
 	const line = "<img src=x onerror=alert(1)> &amp; text"
 	p.open("services")

@@ -19,7 +19,7 @@ func (c *cluster) hostname(node, container, url string) (string, error) {
 	return r.out, nil
 }
 
-// finds waits until each of the names leads from a container to the container with this ID.
+// finds waits until a container reaches the container with this ID under each of the names.
 func (c *cluster) finds(node, container, id string, names ...string) {
 	c.t.Helper()
 	for _, name := range names {

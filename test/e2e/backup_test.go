@@ -11,8 +11,8 @@ import (
 	"github.com/meshd/meshd/test/labname"
 )
 
-// TestRestore: a swarm is backed up under load, and its only manager is lost. Another machine at another address takes over from the
-// backup. The worker comes back by itself with its tasks, the lost node's tasks start anew, and services answer with their secrets.
+// TestRestore backs up a swarm under load, and then loses its only manager. Another machine at another address takes over from the
+// backup. The worker reconnects by itself with its tasks, the lost node's tasks are restarted, and services answer with their secrets.
 func TestRestore(t *testing.T) {
 	requireMachine(t)
 	c := up(t, labname.Of("e2ebackup"), "--nodes", "3", "--managers", "1")

@@ -132,7 +132,8 @@ func testHTTPChanges(t *testing.T, c *cluster, nodes []string) {
 	k.none(from)
 }
 
-// replaceProxy starts another HTTP proxy on a node, as an upgrade does, and returns the process of the old one. That one ends when its connections have.
+// replaceProxy starts another HTTP proxy on a node, as an upgrade does, and returns the process of the old one. The old proxy exits when its
+// connections have closed.
 func (c *cluster) replaceProxy(node string) (old int) {
 	c.t.Helper()
 	process := func() int {

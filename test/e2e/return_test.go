@@ -11,7 +11,8 @@ import (
 	"github.com/meshd/meshd/test/probe"
 )
 
-// testDirectReturn checks the path of answers from the task on node2. They do not pass node1, to which the nodes send directly. They pass node3.
+// testDirectReturn checks the path of replies from the task on node2. They bypass the entry node if that is node1, which accepts direct
+// frames, but not if it is node3.
 func testDirectReturn(t *testing.T, c *cluster) {
 	c.refused(c.docker("node1", "service", "create", "-d", "--no-resolve-image", "--label", "mesh.ingress=straight", image), "must be mesh, prefer, local or dsr")
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "straight", "--constraint", "node.hostname==node2",
@@ -33,7 +34,7 @@ func testDirectReturn(t *testing.T, c *cluster) {
 		if n := c.unpacked("node2") - asked; n < calls {
 			t.Errorf("through %s, only %d packets reached the task's node, so the test is not conclusive", entry, n)
 		}
-		// A direct TCP connection has one packet that comes by the entry node, its SYN|ACK. Others have several, and UDP has one.
+		// With direct return, only the SYN|ACK of a TCP connection passes the entry node. Without it, several TCP packets and the UDP reply do.
 		if n := c.unpacked(entry) - before; passes != (n >= 2*calls) {
 			t.Errorf("%d packets of answers passed %s; expected any: %v", n, entry, passes)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// testShutDown shuts a machine down regularly. No call may fail, and other nodes must not take the machine for dead.
+// testShutDown shuts a machine down cleanly. No call may fail, and other nodes must not consider the machine dead.
 func testShutDown(t *testing.T, c *cluster, node string) {
 	others := slices.DeleteFunc([]string{"node1", "node2", "node3", "node4"}, func(n string) bool { return n == node })
 	asked := others[0]

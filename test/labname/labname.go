@@ -1,4 +1,4 @@
-// Package labname gives each process of a test or benchmark labs of its own, so that two runs on one machine never meet.
+// Package labname gives each test or benchmark process its own lab names, so that two runs on one machine never collide.
 package labname
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
-// Of returns the name of this process's lab for a purpose, which may have 16 characters.
+// Of returns the name of this process's lab for a purpose. The purpose may have up to 16 characters.
 func Of(purpose string) string { return purpose + "-" + strconv.Itoa(os.Getpid()) }
 
 // Clear removes the lab with a name from Of, and those for the same purpose whose process has ended without removing them.

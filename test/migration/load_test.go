@@ -97,7 +97,7 @@ func (l *load) during(name string, do func()) {
 	l.t.Logf("%s: %.1fs", name, done.Sub(from).Seconds())
 }
 
-// leadHere waits until all published ports lead to tasks of this swarm. Those of the old one still run.
+// leadHere waits until all published ports forward to tasks of this swarm. Those of the old one still run.
 func (l *load) leadHere() {
 	l.t.Helper()
 	hosts := map[string]bool{}

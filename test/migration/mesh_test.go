@@ -12,8 +12,9 @@ import (
 	"github.com/meshd/meshd/ipvs/lvs"
 )
 
-// openMesh makes the routing mesh of the old swarm work on kernels without IPVS, where engines do not set it up. Packets to a published port take their usual way: a
-// rule of the node leads them to the namespace ingress_sbox, and from there they go to a task. A rule does the latter instead of IPVS, always with the same task.
+// openMesh makes the routing mesh of the old swarm work on kernels without IPVS, where engines do not set it up. Packets to a published port
+// take their usual path. A rule of the node forwards them to the namespace ingress_sbox. There, a rule replaces IPVS and always forwards them
+// to the same task.
 func (b *bed) openMesh() {
 	b.t.Helper()
 	if lvs.Supported() == nil {

@@ -15,7 +15,8 @@ import (
 // chatProtocol is the protocol that GET /chat upgrades to, so that proxies treat its connections as WebSockets. Both sides send lines.
 const chatProtocol = "websocket"
 
-// leaving is the line by which a server says that it is about to end. The client may finish what it has begun, and then opens another connection.
+// leaving is the line with which a server announces its shutdown. The client may finish its current exchange, and then opens another
+// connection.
 const leaving = "leaving"
 
 // chats are the open connections of GET /chat.

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// A client loses no line when its server ends in an orderly way, and notices when it does not.
+// A client loses no line when its server shuts down gracefully, and notices when it does not.
 func TestChat(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
@@ -31,7 +31,7 @@ func TestChat(t *testing.T) {
 			t.Fatalf("line %d: %v", i+1, err)
 		}
 	}
-	for c.conn != nil { // until the client has heard that the server ends
+	for c.conn != nil { // until the client has received the shutdown notice
 		if err := say(); err != nil {
 			t.Fatal(err)
 		}

@@ -23,7 +23,7 @@ import (
 // drainTime is how long requests in progress may take after SIGTERM.
 const drainTime = 8 * time.Second
 
-// hostnameOnly is the query of probes. A whole Answer has the interfaces' addresses. To list them takes a lock of the whole kernel, which
+// hostnameOnly is the query of probes. A whole Answer includes the interfaces' addresses. Listing them takes a global kernel lock, which
 // other labs may hold for seconds, and the call would count as lost.
 const hostnameOnly = "hostname"
 

@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-// refuse sets the limits to what the cluster has, and measures how long it takes until a further task and a further node are refused.
+// refuse sets the limits to the cluster's current size, and measures how long it takes to reject one more task and one more node.
 func (s *scenario) refuse(ctx context.Context) (string, error) {
 	if err := s.limit(ctx, map[string]string{label.MaxTasks: fmt.Sprint(s.tasks()), label.MaxNodes: fmt.Sprint(s.nodes + managersCount)}); err != nil {
 		return "", err
@@ -54,7 +54,7 @@ func (s *scenario) limit(ctx context.Context, labels map[string]string) error {
 	})
 }
 
-// refusal returns how long a request takes that must fail with an error that names what there is too much of.
+// refusal returns the duration of a request that must fail with an error that names the exceeded limit.
 func refusal(of string, request func() error) (time.Duration, error) {
 	began := time.Now()
 	err := request()

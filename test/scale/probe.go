@@ -24,11 +24,11 @@ const (
 	probePrefix = "probe-"
 	// singlePrefix follows it if the task's start must be the only change that spreads.
 	singlePrefix = "single-"
-	// spreadPerNode is more than the time in which the changes before that spread, for each node.
+	// spreadPerNode is an upper bound, per node, on the time that the preceding changes take to propagate.
 	spreadPerNode = 600 * time.Microsecond
 )
 
-// probe measures how long it takes until nodes hear that a task serves. Its service publishes a port, so all nodes do.
+// probe measures how long it takes until nodes learn that a task serves. Its service publishes a port, so all nodes are notified.
 type probe struct {
 	nodes int
 
@@ -62,7 +62,7 @@ func (p *probe) state() probeState {
 	return out
 }
 
-// assign begins with a new probe if the task is one.
+// assign starts a new measurement if the task is a probe.
 func (p *probe) assign(a assignment) {
 	if !strings.HasPrefix(a.ServiceName, probePrefix) {
 		return
@@ -74,8 +74,8 @@ func (p *probe) assign(a assignment) {
 	}
 }
 
-// delay returns how much longer a task takes to start. All nodes also hear of a probe's service, of its starting task and of the end
-// of the last probe, and a single change is measured after these.
+// delay returns how much longer a task takes to start. All nodes are also notified of a probe's service, of its starting task and of
+// the end of the last probe. A single change is measured after these have propagated.
 func (p *probe) delay(a assignment) time.Duration {
 	if !strings.HasPrefix(a.ServiceName, probePrefix+singlePrefix) {
 		return 0
@@ -113,7 +113,7 @@ func (p *probe) hear(node string, endpoints json.RawMessage) {
 	}
 }
 
-// reach measures how long nodes take to hear of a change. Each is measured from the report of the task's node.
+// reach measures how long a change takes to reach the nodes. Each measurement starts at the report of the task's node.
 func (s *scenario) reach(ctx context.Context) (string, error) {
 	var most, last []time.Duration
 	for i := range probes {
@@ -127,7 +127,7 @@ func (s *scenario) reach(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%s (%s to %s in %d trials; all nodes within %s)", exact(most[probes/2]), exact(most[0]), exact(most[probes-1]), probes, exact(slices.Max(last))), nil
 }
 
-// probe runs a service with one task until so many nodes know that it serves.
+// probe runs a service with one task until the given number of nodes know that it serves.
 func (s *scenario) probe(ctx context.Context, api *client.Client, name string, nodes int) (probeState, error) {
 	spec := serviceOf(probePrefix+name, 1)
 	spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80}}}

@@ -20,7 +20,8 @@ import (
 // as large as it likes.
 const maxFormer = 1 << 20
 
-// ErrLeased means that a container has a lease on the file, see Guard. Nobody waits for that: a container could take the next one at once.
+// ErrLeased means that a container has a lease on the file, see Guard. Waiting would not help, since the container could take another lease at
+// once.
 var ErrLeased error = unix.EAGAIN
 
 // Read returns the content of a file, but at most the given number of bytes. If a container has a lease on the file, the error is ErrLeased.
@@ -33,9 +34,9 @@ func Read(path string, most int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, most))
 }
 
-// Write makes text the content of a file of lines, and creates the file if it is missing. Containers that read the file in one call see the
-// former text or the new one, which may have empty lines at its end. If there is no room, the file keeps its former text. A file
-// that has the text already is left alone. If a container has a lease on the file, the error is ErrLeased.
+// Write replaces the content of a line-oriented file with text, and creates the file if it is missing. Containers that read the file in one
+// call see the former text or the new one, which may have empty lines at its end. If the disk is full, the file keeps its former text. A file
+// that already has the text is not written. If a container has a lease on the file, the error is ErrLeased.
 func Write(path string, text []byte, perm fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NONBLOCK, perm)
 	if err != nil {

@@ -33,7 +33,7 @@ type contender struct {
 	cmd         *exec.Cmd
 }
 
-// start starts all proxies that are there; meshd's comes first.
+// start starts all installed proxies. meshd's proxy comes first.
 func start(ctx context.Context, dir, meshd, tools, backend string) ([]*contender, error) {
 	_, port, err := net.SplitHostPort(backend)
 	if err != nil {

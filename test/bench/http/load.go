@@ -11,7 +11,7 @@ import (
 // connections is how many clients call at a time.
 const connections = "50"
 
-// wrk returns how many requests HTTP/1.1 clients got answered.
+// wrk returns the number of completed HTTP/1.1 requests.
 func wrk(ctx context.Context, seconds int, args ...string) (float64, error) {
 	out, err := load(ctx, append([]string{"wrk", "-t", "1", "-c", connections, "-d", fmt.Sprint(seconds) + "s"}, args...)...)
 	if bad := regexp.MustCompile(`Non-2xx.*|Socket errors.*`).Find(out); err == nil && bad != nil && !regexp.MustCompile(`connect 0, read \d+, write 0, timeout 0`).Match(bad) {
@@ -20,7 +20,7 @@ func wrk(ctx context.Context, seconds int, args ...string) (float64, error) {
 	return number(out, err, `(\d+) requests in`)
 }
 
-// h2load returns how many requests HTTP/2 clients got answered.
+// h2load returns the number of completed HTTP/2 requests.
 func h2load(ctx context.Context, seconds int, url string) (float64, error) {
 	out, err := load(ctx, "h2load", "-c", "10", "-m", "10", "-D", fmt.Sprint(seconds), url)
 	return number(out, err, `(\d+) succeeded`)

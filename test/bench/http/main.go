@@ -1,5 +1,5 @@
-// Command http measures the HTTP proxy beside others that run on the same machine, before the same server. Each proxy has one processor for
-// itself; clients and server share another one. They take turns, and the results are medians.
+// Command http compares the HTTP proxy with other proxies on the same machine, in front of the same backend. Each proxy has one processor for
+// itself, and clients and backend share another one. The measurements alternate, and the results are medians.
 package main
 
 import (
