@@ -50,10 +50,10 @@ func serve(ctx context.Context) error {
 		return err
 	}
 	chats := &chats{ctx: ctx}
-	server := &http.Server{Handler: newHandler(chats)}
+	server := newPatientServer(tcp, newHandler(chats))
 	log.Printf("sample %s serves on %s/tcp and %s/udp", os.Getenv("VERSION"), tcp.Addr(), udp.LocalAddr())
 	var group errgroup.Group
-	group.Go(func() error { return server.Serve(tcp) })
+	group.Go(server.serve)
 	group.Go(func() error { return echo(udp) })
 	group.Go(func() error {
 		deaf := make(chan os.Signal, 1)
@@ -71,7 +71,7 @@ func serve(ctx context.Context) error {
 		log.Print("shutting down")
 		drain, cancel := context.WithTimeout(context.Background(), drainTime)
 		defer cancel()
-		err := server.Shutdown(drain)
+		err := server.shutdown(drain)
 		chats.wait(drain)
 		return errors.Join(err, udp.Close())
 	})
