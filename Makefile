@@ -5,7 +5,7 @@ export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images registry prometheus object-store acme-server setup check vulncheck test test-vm test-migration test-hosts test-packages test-setup bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images registry prometheus object-store acme-server setup check lint vulncheck test test-vm test-migration test-hosts test-packages test-setup bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 demo: setup build
@@ -113,6 +113,10 @@ test-packages: setup build
 test-setup: setup build
 	@test/hosts/setup.sh
 	@test/hosts/beside.sh
+
+# Formatting, vet, golangci-lint and the generated eBPF objects. make check runs them too, but skips those whose tools are missing.
+lint: linters
+	@CI=1 test/lint.sh
 
 check: go-is-there
 	@test/check.sh

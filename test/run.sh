@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all tests: those of the dashboard's scripts, the end-to-end tests in labs with the linters beside them, the commands of the documentation, and the tests of
+# Runs all tests: those of the dashboard's scripts, the end-to-end tests in labs, the commands of the documentation, and the tests of
 # the packages, some of them with other kernels. Then it checks that nothing is left behind. The last line has the format of go test. The script does not read
 # from the terminal.
 set -uo pipefail
@@ -9,8 +9,8 @@ exec </dev/null
 export FLAKY
 # Less garbage collection, as compilers, clients and engines are started thousands of times. Labs pass it on to their daemons.
 export GOGC=${GOGC:-200}
-began=$SECONDS failed=() FLAKY=$(mktemp) lint_log=$(mktemp) linting=
-trap '[ -z "$linting" ] || kill -- "-$linting"; rm -f "$FLAKY" "$lint_log"' EXIT
+began=$SECONDS failed=() FLAKY=$(mktemp) compiling=
+trap '[ -z "$compiling" ] || kill -- "-$compiling"; rm -f "$FLAKY"' EXIT
 
 step() {
 	local name=$1 from=$SECONDS
@@ -24,20 +24,11 @@ step() {
 	fi
 }
 
-# begin_lint runs the linters and compiles the tests, in the processor time that labs leave while they wait for timers. Linux shares processors between sessions
-# first (sched(7), "autogroup"), so the work needs a session of its own, with the lowest priority.
-begin_lint() {
-	setsid nice -n 19 sh -c '{ echo 19 >/proc/self/autogroup; } 2>/dev/null
-		make --no-print-directory linters && CI=1 test/lint.sh && go list -test -export ./... >/dev/null' >"$lint_log" 2>&1 &
-	linting=$!
-}
-
-end_lint() {
-	local status=0
-	wait "$linting" || status=$?
-	linting=
-	cat "$lint_log"
-	return $status
+# compile_ahead compiles the tests in the processor time that labs leave while they wait for timers. Linux shares processors between sessions first (sched(7),
+# "autogroup"), so the work needs a session of its own, with the lowest priority. The tests themselves report errors later.
+compile_ahead() {
+	setsid nice -n 19 sh -c 'echo 19 >/proc/self/autogroup; go list -test -export ./...' >/dev/null 2>&1 &
+	compiling=$!
 }
 
 # nothing_left compares the machine with its state before the tests. Processes that end with a delay have ten seconds.
@@ -54,15 +45,16 @@ before=$(test/leftovers.sh)
 mapfile -t packages < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./meshd/membership ./orchestrator/consensus ./overlay/gossip ./orchestrator/admission ./... | grep -v -e /test/e2e -e /test/churn -e /test/migration -e /test/dashboard)
 step "images, registry, Prometheus, object store, ACME server and browser for tests" make --no-print-directory voting-images registry prometheus object-store acme-server browser
 step "scripts of the dashboard" meshd/dashboard/ui/check.sh
-begin_lint
+compile_ahead
 # The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the
 # dashboard.
 step "end to end, in labs" tests standard-verbose "./test/e2e/... ./test/dashboard" -count=1 -timeout 25m -vet=off -parallel 2
-# Not beside the others: a task that waits for a processor for seconds loses calls, whatever the cluster does.
-step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 2 -timeout 25m -vet=off
+wait "$compiling"
+compiling=
+# One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
+step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 1 -timeout 25m -vet=off
 step "commands of the documentation" test/docs/lab.sh # alone, since one of them builds bin/ anew
-step "linters and generated files" end_lint
-# Many tests wait for timers, so that more packages than processors can run at the same time. The linters have checked all of them.
+# Many tests wait for timers, so that more packages than processors can run at the same time. make lint runs vet.
 step "packages" tests pkgname "${packages[*]}" -timeout 10m -vet=off -p $(($(nproc) * 2))
 step "other kernels, in virtual machines" test/vm/run.sh
 step "nothing left behind" nothing_left
