@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/web/route"
@@ -19,7 +20,7 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 	tasks := slices.Collect(r.EachTaskOfService(s.ID))
 	status := view.ServiceStatus(s, tasks)
 	out := Service{
-		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[plan.LabelStack], Mode: modeOf(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
+		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[plan.LabelStack], Mode: spec.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
 		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Spec.Labels),
 		UpdatedAt: s.UpdatedAt, Version: s.Version.Index,
 	}
@@ -42,18 +43,6 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 		out.Update = &Update{State: u.State, Message: u.Message, Started: u.StartedAt, Completed: u.CompletedAt, Updated: updated(s, tasks), Total: status.DesiredTasks}
 	}
 	return out, r.serviceProblem(s, tasks)
-}
-
-func modeOf(m swarm.ServiceMode) string {
-	switch {
-	case m.Global != nil:
-		return "global"
-	case m.ReplicatedJob != nil:
-		return "replicated-job"
-	case m.GlobalJob != nil:
-		return "global-job"
-	}
-	return "replicated"
 }
 
 // hostsOf returns the HTTP host names that are routed to a service.

@@ -45,20 +45,9 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 	if err != nil {
 		return err
 	}
-	ours, err := newNetBench(ctx, l, o.netOptions, nil)
-	if err != nil {
-		return err
-	}
-	their, end, err := engineLab(ctx, len(ours.address), o.netOptions)
+	ours, theirs, end, err := bothSwarms(ctx, l, o.netOptions)
 	defer func() { err = errors.Join(err, end()) }()
 	if err != nil {
-		return err
-	}
-	theirs, err := newNetBench(ctx, their, o.netOptions, nil)
-	if err != nil {
-		return err
-	}
-	if theirs.api, err = their.EngineClient("node1"); err != nil {
 		return err
 	}
 	rivals := []*rival{

@@ -54,6 +54,21 @@ func engineLab(ctx context.Context, nodes int, o netOptions) (l *lab.Lab, end fu
 	return l, end, err
 }
 
+// bothSwarms returns meshd's cluster in l, and a new Docker swarm of the same size. The caller must call end even after an error.
+func bothSwarms(ctx context.Context, l *lab.Lab, o netOptions) (ours, theirs *netBench, end func() error, err error) {
+	if ours, err = newNetBench(ctx, l, o, nil); err != nil {
+		return nil, nil, func() error { return nil }, err
+	}
+	their, end, err := engineLab(ctx, len(ours.address), o)
+	if err == nil {
+		theirs, err = newNetBench(ctx, their, o, nil)
+	}
+	if err == nil {
+		theirs.api, err = their.EngineClient("node1")
+	}
+	return ours, theirs, end, err
+}
+
 // enginesOf returns clients for the engines of all nodes.
 func enginesOf(ctx context.Context, l *lab.Lab) ([]*client.Client, error) {
 	nodes, err := l.Ls(ctx)

@@ -33,20 +33,9 @@ const (
 // benchTurnover counts the calls by host name that fail while a service changes repeatedly, with Traefik on Docker Swarm and with meshd. Both
 // have a proxy on node1, and use their default settings.
 func benchTurnover(ctx context.Context, l *lab.Lab, o turnoverOptions) (err error) {
-	ours, err := newNetBench(ctx, l, o.netOptions, nil)
-	if err != nil {
-		return err
-	}
-	their, end, err := engineLab(ctx, len(ours.address), o.netOptions)
+	ours, theirs, end, err := bothSwarms(ctx, l, o.netOptions)
 	defer func() { err = errors.Join(err, end()) }()
 	if err != nil {
-		return err
-	}
-	theirs, err := newNetBench(ctx, their, o.netOptions, nil)
-	if err != nil {
-		return err
-	}
-	if theirs.api, err = their.EngineClient("node1"); err != nil {
 		return err
 	}
 	t := newTable("Traefik on Docker Swarm", "meshd")
@@ -56,7 +45,7 @@ func benchTurnover(ctx context.Context, l *lab.Lab, o turnoverOptions) (err erro
 		if err := errors.Join(r.whole(ctx), r.onNetwork(ctx, "bench", nil)); err != nil {
 			return fmt.Errorf("%s: %w", r.name, err)
 		}
-		if r.lab == their {
+		if r.netBench == theirs {
 			labels = map[string]string{
 				"traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`" + host + "`)", "traefik.http.services.web.loadbalancer.server.port": strconv.Itoa(webPort),
 			}

@@ -19,10 +19,9 @@ type DNS struct {
 	// KeyName and Key are the TSIG credentials for updates, in the format used in secrets.
 	KeyName, Key string
 
-	mu      sync.Mutex
-	hidden  bool
-	lookups map[string]int
-	texts   map[string][]string
+	mu     sync.Mutex
+	hidden bool
+	texts  map[string][]string
 }
 
 const zone = "example."
@@ -30,7 +29,7 @@ const zone = "example."
 // NewDNS starts a server.
 func NewDNS(t testing.TB) *DNS {
 	t.Helper()
-	d := &DNS{KeyName: "proxy", Key: "c2VjcmV0IG9mIHRoZSBwcm94eQ==", lookups: map[string]int{}, texts: map[string][]string{}}
+	d := &DNS{KeyName: "proxy", Key: "c2VjcmV0IG9mIHRoZSBwcm94eQ==", texts: map[string][]string{}}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -60,13 +59,6 @@ func (d *DNS) Hide(hidden bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.hidden = hidden
-}
-
-// Lookups returns the number of A queries for a name.
-func (d *DNS) Lookups(name string) int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.lookups[dns.Fqdn(name)]
 }
 
 // Texts returns the values of all TXT records.
@@ -131,7 +123,7 @@ func (d *DNS) answer(q dns.Question) (records []dns.RR) {
 			add("TXT %q", v)
 		}
 	case q.Qtype == dns.TypeA:
-		if d.lookups[name]++; !d.hidden {
+		if !d.hidden {
 			add("A 127.0.0.1")
 		}
 	}
