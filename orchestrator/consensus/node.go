@@ -135,7 +135,9 @@ func Open(cfg Config) (*Node, error) {
 		Timeout:         transportTimeout,
 		Logger:          n.conf.Logger,
 	})
-	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, voteRetrier{n.transport})
+	logs := &watchedLog{LogStore: d.logs}
+	transport := &idleTransport{voteRetrier: voteRetrier{n.transport}, send: n.transport.AppendEntries, log: logs, stop: stop}
+	n.raft, err = raft.NewRaft(n.conf, n.fsm, logs, d.stable, d.snapshots, transport)
 	if err == nil {
 		n.stream.open(n.raft)
 		err = n.fsm.failure() // raft may have fallen back to an older snapshot

@@ -1,0 +1,77 @@
+package consensus
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// idlePause is how long a leader holds back a request that tells a follower nothing new.
+const idlePause = 200 * time.Millisecond
+
+// idleTransport slows down the replication of an idle leader. Beside its heartbeats, raft sends each follower the commit index
+// every commitTimeout, even if it is unchanged. Those requests would be most of the work of idle managers.
+//
+// Such a request is delayed, not skipped: raft takes its response for proof that the follower still accepts this leader. A new
+// entry ends the delay, and the request travels while the leader writes to its disk.
+type idleTransport struct {
+	voteRetrier
+	send func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error
+	log  *watchedLog
+	stop <-chan struct{}
+	// delivered has the position of the last request to each follower, by raft.ServerID, if the follower had all and accepted it.
+	delivered sync.Map
+}
+
+// position is the last entry of a log in which all is committed.
+type position struct{ term, index uint64 }
+
+// AppendEntries implements raft.Transport.
+func (t *idleTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+	if len(in.Entries) > 0 || in.LeaderCommitIndex == 0 || in.LeaderCommitIndex != in.PrevLogEntry { // heartbeats have no commit index
+		return t.send(id, to, in, out)
+	}
+	at := position{in.Term, in.PrevLogEntry}
+	if last, _ := t.delivered.LoadAndDelete(id); last == at {
+		t.log.awaitEntry(at.index, idlePause, t.stop)
+	}
+	err := t.send(id, to, in, out)
+	if err == nil && out.Success {
+		t.delivered.Store(id, at)
+	}
+	return err
+}
+
+// watchedLog is a log that reports when entries are about to be stored.
+type watchedLog struct {
+	raft.LogStore
+	last  atomic.Uint64
+	grown broadcast
+}
+
+// StoreLog implements raft.LogStore.
+func (l *watchedLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
+
+// StoreLogs implements raft.LogStore.
+func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
+	if len(entries) > 0 {
+		l.last.Store(entries[len(entries)-1].Index)
+		l.grown.notify()
+	}
+	return l.LogStore.StoreLogs(entries)
+}
+
+// awaitEntry waits for an entry after index, until limit has passed or stop is closed.
+func (l *watchedLog) awaitEntry(index uint64, limit time.Duration, stop <-chan struct{}) {
+	grown := l.grown.wait()
+	if l.last.Load() > index {
+		return
+	}
+	select {
+	case <-grown:
+	case <-stop:
+	case <-time.After(limit):
+	}
+}
