@@ -127,7 +127,21 @@ func (n *Node) remove(id string) error {
 		}
 		return errNotLeader() // the new leader handles the retried request
 	}
+	n.announceCommits()
 	return classify(n.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout).Error())
+}
+
+// announceTimeout limits announceCommits. It is shorter than leaseTimeout, so that the leader of two managers can still remove the
+// other one if that has just failed.
+const announceTimeout = leaseTimeout / 2
+
+// announceCommits waits until a quorum knows what is committed now. Followers learn that with the next entry, and raft may send none
+// to a member that it removes. One of two managers would then never apply its own demotion, without which it keeps its log.
+func (n *Node) announceCommits() {
+	last, until := n.raft.LastIndex(), time.Now().Add(announceTimeout)
+	n.raft.Barrier(announceTimeout)
+	for poll := time.Tick(time.Millisecond); n.raft.CommitIndex() <= last && time.Now().Before(until); <-poll {
+	}
 }
 
 // TransferLeadership transfers leadership to the most up-to-date voter.
