@@ -9,8 +9,8 @@ exec </dev/null
 export FLAKY
 # Less garbage collection, as compilers, clients and engines are started thousands of times. Labs pass it on to their daemons.
 export GOGC=${GOGC:-200}
-began=$SECONDS failed=$(mktemp) FLAKY=$(mktemp) beside_log=$(mktemp) background=()
-trap 'for job in "${background[@]}"; do kill -- "-$job" 2>/dev/null; done; rm -f "$failed" "$FLAKY" "$beside_log"' EXIT
+began=$SECONDS failed=() FLAKY=$(mktemp) compiling=
+trap '[ -z "$compiling" ] || kill -- "-$compiling"; rm -f "$FLAKY"' EXIT
 
 step() {
 	local name=$1 from=$SECONDS
@@ -20,7 +20,7 @@ step() {
 		printf -- '--- ok: %s (%ds)\n' "$name" $((SECONDS - from))
 	else
 		printf -- '--- FAIL: %s (%ds): %s\n' "$name" $((SECONDS - from)) "${*:1:3} ..."
-		printf ' [%s]' "$name" >>"$failed"
+		failed+=("$name")
 	fi
 }
 
@@ -28,20 +28,7 @@ step() {
 # "autogroup"), so the work needs a session of its own, with the lowest priority. The tests themselves report errors later.
 compile_ahead() {
 	setsid nice -n 19 sh -c 'echo 19 >/proc/self/autogroup; go list -test -export ./...' >/dev/null 2>&1 &
-	background+=($!)
-}
-
-# twice runs a command once more if it fails, as the function tests does.
-twice() {
-	"$@" && return
-	echo "$*: ran a second time" >>"$FLAKY"
-	"$@"
-}
-
-# light_steps mostly wait, so they run beside the end-to-end tests.
-light_steps() {
-	step "dashboard, in a browser" tests standard-verbose ./test/dashboard -count=1 -timeout 25m -vet=off
-	step "commands of the documentation" twice test/docs/lab.sh
+	compiling=$!
 }
 
 # nothing_left compares the machine with its state before the tests. Processes that end with a delay have ten seconds.
@@ -57,27 +44,24 @@ before=$(test/leftovers.sh)
 # Those with the longest tests come first, so that none of them runs alone at the end.
 mapfile -t packages < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./meshd/membership ./orchestrator/consensus ./overlay/gossip ./orchestrator/admission ./... | grep -v -e /test/e2e -e /test/churn -e /test/migration -e /test/dashboard)
 step "images, registry, Prometheus, object store, ACME server and browser for tests" make --no-print-directory voting-images registry prometheus object-store acme-server browser
-step "scripts of the dashboard" meshd/dashboard/ui/check.sh # alone, since it writes files that Go embeds
+step "scripts of the dashboard" meshd/dashboard/ui/check.sh
 compile_ahead
-set -m # a process group of its own, for the trap
-light_steps >"$beside_log" 2>&1 &
-background+=($!)
-set +m
-# The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time.
-step "end to end, in labs" tests standard-verbose ./test/e2e/... -count=1 -timeout 25m -vet=off -parallel 2
-wait
-background=()
-cat "$beside_log"
+# The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the
+# dashboard.
+step "end to end, in labs" tests standard-verbose "./test/e2e/... ./test/dashboard" -count=1 -timeout 25m -vet=off -parallel 2
+wait "$compiling"
+compiling=
 # One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
 step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 1 -timeout 25m -vet=off
+step "commands of the documentation" test/docs/lab.sh # alone, since one of them builds bin/ anew
 # Many tests wait for timers, so that more packages than processors can run at the same time. make lint runs vet.
 step "packages" tests pkgname "${packages[*]}" -timeout 10m -vet=off -p $(($(nproc) * 2))
 step "other kernels, in virtual machines" test/vm/run.sh
 step "nothing left behind" nothing_left
 
 [ ! -s "$FLAKY" ] || { printf '\ntests that failed and ran a second time:\n'; cat "$FLAKY"; }
-if [ -s "$failed" ]; then
-	printf '\nfailed:%s' "$(cat "$failed")"
+if [ ${#failed[@]} -ne 0 ]; then
+	printf '\nfailed:'; printf ' [%s]' "${failed[@]}"
 	printf '\nFAIL\tgithub.com/meshd/meshd\t%ds\n' $((SECONDS - began))
 	exit 1
 fi

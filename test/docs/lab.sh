@@ -26,7 +26,7 @@ follow() {
 [ "$(id -u)" -eq 0 ] || { echo "lab.sh: a lab needs root" >&2; exit 1; }
 trap tear_down EXIT
 tour=README.md#five-minutes-with-a-cluster-on-your-laptop
-follow "$tour" '/^make setup build/d; /^meshctl lab down/d' # make test has built bin/, which other tests are using
+follow "$tour" '/^meshctl lab down/d'
 
 docker service scale --detach web=2 >/dev/null # for speed
 docker service create --quiet --no-resolve-image --update-monitor 1ms --name db --network front --env PORT=5432 meshd/sample:latest >/dev/null
