@@ -18,11 +18,11 @@ func TestPublishedRatios(t *testing.T) {
 			t.Errorf("%s: %v with the newer engine, %v with the older one; want two figures", row, newer[row], older[row])
 		}
 	}
-	const names = "name of a service, DNS queries/s"
-	if newer[names] == 0 || older[names] != newer[names] {
-		t.Errorf("%s: %v and %v, want the same figure", names, newer[names], older[names])
+	const requests = "port in mode host, requests/s" // only the first table has it
+	if newer[requests] == 0 || older[requests] != newer[requests] {
+		t.Errorf("%s: %v and %v, want the same figure", requests, newer[requests], older[requests])
 	}
-	if virtual[created(3)] == 0 || virtual[names] != 0 {
+	if virtual[created(3)] == 0 || virtual[requests] != 0 {
 		t.Errorf("virtual machines have %v", virtual)
 	}
 }
