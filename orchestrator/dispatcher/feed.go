@@ -39,8 +39,6 @@ type feed struct {
 	shared  sharedChanges[lists]
 	// sortedKeys has all keys of current in the order of their IDs, or is nil if that is not known.
 	sortedKeys []key
-	// servicesVersion changes when a service is added or removed.
-	servicesVersion int
 }
 
 // revisionTime is the time when a revision was committed.
@@ -177,9 +175,6 @@ func (f *feed) refreshService(v *store.View, n *store.Network, id string) {
 		f.current.services[id] = s
 	} else {
 		delete(f.current.services, id)
-	}
-	if had != has {
-		f.servicesVersion++
 	}
 	f.recordChange(key{id: id}, had != has)
 }

@@ -21,10 +21,8 @@ type subscription struct {
 // ownTasks has the tasks of a node on the mesh network whose services clients do not call at every node, and
 // these services. Other nodes do not get them.
 type ownTasks struct {
-	// servicesVersion is that of the feed at the last refresh.
-	servicesVersion int
-	services        map[string]protocol.Service
-	endpoints       map[string]protocol.Endpoint
+	services  map[string]protocol.Service
+	endpoints map[string]protocol.Endpoint
 	// endpointCount has the number of endpoints by service.
 	endpointCount map[string]int
 }
@@ -161,16 +159,14 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 // refreshOwn adds the changes of the node's own tasks on the mesh network to c, which has those of the feed. It checks the given
 // tasks and those of services that were added to the feed or removed from it. For a new subscription it checks all tasks of the node.
 func (s *subscription) refreshOwn(v *store.View, n *store.Network, nodeID string, tasks map[string]bool, c *protocol.NetworkChange) {
-	switch {
-	case s.own == nil:
+	if s.own == nil {
 		s.own, tasks = newOwnTasks(), nil
 		for t := range v.EachTaskOnNode(nodeID) {
 			tasks = addTo(tasks, t.ID)
 		}
-	case s.own.servicesVersion != s.feed.servicesVersion:
-		tasks = addTo(maps.Clone(tasks), s.own.tasksOfChanged(v, nodeID, c)...)
+	} else if more := s.own.tasksOfChanged(v, nodeID, c); len(more) > 0 {
+		tasks = addTo(maps.Clone(tasks), more...)
 	}
-	s.own.servicesVersion = s.feed.servicesVersion
 	s.own.refresh(v, n, s.feed, nodeID, tasks, c)
 }
 
