@@ -8,36 +8,42 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// idlePause is how long a leader holds back a request that tells a follower nothing new.
+// idlePause is how long a leader delays a request that repeats the previous one.
 const idlePause = 200 * time.Millisecond
+
+// transport is a raft.Transport with the optional methods that raft detects. A wrapper must keep them.
+type transport interface {
+	raft.Transport
+	raft.WithPreVote
+	raft.WithClose
+}
 
 // idleTransport slows down the replication of an idle leader. Beside its heartbeats, raft sends each follower the commit index
 // every commitTimeout, even if it is unchanged. Those requests would be most of the work of idle managers.
 //
-// Such a request is delayed, not skipped: raft takes its response for proof that the follower still accepts this leader. A new
+// Such a request is delayed, not skipped: raft treats its response as proof that the follower still accepts this leader. A new
 // entry ends the delay, and the request travels while the leader writes to its disk.
 type idleTransport struct {
-	voteRetrier
-	send func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error
+	transport
 	log  *watchedLog
 	stop <-chan struct{}
-	// delivered has the position of the last request to each follower, by raft.ServerID, if the follower had all and accepted it.
+	// delivered maps the raft.ServerID of each follower that is up to date to the position that it last acknowledged.
 	delivered sync.Map
 }
 
-// position is the last entry of a log in which all is committed.
+// position identifies the end of a fully committed log.
 type position struct{ term, index uint64 }
 
 // AppendEntries implements raft.Transport.
 func (t *idleTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	if len(in.Entries) > 0 || in.LeaderCommitIndex == 0 || in.LeaderCommitIndex != in.PrevLogEntry { // heartbeats have no commit index
-		return t.send(id, to, in, out)
+		return t.transport.AppendEntries(id, to, in, out)
 	}
 	at := position{in.Term, in.PrevLogEntry}
 	if last, _ := t.delivered.LoadAndDelete(id); last == at {
 		t.log.awaitEntry(at.index, idlePause, t.stop)
 	}
-	err := t.send(id, to, in, out)
+	err := t.transport.AppendEntries(id, to, in, out)
 	if err == nil && out.Success {
 		t.delivered.Store(id, at)
 	}

@@ -9,7 +9,10 @@ import (
 )
 
 // instantFollower accepts every request at once, or rejects it.
-type instantFollower struct{ rejects bool }
+type instantFollower struct {
+	transport
+	rejects bool
+}
 
 func (f *instantFollower) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, _ *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	out.Success = !f.rejects
@@ -20,11 +23,11 @@ func TestOnlyRepeatedRequestsAreDelayed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		follower, stop := &instantFollower{}, make(chan struct{})
 		log := &watchedLog{LogStore: raft.NewInmemStore()}
-		transport := &idleTransport{send: follower.AppendEntries, log: log, stop: stop}
+		leader := &idleTransport{transport: follower, log: log, stop: stop}
 		expect := func(what string, to raft.ServerID, in raft.AppendEntriesRequest, want time.Duration) {
 			t.Helper()
 			began := time.Now()
-			noError(t, transport.AppendEntries(to, "", &in, &raft.AppendEntriesResponse{}))
+			noError(t, leader.AppendEntries(to, "", &in, &raft.AppendEntriesResponse{}))
 			if took := time.Since(began); took != want {
 				t.Errorf("%s: sent after %v, want %v", what, took, want)
 			}

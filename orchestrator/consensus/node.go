@@ -136,8 +136,8 @@ func Open(cfg Config) (*Node, error) {
 		Logger:          n.conf.Logger,
 	})
 	logs := &watchedLog{LogStore: d.logs}
-	transport := &idleTransport{voteRetrier: voteRetrier{n.transport}, send: n.transport.AppendEntries, log: logs, stop: stop}
-	n.raft, err = raft.NewRaft(n.conf, n.fsm, logs, d.stable, d.snapshots, transport)
+	peers := &idleTransport{transport: voteRetrier{n.transport}, log: logs, stop: stop}
+	n.raft, err = raft.NewRaft(n.conf, n.fsm, logs, d.stable, d.snapshots, peers)
 	if err == nil {
 		n.stream.open(n.raft)
 		err = n.fsm.failure() // raft may have fallen back to an older snapshot

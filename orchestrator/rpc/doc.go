@@ -26,7 +26,7 @@
 // Errors are transferred with their text and class (github.com/containerd/errdefs), so functions
 // such as errdefs.IsNotFound work on both sides.
 //
-// Raft's connections do not wait behind the other work of a busy manager (priority.go).
+// Raft's connections usually run ahead of the other work of a busy manager (priority.go).
 //
 // Both sides detect a dead connection with pings within about five seconds.
 //

@@ -23,12 +23,13 @@ const (
 	minPoll, maxPoll = time.Millisecond, 8 * time.Millisecond
 )
 
-// priorityConn is a connection that does not wait behind the other work of a congested process. Raft uses it, since a
+// priorityConn is a connection that usually runs ahead of the other work of a congested process. Raft uses it, since a
 // manager with thousands of sessions would otherwise handle heartbeats so late that the leader changes.
 //
 // Go's scheduler has no priorities. A goroutine goes to the end of the queue when its socket becomes readable, and often
-// when it returns from a system call. But one that a timer wakes runs next. So while the queue is long, the connection
-// polls its socket, with system calls that bypass the scheduler. That is safe, since the socket never blocks.
+// when it returns from a system call. But one that a timer wakes runs next, unless another timer expires with it. So
+// while the queue is long, the connection polls its socket, with system calls that bypass the scheduler.
+// That is safe, since the socket never blocks.
 type priorityConn struct {
 	net.Conn
 	raw syscall.RawConn
