@@ -46,7 +46,7 @@ type KernelConfig struct {
 
 // OpenKernel opens the overlay and the load balancer that fit the kernel, and takes over the state that an earlier process left.
 //
-// To verify the eBPF programs takes half of a start, and a trial would do it once more. So they are simply loaded, and the trial
+// Verifying the eBPF programs takes most of the startup time, and a trial would repeat it. So they are loaded directly, and the trial
 // follows only if that fails. A node that works without eBPF starts with the trial, since a failed attempt would interrupt its traffic.
 func OpenKernel(cfg KernelConfig) (k Kernel, err error) {
 	if auto := cmp.Or(cfg.Overlay.Driver, overlay.DriverAuto) == overlay.DriverAuto; auto && !overlay.BridgeInUse() {

@@ -50,7 +50,7 @@ func serve(ctx context.Context) error {
 		return err
 	}
 	chats := &chats{ctx: ctx}
-	server := newPatientServer(tcp, newHandler(chats))
+	server := newDrainingServer(tcp, newHandler(chats))
 	log.Printf("sample %s serves on %s/tcp and %s/udp", os.Getenv("VERSION"), tcp.Addr(), udp.LocalAddr())
 	var group errgroup.Group
 	group.Go(server.serve)

@@ -14,17 +14,17 @@ import (
 // maxPendingWait limits the wait for clients that connect and send nothing.
 const maxPendingWait = 2 * time.Second
 
-// patientServer serves all requests that arrived before its shutdown. http.Server closes connections whose first request has not reached
+// drainingServer serves all requests that arrived before its shutdown. http.Server closes connections whose first request has not reached
 // the handler. On a busy machine they may have arrived long before SIGTERM, and tests would blame the cluster for them.
-type patientServer struct {
+type drainingServer struct {
 	server   http.Server
 	listener net.Listener
 	stopped  chan struct{} // closed when no more connections are accepted
 	pending  sync.Map      // by the client's address
 }
 
-func newPatientServer(l net.Listener, h http.Handler) *patientServer {
-	s := &patientServer{listener: l, stopped: make(chan struct{})}
+func newDrainingServer(l net.Listener, h http.Handler) *drainingServer {
+	s := &drainingServer{listener: l, stopped: make(chan struct{})}
 	s.server.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateNew {
 			s.pending.Store(c.RemoteAddr().String(), nil)
@@ -39,13 +39,13 @@ func newPatientServer(l net.Listener, h http.Handler) *patientServer {
 	return s
 }
 
-func (s *patientServer) serve() error {
+func (s *drainingServer) serve() error {
 	defer close(s.stopped)
 	return s.server.Serve(s.listener)
 }
 
 // shutdown returns when all requests are complete.
-func (s *patientServer) shutdown(ctx context.Context) error {
+func (s *drainingServer) shutdown(ctx context.Context) error {
 	until := time.Now().Add(maxPendingWait)
 	waitWhile := func(busy func() bool) {
 		for poll := time.Tick(time.Millisecond); busy() && time.Now().Before(until); <-poll {
@@ -58,7 +58,7 @@ func (s *patientServer) shutdown(ctx context.Context) error {
 	return s.server.Shutdown(ctx)
 }
 
-func (s *patientServer) hasPending() bool {
+func (s *drainingServer) hasPending() bool {
 	for range s.pending.Range {
 		return true
 	}

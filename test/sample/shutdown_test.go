@@ -25,7 +25,7 @@ func TestPendingRequestIsServed(t *testing.T) {
 	if !queued(l) {
 		t.Error("the connection is not in the listener's queue")
 	}
-	server := newPatientServer(l, newHandler(&chats{ctx: t.Context()}))
+	server := newDrainingServer(l, newHandler(&chats{ctx: t.Context()}))
 	go func() { _ = server.serve() }() // until the shutdown
 	if err := server.shutdown(t.Context()); err != nil {
 		t.Fatal(err)

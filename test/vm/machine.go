@@ -96,9 +96,9 @@ func (m machine) boot(ctx context.Context, command []string) (int, error) {
 // page tables (la57), and protection keys and flags that change with each copy from user space. The verifier of eBPF programs takes half the time without them.
 const processor = "max,-erms,-la57,-smap,-smep,-pku"
 
-// quicker are kernel parameters that switch off hardening which is slow to emulate. Without random addresses, qemu can reuse its translation of a program
+// noHardening has the kernel parameters that switch off hardening which is slow to emulate. Without random addresses, qemu can reuse its translation of a program
 // for the next process, and a command takes two thirds of the time.
-const quicker = "mitigations=off norandmaps init_on_alloc=0 randomize_kstack_offset=off"
+const noHardening = "mitigations=off norandmaps init_on_alloc=0 randomize_kstack_offset=off"
 
 // arguments returns the arguments of qemu. The machine type is pc because microvm sometimes hangs at boot. The guest's output goes to
 // a file instead of stdio, because qemu closes both directions of stdio when the input ends.
@@ -108,7 +108,7 @@ func (m machine) arguments(k kernel, scratch string) []string {
 		"-machine", "pc,memory-backend=memory", "-accel", "tcg,thread=multi", "-cpu", processor, "-smp", strconv.Itoa(m.processors),
 		"-m", strconv.Itoa(m.memory), "-object", fmt.Sprintf("memory-backend-memfd,id=memory,size=%dM,share=on", m.memory),
 		"-kernel", k.image, "-initrd", in("initramfs"),
-		"-append", "console=ttyS0,115200 quiet loglevel=4 no_timer_check panic=-1 oops=panic " + quicker + " random.trust_cpu=on cryptomgr.notests rdinit=/" + guest.Init,
+		"-append", "console=ttyS0,115200 quiet loglevel=4 no_timer_check panic=-1 oops=panic " + noHardening + " random.trust_cpu=on cryptomgr.notests rdinit=/" + guest.Init,
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-nic", "none",
 		"-serial", "file:" + in("console"),
 		"-device", "virtio-serial-pci",
