@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/spec/spectest"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -409,4 +410,9 @@ func TestLabelsForTraefik(t *testing.T) {
 	if labels["mesh.http.traefik-1.host"] != "a.example" || len(warnings) != 1 || !strings.Contains(warnings[0], "router b") {
 		t.Errorf("labels %v, warnings %v", labels, warnings)
 	}
+	r.Control.Store().View(func(v *store.View) {
+		if found := spec.TraefikProblems(v); len(found) != 2 || !strings.Contains(found[0].Text, "router b") {
+			t.Errorf("problems %v, want router b of both services", found)
+		}
+	})
 }

@@ -5,9 +5,12 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // httpRoutes returns what this node serves by host name. With the parameter url, it returns only the route that requests for it take.
@@ -29,6 +32,9 @@ func (h *Handlers) httpRoutes(w http.ResponseWriter, r *http.Request) error {
 	}
 	if err != nil {
 		return err
+	}
+	if c, manages := h.Node.Manager(); manages && of == nil { // only managers have the labels for Traefik
+		c.Store().View(func(v *store.View) { status.Problems = slices.Concat(status.Problems, spec.TraefikProblems(v)) })
 	}
 	wire.Reply(w, http.StatusOK, status)
 	return nil

@@ -60,6 +60,21 @@ func httpLabels(all map[string]string) map[string]string {
 // readsTraefik reports whether labels for Traefik count.
 func readsTraefik(v *store.View) bool { return v.Cluster().Spec.Labels[label.Traefik] == "on" }
 
+// TraefikProblems returns the routers for Traefik that are left out, of all services. "docker stack deploy" does not print the warnings of
+// a service that it creates.
+func TraefikProblems(v *store.View) (out []route.Problem) {
+	if v.Cluster() == nil || !readsTraefik(v) {
+		return nil
+	}
+	for _, s := range v.Services() {
+		_, problems := route.FromTraefik(s.Spec.Labels)
+		for _, text := range problems {
+			out = append(out, route.Problem{Service: s.ID, Name: s.Spec.Name, Text: text})
+		}
+	}
+	return out
+}
+
 // HTTPWarnings names labels for Traefik that are not understood, and the services that publish the ports of HTTP, so that clients reach them
 // and not this one by host name.
 func HTTPWarnings(v *store.View, s *swarm.ServiceSpec) []string {
