@@ -8,7 +8,7 @@ export CGO_ENABLED := 0
 .PHONY: demo demo-down build packages sample voting-images registry prometheus object-store acme-server setup check lint vulncheck test test-vm test-migration test-hosts test-packages test-setup bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
-demo: setup build
+demo: setup build voting-images
 	@test/demo/demo.sh
 
 # Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.

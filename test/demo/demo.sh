@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# A demonstration on one machine: three nodes, a cluster with three managers, two services on an overlay network, and a published port.
+# A demonstration on one machine: three nodes, a cluster with three managers, two services on an overlay network, a published port, and the voting
+# app over HTTPS.
 # The exit status is 0 only if all requests to the services were answered as expected.
 set -Eeuo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -95,6 +96,22 @@ within 10 meshctl --host "$socket" exec "$container" sample get 'http://api:8080
 
 nodes=$(each_node)
 read -r _ first <<<"$nodes"
+
+say "Deploy the stack of examples/voting, and vote at https://vote.voting.internal"
+for image in app databases; do meshctl lab load --name "$lab" "build/voting/$image.tar" >/dev/null || fail "build/voting/$image.tar could not be loaded"; done
+mesh node update --label-add data=here node1 >/dev/null || fail "node update"
+od -An -N16 -tx1 /dev/urandom | tr -d ' ' | mesh secret create voting-password - >/dev/null || fail "secret create"
+mesh stack deploy --detach --resolve-image never --compose-file examples/voting/stack.yaml voting || fail "stack deploy"
+voting() {
+	local site=$1.voting.internal
+	shift
+	meshctl lab exec --name "$lab" client -- curl -fsS -m 5 --cacert "$root" --resolve "$site:443:$first" "$@" "https://$site/"
+}
+counted() { voting result | grep '^a=[1-9]'; }
+within 120 voting vote -d vote=a >/dev/null || fail "https://vote.voting.internal takes no vote"
+echo "-- https://result.voting.internal"
+within 120 counted | sed 's/^/   /' || fail "https://result.voting.internal does not count the vote"
+
 say "Done. Commands to try:"
 cat <<END
   export PATH=$PWD/bin:\$PATH
