@@ -11,7 +11,8 @@ test/lint.sh || failed=1
 echo "check: unit tests without root"
 drop=()
 [ "$(id -u)" -ne 0 ] || ! unshare --user --map-user=65534 true 2>/dev/null || drop=(-exec 'unshare --user --map-user=65534')
-mapfile -t packages < <(go list ./... | grep -v -e /test/e2e)
+# Those with the longest tests come first, so that none of them runs alone at the end.
+mapfile -t packages < <(go list ./orchestrator/consensus ./orchestrator/admission ./meshd/membership ./overlay/gossip ./... | grep -v -e /test/e2e)
 go test -short -p 5 -timeout 3m -vet=off "${drop[@]}" "${packages[@]}" || failed=1
 [ $failed -ne 0 ] || echo "check: ok"
 exit $failed

@@ -5,9 +5,9 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 failed=0
-saying()  { echo "lint: $*"; }
+say()  { echo "lint: $*"; }
 problem() { echo "lint: FAIL: $*" >&2; failed=1; }
-skip()    { if [ -n "${CI:-}" ]; then problem "$*"; else saying "$*"; fi; }
+skip()    { if [ -n "${CI:-}" ]; then problem "$*"; else say "$*"; fi; }
 sources() { git ls-files -z --cached --others --exclude-standard "$@"; }
 
 # Compiles the objects in a copy of the tree, because other builds may read them at the same time.
@@ -26,25 +26,24 @@ generated_are_current() {
 	rm -rf "$copy"
 }
 
-saying "gofmt"
+say "gofmt"
 unformatted=$(sources '*.go' | xargs -0r gofmt -l)
 [ -z "$unformatted" ] || problem "not gofmt'd: $unformatted"
 
-saying "go vet"
-go vet ./... || problem "go vet"
-
 clang=$(git grep -ho 'bpf2go -cc [^ ]*' -- '*.go' | awk '{print $3}' | sort -u | head -n 1)
 if [ -n "$clang" ] && command -v "$clang" >/dev/null; then
-	saying "generated BPF objects"
+	say "generated BPF objects"
 	generated_are_current
 else
 	skip "no ${clang:-clang}: the compiled BPF objects are not compared with their source"
 fi
 
 if [ -x build/lint/golangci-lint ]; then
-	saying "golangci-lint"
+	say "golangci-lint, which includes go vet"
 	build/lint/golangci-lint run ./... || problem "golangci-lint"
 else
 	skip "no golangci-lint: make linters installs it"
+	say "go vet"
+	go vet ./... || problem "go vet"
 fi
 exit $failed

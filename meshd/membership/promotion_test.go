@@ -10,7 +10,8 @@ import (
 
 // A promotion never completes if the other managers cannot reach the worker's port. The user then demotes the node.
 func TestDemotionDuringPromotion(t *testing.T) {
-	first, worker := newManagers(t, 1)[0], newTestMachine(t, 2)
+	t.Parallel()
+	first, worker := newManagers(t, 1)[0], newTestMachine(t)
 	control := first.Node().Manager
 	var token string
 	control.Store().View(func(v *store.View) { token = v.Cluster().JoinTokens.Worker })

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -52,8 +53,12 @@ func (testDataplane) Leave()                          {}
 func (testDataplane) Mask(map[string]bool)            {}
 func (testDataplane) WarnOfRoutes([]protocol.Network) {}
 
-func newTestMachine(t *testing.T, i int) *testMachine {
+// testMachines counts the machines of all tests, which run in parallel and need different addresses.
+var testMachines atomic.Int32
+
+func newTestMachine(t *testing.T) *testMachine {
 	t.Helper()
+	i := 1 + testMachines.Add(1)%250
 	dir := t.TempDir()
 	engine, err := net.Listen("unix", filepath.Join(dir, "engine.sock"))
 	if err != nil {
@@ -97,8 +102,8 @@ func (m *testMachine) keepsRaft() bool {
 // newManagers creates a swarm with count managers.
 func newManagers(t *testing.T, count int) (all []*testMachine) {
 	t.Helper()
-	for i := range count {
-		all = append(all, newTestMachine(t, i+1))
+	for range count {
+		all = append(all, newTestMachine(t))
 	}
 	first := all[0]
 	if _, err := first.Init(t.Context(), swarm.InitRequest{ListenAddr: first.addr, AdvertiseAddr: first.addr}); err != nil {
@@ -159,6 +164,7 @@ func remove(tx *store.Tx, n *store.Node) {
 
 // A manager that is demoted and removed at once never gets a worker's certificate. Its raft log has all secrets of the swarm.
 func TestRemovedManagerErasesRaft(t *testing.T) {
+	t.Parallel()
 	all := newManagers(t, 3)
 	all[0].change(all[2], demote)
 	all[0].change(all[2], remove)
@@ -184,6 +190,7 @@ func TestRemovedManagerErasesRaft(t *testing.T) {
 
 // A manager that was removed while its daemon did not run learns of it after the next start.
 func TestManagerRemovedWhileOffErasesRaft(t *testing.T) {
+	t.Parallel()
 	all := newManagers(t, 3)
 	all[2].stop()
 	all[0].change(all[2], demote)
@@ -194,6 +201,7 @@ func TestManagerRemovedWhileOffErasesRaft(t *testing.T) {
 
 // A node without a valid certificate gets no session in which it would learn of its removal.
 func TestManagerRemovedBeforeItsCertificateExpiredErasesRaft(t *testing.T) {
+	t.Parallel()
 	all := newManagers(t, 3)
 	all[2].stop()
 	all[0].change(all[2], demote)
@@ -228,12 +236,14 @@ func (m *testMachine) must(err error) {
 }
 
 func TestDemotedManagerErasesRaft(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name           string
 		count, demoted int
 		off            bool
 	}{{"one of two", 2, 1, false}, {"leader of two", 2, 0, false}, {"leader of three", 3, 0, false}, {"off", 3, 2, true}} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			all := newManagers(t, c.count)
 			demoted, other := all[c.demoted], all[(c.demoted+1)%c.count]
 			if c.off {
@@ -251,6 +261,7 @@ func TestDemotedManagerErasesRaft(t *testing.T) {
 
 // One of two managers cannot remove the other one without its vote.
 func TestRemovedManagerOfTwoErasesRaft(t *testing.T) {
+	t.Parallel()
 	all := newManagers(t, 2)
 	all[0].change(all[1], demote)
 	all[0].change(all[1], remove)
@@ -259,12 +270,14 @@ func TestRemovedManagerOfTwoErasesRaft(t *testing.T) {
 
 // A manager recovered with --force-new-cluster rejects the other managers, whose logs may have newer data.
 func TestRecoveredManagerMakesNobodyEraseRaft(t *testing.T) {
+	t.Parallel()
 	for _, count := range []int{2, 3} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) { testRecoveredManagerMakesNobodyEraseRaft(t, count) })
 	}
 }
 
 func testRecoveredManagerMakesNobodyEraseRaft(t *testing.T, count int) {
+	t.Parallel()
 	all := newManagers(t, count)
 	for _, m := range all[1:] {
 		m.stop()
@@ -289,11 +302,12 @@ func testRecoveredManagerMakesNobodyEraseRaft(t *testing.T, count int) {
 // A manager recovered with --force-new-cluster still lists nodes as workers if they were promoted while it was cut off.
 // They must keep their newer raft logs.
 func TestRecoveredManagerDemotesNobody(t *testing.T) {
+	t.Parallel()
 	all := newManagers(t, 3)
 	cutOff, other := all[0], all[1]
 	var token string
 	cutOff.Node().Manager.Store().View(func(v *store.View) { token = v.Cluster().JoinTokens.Worker })
-	promoted := newTestMachine(t, 4)
+	promoted := newTestMachine(t)
 	promoted.must(promoted.Join(t.Context(), swarm.JoinRequest{
 		ListenAddr: promoted.addr, AdvertiseAddr: promoted.addr, JoinToken: token, RemoteAddrs: []string{cutOff.addr},
 	}))
@@ -330,6 +344,7 @@ func TestRecoveredManagerDemotesNobody(t *testing.T) {
 
 // A restored state replaces that of all former managers.
 func TestFormerManagerBecomesWorkerOfRestoredSwarm(t *testing.T) {
+	t.Parallel()
 	all := newManagers(t, 3)
 	restored, former := all[0], all[1]
 	var backup bytes.Buffer
