@@ -7,11 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
@@ -149,43 +147,16 @@ func (c *creator) empty(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// rawAtOnce is how many containers are started through the engines at the same time.
-const rawAtOnce = 8
-
-// raw returns the cost of n containers on a network of the engines, distributed over the engines.
-func (c *creator) raw(ctx context.Context, n int, on string) (cost, error) {
+// raw returns the cost of n containers on networks of the engines, distributed over the engines.
+func (c *creator) raw(ctx context.Context, n int, networks ...string) (cost, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	ids := make([]string, n)
-	var g errgroup.Group
-	g.SetLimit(rawAtOnce)
-	all, err := c.measure(ctx, n, func() error {
-		for i := range n {
-			g.Go(func() error {
-				e := c.engines[i%len(c.engines)]
-				r, err := e.ContainerCreate(ctx, client.ContainerCreateOptions{
-					Config: &container.Config{Image: benchImage}, HostConfig: &container.HostConfig{NetworkMode: container.NetworkMode(on)},
-				})
-				if err != nil {
-					return err
-				}
-				ids[i] = r.ID
-				_, err = e.ContainerStart(ctx, r.ID, client.ContainerStartOptions{})
-				return err
-			})
-		}
-		return g.Wait()
-	})
+	s := newBareService(c.engines, n, networks)
+	all, err := c.measure(ctx, n, func() error { return s.start(ctx) })
 	if err != nil {
 		return cost{}, err
 	}
-	for i, id := range ids {
-		g.Go(func() error {
-			_, err := c.engines[i%len(c.engines)].ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true})
-			return err
-		})
-	}
-	return all, g.Wait()
+	return all, s.remove(ctx)
 }
 
 func until(ctx context.Context, done func() (bool, error)) error { return untilEvery(ctx, poll, done) }

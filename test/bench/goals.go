@@ -20,7 +20,7 @@ const worse = 1.15
 func goals() map[string]float64 {
 	return map[string]float64{
 		created(one): 0.5, created(10): 0.6, created(many): 0.6,
-		"rolling update": 0.2, "container killed to replaced": 0.6,
+		"rolling update": 0.2, containerReplaced: 0.6,
 		"idle manager: daemons' memory,": 1, "idle worker: daemons' memory,": 1,
 		"idle manager: daemons' CPU": 1, "idle worker: daemons' CPU": 1,
 		"name of a service": 5,

@@ -71,7 +71,7 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 		slices.Reverse(rivals) // the first measurement may affect the second
 	}
 	t.print(os.Stdout)
-	printBare(os.Stdout, t)
+	printBare(os.Stdout, t, rivals[0].bareRows())
 	page, err := os.ReadFile(benchmarksPage)
 	if err != nil {
 		return err

@@ -4,26 +4,37 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 )
 
-// bareGoal is the ratio of meshd's time to that of the engines alone that meshd aims at.
+// bareGoal is the ratio of meshd's time to that of the engines alone that meshd aims at, for many containers.
 const bareGoal = 1.15
 
-// bareKind is a network of containers that are started without any swarm. Its name is a column of the table.
-type bareKind struct{ name, network string }
-
-const bareBridge = "bare"
-
-// bareKinds returns the cheapest network setup of a container, and the cheapest one in which the engine knows its address.
-func bareKinds() []bareKind {
-	return []bareKind{{"no network", network.NetworkNone}, {"one bridge network", bareBridge}}
+// bareKind is the networks of containers that are started without any swarm. Its name is a column of the table.
+type bareKind struct {
+	name     string
+	networks []string
 }
 
-// bareEngines starts as many containers as the large service has through the engines' own API. No swarm that starts its tasks through
+// Bridge networks of the engines.
+const bareBridge, bareDualStack = "bare", "bare6"
+
+// bareKinds returns the cheapest network setup of a container, the cheapest one in which the engine knows its address, and that of a
+// task, which has IPv6 on the mesh network and is on a network of its service.
+func bareKinds() []bareKind {
+	return []bareKind{
+		{"no network", []string{network.NetworkNone}},
+		{"one network", []string{bareBridge}},
+		{"a task's networks", []string{bareDualStack, bareBridge}},
+	}
+}
+
+// bareEngines does what the rivals do with their services, through the engines' own API. No swarm that starts its tasks through
 // the engine can be faster.
 func bareEngines(ctx context.Context, rivals []*rival, t *table) error {
 	ours := rivals[slices.IndexFunc(rivals, func(r *rival) bool { return r.name == ourName })]
@@ -31,39 +42,83 @@ func bareEngines(ctx context.Context, rivals []*rival, t *table) error {
 	if err != nil {
 		return err
 	}
+	bridges := map[string]client.NetworkCreateOptions{
+		bareBridge: {Driver: "bridge"},
+		bareDualStack: {Driver: "bridge", EnableIPv6: new(true), IPAM: &network.IPAM{
+			Config: []network.IPAMConfig{{Subnet: netip.MustParsePrefix("fd00:ba2e::/64")}},
+		}},
+	}
 	for _, e := range c.engines {
 		defer e.Close()
-		if _, err := e.NetworkCreate(ctx, bareBridge, client.NetworkCreateOptions{Driver: "bridge"}); err != nil {
-			return err
+		for name, options := range bridges {
+			if _, err := e.NetworkCreate(ctx, name, options); err != nil {
+				return err
+			}
 		}
 	}
 	for _, kind := range bareKinds() {
-		all, err := c.raw(ctx, many, kind.network)
-		if err != nil {
+		if err := ours.measureBare(ctx, c, kind, t); err != nil {
 			return fmt.Errorf("%s: %w", kind.name, err)
 		}
-		t.add(created(many), kind.name, all.took)
-		t.add(spentFor(many), kind.name, all.spent)
 	}
 	for _, e := range c.engines {
-		if _, err := e.NetworkRemove(ctx, bareBridge, client.NetworkRemoveOptions{}); err != nil {
-			return err
+		for name := range bridges {
+			if _, err := e.NetworkRemove(ctx, name, client.NetworkRemoveOptions{}); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
+// measureBare adds the rows of bareRows for one kind of containers.
+func (r *rival) measureBare(ctx context.Context, c *creator, kind bareKind, t *table) error {
+	for _, n := range []int{one, many} {
+		all, err := c.raw(ctx, n, kind.networks...)
+		if err != nil {
+			return err
+		}
+		t.add(created(n), kind.name, all.took)
+		t.add(spentFor(n), kind.name, all.spent)
+	}
+	service := newBareService(c.engines, r.tasks, kind.networks)
+	for _, step := range []struct {
+		row string
+		do  func() error
+	}{
+		{created(r.tasks), func() error { return service.start(ctx) }},
+		{r.updated(), func() error { return service.update(ctx, r.atOnce()) }},
+		{containerReplaced, func() error { return service.killAndReplace(ctx) }},
+	} {
+		began := time.Now()
+		if err := step.do(); err != nil {
+			return err
+		}
+		t.add(step.row, kind.name, time.Since(began).Seconds())
+	}
+	return service.remove(ctx)
+}
+
+// bareRows returns the rows that bareEngines measures.
+func (r *rival) bareRows() []string {
+	return []string{created(one), created(r.tasks), created(many), spentFor(many), r.updated(), containerReplaced}
+}
+
 // printBare writes the results of bareEngines, if there are any, with their ratios to the rivals.
-func printBare(w io.Writer, t *table) {
-	took, spent := t.values[created(many)], t.values[spentFor(many)]
-	if len(took[bareKinds()[0].name]) == 0 {
+func printBare(w io.Writer, t *table, rows []string) {
+	if len(t.values[created(many)][bareKinds()[0].name]) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "\n| %d containers through the engines' API, %d at a time | s | processor time for each, ms | ratio to Docker Swarm | meshd's ratio to it | goal |\n", many, rawAtOnce)
+	fmt.Fprintf(w, "\n| through the engines' API, %d at a time | containers with | | ratio to Docker Swarm | meshd's ratio to it | goal |\n", rawAtOnce)
 	fmt.Fprintln(w, "|---|---|---|---|---|---|")
-	for _, kind := range bareKinds() {
-		bare := took[kind.name]
-		fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %v |\n", kind.name, cell(bare), cell(spent[kind.name]),
-			ratioOf(bare, took[dockerSwarm]), ratioOf(took[ourName], bare), bareGoal)
+	for _, row := range rows {
+		values, goal := t.values[row], ""
+		if row == created(many) {
+			goal = fmt.Sprint(bareGoal)
+		}
+		for _, kind := range bareKinds() {
+			bare := values[kind.name]
+			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s |\n", row, kind.name, cell(bare), ratioOf(bare, values[dockerSwarm]), ratioOf(values[ourName], bare), goal)
+		}
 	}
 }

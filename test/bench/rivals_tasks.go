@@ -109,6 +109,11 @@ func (r *rival) remove(ctx context.Context, service string) error {
 // atOnce returns how many tasks an update replaces at a time, which is a fifth.
 func (r *rival) atOnce() int { return max(1, r.tasks/5) }
 
+// updated returns the name of the row for the update.
+func (r *rival) updated() string {
+	return fmt.Sprintf("rolling update, tasks: %d, %d at a time, s", r.tasks, r.atOnce())
+}
+
 // update replaces all tasks of web while clients call it by its name and through the routing mesh.
 func (r *rival) update(ctx context.Context, t *table) error {
 	ways := map[string]probe.Spec{
@@ -135,7 +140,7 @@ func (r *rival) update(ctx context.Context, t *table) error {
 	took := time.Since(begun)
 	time.Sleep(settle)
 	ended := time.Now()
-	t.add(fmt.Sprintf("rolling update, tasks: %d, %d at a time, s", r.tasks, r.atOnce()), r.name, took.Seconds())
+	t.add(r.updated(), r.name, took.Seconds())
 	for name, p := range probes {
 		if err := p.Stop(); err != nil {
 			return err
@@ -166,6 +171,9 @@ func (r *rival) replaceAll(ctx context.Context) error {
 	return r.all(ctx, r.tasks, func(t swarm.Task) bool { return slices.Contains(t.Spec.ContainerSpec.Env, version) })
 }
 
+// containerReplaced is the name of the row of loseContainer.
+const containerReplaced = "container killed to replaced, s"
+
 // loseContainer kills one of web's containers and waits until it is replaced.
 func (r *rival) loseContainer(ctx context.Context, t *table) error {
 	running, err := runningTasks(ctx, r.api, web)
@@ -185,7 +193,7 @@ func (r *rival) loseContainer(ctx context.Context, t *table) error {
 	if err := r.all(ctx, r.tasks, func(t swarm.Task) bool { return t.ID != victim.ID }); err != nil {
 		return err
 	}
-	t.add("container killed to replaced, s", r.name, time.Since(begun).Seconds())
+	t.add(containerReplaced, r.name, time.Since(begun).Seconds())
 	return nil
 }
 
