@@ -58,7 +58,7 @@ type Suspect struct {
 // Failure is a way in which a backend fails.
 type Failure string
 
-// The failures, in the order of enum failure in ebpf/bpf/maps.h.
+// The failures, in the order of enum failure in ebpf/bpf/desired.h.
 const (
 	// NoAnswer means that connections or datagrams are refused, or not answered in time.
 	NoAnswer Failure = "no-answer"

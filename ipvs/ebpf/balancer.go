@@ -27,7 +27,7 @@ type Balancer struct {
 	// countedAt is the time of the last recount.
 	countedAt time.Time
 	running   bool // our programs are in the overlay's program array
-	carrying  bool // they pass unknown connections to the former programs
+	migrating bool // they pass unknown connections to the former programs
 	// socketsAttached reports that our programs are attached to the cgroup root.
 	socketsAttached bool
 	names           map[ipvs.Key]string
@@ -88,7 +88,7 @@ func (b *Balancer) Set(s ipvs.State) error {
 }
 
 func (b *Balancer) setLocked(want ipvs.State) error {
-	b.beginCarryLocked()
+	b.beginMigrationLocked()
 	if err := b.refreshLocked(); err != nil {
 		return fmt.Errorf("read load balancer maps: %w", err)
 	}
@@ -116,8 +116,8 @@ func (b *Balancer) refreshLocked() error {
 
 func (b *Balancer) rereadLocked() error {
 	flags := b.config.flags()
-	if b.carrying {
-		flags |= carrying
+	if b.migrating {
+		flags |= migrating
 	}
 	t, err := read(&b.objects.balanceMaps, b.netns, flags)
 	if err != nil {
@@ -130,7 +130,7 @@ func (b *Balancer) rereadLocked() error {
 // runLocked installs the programs. It does so at every Set, since the overlay may have created a new
 // program array.
 func (b *Balancer) runLocked() error {
-	if b.carrying {
+	if b.migrating {
 		if err := b.objects.follow(); err != nil {
 			return fmt.Errorf("find former load balancer programs: %w", err)
 		}
@@ -138,7 +138,7 @@ func (b *Balancer) runLocked() error {
 	if err := b.objects.hook(); err != nil {
 		return fmt.Errorf("install load balancer programs: %w", err)
 	}
-	if err := b.endCarryLocked(); err != nil {
+	if err := b.endMigrationLocked(); err != nil {
 		return err
 	}
 	if b.running && (!b.socketsAttached || b.objects.attachedLocal(b.config)) {
@@ -159,38 +159,38 @@ func (b *Balancer) runLocked() error {
 	return nil
 }
 
-// beginCarryLocked copies what new connections need from maps of another layout, if the active programs
+// beginMigrationLocked copies what new connections need from maps of another layout, if the active programs
 // use such maps: the IDs of services, and the backends that clients have by affinity.
-func (b *Balancer) beginCarryLocked() {
-	if b.running || b.carrying {
+func (b *Balancer) beginMigrationLocked() {
+	if b.running || b.migrating {
 		return
 	}
 	former, err := formerDirs(b.config.PinDir)
 	if err == nil && len(former) > 0 {
 		var used bool
 		used, err = inUse(b.config)
-		b.carrying = err == nil && !used
+		b.migrating = err == nil && !used
 	}
-	if b.carrying {
+	if b.migrating {
 		b.held = nil
-		err = carry(b.config, []string{balanceMapServices, balanceMapAffinities, balanceMapUnproven})
+		err = migrate(b.config, []string{balanceMapServices, balanceMapAffinities, balanceMapUnproven})
 	}
 	if err != nil {
 		b.config.Logger.Warn("connections of the former load balancer lost", "err", err)
 	}
 }
 
-// endCarryLocked copies all connections. From now on, only our programs create new ones.
-func (b *Balancer) endCarryLocked() error {
-	if !b.carrying {
+// endMigrationLocked copies all connections. From now on, only our programs create new ones.
+func (b *Balancer) endMigrationLocked() error {
+	if !b.migrating {
 		return nil
 	}
-	if err := carry(b.config, connectionMaps()); err != nil {
+	if err := migrate(b.config, connectionMaps()); err != nil {
 		b.config.Logger.Warn("connections of the former load balancer lost", "err", err)
 	}
-	b.carrying, b.countedAt = false, time.Time{}
+	b.migrating, b.countedAt = false, time.Time{}
 	b.held.flags = b.config.flags()
-	b.held.node.Flags &^= carrying
+	b.held.node.Flags &^= migrating
 	if err := b.held.maps.Node.Put(uint32(0), b.held.node); err != nil {
 		return fmt.Errorf("write load balancer maps: %w", err)
 	}
@@ -243,7 +243,7 @@ func (b *Balancer) growLocked(err error) bool {
 	}
 	// Flows may still be reading the old maps. The garbage collector closes them.
 	b.config, b.objects, b.held = larger, o, nil
-	b.running, b.carrying = false, false
+	b.running, b.migrating = false, false
 	return true
 }
 

@@ -64,7 +64,7 @@ func (c Config) flags() uint32 {
 
 // Hash maps cost memory and time for their maximum size, even when they are empty: 16 MiB for a million
 // entries, and milliseconds for each time they are read. So the maps with an entry for each backend
-// start small. When one is full, larger maps replace them, and connections are carried over as after
+// start small. When one is full, larger maps replace them, and connections are migrated as after
 // a change of the layout.
 const (
 	minBackends = 1 << 14

@@ -35,7 +35,7 @@
 // Maps and links are pinned, and the programs are referenced by the overlay's array. So the load
 // balancer works without this process. The next process adopts it, compares the maps with the desired
 // state, and replaces the programs one by one. The directory of the maps is named after their layout. A version
-// with another layout copies the connections (carry.go).
+// with another layout copies the connections (migrate.go).
 //
 // # Limits
 //

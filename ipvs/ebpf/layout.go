@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// The structures of bpf/maps.h, with the same names. Ports are in network byte order.
+// The structures of bpf/desired.h, with the same names. Ports are in network byte order.
 type (
 	addr [16]byte
 	port [2]byte
@@ -104,8 +104,8 @@ const (
 	nodeSockets uint32 = 1
 	// nodeAdmit is NODE_ADMIT.
 	nodeAdmit uint32 = 2
-	// carrying is NODE_CARRYING.
-	carrying uint32 = 4
+	// migrating is NODE_MIGRATING.
+	migrating uint32 = 4
 )
 
 func clientKeyOf(a ipvs.ClientAddr) clientKey { return clientKey{a.VNI, addrOf(a.Addr)} }
@@ -276,7 +276,7 @@ func targetsOf(state ipvs.State) map[targetKey]bool {
 // algorithms are those of enum algorithm, in order.
 func algorithms() []ipvs.Algorithm { return ipvs.Algorithms() }
 
-// The connections of bpf/maps.h.
+// The connections of bpf/tracked.h.
 type (
 	flowKey struct {
 		Src, Dst         addr
@@ -304,7 +304,7 @@ const (
 	flowAccepted  = 16
 )
 
-// dropReasons are those of bpf/maps.h, in order.
+// dropReasons are those of bpf/tracked.h, in order.
 func dropReasons() []string {
 	return []string{"no-backend", "backend-gone", "fragment", "protocol", "rewrite", "no-forwarding", "too-big"}
 }

@@ -15,8 +15,8 @@ const (
 // reconciliation. Pace maps services to the time from which they may be reconciled again.
 type Pace map[string]time.Time
 
-// Looked records that a service with the given number of tasks was reconciled.
-func (p Pace) Looked(service string, tasks int, now time.Time) {
+// Reconciled records that a service with the given number of tasks was reconciled.
+func (p Pace) Reconciled(service string, tasks int, now time.Time) {
 	if d := time.Duration(tasks) * pausePerTask; d >= minPause {
 		p[service] = now.Add(d)
 	}

@@ -22,9 +22,9 @@ func TestPace(t *testing.T) {
 		}
 	}
 	due(now, 0, "huge", "large", "small")
-	p.Looked("small", 100, now)
-	p.Looked("large", 1000, now)
-	p.Looked("huge", 10000, now)
+	p.Reconciled("small", 100, now)
+	p.Reconciled("large", 1000, now)
+	p.Reconciled("huge", 10000, now)
 	due(now, 10*time.Millisecond, "small")
 	due(now.Add(10*time.Millisecond), 100*time.Millisecond, "large", "small")
 	due(now.Add(100*time.Millisecond), 0, "huge", "large", "small")

@@ -145,7 +145,7 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, now time.Time) er
 	for id, r := range results {
 		delete(due, id)
 		delete(l.dirty, id)
-		l.pace.Looked(id, r.tasks, time.Now())
+		l.pace.Reconciled(id, r.tasks, time.Now())
 		if delete(l.expiry, id); !r.again.IsZero() {
 			l.expiry[id] = r.again
 		}

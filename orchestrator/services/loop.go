@@ -254,7 +254,7 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 		if s.service == nil && s.full {
 			continue // its remaining tasks are removed in the next batch
 		}
-		l.pace.Looked(id, s.tasks, time.Now())
+		l.pace.Reconciled(id, s.tasks, time.Now())
 		l.checkQuota(id, s.service)
 		if !s.wakeAt.IsZero() {
 			l.wake[id] = s.wakeAt

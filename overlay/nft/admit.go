@@ -32,10 +32,10 @@ const (
 	// keepIn and keepOut keep the destination of connections that arrive, and of those of the node's processes.
 	keepIn  = "prerouting"
 	keepOut = "output"
-	// admitMark and admitMask are ADMIT and ADMIT_MASK of ipvs/ebpf/bpf/maps.h.
+	// admitMark and admitMask are ADMIT and ADMIT_MASK of ipvs/ebpf/bpf/desired.h.
 	admitMark = 0x4d000000
 	admitMask = 0xff000000
-	// nodeMark is FROM_NODE of ipvs/ebpf/bpf/maps.h. It has the same mask.
+	// nodeMark is FROM_NODE of ipvs/ebpf/bpf/desired.h. It has the same mask.
 	nodeMark = 0x4e000000
 	// loopback is lo's index in every network namespace.
 	loopback = 1

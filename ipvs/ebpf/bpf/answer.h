@@ -4,7 +4,7 @@
 #define MESH_IPVS_ANSWER_H
 
 #include "connection.h"
-#include "judge.h"
+#include "outliers.h"
 #include "outwards.h"
 #include "related.h"
 

@@ -22,7 +22,7 @@
 #include <bpf/bpf_endian.h>
 
 #include "answer.h"
-#include "carry.h"
+#include "migrate.h"
 #include "fragment.h"
 #include "peer.h"
 #include "published.h"

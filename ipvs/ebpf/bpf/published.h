@@ -4,7 +4,7 @@
 #define MESH_IPVS_PUBLISHED_H
 
 #include "answer.h"
-#include "carry.h"
+#include "migrate.h"
 #include "fragment.h"
 #include "refuse.h"
 

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: GPL-2.0 */
 /*
- * While connections are copied from maps of another layout (../carry.go), packets of unknown
+ * While connections are copied from maps of another layout (../migrate.go), packets of unknown
  * connections are passed to the former programs, which still have them. New connections are ours.
  */
-#ifndef MESH_IPVS_CARRY_H
-#define MESH_IPVS_CARRY_H
+#ifndef MESH_IPVS_MIGRATE_H
+#define MESH_IPVS_MIGRATE_H
 
 #include "flow.h"
 
@@ -37,7 +37,7 @@ static __always_inline int is_known(struct scratch *s, const struct node *n, __u
 /* leave_to_former passes the packet to the former program if its connection is unknown, and does not return then. */
 static __always_inline void leave_to_former(struct __sk_buff *skb, struct scratch *s, const struct node *n, __u32 vni, enum mesh_slot slot)
 {
-	if (!(n->flags & NODE_CARRYING))
+	if (!(n->flags & NODE_MIGRATING))
 		return;
 	if (has_ports(&s->p) && !s->p.unknown && (opens(&s->p) || is_known(s, n, vni, slot)))
 		return;

@@ -20,7 +20,7 @@ import (
 // The steps are:
 //  1. Copy the IDs of services, which connections refer to.
 //  2. Write the desired state.
-//  3. Install our programs. They pass packets of unknown connections to the former programs (bpf/carry.h).
+//  3. Install our programs. They pass packets of unknown connections to the former programs (bpf/migrate.h).
 //  4. Copy the connections.
 //  5. Attach our programs to sockets, and copy what the former ones added until then.
 
@@ -30,8 +30,8 @@ func connectionMaps() []string {
 	return []string{balanceMapEntered, balanceMapFlows, balanceMapAffinities, balanceMapUnproven, balanceMapKnown, balanceMapSockets, localMapLed}
 }
 
-// carry copies the entries of maps of other layouts into ours. It does not overwrite any.
-func carry(c Config, names []string) error {
+// migrate copies the entries of maps of other layouts into ours. It does not overwrite any.
+func migrate(c Config, names []string) error {
 	dirs, err := formerDirs(c.PinDir)
 	if err != nil || len(dirs) == 0 {
 		return err
@@ -43,7 +43,7 @@ func carry(c Config, names []string) error {
 	var errs []error
 	for _, dir := range dirs {
 		for _, name := range names {
-			if err := carryMap(filepath.Join(dir, name), filepath.Join(layoutDir(c.PinDir), name), specs[name]); err != nil {
+			if err := migrateMap(filepath.Join(dir, name), filepath.Join(layoutDir(c.PinDir), name), specs[name]); err != nil {
 				errs = append(errs, fmt.Errorf("map %s of layout %s: %w", name, filepath.Base(dir), err))
 			}
 		}
@@ -64,7 +64,7 @@ func mapSpecs() (map[string]*ebpf.MapSpec, error) {
 	return balance.Maps, nil
 }
 
-func carryMap(fromPath, toPath string, spec *ebpf.MapSpec) error {
+func migrateMap(fromPath, toPath string, spec *ebpf.MapSpec) error {
 	from, err := ebpf.LoadPinnedMap(fromPath, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // that layout did not have this map
@@ -194,7 +194,7 @@ func sizes(a, b btf.Type) (was, is uint32, err error) {
 }
 
 // dropFormer removes the links and maps of other layouts. The links go first. Afterwards the former
-// programs see no more sockets, and carry can copy the last ones.
+// programs see no more sockets, and migrate can copy the last ones.
 func dropFormer(c Config) error {
 	dirs, err := formerDirs(c.PinDir)
 	if err != nil || len(dirs) == 0 {
@@ -204,7 +204,7 @@ func dropFormer(c Config) error {
 	for _, dir := range dirs {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, linksDir)))
 	}
-	errs = append(errs, carry(c, connectionMaps()))
+	errs = append(errs, migrate(c, connectionMaps()))
 	for _, dir := range dirs {
 		errs = append(errs, os.RemoveAll(dir))
 	}

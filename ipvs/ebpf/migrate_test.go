@@ -82,7 +82,7 @@ func TestConnectionsSurviveAnotherLayout(t *testing.T) {
 	}
 	before.goOn("after the upgrade")
 	r.begin(21000, 21010).goOn("a new connection")
-	if r.b.held.node.Flags&carrying != 0 {
+	if r.b.held.node.Flags&migrating != 0 {
 		t.Error("our programs still leave packets to others")
 	}
 	r.set(vipState(backend("10.1.0.2"))) // the copied connections must belong to the right services
@@ -166,7 +166,7 @@ func (r *rig) takeSlots(s ipvs.State) {
 	r.t.Helper()
 	r.upgrade()
 	b := r.b
-	b.beginCarryLocked()
+	b.beginMigrationLocked()
 	if err := b.rereadLocked(); err != nil {
 		r.t.Fatal(err)
 	}
@@ -185,22 +185,22 @@ func TestFormerProgramsKeepTheirConnections(t *testing.T) {
 	r.set(busyState())
 	before := r.begin(20000, 20010)
 	r.takeSlots(busyState())
-	before.goOn("before it is carried over")
+	before.goOn("before it is migrated")
 	meanwhile := r.begin(21000, 21010)
 	meanwhile.goOn("what begins meanwhile")
 	if flows := countFlows(t, r.b); flows != 2*len(meanwhile.tcp) {
 		t.Errorf("%d entries of ours, want two for each TCP connection that began", flows)
 	}
-	if err := r.b.endCarryLocked(); err != nil {
+	if err := r.b.endMigrationLocked(); err != nil {
 		t.Fatal(err)
 	}
-	before.goOn("carried over")
+	before.goOn("migrated")
 	meanwhile.goOn("what began meanwhile")
 }
 
 // On the task's node, too, a connection stays with the programs that saw it begin. The other programs
 // would treat it as a new connection from a port that is in use, and change its source port.
-func TestPortsStayWhileConnectionsAreCarriedOver(t *testing.T) {
+func TestPortsStayWhileConnectionsAreMigrated(t *testing.T) {
 	const nodeC = "192.0.2.3"
 	r := newRig(t)
 	state := publishedState(nodeB, ipvs.TCP, backend(task))
@@ -226,21 +226,21 @@ func TestPortsStayWhileConnectionsAreCarriedOver(t *testing.T) {
 	r.container(mesh, tcp(task, ended, fin|ack))
 	r.takeSlots(state)
 	begin(nodeC, ended)
-	goOn("before they are carried over")
+	goOn("before they are migrated")
 	for _, name := range connectionMaps() {
-		if err := carry(r.b.config, []string{name}); err != nil {
+		if err := migrate(r.b.config, []string{name}); err != nil {
 			t.Fatal(err)
 		}
 		goOn("with " + name)
 	}
-	if err := r.b.endCarryLocked(); err != nil {
+	if err := r.b.endMigrationLocked(); err != nil {
 		t.Fatal(err)
 	}
-	goOn("carried over")
+	goOn("migrated")
 }
 
 // A reply that the task's node could not send directly returns through the entry node.
-func TestAnswersReturnWhileConnectionsAreCarriedOver(t *testing.T) {
+func TestAnswersReturnWhileConnectionsAreMigrated(t *testing.T) {
 	r := newRig(t)
 	state := returnState(nodeA, ipvs.TCP, backend(task))
 	r.set(state)
@@ -254,7 +254,7 @@ func TestAnswersReturnWhileConnectionsAreCarriedOver(t *testing.T) {
 }
 
 // Affinity applies from the first packet that the new programs see.
-func TestAffinityWhileConnectionsAreCarriedOver(t *testing.T) {
+func TestAffinityWhileConnectionsAreMigrated(t *testing.T) {
 	r := newRig(t)
 	state := vipState(backend("10.1.0.2"), backend("10.1.0.3"), backend("10.1.0.4"))
 	state.Services[0].Affinity = time.Hour

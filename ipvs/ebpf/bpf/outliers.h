@@ -4,8 +4,8 @@
  * reported to user space, if another backend of the service succeeds. User space decides
  * whether to eject it (../../outliers.go).
  */
-#ifndef MESH_IPVS_JUDGE_H
-#define MESH_IPVS_JUDGE_H
+#ifndef MESH_IPVS_OUTLIERS_H
+#define MESH_IPVS_OUTLIERS_H
 
 #include "flow.h"
 #include "related.h"

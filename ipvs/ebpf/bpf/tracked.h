@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: GPL-2.0 */
+/* Keys and values of what the programs track: connections, fragments, sockets and counters. */
+#ifndef MESH_IPVS_TRACKED_H
+#define MESH_IPVS_TRACKED_H
+
+#include "../../../overlay/datapath/bpf/hook.h"
+
+enum direction {
+	FORWARD = 0, /* packets of the client */
+	REVERSE = 1, /* answers of the backend */
+	ENTERED = 2, /* packets of the client from its entry node; see struct entered_key */
+};
+
+struct flow_key {
+	struct mesh_addr src;
+	struct mesh_addr dst;
+	__be16 sport;
+	__be16 dport;
+	__u8 proto;
+	__u8 direction;
+	__u16 pad;
+	__u32 vni;
+};
+
+#define FLOW_INGRESS 1        /* to a published port */
+#define FLOW_FROM_LO 2        /* from a process of this node */
+#define FLOW_FROM_CONTAINER 4 /* from a container of this node */
+#define FLOW_CLOSING 8        /* FIN or RST was seen: its ports may be reused */
+#define FLOW_ACCEPTED 16      /* the backend has answered */
+#define FLOW_SERVED 32        /* the backend has sent data */
+#define FLOW_LATE 64          /* the SYN was repeated before the backend answered */
+#define FLOW_RESET 128        /* RST was seen: there is no TIME-WAIT */
+#define FLOW_RETURN 256       /* direct server return: answers need not pass the entry node */
+#define FLOW_REPLACEABLE 512  /* a new connection may replace it: share.h */
+#define FLOW_BEYOND 1024      /* replaceable because its client exceeds its share */
+#define FLOW_ASSURED 2048     /* TCP: the client receives the backend's packets. UDP: it has lasted for more than a second */
+/* 4096: earlier versions set it in entries of other nodes' connections */
+
+/* The addresses and ports that a packet gets. */
+struct flow {
+	struct mesh_addr src;
+	struct mesh_addr dst;
+	/* The node where the connection entered, which rewrites answers. Zero for this node. */
+	struct mesh_addr entry;
+	__be16 sport;
+	__be16 dport;
+	__be16 backend_port; /* as in backend_key; with entry and FLOW_RETURN, the published port */
+	__u16 flags;
+	__u32 ifindex; /* of the device where it entered */
+	__u32 service; /* zero if only the source port is changed */
+	__u32 seen;    /* seconds since boot */
+	__be32 awaited; /* TCP: acknowledgement that completes the handshake; zero until the backend's SYN|ACK was seen */
+};
+
+struct entered_key {
+	struct flow_key flow;
+	struct mesh_addr entry;
+};
+
+struct fragment_key {
+	__u32 vni;
+	struct mesh_addr src;
+	struct mesh_addr dst;
+	__u32 id;
+	__u8 proto;
+	__u8 pad[3];
+};
+
+struct ports {
+	__be16 source;
+	__be16 dest;
+};
+
+/*
+ * Translations at sockets. The key is the address that the socket asked for (FORWARD), or the backend that it
+ * got (REVERSE).
+ */
+struct socket_key {
+	__u64 socket; /* cookie */
+	struct mesh_addr addr;
+	__be16 port;
+	__u8 proto;
+	__u8 direction;
+	__u32 pad;
+};
+
+struct socket_peer {
+	struct mesh_addr addr;
+	__be16 port;
+	__be16 backend_port; /* as in backend_key */
+	__u32 service;
+	__u32 vni;
+	__u32 seen; /* time of the last use, in seconds since boot */
+};
+
+/* Counters of a backend. An entry whose key has only the service is the sum of its removed backends. */
+struct counters {
+	__u64 connections;
+	__u64 packets; /* of clients */
+	__u64 bytes;   /* IP packets with their headers */
+	__u64 answer_packets;
+	__u64 answer_bytes;
+	__u64 refusals; /* RST to a SYN, ICMP unreachable */
+	__u64 timeouts; /* connections with a repeated SYN */
+	__u64 resets;   /* by the backend, of connections that were not closing */
+};
+
+struct refusal_key {
+	__u32 service;
+	__u32 reason;
+};
+
+/* Keep in step with dropReasons in ../layout.go. */
+enum drop_reason {
+	DROP_NO_BACKEND = 0, /* refused: no backend is available */
+	DROP_BACKEND_GONE,   /* reset: the connection's backend was removed */
+	DROP_FRAGMENT,       /* a fragment whose first one was not seen */
+	DROP_PROTOCOL,       /* to a VIP, but neither TCP, UDP nor an echo request */
+	DROP_REWRITE,        /* rewriting the packet failed */
+	DROP_NO_FORWARD,     /* the overlay's forwarding program is missing */
+	DROP_TOO_BIG,        /* exceeds the MTU between nodes; the client gets an ICMP error */
+	DROP_REASONS,
+};
+
+#endif

@@ -1,0 +1,174 @@
+/* SPDX-License-Identifier: GPL-2.0 */
+/* Packets on the node's own devices: from outside, direct frames of peers, and from the node itself on lo. */
+#ifndef MESH_FROM_OUTSIDE_H
+#define MESH_FROM_OUTSIDE_H
+
+#include "from_peer.h"
+
+static __always_inline int forward_node(struct __sk_buff *skb)
+{
+	__u32 vni = MESH_CB_VNI(skb->cb[0]), verdict = MESH_CB_VERDICT(skb->cb[0]), note = skb->cb[1];
+	struct config *c = config();
+	struct endpoint *to = NULL;
+	struct packet p;
+	struct self *self;
+	__u8 macs[12];
+	__u32 zero = 0;
+
+	if (verdict == MESH_NEXT || !c)
+		return TCX_NEXT;
+	self = bpf_map_lookup_elem(&mesh_self, &zero);
+	if (!self)
+		return TCX_NEXT;
+	clamp_mss(skb, skb->protocol == bpf_htons(ETH_P_IPV6));
+	if (verdict != MESH_TO_NODE) {
+		if (parse(skb, &p))
+			return drop(DROP_NOT_IP);
+		to = endpoint(vni, &p.dst);
+		if (!to)
+			return drop(DROP_NO_ENDPOINT);
+		if (!note) {
+			int sent = enter_directly(skb, vni, to);
+
+			if (sent >= 0)
+				return sent;
+		}
+	}
+	/* Frames on lo have no MACs, and a VXLAN device drops frames with a zero source. */
+	__builtin_memcpy(macs, c->router_mac, 6);
+	__builtin_memcpy(macs + 6, self->mac, 6);
+	if (verdict == MESH_DELIVER && note)
+		__builtin_memcpy(macs + MESH_NOTE_AT, &note, sizeof(note));
+	if (bpf_skb_store_bytes(skb, 0, macs, sizeof(macs), 0))
+		return drop(DROP_NO_ENDPOINT);
+	return to ? to_endpoint(skb, vni, to) : to_node(skb);
+}
+
+SEC("tc")
+int forward_underlay(struct __sk_buff *skb)
+{
+	return forward_node(skb);
+}
+
+SEC("tc")
+int forward_local(struct __sk_buff *skb)
+{
+	return forward_node(skb);
+}
+
+/*
+ * not_ours quickly recognises packets that no balancer needs. This program sees each
+ * packet of the tunnel before it is unpacked and merged, about thirty times as many.
+ */
+static __always_inline int not_ours(struct __sk_buff *skb)
+{
+	void *data = (void *)(long)skb->data;
+	void *end = (void *)(long)skb->data_end;
+	struct iphdr *ip = data + sizeof(struct ethhdr);
+	struct udphdr *udp = (void *)(ip + 1);
+	struct config *c;
+
+	if (skb->protocol == bpf_htons(ETH_P_IPV6)) {
+		struct ipv6hdr *ip6 = data + sizeof(struct ethhdr);
+		struct udphdr *udp6 = (void *)(ip6 + 1);
+
+		if ((void *)(udp6 + 1) > end || ip6->nexthdr != IPPROTO_UDP)
+			return 0;
+		c = config();
+		return c && udp6->dest == c->vxlan_port;
+	}
+	if (skb->protocol != bpf_htons(ETH_P_IP))
+		return 1;
+	if ((void *)(udp + 1) > end)
+		return 0; /* not linear: let the balancer look */
+	if (ip->protocol != IPPROTO_UDP || ip->ihl != 5)
+		return 0;
+	c = config();
+	return c && udp->dest == c->vxlan_port;
+}
+
+/*
+ * from_link returns a negative number if the packet is not for an overlay
+ * network. Otherwise it must come from a container of a peer, in a frame from
+ * that peer, for a container of this node on the same network, or it is dropped.
+ */
+static __always_inline int from_link(struct __sk_buff *skb)
+{
+	struct subnet_key key = { .prefixlen = 128 };
+	struct endpoint *from;
+	struct mesh_addr node;
+	struct packet p;
+	__u32 *vni;
+
+	if (parse(skb, &p))
+		return -1;
+	key.addr = p.dst;
+	vni = bpf_map_lookup_elem(&mesh_subnets, &key);
+	if (!vni)
+		return skb->pkt_type == PACKET_HOST ? returned(skb, &p) : -1;
+	/* Frames that a switch floods are not addressed to this node. */
+	if (skb->pkt_type != PACKET_HOST)
+		return drop(DROP_UNKNOWN_PEER);
+
+	int probed = answer_probe(skb);
+
+	if (probed >= 0)
+		return probed;
+	from = endpoint(*vni, &p.src);
+	if (!from || from->flags & (ENDPOINT_TUNNEL | ENDPOINT_HOST))
+		return entered(skb, *vni, &p);
+	if (from->ifindex || from->flags)
+		return drop(DROP_FORGED_ADDRESS);
+	node = from->node;
+	if (!is_sender(skb, &node, p.source_mac))
+		return drop(DROP_UNKNOWN_PEER);
+	mark(skb, *vni, &node);
+	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
+	return forward_to(skb, &p);
+}
+
+/*
+ * is_vlan reports whether the frame is on a VLAN. The device of that VLAN has this program, too. The kernel has already
+ * removed the tag from the frame, whatever the network card does. VLAN 0 means none (IEEE 802.1Q, priority tags).
+ */
+#define VLAN_ID 0xfff
+
+static __always_inline int is_vlan(struct __sk_buff *skb)
+{
+	return skb->vlan_present && skb->vlan_tci & VLAN_ID;
+}
+
+SEC("tc")
+int from_underlay(struct __sk_buff *skb)
+{
+	struct mesh_addr none = {};
+
+	if (not_ours(skb) || is_vlan(skb))
+		return TCX_NEXT;
+	if (switched(SWITCH_DIRECT)) {
+		int taken = skb->pkt_type == PACKET_HOST ? send_cached(skb) : -1;
+
+		skb = again(skb);
+		if (taken < 0)
+			taken = from_link(skb);
+		if (taken >= 0)
+			return taken;
+	}
+	mark(skb, 0, &none);
+	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_UNDERLAY);
+	return TCX_NEXT;
+}
+
+SEC("tc")
+int from_local(struct __sk_buff *skb)
+{
+	struct mesh_addr none = {};
+
+	if (not_ours(skb))
+		return TCX_NEXT;
+	mark(skb, 0, &none);
+	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_LOCAL);
+	return TCX_NEXT;
+}
+
+#endif

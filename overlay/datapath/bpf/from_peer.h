@@ -1,0 +1,111 @@
+/* SPDX-License-Identifier: GPL-2.0 */
+/* Packets from other nodes, through the tunnel or through WireGuard. */
+#ifndef MESH_FROM_PEER_H
+#define MESH_FROM_PEER_H
+
+#include "send.h"
+
+static __always_inline int forward_to(struct __sk_buff *skb, const struct packet *p)
+{
+	__u32 vni = MESH_CB_VNI(skb->cb[0]), verdict = MESH_CB_VERDICT(skb->cb[0]);
+
+	if (verdict == MESH_TO_NODE)
+		return to_node(skb);
+
+	struct endpoint *to = endpoint(vni, &p->dst);
+
+	if (!to)
+		return drop(DROP_NO_ENDPOINT);
+	if (verdict == MESH_ANSWER)
+		return drop(DROP_ISOLATED);
+	/* Never forward a plain packet to another node: two nodes with different states would send it back and forth. */
+	if ((verdict == MESH_NEXT || verdict == MESH_PLAIN) && !to->ifindex)
+		return drop(DROP_NO_ENDPOINT);
+	return to_endpoint(skb, vni, to);
+}
+
+SEC("tc")
+int forward_tunnel(struct __sk_buff *skb)
+{
+	struct packet p;
+
+	if (parse(skb, &p))
+		return drop(DROP_NOT_IP);
+	return forward_to(skb, &p);
+}
+
+/* sender reads the outer source address and the VNI. */
+static __always_inline int sender(struct __sk_buff *skb, struct mesh_addr *from, __u32 *vni)
+{
+	struct bpf_tunnel_key key = {};
+	const __u32 size = offsetof(struct bpf_tunnel_key, local_ipv4);
+
+	if (!bpf_skb_get_tunnel_key(skb, &key, size, 0))
+		*from = v4_mapped(bpf_htonl(key.remote_ipv4));
+	else if (!bpf_skb_get_tunnel_key(skb, &key, size, BPF_F_TUNINFO_IPV6))
+		__builtin_memcpy(from, key.remote_ipv6, 16);
+	else
+		return -1;
+	*vni = key.tunnel_id;
+	return 0;
+}
+
+SEC("tc")
+int from_tunnel(struct __sk_buff *skb)
+{
+	struct mesh_addr from = {};
+	struct decision *d;
+	struct packet p;
+	__u32 vni = 0;
+
+	if (sender(skb, &from, &vni))
+		return drop(DROP_UNKNOWN_PEER);
+	d = skb->vlan_present ? NULL : known(skb);
+	if (d && d->vni == vni && same_addr(&d->node, &from))
+		return send_frame(skb, d);
+	skb = again(skb);
+	if (!in_order(skb, vni, &from))
+		return drop(DROP_NOT_ENCRYPTED);
+	if (!bpf_map_lookup_elem(&mesh_peers, &from))
+		return drop(DROP_UNKNOWN_PEER);
+	if (skb->vlan_present || parse(skb, &p)) /* a tag would go on to the node's own link, with answers to clients */
+		return drop(DROP_NOT_IP);
+	clamp_mss(skb, p.v6);
+	mark(skb, vni, &from);
+	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
+	return forward_to(skb, &p);
+}
+
+/*
+ * from_cipher finds the network by the destination address, as from_link does. WireGuard has checked that the
+ * source is one of the peer's containers (its AllowedIPs). This program checks that it is on the same network.
+ */
+SEC("tc")
+int from_cipher(struct __sk_buff *skb)
+{
+	struct subnet_key key = { .prefixlen = 128 };
+	struct endpoint *from;
+	struct mesh_addr node;
+	struct packet p;
+	__u32 *vni;
+
+	if (for_tunnel(skb)) {
+		skb->mark = INSIDE_MARK;
+		return TC_ACT_OK;
+	}
+	if (put_header(skb) || parse(skb, &p))
+		return drop(DROP_NOT_IP);
+	key.addr = p.dst;
+	vni = bpf_map_lookup_elem(&mesh_subnets, &key);
+	if (!vni || !encrypted(*vni))
+		return drop(DROP_FOREIGN_NETWORK);
+	from = endpoint(*vni, &p.src);
+	if (!from || from->ifindex || !(from->flags & ENDPOINT_ENCRYPTED))
+		return drop(DROP_FORGED_ADDRESS);
+	node = from->node;
+	mark(skb, *vni, &node);
+	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
+	return forward_to(skb, &p);
+}
+
+#endif

@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: GPL-2.0 */
+/* The ways on which a packet leaves: to a container, to this node, or to another one. */
+#ifndef MESH_SEND_H
+#define MESH_SEND_H
+
+#include "packet.h"
+#include "cipher.h"
+#include "direct.h"
+#include "entered.h"
+#include "transport.h"
+
+/* tunnel sends the packet to another node. The outer packet may be fragmented: with DF set, packets that are too long would be lost silently. */
+static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct mesh_addr *node)
+{
+	struct config *c = config();
+	struct bpf_tunnel_key key = {};
+	__u64 flags = BPF_F_ZERO_CSUM_TX;
+
+	if (!c || !c->vxlan_ifindex)
+		return drop(DROP_NO_TUNNEL);
+	if (encrypted(vni)) {
+		struct cipher *to = bpf_map_lookup_elem(&mesh_ciphers, node);
+
+		if (!to || no_addr(&to->inside))
+			return drop(DROP_NOT_ENCRYPTED);
+		node = &to->inside;
+	}
+	key.tunnel_id = vni;
+	key.tunnel_ttl = 64;
+	if (is_v4(node)) {
+		key.remote_ipv4 = bpf_ntohl(node->w[3]);
+	} else {
+		__builtin_memcpy(key.remote_ipv6, node->w, 16);
+		/* UDP over IPv6 must have a checksum (RFC 8200). */
+		flags = BPF_F_TUNINFO_IPV6;
+		clamp_narrow(skb);
+	}
+	/* The length that kernels before 5.19 know too. */
+	if (bpf_skb_set_tunnel_key(skb, &key, offsetof(struct bpf_tunnel_key, local_ipv4), flags))
+		return drop(DROP_NO_TUNNEL);
+	return bpf_redirect(c->vxlan_ifindex, 0);
+}
+
+/* deliver hands the packet to a container of this node. */
+static __always_inline int deliver(struct __sk_buff *skb, const struct endpoint *to)
+{
+	struct config *c = config();
+	__u32 ifindex = to->ifindex;
+	__u8 macs[12];
+
+	if (!c)
+		return drop(DROP_NO_ENDPOINT);
+	__builtin_memcpy(macs, to->mac, 6);
+	__builtin_memcpy(macs + 6, c->router_mac, 6);
+	return send_and_keep(skb, ifindex, 1, macs);
+}
+
+static __always_inline int to_node(struct __sk_buff *skb)
+{
+	struct mesh_addr node = {{skb->cb[1], skb->cb[2], skb->cb[3], skb->cb[4]}};
+
+	return tunnel(skb, MESH_CB_VNI(skb->cb[0]), &node);
+}
+
+/*
+ * return_directly sends a container's answer with the source address of the node where the
+ * client's connection entered. Nodes that send each other direct frames do so on links
+ * where frames with foreign source addresses arrive. The answer leaves on that link only
+ * if it also is the route to the client. Otherwise it is tunnelled to the entry node.
+ */
+static __always_inline int return_directly(struct __sk_buff *skb, const struct packet *p)
+{
+	struct mesh_addr entry = {{skb->cb[1], skb->cb[2], skb->cb[3], skb->cb[4]}};
+	__u32 *link = switched(SWITCH_DIRECT) ? bpf_map_lookup_elem(&mesh_direct, &entry) : NULL;
+	__u32 ifindex = link ? *link : 0;
+
+	if (ifindex && leaves_by(skb, p, ifindex))
+		return bpf_redirect_neigh(ifindex, NULL, 0, 0);
+	return to_node(skb);
+}
+
+/* to_endpoint delivers here or sends to the endpoint's node. */
+static __always_inline int to_endpoint(struct __sk_buff *skb, __u32 vni, const struct endpoint *to)
+{
+	if (to->flags & ENDPOINT_HOST)
+		return drop(DROP_NO_ENDPOINT);
+	if (to->ifindex)
+		return deliver(skb, to);
+
+	struct mesh_addr node = to->node;
+
+	if (to->flags & ENDPOINT_ENCRYPTED)
+		return encrypt(skb, &node);
+	if (!(to->flags & ENDPOINT_TUNNEL)) {
+		int sent = send_direct(skb, &node);
+
+		if (sent >= 0)
+			return sent;
+	}
+
+	struct decision d = { .vni = vni, .node = node };
+
+	keep(skb, &d);
+	return tunnel(skb, vni, &node);
+}
+
+/* send_cached sends a packet like the one before it. It returns a negative number if the packet needs a decision. */
+static __always_inline int send_cached(struct __sk_buff *skb)
+{
+	struct decision *d = known(skb);
+	struct mesh_addr node;
+
+	if (!d)
+		return -1;
+	if (d->ifindex)
+		return send_frame(skb, d);
+	node = d->node;
+	return tunnel(skb, d->vni, &node);
+}
+
+#endif
