@@ -33,6 +33,7 @@ var errNoAnswer = Errorf(errdefs.ErrUnavailable, "no answer within %v", callTime
 // newest certificate. It is safe for concurrent use.
 type Client struct {
 	tls        func(protos ...string) *tls.Config
+	role       func() certs.Role
 	generation func() uint64
 	network    Network
 
@@ -43,13 +44,14 @@ type Client struct {
 
 // NewClient returns a client that uses the node's certificate.
 func NewClient(k *certs.Keeper) *Client {
+	role := func() certs.Role { return k.Identity().Role }
 	config := func(protos ...string) *tls.Config {
-		if k.Identity().Role == certs.RoleManager {
+		if role() == certs.RoleManager {
 			protos = append(protos, protoManager)
 		}
 		return k.ClientTLS(protos...)
 	}
-	return &Client{tls: config, generation: k.Generation, network: tcp{}}
+	return &Client{tls: config, role: role, generation: k.Generation, network: tcp{}}
 }
 
 // Over makes the client dial through n. It must be called before the first request.
@@ -63,6 +65,7 @@ func (c *Client) Over(n Network) *Client {
 func NewJoinClient(t certs.Token) *Client {
 	return &Client{
 		tls:        func(protos ...string) *tls.Config { return certs.JoinTLS(t, protos...) },
+		role:       func() certs.Role { return anonymous },
 		generation: func() uint64 { return 0 },
 		network:    tcp{},
 	}
@@ -235,15 +238,16 @@ func (c *Client) current() *http2.Transport {
 		c.transport.CloseIdleConnections()
 	}
 	c.transportGen = gen
+	ping := pingsFor(c.role())
 	c.transport = &http2.Transport{
 		DialTLSContext: func(ctx context.Context, _, addr string, _ *tls.Config) (net.Conn, error) {
 			return c.dial(ctx, addr, c.tls(protoRPC))
 		},
 		DisableCompression: true,
 		MaxHeaderListSize:  16 << 10,
-		ReadIdleTimeout:    pingAfter,
-		PingTimeout:        pingTimeout,
-		WriteByteTimeout:   pingAfter + pingTimeout,
+		ReadIdleTimeout:    ping.after,
+		PingTimeout:        ping.timeout,
+		WriteByteTimeout:   ping.after + ping.timeout,
 		IdleConnTimeout:    5 * time.Minute, // also closes connections with older certificates
 	}
 	return c.transport
@@ -262,8 +266,14 @@ func (c *Client) dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.C
 	if err != nil {
 		return nil, &dialError{err}
 	}
-	if cfg.NextProtos[0] == protoRaft {
+	switch cfg.NextProtos[0] {
+	case protoRaft:
 		conn = withPriority(conn)
+	case protoRPC:
+		if err := watchHost(conn); err != nil {
+			conn.Close()
+			return nil, &dialError{err}
+		}
 	}
 	ctx, cancel = context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()

@@ -28,7 +28,7 @@
 //
 // Raft's connections usually run ahead of the other work of a busy manager (priority.go).
 //
-// Both sides detect a dead connection with pings within about five seconds.
+// Callers detect a dead manager within about five seconds (liveness.go).
 //
 // | goroutine           | started by     | ends with                         |
 // |---------------------|----------------|-----------------------------------|

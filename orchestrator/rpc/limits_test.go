@@ -137,6 +137,22 @@ func (c *cluster) echo(path string, release <-chan struct{}, reading *atomic.Int
 
 func quoted(size int) io.Reader { return strings.NewReader(`"` + strings.Repeat("x", size) + `"`) }
 
+// An overloaded manager answers late. Workers that reconnected then would overload it more.
+func TestWorkersKeepConnectionsToSlowManagers(t *testing.T) {
+	inCluster(t, func(c *cluster) {
+		release := make(chan struct{})
+		c.echo("/slow", release, nil, certs.RoleWorker)
+		w := c.worker("w1")
+		defer w.Close()
+		time.AfterFunc(time.Second, func() { c.network.Part("w1", "manager") })
+		time.AfterFunc(20*time.Second, func() {
+			c.network.JoinAll()
+			close(release)
+		})
+		noError(c.T, w.Call(c.Context(), port, "/slow", "", nil))
+	})
+}
+
 func TestAnonymousRequestSize(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.echo("/open", nil, nil)

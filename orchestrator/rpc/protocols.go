@@ -62,8 +62,8 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 			MaxUploadBufferPerConnection: l.window,
 			MaxUploadBufferPerStream:     l.window,
 			IdleTimeout:                  idle,
-			ReadIdleTimeout:              pingAfter,
-			PingTimeout:                  pingTimeout,
+			ReadIdleTimeout:              pingsFor(role).after,
+			PingTimeout:                  pingsFor(role).timeout,
 			MaxReadFrameSize:             l.frame,
 		})
 		if err != nil {

@@ -265,69 +265,6 @@ func TestSink(t *testing.T) {
 	}
 }
 
-// The other node no longer sends anything, not even a reset.
-func TestDeadConnectionIsDetected(t *testing.T) {
-	r := newRig(t)
-	r.server.Handle("/wait", func(w http.ResponseWriter, req *http.Request) {
-		NewSender(w).Send(note{"here"})
-		<-req.Context().Done()
-	})
-	cut := newCut(t, r.addr)
-	s, err := r.worker.Open(t.Context(), cut.addr, "/wait", nil)
-	noError(t, err)
-	defer s.Close()
-	noError(t, s.Next(&note{}))
-	cut.mute.Store(true)
-	begun := time.Now()
-	err = s.Next(&note{})
-	if took := time.Since(begun); !errdefs.IsUnavailable(err) || took > time.Minute {
-		t.Errorf("detected after %v: %v", took, err)
-	}
-}
-
-// cut is a TCP proxy that can stop forwarding.
-type cut struct {
-	addr string
-	mute atomic.Bool
-}
-
-func newCut(t *testing.T, to string) *cut {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	noError(t, err)
-	t.Cleanup(func() { l.Close() })
-	c := &cut{addr: l.Addr().String()}
-	go func() {
-		a, err := l.Accept()
-		if err != nil {
-			return
-		}
-		b, err := net.Dial("tcp", to)
-		if err != nil {
-			a.Close()
-			return
-		}
-		t.Cleanup(func() { a.Close(); b.Close() })
-		go c.pass(a, b)
-		go c.pass(b, a)
-	}()
-	return c
-}
-
-func (c *cut) pass(dst, src net.Conn) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := src.Read(buf)
-		if err != nil {
-			return
-		}
-		if !c.mute.Load() {
-			if _, err := dst.Write(buf[:n]); err != nil {
-				return
-			}
-		}
-	}
-}
-
 func TestRaftStream(t *testing.T) {
 	r := newRig(t)
 	go func() {

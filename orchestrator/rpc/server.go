@@ -28,9 +28,6 @@ const (
 )
 
 const (
-	// pingAfter and pingTimeout determine how fast a dead connection is detected.
-	pingAfter   = 3 * time.Second
-	pingTimeout = 2 * time.Second
 	// warningsPerSecond limits the log messages about rejected connections of one node.
 	warningsPerSecond = 1.0 / 600
 	// shutdownTimeout is how long running requests may continue when the server stops.
