@@ -2,6 +2,8 @@ package reaper
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -14,7 +16,7 @@ import (
 // its attachments, and they get the same addresses if these are still free
 // (dispatcher.handleAttached).
 func (l *Loop) removeAttachments(ctx context.Context) error {
-	if !l.allDirty && len(l.nodes) == 0 {
+	if len(l.nodes) == 0 {
 		return nil
 	}
 	for more := true; more; {
@@ -40,17 +42,12 @@ func (l *Loop) removeAttachments(ctx context.Context) error {
 
 // attachments returns the attachments of nodes that changed.
 func (l *Loop) attachments(v *store.View) []*store.Task {
-	var tasks, out []*store.Task
-	if l.allDirty {
-		tasks = v.Tasks()
-	} else {
-		for id := range l.nodes {
-			tasks = append(tasks, v.TasksOnNode(id)...)
-		}
-	}
-	for _, t := range tasks {
-		if t.Attached() {
-			out = append(out, t)
+	var out []*store.Task
+	for _, id := range slices.Sorted(maps.Keys(l.nodes)) {
+		for _, t := range v.TasksOnNode(id) {
+			if t.Attached() {
+				out = append(out, t)
+			}
 		}
 	}
 	return out

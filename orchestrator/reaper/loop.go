@@ -41,9 +41,15 @@ func (l *Loop) Run(ctx context.Context) error {
 }
 
 // Reset implements control.Loop.
-func (l *Loop) Reset(*store.View) {
+func (l *Loop) Reset(v *store.View) {
 	l.dirty, l.nodes, l.allDirty, l.pace = map[string]bool{}, map[string]bool{}, true, control.Pace{}
 	l.expiry = map[string]time.Time{}
+	for t := range v.EachTask() { // here and not in a round, which would block writes meanwhile
+		l.dirty[t.ServiceID] = true
+		if t.Attached() {
+			l.nodes[t.NodeID] = true
+		}
+	}
 }
 
 // Observe implements control.Loop.
@@ -100,9 +106,6 @@ func (l *Loop) markServices(v *store.View) {
 	if l.allDirty {
 		for _, s := range v.Services() {
 			l.dirty[s.ID] = true
-		}
-		for _, t := range v.Tasks() {
-			l.dirty[t.ServiceID] = true
 		}
 		l.allDirty = false
 	}

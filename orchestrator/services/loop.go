@@ -60,7 +60,7 @@ func (l *Loop) Reset(v *store.View) {
 		l.dirty[s.ID] = true
 		l.quota.set(s.ID, replicatedTasks(s))
 	}
-	for _, t := range v.Tasks() {
+	for t := range v.EachTask() {
 		l.dirty[t.ServiceID] = true
 	}
 }

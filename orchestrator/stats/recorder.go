@@ -42,7 +42,7 @@ func (r *Recorder) Run(ctx context.Context) error {
 func (r *Recorder) follow(ctx context.Context) {
 	tasks := newTaskCounts()
 	w := r.store.Watch(func(v *store.View) {
-		for _, t := range v.Tasks() {
+		for t := range v.EachTask() {
 			tasks.replace(nil, t)
 		}
 	})

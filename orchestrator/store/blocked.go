@@ -34,6 +34,9 @@ func (v *View) Blocked(nodeID string) bool {
 			return true
 		}
 	}
+	if len(v.specs.index(specByBlockEnd)) == 0 {
+		return false // the usual case; managers ask twice a second for each open request
+	}
 	s := v.Spec("", blockNumber(nodeID))
 	return s != nil && blockedNode(s) == nodeID
 }

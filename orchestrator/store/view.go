@@ -146,10 +146,13 @@ func (v *View) Task(id string) *Task { return v.tasks.get(id) }
 // Tasks returns all tasks, sorted by ID.
 func (v *View) Tasks() []*Task { return v.tasks.all() }
 
+// EachTask returns the same tasks in any order, which takes much less time if there are many.
+func (v *View) EachTask() iter.Seq[*Task] { return maps.Values(v.tasks.rows) }
+
 // TasksOfService returns the tasks of a service, including those that have ended.
 func (v *View) TasksOfService(id string) []*Task { return v.tasks.by(taskByService, id) }
 
-// EachTaskOfService returns the same tasks in any order, which takes much less time if there are many.
+// EachTaskOfService returns the same tasks in any order.
 func (v *View) EachTaskOfService(id string) iter.Seq[*Task] { return v.tasks.each(taskByService, id) }
 
 // TasksOnNode returns the tasks that are assigned to a node.
