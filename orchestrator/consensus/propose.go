@@ -16,7 +16,7 @@ import (
 const (
 	// defaultTimeout is how long a call waits for a leader if its context has no deadline.
 	defaultTimeout = 10 * time.Second
-	// retryFirst and retryMax limit the delay between attempts.
+	// retryFirst and retryMax limit the delay between attempts. It starts over when the leader changes.
 	retryFirst = 10 * time.Millisecond
 	retryMax   = 200 * time.Millisecond
 )
@@ -102,6 +102,7 @@ type proposal struct {
 func (p *proposal) run(ctx context.Context) (uint64, error) {
 	pause := retryFirst
 	for {
+		changed := p.node.leaderChanged.wait()
 		o, err := p.try(ctx)
 		if err == nil {
 			return o.result()
@@ -121,6 +122,8 @@ func (p *proposal) run(ctx context.Context) (uint64, error) {
 		case <-p.node.stop:
 			t.Stop()
 			return 0, errStopped()
+		case <-changed:
+			pause = retryFirst
 		case <-t.C:
 		}
 	}
@@ -270,6 +273,7 @@ func (n *Node) onLeader(ctx context.Context, path string, in, out any, local fun
 	pause := retryFirst
 	var lastRefusal error // last error from a leader
 	for {
+		changed := n.leaderChanged.wait()
 		err := n.onceOnLeader(ctx, path, in, out, local)
 		if err == nil || !retryable(err) {
 			return err
@@ -281,6 +285,8 @@ func (n *Node) onLeader(ctx context.Context, path string, in, out any, local fun
 		pause = min(2*pause, retryMax)
 		select {
 		case <-t.C:
+		case <-changed:
+			pause = retryFirst
 		case <-n.stop:
 			t.Stop()
 			return errStopped()
