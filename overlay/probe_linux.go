@@ -42,6 +42,6 @@ func (k *linuxKernel) probeAnswer(peer netip.Addr) (time.Duration, error) {
 	if k.ebpf == nil {
 		return 0, nil // DriverBridge sends no probes
 	}
-	at, _, err := k.ebpf.Answers.Get(datapath.AddrOf(peer))
+	at, err := k.ebpf.LastAnswer(datapath.AddrOf(peer))
 	return time.Duration(at), err
 }

@@ -21,6 +21,8 @@ type heartbeatState struct {
 	// relay.
 	leaderLedger string
 	leaderLoss   leaderLoss
+	// overdue is whether a node that is not down had missed a heartbeat at the last check.
+	overdue bool
 }
 
 // runHeartbeats checks the leases of all nodes if this manager leads, and otherwise relays
@@ -31,7 +33,7 @@ func (d *Dispatcher) runHeartbeats(ctx context.Context) error {
 	var state heartbeatState
 	var last time.Time
 	for {
-		timer.Reset(tick.Next(d.cfg.Relay))
+		timer.Reset(tick.Next(d.checkPeriod(state)))
 		select {
 		case <-ctx.Done():
 			return nil
@@ -53,6 +55,15 @@ func (d *Dispatcher) runHeartbeats(ctx context.Context) error {
 	}
 }
 
+// checkPeriod returns the time between two ticks of runHeartbeats. An idle leader ticks only when it wakes up for heartbeats
+// anyway, since no lease can expire before a node is overdue.
+func (d *Dispatcher) checkPeriod(state heartbeatState) time.Duration {
+	if state.leading && !state.overdue {
+		return max(d.cfg.Relay, min(d.cfg.Heartbeat, d.cfg.Lease/3))
+	}
+	return d.cfg.Relay
+}
+
 // checkLeases updates the state of every node from its heartbeats.
 func (d *Dispatcher) checkLeases(ctx context.Context, state *heartbeatState, leader, addr string) {
 	now := d.cfg.Clock()
@@ -72,7 +83,9 @@ func (d *Dispatcher) checkLeases(ctx context.Context, state *heartbeatState, lea
 	ctx, cancel := context.WithTimeout(ctx, d.lease())
 	defer cancel()
 	err := store.Transact(ctx, d.cfg.Store, d.cfg.Proposer, func(tx *store.Tx) error {
+		state.overdue = false
 		for _, n := range tx.Nodes() {
+			state.overdue = state.overdue || check.overdue(n)
 			if next := check.update(n); next != nil {
 				tx.Update(next)
 			}
@@ -122,6 +135,12 @@ func (c leaseCheck) update(n *store.Node) *store.Node {
 	next := *n
 	next.Status, next.ManagerStatus = status, manager
 	return &next
+}
+
+// overdue reports whether a node is not down, and half of its lease has passed.
+func (c leaseCheck) overdue(n *store.Node) bool {
+	_, since := c.lastHeartbeat(n.ID, c.now)
+	return n.Status.State != swarm.NodeStateDown && c.now.Sub(since) > c.lease/2
 }
 
 func (c leaseCheck) status(n *store.Node) swarm.NodeStatus {

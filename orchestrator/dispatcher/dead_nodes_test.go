@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,6 +107,40 @@ func TestLeaseCheckOfManagers(t *testing.T) {
 			t.Errorf("%s changes again: %+v", id, again)
 		}
 	}
+}
+
+func TestIdleLeaderChecksLeasesRarelyButOnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		var checks atomic.Int32
+		d := New(Config{Store: w.store, Proposer: w.proposer, Leader: func() (string, string, bool) { return "n1", "n1:2377", true }, Members: func() map[string]string {
+			checks.Add(1)
+			return nil
+		}})
+		go d.Run(t.Context())
+		beat := func(pause time.Duration, nodes ...string) {
+			time.Sleep(pause)
+			for _, node := range nodes {
+				d.recordHeartbeat(node)
+			}
+		}
+		beat(10*time.Millisecond, "n1", "n2", "n3")
+		beat(time.Second, "n1", "n2", "n3")
+		checks.Store(0)
+		for range 10 {
+			beat(time.Second, "n1", "n2", "n3")
+		}
+		if got := checks.Load(); got != 10 {
+			t.Errorf("%d checks in ten seconds", got)
+		}
+		for range 3 {
+			beat(time.Second, "n1", "n2")
+		}
+		time.Sleep(d.cfg.Relay)
+		if got := w.node("n3").Status.State; got != swarm.NodeStateDown {
+			t.Errorf("the silent node is %s after its lease", got)
+		}
+	})
 }
 
 // TestLeases runs the dispatcher of a leader in virtual time.

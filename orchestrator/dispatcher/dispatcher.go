@@ -46,8 +46,8 @@ type Config struct {
 	// Lease is how long a node stays up without a heartbeat. Default 3 s. Both grow in large clusters; see
 	// nodesPerPeriod.
 	Lease time.Duration
-	// Relay is how often followers report to the leader, and how often the leader checks for
-	// expired leases. Default 250 ms.
+	// Relay is how often followers report to the leader, and how often the leader checks
+	// leases that are about to expire. Default 250 ms.
 	Relay time.Duration
 	// Coalesce is the minimum time between two messages of a session, and between two batches of
 	// reports. Default 20 ms.

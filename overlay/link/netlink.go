@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"unsafe"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -64,8 +65,15 @@ func (c *Netlink) Close() {
 	}
 }
 
-// SendFrame sends a complete Ethernet frame on a device.
+// SendFrame sends a complete Ethernet frame on a device. Unless the socket's buffer is full, the system call bypasses the Go
+// scheduler; see tick.Every.
 func (c *Netlink) SendFrame(ifindex int, frame []byte) error {
+	to := unix.RawSockaddrLinklayer{Family: unix.AF_PACKET, Ifindex: int32(ifindex)}
+	_, _, errno := unix.RawSyscall6(unix.SYS_SENDTO, uintptr(c.frames), uintptr(unsafe.Pointer(unsafe.SliceData(frame))), uintptr(len(frame)),
+		unix.MSG_DONTWAIT, uintptr(unsafe.Pointer(&to)), unsafe.Sizeof(to))
+	if errno == 0 {
+		return nil
+	}
 	if err := unix.Sendto(c.frames, frame, 0, &unix.SockaddrLinklayer{Ifindex: ifindex}); err != nil {
 		return fmt.Errorf("send a frame on device %d: %w", ifindex, err)
 	}
