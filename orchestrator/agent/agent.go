@@ -110,7 +110,7 @@ func (a *Agent) adopt(ctx context.Context) ([]Container, error) {
 		select {
 		case <-ctx.Done():
 			return nil, fmt.Errorf("agent: engine unavailable: %w", err)
-		case <-time.After(a.cfg.Backoff.delay(attempt)):
+		case <-time.After(a.cfg.Backoff.Delay(attempt)):
 		}
 	}
 }

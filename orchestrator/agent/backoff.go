@@ -11,14 +11,17 @@ type Backoff struct {
 	Min, Max time.Duration
 }
 
+// DefaultBackoff returns the delays between an agent's attempts to open a session.
+func DefaultBackoff() Backoff { return Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second} }
+
 func (b Backoff) withDefaults() Backoff {
-	setDefault(&b.Min, 100*time.Millisecond)
-	setDefault(&b.Max, 2*time.Second)
+	setDefault(&b.Min, DefaultBackoff().Min)
+	setDefault(&b.Max, DefaultBackoff().Max)
 	return b
 }
 
-// delay returns the delay after the nth failed attempt, counted from 1.
-func (b Backoff) delay(n int) time.Duration {
+// Delay returns the delay after the nth failed attempt, counted from 1.
+func (b Backoff) Delay(n int) time.Duration {
 	d := b.Min
 	for i := 1; i < n && d < b.Max; i++ {
 		d *= 2

@@ -34,7 +34,7 @@ func (a *Agent) runPruner(ctx context.Context) error {
 		}
 		if retry = nil; !settled || errdefs.IsUnavailable(err) {
 			attempt++
-			retry = time.After(a.cfg.Backoff.delay(attempt))
+			retry = time.After(a.cfg.Backoff.Delay(attempt))
 		}
 	}
 }

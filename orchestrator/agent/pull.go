@@ -19,7 +19,7 @@ func (w *worker) retryPull(ctx context.Context, err error) bool {
 		w.pullBegan = w.stepBegan
 	}
 	w.pulls++
-	delay := w.agent.cfg.PullBackoff.delay(w.pulls)
+	delay := w.agent.cfg.PullBackoff.Delay(w.pulls)
 	if errors.Is(err, ErrRegistry) {
 		delay = min(delay, w.agent.cfg.PullTimeout-time.Since(w.pullBegan))
 	}

@@ -117,7 +117,7 @@ func (a *Agent) runFlusher(ctx context.Context, addr string) error {
 			select {
 			case <-ctx.Done():
 				return ctx.Err()
-			case <-time.After(a.cfg.Backoff.delay(failures)):
+			case <-time.After(a.cfg.Backoff.Delay(failures)):
 			}
 		}
 	}

@@ -101,7 +101,7 @@ func (a *Agent) runSessions(ctx context.Context) error {
 		failed = addr
 		select {
 		case <-ctx.Done():
-		case <-time.After(a.cfg.Backoff.delay(attempts)):
+		case <-time.After(a.cfg.Backoff.Delay(attempts)):
 		}
 	}
 	return ctx.Err()

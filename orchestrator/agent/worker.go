@@ -165,7 +165,7 @@ func (w *worker) handleResult(ctx context.Context, s step, err error) {
 		// state.
 	case errdefs.IsUnavailable(err), s == stepStop, s == stepRemove:
 		w.retries++
-		w.waitForRetry(ctx, w.agent.cfg.Backoff.delay(w.retries), err)
+		w.waitForRetry(ctx, w.agent.cfg.Backoff.Delay(w.retries), err)
 	case errors.Is(err, ErrImage) && w.retryPull(ctx, err):
 	default:
 		w.fail(err)

@@ -140,7 +140,7 @@ func (n *node) join(ctx context.Context, dir, token string) error {
 	if err != nil {
 		return fmt.Errorf("%s joins: %w", n.name, err)
 	}
-	n.with(k)
+	n.with(k).client.Over(sourceOf(n.first))
 	return nil
 }
 

@@ -14,6 +14,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -55,6 +56,7 @@ func run(ctx context.Context, args []string) error {
 	f.IntVar(&s.large, "large", 10000, "tasks of one additional service, which the update measures")
 	f.IntVar(&s.networks, "networks", 0, "number of overlay networks; each service is attached to one of them")
 	f.IntVar(&s.configs, "configs", 40, "number of configs with a megabyte each, whose memory is measured")
+	f.IntVar(&s.trials, "trials", 5, "how often an endpoint changes, and how often the leader is killed")
 	f.Uint64Var(&s.parallelism, "parallelism", 500, "how many tasks the update replaces at a time")
 	f.DurationVar(&s.start, "start", 300*time.Millisecond, "how long a simulated container takes to start")
 	f.DurationVar(&s.rest, "rest", 20*time.Second, "how long to measure the idle managers")
@@ -62,6 +64,9 @@ func run(ctx context.Context, args []string) error {
 	f.BoolVar(&s.pprof, "pprof", false, "serve profiles of the managers; the addresses are printed")
 	if err := f.Parse(args); err != nil {
 		return err
+	}
+	if s.trials < 1 {
+		return errors.New("-trials must be at least 1")
 	}
 	return s.run(ctx)
 }

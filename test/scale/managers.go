@@ -124,44 +124,61 @@ func (s *scenario) find(leader bool) (int, error) {
 	return i, nil
 }
 
+// killLeaders measures several times how long it takes to replace a leader.
+func (s *scenario) killLeaders(ctx context.Context) (string, error) {
+	var writes, tasks []time.Duration
+	for trial := range s.trials {
+		written, ran, err := s.killLeader(ctx, fmt.Sprint("after", trial))
+		if err != nil {
+			return "", err
+		}
+		fmt.Fprintf(s.progress, "new leader: a write after %s, a task after %s\n", exact(written), exact(ran))
+		writes, tasks = append(writes, written), append(tasks, ran)
+	}
+	return fmt.Sprintf("%s; a new task runs after %s", spread(writes), spread(tasks)), nil
+}
+
 // killLeader kills the leader's process, and measures how long another manager takes until it acknowledges a write, and until
-// a new task runs.
-func (s *scenario) killLeader(ctx context.Context) (string, error) {
+// a new task runs. It returns when the cluster is complete again.
+func (s *scenario) killLeader(ctx context.Context, name string) (written, ran time.Duration, err error) {
 	i, err := s.find(true)
 	if err != nil {
-		return "", err
+		return 0, 0, err
 	}
 	before, err := s.managers[i].used()
 	if err != nil {
-		return "", err
+		return 0, 0, err
 	}
 	api, err := clientOf(s.managerDir((i + 1) % len(s.managers)))
 	if err != nil {
-		return "", err
+		return 0, 0, err
 	}
 	defer api.Close()
 	began := time.Now()
 	s.managers[i].kill()
-	s.ended = before.cpu
+	s.ended += before.cpu
 	err = patiently(ctx, func() error {
-		_, err := api.ConfigCreate(ctx, client.ConfigCreateOptions{Spec: swarm.ConfigSpec{Annotations: swarm.Annotations{Name: "after"}, Data: []byte("x")}})
+		_, err := api.ConfigCreate(ctx, client.ConfigCreateOptions{Spec: swarm.ConfigSpec{Annotations: swarm.Annotations{Name: name}, Data: []byte("x")}})
 		return err
 	})
 	if err != nil {
-		return "", err
+		return 0, 0, err
 	}
-	written := time.Since(began)
-	if _, err := s.probe(ctx, api, "after", 1); err != nil {
-		return "", err
+	written = time.Since(began)
+	if _, err := s.probe(ctx, api, name, 1); err != nil {
+		return 0, 0, err
 	}
-	ran := time.Since(began)
+	ran = time.Since(began)
 	if s.managers[i], err = s.startManager(ctx, i); err != nil {
-		return "", err
+		return 0, 0, err
 	}
 	if s.api, err = clientOf(s.managerDir(0)); err != nil { // the old one may still use a connection to the killed process
-		return "", err
+		return 0, 0, err
 	}
-	return fmt.Sprintf("%s (a new task runs after %s)", exact(written), exact(ran)), s.settled(ctx)
+	if err := s.agents.until(ctx, "all sessions are open", func(a agentsState) bool { return a.Sessions == int64(s.nodes) }); err != nil {
+		return 0, 0, err
+	}
+	return written, ran, s.settled(ctx)
 }
 
 // clientOf returns a client of the API of a manager with its state in dir.

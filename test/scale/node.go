@@ -16,12 +16,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-// again is the pause before a call is repeated, and the longest pause before a new session.
+// again is the pause before a call is repeated.
 const again = 500 * time.Millisecond
 
 // message has the fields of a protocol.Message that a simulated node needs.
@@ -104,9 +105,12 @@ func (n *node) with(k *certs.Keeper) *node {
 // run keeps a session with one of the managers until ctx is done. After that the node sends nothing.
 func (n *node) run(ctx context.Context) error {
 	defer n.client.Close()
-	for try := n.first; ctx.Err() == nil; try++ {
-		_ = n.session(ctx, n.addrs[try%len(n.addrs)]) // whatever the error is, the next manager is tried
-		pause(ctx, rand.N(again))
+	for try, failures := n.first, 0; ctx.Err() == nil; try += 1 + rand.N(max(len(n.addrs)-1, 1)) {
+		if established := n.session(ctx, n.addrs[try%len(n.addrs)]); established {
+			failures = 0
+		}
+		failures++
+		pause(ctx, agent.DefaultBackoff().Delay(failures)) // then any other manager is tried, as agents do
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -116,7 +120,8 @@ func (n *node) run(ctx context.Context) error {
 	return nil
 }
 
-func (n *node) session(ctx context.Context, addr string) error {
+// session runs one session until it fails, and reports whether it was established.
+func (n *node) session(ctx context.Context, addr string) (established bool) {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	n.mu.Lock()
@@ -124,7 +129,7 @@ func (n *node) session(ctx context.Context, addr string) error {
 	n.mu.Unlock()
 	s, err := n.client.Open(ctx, addr, protocol.PathSession, request)
 	if err != nil {
-		return err
+		return false
 	}
 	defer s.Close()
 	n.total.sessions.Add(1)
@@ -142,7 +147,8 @@ func (n *node) session(ctx context.Context, addr string) error {
 	})
 	g.Go(func() error { return n.flush(ctx, addr) })
 	g.Go(func() error { return n.ack(ctx, addr) })
-	return g.Wait()
+	_ = g.Wait()
+	return true
 }
 
 // take applies a message of the manager.

@@ -18,8 +18,6 @@ import (
 )
 
 const (
-	// probes is how often reach measures.
-	probes = 5
 	// probePrefix is the beginning of the names of services whose task is a probe.
 	probePrefix = "probe-"
 	// singlePrefix follows it if the task's start must be the only change that spreads.
@@ -116,15 +114,14 @@ func (p *probe) hear(node string, endpoints json.RawMessage) {
 // reach measures how long a change takes to reach the nodes. Each measurement starts at the report of the task's node.
 func (s *scenario) reach(ctx context.Context) (string, error) {
 	var most, last []time.Duration
-	for i := range probes {
+	for i := range s.trials {
 		got, err := s.probe(ctx, s.api, fmt.Sprint(singlePrefix, i), s.nodes)
 		if err != nil {
 			return "", err
 		}
 		most, last = append(most, got.Most), append(last, got.Last)
 	}
-	slices.Sort(most)
-	return fmt.Sprintf("%s (%s to %s in %d trials; all nodes within %s)", exact(most[probes/2]), exact(most[0]), exact(most[probes-1]), probes, exact(slices.Max(last))), nil
+	return fmt.Sprintf("%s; all nodes within %s", spread(most), exact(slices.Max(last))), nil
 }
 
 // probe runs a service with one task until the given number of nodes know that it serves.
@@ -148,3 +145,9 @@ func (s *scenario) probe(ctx context.Context, api *client.Client, name string, n
 }
 
 func exact(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds()) }
+
+// spread returns the median and the range of some trials.
+func spread(trials []time.Duration) string {
+	sorted := slices.Sorted(slices.Values(trials))
+	return fmt.Sprintf("%s (%s to %s in %d trials)", exact(sorted[len(sorted)/2]), exact(sorted[0]), exact(sorted[len(sorted)-1]), len(sorted))
+}

@@ -32,7 +32,7 @@ func TestSmallCluster(t *testing.T) {
 	}
 	var out bytes.Buffer
 	s := scenario{
-		dir: t.TempDir(), nodes: 10, services: 4, replicas: 5, large: 20, networks: 2, configs: 3, parallelism: 10,
+		dir: t.TempDir(), nodes: 10, services: 4, replicas: 5, large: 20, networks: 2, configs: 3, trials: 2, parallelism: 10,
 		start: 10 * time.Millisecond, rest: 100 * time.Millisecond, patience: 3 * time.Minute, out: &out, progress: os.Stderr,
 	}
 	if err := s.run(t.Context()); err != nil {

@@ -16,7 +16,7 @@ import (
 type scenario struct {
 	dir                                        string
 	nodes, services, replicas, large, networks int
-	configs                                    int
+	configs, trials                            int
 	parallelism                                uint64
 	start, rest, patience                      time.Duration
 	pprof                                      bool
@@ -55,7 +55,7 @@ func (s *scenario) run(ctx context.Context) (err error) {
 		{"CPU of a manager at rest", s.idle},
 		{"one task and one node too many: until they are refused", s.refuse},
 		{"a changed endpoint: until 99 % of the nodes know it", s.reach},
-		{"the leader killed: until another one takes writes", s.killLeader},
+		{"the leader killed: until another one takes writes", s.killLeaders},
 		{fmt.Sprintf("a rolling update of %d tasks, %d at a time", s.large, s.parallelism), s.update},
 		{fmt.Sprintf("loss of %d nodes: until all tasks run again", s.nodes/lost), s.lose},
 		{"a manager restarted: until it has caught up", s.restart},
