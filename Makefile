@@ -135,8 +135,8 @@ bench-net: setup build
 bench-encryption: setup build
 	test/vm/setup.sh
 	go build -o bin/ ./test/bench ./test/vm
-	bin/bench -rounds 3 encryption
-	bin/vm -kernel 6.12 -memory 4096 -timeout 40m bin/bench -rounds 3 encryption
+	bin/bench -rounds 5 encryption
+	bin/vm -kernel 6.12 -memory 4096 -timeout 60m bin/bench -rounds 5 encryption
 
 # Measures failover after the leader or a worker loses power. Takes ten minutes.
 bench-failover: setup build
@@ -148,7 +148,7 @@ bench-swarm: setup build
 	go build -o bin/ ./test/bench ./test/vm
 	bin/bench -rounds 5 swarm
 	bin/bench -rounds 5 -services 0 net
-	bin/vm -kernel 6.12 -memory 4096 -timeout 40m bin/bench -rounds 3 -nodes 2 -tasks 3 -figures requests,update swarm
+	bin/vm -kernel 6.12 -memory 4096 -timeout 70m bin/bench -rounds 5 -nodes 2 -tasks 3 -figures requests,update swarm
 
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build

@@ -64,7 +64,7 @@ func benchFailover(ctx context.Context, l *lab.Lab, rounds int, sample string) e
 		fmt.Fprintf(os.Stderr, "round %d: a write took %.2fs, calls failed for %.2fs, replaced after %.2fs\n", round+1, w, o, r)
 		write, out, replaced = append(write, w), append(out, o), append(replaced, r)
 	}
-	fmt.Println("| power cut of | until | p50, s | p95, s | longest, s |\n|---|---|---|---|---|")
+	fmt.Println("| power cut of | until | median (range), s | p95, s |\n|---|---|---|---|")
 	for _, row := range []struct {
 		of, until string
 		took      []float64
@@ -73,7 +73,7 @@ func benchFailover(ctx context.Context, l *lab.Lab, rounds int, sample string) e
 		{"a worker", "no node leads clients to it any more", out},
 		{"a worker", "its tasks run elsewhere", replaced},
 	} {
-		fmt.Printf("| %s | %s | %.2f | %.2f | %.2f |\n", row.of, row.until, median(row.took), percentile(row.took, 95), slices.Max(row.took))
+		fmt.Printf("| %s | %s | %s | %.2f |\n", row.of, row.until, cell(row.took), percentile(row.took, 95))
 	}
 	return nil
 }
