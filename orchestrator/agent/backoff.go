@@ -11,7 +11,7 @@ type Backoff struct {
 	Min, Max time.Duration
 }
 
-// DefaultBackoff returns the delays between an agent's attempts to open a session.
+// DefaultBackoff returns the default of Config.Backoff.
 func DefaultBackoff() Backoff { return Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second} }
 
 func (b Backoff) withDefaults() Backoff {
