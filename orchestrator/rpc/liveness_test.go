@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -36,8 +37,12 @@ func TestTCPDetectsDeadHost(t *testing.T) {
 		noError(t, err)
 		dropAll := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}
 		noError(t, raw.Control(func(fd uintptr) {
-			noError(t, unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &dropAll}))
+			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &dropAll})
 		}))
+		if errors.Is(err, unix.EPERM) {
+			t.Skip("SKIPPED: this kernel lets only root filter TCP sockets")
+		}
+		noError(t, err)
 	})
 	if !errdefs.IsUnavailable(err) || !strings.Contains(err.Error(), unix.ETIMEDOUT.Error()) {
 		t.Errorf("got %v, want a timeout of TCP", err)

@@ -3,10 +3,12 @@ package certificates
 import (
 	"context"
 	"crypto/tls"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,11 +20,38 @@ type node struct {
 	certmagic.FileStorage
 	orderLock chan struct{} // closed when this node gets the order lock
 	changes   chan []string
+
+	mu     sync.RWMutex // read-locked while files are created
+	closed bool
 }
 
 // newNode returns a node that does not hold the order lock.
 func newNode(dir string) *node {
-	return &node{certmagic.FileStorage{Path: dir}, make(chan struct{}), make(chan []string)}
+	return &node{FileStorage: certmagic.FileStorage{Path: dir}, orderLock: make(chan struct{}), changes: make(chan []string)}
+}
+
+// close refuses new files. Provider.Stop does not wait for orders, which would write while the test removes the directory.
+func (n *node) close() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.closed = true
+}
+
+func (n *node) unlessClosed(create func() error) error {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	if n.closed {
+		return fs.ErrClosed
+	}
+	return create()
+}
+
+func (n *node) Store(ctx context.Context, key string, value []byte) error {
+	return n.unlessClosed(func() error { return n.FileStorage.Store(ctx, key, value) })
+}
+
+func (n *node) Lock(ctx context.Context, name string) error {
+	return n.unlessClosed(func() error { return n.FileStorage.Lock(ctx, name) })
 }
 
 func (n *node) Lead(ctx context.Context, _ string, work func(context.Context)) {
@@ -44,6 +73,7 @@ func (n *node) provider(t *testing.T, pauses ...time.Duration) *Provider {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(n.close)
 	t.Cleanup(p.Stop)
 	if len(pauses) > 0 {
 		p.pauses = pauses
