@@ -5,7 +5,7 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 failed=0
-say()  { echo "lint: $*"; }
+say()     { echo "lint: $*"; }
 problem() { echo "lint: FAIL: $*" >&2; failed=1; }
 skip()    { if [ -n "${CI:-}" ]; then problem "$*"; else say "$*"; fi; }
 sources() { git ls-files -z --cached --others --exclude-standard "$@"; }

@@ -21,7 +21,7 @@ type heartbeatState struct {
 	// relay.
 	leaderLedger string
 	leaderLoss   leaderLoss
-	// overdue is whether a node that is not down had missed a heartbeat at the last check.
+	// overdue is set if the last check found an overdue node; see leaseCheck.overdue.
 	overdue bool
 }
 

@@ -40,8 +40,8 @@ type pings struct{ after, timeout time.Duration }
 
 // pingsFor returns the pings for the connections of callers with a role, on both sides.
 //
-// Those of workers are slow. An overloaded manager answers thousands of them late. If they closed their connections then,
-// their handshakes would overload it for good. Sessions have their own timeouts, which grow with the cluster.
+// Workers get long timeouts, because an overloaded manager answers thousands of pings late. If the workers reconnected then,
+// their handshakes would keep it overloaded. Sessions have their own timeouts, which grow with the cluster.
 func pingsFor(role certs.Role) pings {
 	if role == certs.RoleWorker {
 		return pings{after: 15 * time.Second, timeout: 30 * time.Second}

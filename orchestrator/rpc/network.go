@@ -15,8 +15,8 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// keepAlive detects within 11 s that the other side is gone, on connections that have nothing
-// quicker: those of raft and tunnels.
+// keepAlive detects within 11 s that the other side is gone, unless watchHost sets a shorter
+// time. Raft connections and tunnels have no pings and depend on it.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 
 type tcp struct{}

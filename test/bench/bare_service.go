@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
@@ -101,7 +102,9 @@ func (s *bareService) remove(ctx context.Context) error {
 	g.SetLimit(rawAtOnce)
 	for _, e := range s.engines {
 		list, err := e.ContainerList(ctx, client.ContainerListOptions{All: true, Filters: make(client.Filters).Add("label", bareLabel)})
-		g.Go(func() error { return err })
+		if err != nil {
+			return errors.Join(err, g.Wait())
+		}
 		for _, c := range list.Items {
 			g.Go(func() error {
 				_, err := e.ContainerRemove(ctx, c.ID, client.ContainerRemoveOptions{Force: true})

@@ -105,12 +105,14 @@ func (n *node) with(k *certs.Keeper) *node {
 // run keeps a session with one of the managers until ctx is done. After that the node sends nothing.
 func (n *node) run(ctx context.Context) error {
 	defer n.client.Close()
-	for try, failures := n.first, 0; ctx.Err() == nil; try += 1 + rand.N(max(len(n.addrs)-1, 1)) {
-		if established := n.session(ctx, n.addrs[try%len(n.addrs)]); established {
+	manager, failures := n.first, 0
+	for ctx.Err() == nil {
+		if established := n.session(ctx, n.addrs[manager%len(n.addrs)]); established {
 			failures = 0
 		}
 		failures++
-		pause(ctx, agent.DefaultBackoff().Delay(failures)) // then any other manager is tried, as agents do
+		pause(ctx, agent.DefaultBackoff().Delay(failures))
+		manager += 1 + rand.N(max(len(n.addrs)-1, 1)) // any other one, as agents choose
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
