@@ -185,3 +185,36 @@ func TestFullSetInSeveralMessages(t *testing.T) {
 		t.Errorf("t1 has not gone on: %+v", tasks)
 	}
 }
+
+// Managers forget the removed tasks of a node that is down, and give their ports and devices to
+// new tasks when the node returns. These must wait until the old containers have stopped.
+func TestTaskWaitsForUnassignedContainers(t *testing.T) {
+	port, device := task("port", "assigned", "running"), task("device", "assigned", "running")
+	port.Endpoint = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80, PublishedPort: 8080, PublishMode: swarm.PortConfigPublishModeHost}}}
+	device.Task.GenericResources = []swarm.GenericResource{{NamedResourceSpec: &swarm.NamedGenericResource{Kind: "gpu", Value: "0"}}}
+	for name, assigned := range map[string]bool{"after a partition": true, "after a restart without saved assignments": false} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			r.engine.Add("old", agent.ContainerRunning, agent.Exit{})
+			r.engine.Fail("remove old", errdefs.ErrUnavailable) // a stopped container is not in the way
+			release := r.engine.Hold("stop old")
+			defer release()
+			r.start()
+			if assigned {
+				r.send(full(task("old", "running", "running")))
+			}
+			r.send(full(port, device, task("plain", "assigned", "running")))
+			r.waitForState("plain", swarm.TaskStateRunning)
+			r.waitForState("port", swarm.TaskStatePreparing)
+			r.waitForState("device", swarm.TaskStatePreparing)
+			r.engine.Events.Add("released")
+			release()
+			for _, id := range []string{"port", "device"} {
+				r.waitForState(id, swarm.TaskStateRunning)
+				if r.engine.Events.Index("prepare "+id) < r.engine.Events.Index("released") {
+					t.Errorf("task %s did not wait: %q", id, r.engine.Events.All())
+				}
+			}
+		})
+	}
+}

@@ -125,11 +125,11 @@ func (a *Agent) apply(ctx context.Context, m protocol.Message) error {
 	if d.View {
 		a.updateView()
 	}
+	for _, id := range d.Gone { // first, because new tasks may have to wait for these
+		a.unassign(id)
+	}
 	for _, t := range d.Set {
 		a.assign(ctx, t)
-	}
-	for _, id := range d.Gone {
-		a.unassign(id)
 	}
 	a.removeOrphans(ctx, d)
 	if len(d.Set)+len(d.Gone) > 0 {
@@ -222,6 +222,24 @@ func (a *Agent) removeOrphans(ctx context.Context, d delta) {
 		a.spawnLocked(ctx, w)
 		delete(a.orphans, id)
 	}
+}
+
+// unassignedRunning returns the ID of a task that is not assigned to this node, but whose
+// container may still run. It returns "" if there is none.
+func (a *Agent) unassignedRunning() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for id, c := range a.orphans {
+		if c.State == ContainerRunning {
+			return id
+		}
+	}
+	for id, w := range a.workers {
+		if w.target().Gone && !w.removing.Load() {
+			return id
+		}
+	}
+	return ""
 }
 
 // updateView passes the current view on.

@@ -42,6 +42,9 @@ func (w *worker) prepare(ctx context.Context) error {
 		if w.assignment().FilesFollow {
 			return fmt.Errorf("secrets and configs have not arrived from a manager yet: %w", errdefs.ErrUnavailable)
 		}
+		if err := w.checkExclusive(); err != nil {
+			return err
+		}
 		task, err := w.agent.complete(ctx, w.assignment())
 		if err != nil {
 			return err
@@ -67,6 +70,20 @@ func (w *worker) prepare(ctx context.Context) error {
 		}
 	}
 	w.report(swarm.TaskStateReady, "prepared")
+	return nil
+}
+
+// checkExclusive returns a temporary error if the task's ports or generic resources may still be in
+// use. Managers forget the removed tasks of a node that is down, so they can hand these out again
+// before the node has stopped the old containers.
+func (w *worker) checkExclusive() error {
+	t := w.assignment()
+	if len(HostPorts(t.Endpoint)) == 0 && len(t.Task.GenericResources) == 0 {
+		return nil
+	}
+	if old := w.agent.unassignedRunning(); old != "" {
+		return fmt.Errorf("the container of removed task %s has not stopped yet: %w", old, errdefs.ErrUnavailable)
+	}
 	return nil
 }
 

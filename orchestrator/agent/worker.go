@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -25,6 +26,9 @@ type worker struct {
 	// Only the worker's goroutine writes these.
 	status  swarm.TaskStatus
 	exposed []uint16 // ports of the container's image, once it runs
+
+	// removing is set while a container that has stopped is being removed.
+	removing atomic.Bool
 
 	// The fields below belong to the worker's goroutine.
 	container Container
@@ -111,6 +115,7 @@ func (w *worker) run(ctx context.Context) {
 		if s == stepDone {
 			return
 		}
+		w.removing.Store(s == stepRemove)
 		var err error
 		if s == stepIdle {
 			w.sleep(ctx, nil)
