@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/overlay/sockdiag"
 )
 
 // Socket is a socket that a process of this node listens on: a TCP socket in state LISTEN, or an unconnected UDP socket.
@@ -48,15 +49,42 @@ const (
 	stateUnbound = "07" // TCP_CLOSE, for UDP
 )
 
-// Sockets returns the listening sockets in this process's network namespace, from the tables that proc_pid_net(5)
-// describes.
-func Sockets() ([]Socket, error) { return socketsIn("/proc/self/net") }
+// Sockets returns the listening sockets in this process's network namespace.
+func Sockets() ([]Socket, error) {
+	tcp, err := tcpListeners()
+	if err != nil { // the kernel may lack tcp_diag
+		if tcp, err = readTables("tcp", ipvs.TCP); err != nil {
+			return nil, err
+		}
+	}
+	udp, err := readTables("udp", ipvs.UDP)
+	if err != nil {
+		return nil, err
+	}
+	return append(tcp, udp...), nil
+}
 
-func socketsIn(dir string) ([]Socket, error) {
+// tcpListeners is much faster than readTables, which matters because tasks with ports in mode host wait for it.
+func tcpListeners() ([]Socket, error) {
+	conn, err := sockdiag.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	all, err := conn.Listeners()
+	out := make([]Socket, len(all))
+	for i, l := range all {
+		out[i] = Socket{ipvs.TCP, l.Addr, strconv.FormatUint(uint64(l.Inode), 10)}
+	}
+	return out, err
+}
+
+// readTables returns the listening sockets in a table of proc_pid_net(5) and in its counterpart for IPv6.
+func readTables(table string, protocol ipvs.Protocol) ([]Socket, error) {
 	var out []Socket
-	for name, protocol := range map[string]ipvs.Protocol{"tcp": ipvs.TCP, "tcp6": ipvs.TCP, "udp": ipvs.UDP, "udp6": ipvs.UDP} {
-		f, err := os.Open(filepath.Join(dir, name))
-		if errors.Is(err, fs.ErrNotExist) && strings.HasSuffix(name, "6") {
+	for _, name := range []string{table, table + "6"} {
+		f, err := os.Open(filepath.Join("/proc/self/net", name))
+		if errors.Is(err, fs.ErrNotExist) && name != table {
 			continue // a kernel without IPv6
 		}
 		if err != nil {

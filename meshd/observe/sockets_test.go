@@ -38,6 +38,9 @@ func TestSocketsOfThisProcess(t *testing.T) {
 		if process := ProcessOf(found[i]); !strings.Contains(process, fmt.Sprintf("(process %d)", os.Getpid())) {
 			t.Errorf("%s belongs to %s, want this process", addr, process)
 		}
+		if inTables, err := readTables(addr.Network(), protocol); !slices.Contains(inTables, found[i]) {
+			t.Errorf("%v is not in the kernel's tables: %v, %v", found[i], inTables, err)
+		}
 	}
 }
 

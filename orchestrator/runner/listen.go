@@ -40,7 +40,7 @@ func awaitListen(ctx context.Context, proc string, pid int, c *container.Config)
 		return anySocket(proc, pid, func(s socket) bool { return s.state == stateListen && ports[s.port] })
 	}
 	if d, err := openDiag(proc, pid); err == nil {
-		defer d.close()
+		defer d.Close()
 		if _, err := d.listensOn(ports); err == nil { // otherwise the kernel may lack tcp_diag
 			first, listens = diagPoll, func() (bool, error) { return d.listensOn(ports) }
 		}
