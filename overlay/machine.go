@@ -50,7 +50,7 @@ func (r HostRoute) Wide() bool {
 
 // HostRoutes lists the machine's own routes except for default routes.
 func HostRoutes() ([]HostRoute, error) {
-	netlink, err := link.Open()
+	netlink, err := link.OpenWithoutFrames()
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func WatchAddrs(ctx context.Context, changed func()) error { return link.WatchAd
 // LocalAddrs lists the addresses that this machine accepts packets for, including those that only
 // have a local route.
 func LocalAddrs() ([]netip.Addr, error) {
-	netlink, err := link.Open()
+	netlink, err := link.OpenWithoutFrames()
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,7 @@ const routeProtocol = netlink.RouteProtocol(0x6d)
 // Netlink is a connection to the kernel's rtnetlink interface, for one network namespace.
 type Netlink struct {
 	h *netlink.Handle
-	// frames is a packet socket for sending only, or -1 without the privilege for it.
+	// frames is a packet socket for sending only, or -1.
 	frames int
 
 	mu sync.Mutex
@@ -45,16 +45,26 @@ type Door = Netlink
 
 // Open opens a connection for the calling thread's network namespace.
 func Open() (*Netlink, error) {
+	c, err := OpenWithoutFrames()
+	if err != nil {
+		return nil, err
+	}
+	c.frames, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+	if err != nil && !errors.Is(err, unix.EPERM) { // unprivileged users can still read routes
+		c.h.Close()
+		return nil, fmt.Errorf("packet socket: %w", err)
+	}
+	return c, nil
+}
+
+// OpenWithoutFrames is like Open, but SendFrame fails. It is for short uses: closing a packet socket waits for an RCU
+// grace period, which is more than 10 ms.
+func OpenWithoutFrames() (*Netlink, error) {
 	h, err := netlink.NewHandle(unix.NETLINK_ROUTE)
 	if err != nil {
 		return nil, fmt.Errorf("netlink: %w", err)
 	}
-	frames, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
-	if err != nil && !errors.Is(err, unix.EPERM) { // unprivileged users can still read routes
-		h.Close()
-		return nil, fmt.Errorf("packet socket: %w", err)
-	}
-	return &Netlink{h: h, frames: frames}, nil
+	return &Netlink{h: h, frames: -1}, nil
 }
 
 // Close closes the sockets.
