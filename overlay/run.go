@@ -81,7 +81,7 @@ func (o *Overlay) repair(ctx context.Context) {
 		case <-timer.C:
 		}
 		now := time.Now()
-		fresh := soon || now.Sub(refreshed) >= refreshInterval
+		fresh := soon || now.Sub(refreshed).Round(time.Second) >= refreshInterval
 		if fresh {
 			refreshed = now
 		}
@@ -107,7 +107,7 @@ func (o *Overlay) repairOnce(now time.Time, fresh bool) error {
 func (o *Overlay) nextRepair(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.ports.untilNext(now, o.cfg.Resync)
+	return o.ports.untilNext(now, tick.Next(o.cfg.Resync))
 }
 
 // probePeers checks direct routing and key rotations until ctx ends.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // A machine's address may change, for example with a new DHCP lease. The certificate identifies the node at any address, so the node
@@ -43,7 +44,7 @@ func (n *Node) awaitMove(ctx context.Context) error {
 		if moved && suspected {
 			return fmt.Errorf("%w: from %s to %s", ErrMoved, n.Record().DataAddr, rec.DataAddr)
 		}
-		suspected, wait = moved, movePoll
+		suspected, wait = moved, tick.Next(movePoll)
 		if moved {
 			wait = moveSettle
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/recall"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // After a restore, the only manager may have an address that the other nodes do not know, and the former managers are workers.
@@ -67,8 +68,7 @@ func (n *Node) listenForRecall(ctx context.Context) {
 // backup on another node. Only managers of the restored swarm can tell.
 func (n *Node) awaitDemotion(ctx context.Context) error {
 	lost := time.Now()
-	for ctx.Err() == nil {
-		pause(ctx, demotedPoll)
+	for tick.Wait(ctx, demotedPoll) {
 		if leader, _ := n.Manager.Leader(); leader != "" {
 			lost = time.Now()
 		}

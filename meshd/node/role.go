@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // ErrRoleChanged is the reason why a node ends when the managers have assigned another role to it.
@@ -45,7 +46,7 @@ func (n *Node) awaitRole(ctx context.Context) error {
 		switch {
 		case admission.CertRole(role) == runs && certified == runs:
 			wait, due = roleRetry, time.Time{}
-			retry.Reset(roleCheck)
+			retry.Reset(tick.Next(roleCheck))
 			continue
 		case runs != certs.RoleManager || certified != certs.RoleManager:
 		case time.Now().Before(due):

@@ -20,8 +20,6 @@ func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan tim
 		return fmt.Errorf("acknowledge: %w", err)
 	}
 	defer acks.Close()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	var sent map[string]uint64
 	heartbeat := protocol.DefaultHeartbeat
 	for {
@@ -34,13 +32,16 @@ func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan tim
 			return fmt.Errorf("acknowledge: %w", err)
 		}
 		sent = held
-		timer.Reset(protocol.Jittered(cmp.Or(a.cfg.AckPeriod, protocol.AckPeriod(heartbeat))))
+		// A timer that is reset would still wake the process at its former time.
+		timer := time.NewTimer(protocol.Jittered(cmp.Or(a.cfg.AckPeriod, protocol.AckPeriod(heartbeat))))
 		select {
 		case <-ctx.Done():
+			timer.Stop()
 			return ctx.Err()
 		case <-timer.C:
 		case heartbeat = <-heartbeats:
 		case <-changed:
 		}
+		timer.Stop()
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Containers that were started by hand can join the cluster's networks. Attach requests their
@@ -170,6 +171,7 @@ func (a *Agent) runAttachedReporter(ctx context.Context) error {
 		case <-changed:
 		case <-a.attaching.ended:
 		case <-timer.C:
+			continue
 		}
 		timer.Stop()
 		select {
@@ -201,11 +203,14 @@ func (a *Agent) reportAttached(ctx context.Context) (changed <-chan struct{}, re
 	}
 	report := protocol.AttachedReport{Containers: containers, Partial: a.attaching.inProgress()}
 	manager := a.managers.current()
+	known := last.settled && last.manager == manager && reflect.DeepEqual(last.report, report)
 	switch {
 	case manager == "":
 		return changed, attachedRetry
-	case last.settled && last.manager == manager && reflect.DeepEqual(last.report, report) && (len(containers) == 0 || time.Since(last.at) < attachedPeriod):
-		return changed, attachedPeriod
+	case known && len(containers) == 0:
+		return changed, tick.Next(attachedPeriod)
+	case known && time.Since(last.at) < attachedPeriod:
+		return changed, attachedPeriod // not on a tick, or all nodes would report at once
 	}
 	var reply protocol.AttachedReply
 	if err := a.call(ctx, manager, protocol.PathAttached, report, &reply); err != nil {

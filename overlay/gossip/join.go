@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // The backoff of join, and how many nodes it contacts per round.
@@ -45,7 +47,7 @@ func (g *Gossip) join(ctx context.Context) error {
 			}
 			unknown := missing(g.cfg.NodeID, members, alive(list))
 			if len(unseen)+len(unknown) == 0 {
-				timer.Reset(completePause)
+				timer.Reset(tick.Next(completePause))
 				continue
 			}
 			g.joinSome(ctx, list, unknown)

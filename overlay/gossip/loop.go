@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Run runs failure detection until ctx ends. It does not announce a leave when it stops, since the node's containers keep serving
@@ -46,6 +48,7 @@ func (g *Gossip) loop(ctx context.Context, checks *errgroup.Group) error {
 	s := &view{reached: map[string]bool{}, suspects: map[string]suspect{}, leavers: map[string]leaver{}, down: map[string]bool{}}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	var notBefore time.Time
 	for {
 		select {
 		case <-ctx.Done():
@@ -54,6 +57,11 @@ func (g *Gossip) loop(ctx context.Context, checks *errgroup.Group) error {
 		case <-timer.C:
 		case a := <-g.results:
 			s.record(a, time.Now())
+		}
+		select { // before an update and not after it, so that an idle node wakes up only once
+		case <-ctx.Done():
+			return nil
+		case <-time.After(time.Until(notBefore)):
 		}
 		for len(g.results) > 0 {
 			s.record(<-g.results, time.Now())
@@ -64,11 +72,7 @@ func (g *Gossip) loop(ctx context.Context, checks *errgroup.Group) error {
 		if changed {
 			pause = changePause
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(pause):
-		}
+		notBefore = time.Now().Add(pause)
 	}
 }
 
@@ -101,7 +105,7 @@ func (g *Gossip) update(ctx context.Context, s *view, checks *errgroup.Group) (n
 
 // startChecks starts the checks that are due, and returns when the next one is.
 func (g *Gossip) startChecks(ctx context.Context, s *view, members []Member, checks *errgroup.Group) time.Duration {
-	next, now := reopenPause, time.Now()
+	next, now := tick.Next(reopenPause), time.Now()
 	for _, m := range members {
 		if l := s.leavers[m.ID]; l.announced && !l.checking {
 			if wait := l.due.Sub(now); wait > 0 {
