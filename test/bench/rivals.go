@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
@@ -136,9 +137,13 @@ func (r *rival) whole(ctx context.Context) error {
 }
 
 func (r *rival) wait(ctx context.Context, done func(context.Context) (bool, error)) error {
+	return waitEvery(ctx, relaxed, done)
+}
+
+func waitEvery(ctx context.Context, interval time.Duration, done func(context.Context) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, slowness.Stretch(limit))
 	defer cancel()
-	return untilEvery(ctx, relaxed, func() (bool, error) { return done(ctx) })
+	return untilEvery(ctx, interval, func() (bool, error) { return done(ctx) })
 }
 
 // step measures figures that belong together.

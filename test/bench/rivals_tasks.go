@@ -52,11 +52,15 @@ func (r *rival) createOf(ctx context.Context, t *table, n int) error {
 	if err != nil {
 		return err
 	}
+	interval := relaxed
+	if n == one {
+		interval = precise
+	}
 	start := time.Now()
 	if _, err := r.api.ServiceCreate(ctx, client.ServiceCreateOptions{Spec: spec}); err != nil {
 		return err
 	}
-	if err := r.all(ctx, n, func(swarm.Task) bool { return true }); err != nil {
+	if err := r.allEvery(ctx, interval, n, func(swarm.Task) bool { return true }); err != nil {
 		return fmt.Errorf("%d tasks: %w", n, err)
 	}
 	t.add(created(n), r.name, time.Since(start).Seconds())
@@ -78,7 +82,12 @@ func spentFor(tasks int) string { return fmt.Sprintf("processor time for each of
 
 // all waits until exactly n tasks of web run and all of them satisfy wanted.
 func (r *rival) all(ctx context.Context, n int, wanted func(swarm.Task) bool) error {
-	return r.wait(ctx, func(ctx context.Context) (bool, error) {
+	return r.allEvery(ctx, relaxed, n, wanted)
+}
+
+// allEvery is like all, and asks at the given interval.
+func (r *rival) allEvery(ctx context.Context, interval time.Duration, n int, wanted func(swarm.Task) bool) error {
+	return waitEvery(ctx, interval, func(ctx context.Context) (bool, error) {
 		running, err := runningTasks(ctx, r.api, web)
 		return len(running) == n && !slices.ContainsFunc(running, func(t swarm.Task) bool { return !wanted(t) }), err
 	})
@@ -190,7 +199,7 @@ func (r *rival) loseContainer(ctx context.Context, t *table) error {
 	if _, err := engine.ContainerKill(ctx, victim.Status.ContainerStatus.ContainerID, client.ContainerKillOptions{Signal: "KILL"}); err != nil {
 		return err
 	}
-	if err := r.all(ctx, r.tasks, func(t swarm.Task) bool { return t.ID != victim.ID }); err != nil {
+	if err := r.allEvery(ctx, precise, r.tasks, func(t swarm.Task) bool { return t.ID != victim.ID }); err != nil {
 		return err
 	}
 	t.add(containerReplaced, r.name, time.Since(begun).Seconds())
