@@ -235,7 +235,7 @@ func (a *Agent) unassignedRunning() string {
 		}
 	}
 	for id, w := range a.workers {
-		if w.target().Gone && !w.removing.Load() {
+		if w.target().Gone && w.mayRun() {
 			return id
 		}
 	}

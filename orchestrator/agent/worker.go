@@ -101,6 +101,11 @@ func (w *worker) current() swarm.TaskStatus {
 	return w.status
 }
 
+// mayRun reports whether the task's container may be running. It can be called from any goroutine.
+func (w *worker) mayRun() bool {
+	return !w.removing.Load() && tasklife.Before(w.current().State, swarm.TaskStateComplete)
+}
+
 // update returns the newest status with all that managers store of it.
 func (w *worker) update() protocol.StatusUpdate {
 	w.mu.Lock()
