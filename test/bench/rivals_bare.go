@@ -51,6 +51,9 @@ func bareEngines(ctx context.Context, rivals []*rival, t *table) error {
 	for _, e := range c.engines {
 		defer e.Close()
 		for name, options := range bridges {
+			if _, err := e.NetworkInspect(ctx, name, client.NetworkInspectOptions{}); err == nil {
+				continue
+			}
 			if _, err := e.NetworkCreate(ctx, name, options); err != nil {
 				return err
 			}
@@ -63,9 +66,8 @@ func bareEngines(ctx context.Context, rivals []*rival, t *table) error {
 	}
 	for _, e := range c.engines {
 		for name := range bridges {
-			if _, err := e.NetworkRemove(ctx, name, client.NetworkRemoveOptions{}); err != nil {
-				return err
-			}
+			// Engine 20.10 sometimes counts endpoints of removed containers and refuses. The next round then uses the network again.
+			_, _ = e.NetworkRemove(ctx, name, client.NetworkRemoveOptions{})
 		}
 	}
 	return nil
