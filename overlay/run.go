@@ -92,7 +92,7 @@ func (o *Overlay) repair(ctx context.Context) {
 			continue
 		}
 		retry.reset()
-		timer.Reset(o.nextRepair(now))
+		timer.Reset(min(o.nextRepair(now), tick.Next(o.cfg.Resync)))
 	}
 }
 
@@ -107,7 +107,7 @@ func (o *Overlay) repairOnce(now time.Time, fresh bool) error {
 func (o *Overlay) nextRepair(now time.Time) time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.ports.untilNext(now, tick.Next(o.cfg.Resync))
+	return o.ports.untilNext(now, o.cfg.Resync)
 }
 
 // probePeers checks direct routing and key rotations until ctx ends.
