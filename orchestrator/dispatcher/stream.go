@@ -96,27 +96,19 @@ func (d *Dispatcher) markStopped(node string) {
 	}
 }
 
-// admitTimeout is how long a session waits until its node is in the store. It is shorter than the
-// time that nodes wait for the first message.
-const admitTimeout = 3 * time.Second
-
-// admit waits until the dispatcher runs, and rejects nodes that are not in the store. It gives the
-// store some time, because this manager may lag or just be creating the swarm. Only a node on the
-// blocklist is known to be removed.
+// admit waits until the dispatcher runs, and rejects nodes that are not in the store.
 func (d *Dispatcher) admit(ctx context.Context, node string) error {
 	select {
 	case <-d.ready:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	ctx, cancel := context.WithTimeout(ctx, admitTimeout)
-	defer cancel()
-	err := d.cfg.Store.Await(ctx, func(v *store.View) bool { return v.Node(node) != nil || v.Blocked(node) })
-	if err != nil {
-		return errUnknownNode(node)
+	if d.cfg.Store.AwaitNode(ctx, node) {
+		return nil
 	}
+	err := errUnknownNode(node)
 	d.cfg.Store.View(func(v *store.View) {
-		if v.Node(node) == nil && v.Blocked(node) {
+		if v.Blocked(node) {
 			err = rpc.Removed(node)
 		}
 	})

@@ -120,6 +120,25 @@ func (s *Store) Await(ctx context.Context, cond func(*View) bool) error {
 	}
 }
 
+// catchUpTime is how long AwaitNode waits. It is shorter than the time that nodes wait for the first message of a session.
+const catchUpTime = 3 * time.Second
+
+// AwaitNode reports whether a node is in the swarm. It gives the store some time, because this manager may lag or have just
+// started. Only a node on the blocklist is known to be removed.
+func (s *Store) AwaitNode(ctx context.Context, id string) (member bool) {
+	known := func(v *View) bool {
+		member = v.Node(id) != nil
+		return member || v.Blocked(id)
+	}
+	decided := false
+	if s.View(func(v *View) { decided = known(v) }); decided { // without the cost of a watcher
+		return member
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
+	defer cancel()
+	return s.Await(ctx, known) == nil && member
+}
+
 func (s *Store) notifyLocked(c Commit) {
 	for w := range s.watchers {
 		select {

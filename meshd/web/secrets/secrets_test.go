@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -55,6 +56,10 @@ func requestSecrets(t *testing.T, h http.HandlerFunc, node string, names []strin
 
 // A node that leaves before its first session keeps its certificate.
 func TestNodesThatLeftGetNoSecrets(t *testing.T) {
+	synctest.Test(t, testNodesThatLeftGetNoSecrets)
+}
+
+func testNodesThatLeftGetNoSecrets(t *testing.T) {
 	s, p := storetest.New()
 	service := &store.Service{Service: swarm.Service{ID: "s1", Spec: swarm.ServiceSpec{Annotations: swarm.Annotations{
 		Name: "shop", Labels: map[string]string{"mesh.http.host": "shop.example.com", "mesh.http.auth": "users"},
@@ -70,6 +75,25 @@ func TestNodesThatLeftGetNoSecrets(t *testing.T) {
 	if status, got := requestSecrets(t, h, "worker", []string{"users"}); status != http.StatusForbidden || len(got.Data) != 0 {
 		t.Errorf("a node that has left: %d %v", status, got)
 	}
+}
+
+// A manager that has just started knows no nodes, and must not tell them that they are not in the swarm.
+func TestManagerCatchesUpBeforeItRefuses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := storetest.New()
+		status := make(chan int)
+		go func() {
+			code, _ := requestSecrets(t, handler(s), "worker", nil)
+			status <- code
+		}()
+		synctest.Wait()
+		n := &store.Node{}
+		n.ID = "worker"
+		storetest.Create(t, s, p, n)
+		if code := <-status; code != http.StatusOK {
+			t.Errorf("status %d", code)
+		}
+	})
 }
 
 func TestManySecretsNeedSeveralReplies(t *testing.T) {

@@ -44,17 +44,16 @@ func handler(s *store.Store) http.HandlerFunc {
 		if err == nil {
 			err = pace.Wait(r.Context(), node, 1)
 		}
-		known := false
-		var services []*store.Service
-		var secrets []*store.Secret
-		s.View(func(v *store.View) { known, services, secrets = v.Node(node) != nil, v.Services(), v.Secrets() })
-		if err == nil && !known { // a node that leaves before its first session keeps a valid certificate
+		if err == nil && !s.AwaitNode(r.Context(), node) { // a node that leaves before its first session keeps a valid certificate
 			err = rpc.Errorf(errdefs.ErrPermissionDenied, "node %s is not in the swarm", node)
 		}
 		if err != nil {
 			rpc.Fail(w, err)
 			return
 		}
+		var services []*store.Service
+		var secrets []*store.Secret
+		s.View(func(v *store.View) { services, secrets = v.Services(), v.Secrets() })
 		rpc.Reply(w, reply{find(services, secrets, req.Names)})
 	}
 }

@@ -82,20 +82,10 @@ func (s *Server) Run(ctx context.Context) error { return s.feed.run(ctx, s.cfg.S
 // admit checks that the caller is in the swarm and applies its rate limit. The request counts as cost requests.
 func (s *Server) admit(ctx context.Context, cost int) error {
 	node := rpc.Peer(ctx).NodeID
-	if !s.isMember(node) && !s.awaitMember(ctx, node) {
+	if !s.cfg.Store.AwaitNode(ctx, node) {
 		return rpc.Errorf(errdefs.ErrPermissionDenied, "node %s is not in the swarm", node)
 	}
 	return s.calls.Wait(ctx, node, cost)
-}
-
-// catchUpTime is how long a request waits for its node to appear in the store. A manager that has just started knows none.
-const catchUpTime = 3 * time.Second
-
-// awaitMember reports whether a node is in the swarm within catchUpTime.
-func (s *Server) awaitMember(ctx context.Context, node string) bool {
-	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
-	defer cancel()
-	return s.cfg.Store.Await(ctx, func(v *store.View) bool { return v.Node(node) != nil }) == nil
 }
 
 // isMember reports whether a node is in the swarm. The TLS handshake does not prove that: a node that leaves before its first
