@@ -153,7 +153,7 @@ func (s Service) wanted() int {
 
 // stopOld stops the tasks of a service in the Docker swarm, and saves the state needed to restore them in stoppedLabel.
 func (m Mover) stopOld(ctx context.Context, s Service) error {
-	return m.updateOld(ctx, s.Old.ID, func(now swarm.Service) (swarm.ServiceSpec, error) {
+	return update(ctx, m.From, s.Old.ID, func(now swarm.Service) (swarm.ServiceSpec, error) {
 		if was, err := stoppedState(now); was != nil || err != nil {
 			return now.Spec, err
 		}
@@ -168,10 +168,10 @@ func (m Mover) stopOld(ctx context.Context, s Service) error {
 	})
 }
 
-// updateOld updates a service in the Docker swarm. It retries on version conflicts.
-func (m Mover) updateOld(ctx context.Context, id string, change func(swarm.Service) (swarm.ServiceSpec, error)) error {
+// update changes a service. It retries on version conflicts.
+func update(ctx context.Context, api client.APIClient, id string, change func(swarm.Service) (swarm.ServiceSpec, error)) error {
 	for try := 1; ; try++ {
-		now, err := m.From.ServiceInspect(ctx, id, client.ServiceInspectOptions{})
+		now, err := api.ServiceInspect(ctx, id, client.ServiceInspectOptions{})
 		if err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func (m Mover) updateOld(ctx context.Context, id string, change func(swarm.Servi
 		if err != nil {
 			return err
 		}
-		_, err = m.From.ServiceUpdate(ctx, id, client.ServiceUpdateOptions{Version: now.Service.Version, Spec: next})
+		_, err = api.ServiceUpdate(ctx, id, client.ServiceUpdateOptions{Version: now.Service.Version, Spec: next})
 		if err == nil || try == 5 || !strings.Contains(err.Error(), "out of sequence") {
 			return err
 		}

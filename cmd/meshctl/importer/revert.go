@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+	"golang.org/x/sync/errgroup"
 )
 
 // MovedServices returns the selected services that exist in both clusters. Revert and Finish operate on them.
@@ -41,6 +43,7 @@ func wantedTasks(s swarm.Service) int {
 
 // revert removes services from the new cluster, then restarts those that the import stopped in the Docker swarm.
 func (m Mover) revert(ctx context.Context, services []Service) error {
+	m.drain(ctx, services)
 	var errs error
 	removed, remains := map[string]string{}, map[string]bool{}
 	for _, s := range services {
@@ -68,6 +71,38 @@ func (m Mover) revert(ctx context.Context, services []Service) error {
 	return errs
 }
 
+// drainTime limits the wait in drain. A node that is down never reports that its tasks have stopped.
+const drainTime = 15 * time.Second
+
+// drain stops the new tasks of services with published ports. Stopping lets open connections end, whereas removing a service
+// cuts them. The services are removed in any case, so errors are only logged.
+func (m Mover) drain(ctx context.Context, services []Service) {
+	ctx, cancel := context.WithTimeout(ctx, min(drainTime, m.Timeout/2))
+	defer cancel()
+	var g errgroup.Group
+	for _, s := range services {
+		if len(s.Old.Endpoint.Ports) > 0 {
+			g.Go(func() error { return m.stopNew(ctx, s) })
+		}
+	}
+	if err := g.Wait(); err != nil && !errdefs.IsNotFound(err) {
+		m.Logf("open connections may be cut: %v", err)
+	}
+}
+
+// stopNew stops the tasks of a service in the new cluster, and waits for that.
+func (m Mover) stopNew(ctx context.Context, s Service) error {
+	err := update(ctx, m.To, s.Name(), func(now swarm.Service) (swarm.ServiceSpec, error) { return stoppedSpec(now.Spec, stopped{}) })
+	if err != nil {
+		return err
+	}
+	target, err := m.To.ServiceInspect(ctx, s.Name(), client.ServiceInspectOptions{})
+	if err != nil {
+		return err
+	}
+	return m.waitStopped(ctx, m.To, target.Service.ID)
+}
+
 // startOld restarts a service in the Docker swarm if an import stopped it. targetID is the ID of the service that was removed from the
 // new cluster, or empty. Its tasks must stop first.
 func (m Mover) startOld(ctx context.Context, s Service, targetID string) error {
@@ -87,7 +122,7 @@ func (m Mover) startOld(ctx context.Context, s Service, targetID string) error {
 	if err := m.waitStopped(ctx, m.From, s.Old.ID); err != nil { // an interrupted import may not have waited
 		return err
 	}
-	if err := m.updateOld(ctx, s.Old.ID, func(now swarm.Service) (swarm.ServiceSpec, error) { return restored(now.Spec, was), nil }); err != nil {
+	if err := update(ctx, m.From, s.Old.ID, func(now swarm.Service) (swarm.ServiceSpec, error) { return restored(now.Spec, was), nil }); err != nil {
 		return err
 	}
 	if err := m.waitRunning(ctx, m.From, s.Old.ID, was.Running); err != nil {
@@ -115,6 +150,9 @@ func (m Mover) Finish(ctx context.Context, services []Service) error {
 		for _, h := range target.Items {
 			if h.Spec.Name != s.Name() {
 				continue // the filter matches prefixes
+			}
+			if _, reverting := h.Spec.Labels[stoppedLabel]; reverting {
+				return fmt.Errorf("%s stays in the Docker swarm: an interrupted --revert has stopped it here; run that again", s.Name())
 			}
 			if h.ServiceStatus != nil && h.ServiceStatus.RunningTasks < h.ServiceStatus.DesiredTasks {
 				return fmt.Errorf("%s stays in the Docker swarm: only %d of its %d tasks run here", s.Name(), h.ServiceStatus.RunningTasks, h.ServiceStatus.DesiredTasks)

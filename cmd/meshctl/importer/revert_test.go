@@ -3,8 +3,11 @@ package importer
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 )
 
@@ -27,5 +30,50 @@ func TestRevertStartsOnlyWhatItRemoved(t *testing.T) {
 	err := Mover{From: from, To: to}.revert(t.Context(), []Service{{Old: service("db", "shop", nil)}})
 	if !errors.Is(err, errNoLeader) || from.calls > 0 {
 		t.Errorf("error %v after %d calls of the Docker swarm, want the new cluster's error and none", err, from.calls)
+	}
+}
+
+// stoppingAPI is a cluster with one service and no tasks. It records the steps of a revert.
+type stoppingAPI struct {
+	client.APIClient
+	service swarm.Service
+	calls   []string
+}
+
+func (a *stoppingAPI) ServiceInspect(context.Context, string, client.ServiceInspectOptions) (client.ServiceInspectResult, error) {
+	return client.ServiceInspectResult{Service: a.service}, nil
+}
+
+func (a *stoppingAPI) ServiceList(context.Context, client.ServiceListOptions) (client.ServiceListResult, error) {
+	return client.ServiceListResult{Items: []swarm.Service{a.service}}, nil
+}
+
+func (a *stoppingAPI) ServiceUpdate(_ context.Context, _ string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
+	a.service.Spec, a.calls = o.Spec, append(a.calls, "update")
+	return client.ServiceUpdateResult{}, nil
+}
+
+func (a *stoppingAPI) TaskList(context.Context, client.TaskListOptions) (client.TaskListResult, error) {
+	a.calls = append(a.calls, "wait")
+	return client.TaskListResult{}, nil
+}
+
+func (a *stoppingAPI) ServiceRemove(context.Context, string, client.ServiceRemoveOptions) (client.ServiceRemoveResult, error) {
+	a.calls = append(a.calls, "remove")
+	return client.ServiceRemoveResult{}, nil
+}
+
+// Removing a service cuts its connections, so its tasks must stop first. If the revert is interrupted in between, the Docker
+// swarm has the only tasks, and must keep them.
+func TestRevertStopsBeforeItRemoves(t *testing.T) {
+	web := service("web", "shop", nil)
+	web.Endpoint.Ports = []swarm.PortConfig{{TargetPort: 80, PublishedPort: 80}}
+	from, to := &stoppingAPI{service: web}, &stoppingAPI{service: web}
+	m := Mover{From: from, To: to, Timeout: time.Minute, Logf: t.Logf, LaggingNodes: func(context.Context) ([]string, error) { return nil, nil }}
+	if err := m.revert(t.Context(), []Service{{Old: web}}); err != nil || strings.Join(to.calls, " ") != "update wait remove" {
+		t.Errorf("error %v after %q", err, to.calls)
+	}
+	if err := m.Finish(t.Context(), []Service{{Old: web}}); err == nil || len(from.calls) > 0 {
+		t.Errorf("finish with a stopped service: error %v after %q", err, from.calls)
 	}
 }

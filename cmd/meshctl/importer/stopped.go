@@ -10,6 +10,7 @@ import (
 )
 
 // stoppedLabel marks the services that an import has stopped in the Docker swarm. Its value holds the state needed to restore them.
+// In the new cluster it marks those that a revert is about to remove.
 const stoppedLabel = "meshctl.import.stopped"
 
 // unsatisfiable is a constraint that no node satisfies. It stops the tasks of a global service.
