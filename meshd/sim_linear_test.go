@@ -16,6 +16,8 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/consensus"
 )
 
 var (
@@ -235,7 +237,7 @@ func (c *client) do(in registerCall, base uint64) (registerAnswer, uint64) {
 		return out, 0
 	case out.status >= http.StatusInternalServerError:
 		// A request that failed only because there is no leader has changed nothing.
-		if in.method == http.MethodGet || strings.Contains(message, "does not have a leader") && !strings.Contains(message, "not known") {
+		if in.method == http.MethodGet || strings.Contains(message, "does not have a leader") && !strings.Contains(message, consensus.OutcomeUnknown) {
 			return out, 0
 		}
 		out.status, ended = 0, math.MaxInt64

@@ -24,6 +24,9 @@ const (
 const noLeader = "The swarm does not have a leader. It's possible that too few managers are online. " +
 	"Make sure more than half of the managers are online."
 
+// OutcomeUnknown ends the error of a proposal that timed out after a leader may have appended it.
+const OutcomeUnknown = "The change may have been made."
+
 // errTooLarge is store.ErrTooLarge with an error class for clients.
 var errTooLarge = errors.Join(errdefs.ErrInvalidArgument, store.ErrTooLarge)
 
@@ -243,7 +246,7 @@ func (p *proposal) timeoutError(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if p.sent {
-		return rpc.Errorf(errdefs.ErrUnavailable, "%s The change may have been made.", p.node.noLeaderText())
+		return rpc.Errorf(errdefs.ErrUnavailable, "%s %s", p.node.noLeaderText(), OutcomeUnknown)
 	}
 	return rpc.Errorf(errdefs.ErrUnavailable, "%s", p.node.noLeaderText())
 }
