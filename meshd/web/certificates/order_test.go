@@ -90,6 +90,10 @@ func TestFailedOrders(t *testing.T) {
 	}
 	p.Set(want("bad.example"))
 	until(t, "two failures", func() bool { return failures(p) == 2 })
+	until(t, "the second failure in the storage", func() bool { // Stop does not wait for that
+		f := p.loadFailure(t.Context(), "bad.example")
+		return f != nil && f.Count == 2
+	})
 	p.Stop()
 
 	// The order would succeed now, but the node that takes over must continue the backoff.
