@@ -72,7 +72,7 @@ func (n *Node) awaitDemotion(ctx context.Context) error {
 		if leader, _ := n.Manager.Leader(); leader != "" {
 			lost = time.Now()
 		}
-		if time.Since(lost) < lostAfter || ctx.Err() != nil {
+		if time.Since(lost) < lostAfter {
 			continue
 		}
 		if n.renewAnywhere(ctx) {

@@ -92,15 +92,15 @@ func (m Mover) drain(ctx context.Context, services []Service) {
 
 // stopNew stops the tasks of a service in the new cluster, and waits for that.
 func (m Mover) stopNew(ctx context.Context, s Service) error {
-	err := update(ctx, m.To, s.Name(), func(now swarm.Service) (swarm.ServiceSpec, error) { return stoppedSpec(now.Spec, stopped{}) })
+	var id string
+	err := update(ctx, m.To, s.Name(), func(now swarm.Service) (swarm.ServiceSpec, error) {
+		id = now.ID
+		return stoppedSpec(now.Spec, stopped{})
+	})
 	if err != nil {
 		return err
 	}
-	target, err := m.To.ServiceInspect(ctx, s.Name(), client.ServiceInspectOptions{})
-	if err != nil {
-		return err
-	}
-	return m.waitStopped(ctx, m.To, target.Service.ID)
+	return m.waitStopped(ctx, m.To, id)
 }
 
 // startOld restarts a service in the Docker swarm if an import stopped it. targetID is the ID of the service that was removed from the
