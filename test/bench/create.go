@@ -19,7 +19,7 @@ const (
 	benchImage = "meshd/sample:latest"
 	// poll is the interval at which the API is asked whether all tasks run. It limits the precision.
 	poll = 5 * time.Millisecond
-	// precise is the interval for what takes less than a second, beside Docker Swarm.
+	// precise is the interval for comparisons with Docker Swarm that take about a second or less.
 	precise = 10 * time.Millisecond
 	// relaxed is the interval where the requests themselves would distort the result, or where nothing is measured.
 	relaxed = 40 * time.Millisecond
