@@ -15,6 +15,8 @@ type managerPool struct {
 	known []swarm.Peer
 	// connected is the address of the manager with the session, or empty.
 	connected string
+	// picked is the address of the last attempt to open a session.
+	picked string
 	// next is the address for the next session, or empty if any manager will do.
 	next string
 	// changed is closed when connected changes.
@@ -80,6 +82,11 @@ func (p *managerPool) replace(managers []swarm.Peer) bool {
 func (p *managerPool) pick(self, failed string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.picked = p.pickLocked(self, failed)
+	return p.picked
+}
+
+func (p *managerPool) pickLocked(self, failed string) string {
 	if addr := p.next; addr != "" {
 		p.next = ""
 		return addr

@@ -16,11 +16,16 @@ func (a *Agent) Manager(ctx context.Context) string { return a.managers.await(ct
 // AwaitLoss returns when there is no session with a manager, or when ctx ends.
 func (a *Agent) AwaitLoss(ctx context.Context) { a.managers.awaitLoss(ctx) }
 
-// AddManager adds a manager, and uses it for the next session. That replaces the list.
-func (a *Agent) AddManager(p swarm.Peer) { a.managers.add(p) }
+// AddManager adds a manager, and uses it for the next session. That replaces the list. An attempt to reach another manager is given up,
+// since a lost machine lets it wait for seconds.
+func (a *Agent) AddManager(p swarm.Peer) {
+	if a.managers.add(p) {
+		signal(a.restart)
+	}
+}
 
-// add adds a manager in place of those with the same node ID or address.
-func (p *managerPool) add(m swarm.Peer) {
+// add adds a manager in place of those with the same node ID or address. It reports whether the node is trying to reach another one.
+func (p *managerPool) add(m swarm.Peer) (triesOther bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	known := []swarm.Peer{m}
@@ -30,4 +35,5 @@ func (p *managerPool) add(m swarm.Peer) {
 		}
 	}
 	p.known, p.next = known, m.Addr
+	return p.connected == "" && p.picked != m.Addr
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -101,13 +102,14 @@ func (a *Agent) runSessions(ctx context.Context) error {
 		failed = addr
 		select {
 		case <-ctx.Done():
+		case <-a.restart:
 		case <-time.After(a.cfg.Backoff.Delay(attempts)):
 		}
 	}
 	return ctx.Err()
 }
 
-// errRestart ends a session to send the managers a new description of this node.
+// errRestart ends a session, or the attempt to open one. The next has a new description of this node, or a new manager.
 var errRestart = errors.New("session restarted")
 
 // ErrRemoved is returned by Run if the node was removed from the swarm.
@@ -135,13 +137,22 @@ func (a *Agent) session(ctx context.Context, addr string, factor time.Duration) 
 	}
 	request := a.sessionRequest(ctx)
 	sctx, cancel := context.WithCancelCause(ctx)
+	var restarter sync.WaitGroup
+	defer restarter.Wait() // or it could take a signal that is meant for the next session
 	defer cancel(nil)
+	restarter.Go(func() {
+		select {
+		case <-sctx.Done():
+		case <-a.restart:
+			cancel(errRestart)
+		}
+	})
 	// The watchdog covers the opening as well, because an unreachable address may not respond
 	// at all.
 	watchdog := time.AfterFunc(factor*firstMessageTimeout, func() { cancel(errSilent) })
 	defer watchdog.Stop()
-	reason := func(err error) error { // replaces the error of a session that the watchdog ended
-		if cause := context.Cause(sctx); errors.Is(cause, errSilent) {
+	reason := func(err error) error { // replaces the error of a session that this node ended
+		if cause := context.Cause(sctx); errors.Is(cause, errSilent) || errors.Is(cause, errRestart) {
 			return cause
 		}
 		return err
@@ -176,14 +187,6 @@ func (a *Agent) session(ctx context.Context, addr string, factor time.Duration) 
 	g.Go(func() error {
 		<-gctx.Done()
 		return stream.Close()
-	})
-	g.Go(func() error {
-		select {
-		case <-gctx.Done():
-			return gctx.Err()
-		case <-a.restart:
-			return errRestart
-		}
 	})
 	g.Go(func() error { return a.runFlusher(gctx, addr) })
 	g.Go(func() error { return a.runAcker(gctx, addr, heartbeats) })

@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -52,6 +53,37 @@ func TestManagerFailover(t *testing.T) {
 	r.managers.SetDown("m2:2377", false)
 	r.waitForState("t1", swarm.TaskStateFailed)
 	r.waitFor("m2 has the session", func() bool { return r.managers.Session() == "m2:2377" })
+}
+
+// lostManager is a client for which one address never answers. ended gets the reason why the agent gave up.
+type lostManager struct {
+	agent.Client
+	addr   string
+	dialed chan struct{}
+	ended  chan error
+}
+
+func (l lostManager) Open(ctx context.Context, addr, path string, in any) (agent.Stream, error) {
+	if addr != l.addr {
+		return l.Client.Open(ctx, addr, path, in)
+	}
+	close(l.dialed)
+	<-ctx.Done()
+	l.ended <- context.Cause(ctx)
+	return nil, ctx.Err()
+}
+
+func TestRestoredManagerEndsTheWaitForALostOne(t *testing.T) {
+	r := newRig(t)
+	lost := lostManager{Client: r.managers, addr: "m1:2377", dialed: make(chan struct{}), ended: make(chan error, 1)}
+	r.cfg.Client = lost
+	r.start()
+	<-lost.dialed
+	r.agent.AddManager(swarm.Peer{NodeID: "restored", Addr: "restored:2377"})
+	if err := <-lost.ended; err.Error() != "session restarted" {
+		t.Errorf("the attempt ended with %q", err)
+	}
+	r.waitFor("the restored manager has the session", func() bool { return r.managers.Session() == "restored:2377" })
 }
 
 // A node that was removed from the swarm must stop its tasks, and must not adopt them after a

@@ -64,10 +64,16 @@ func TestRestore(t *testing.T) {
 
 	began := time.Now()
 	c.mesh("node3", "swarm", "restore", "--passphrase-file", key, file)
-	c.eventually("the worker is back, and the lost manager is down", func() error {
+	c.eventually("the lost manager is down", func() error {
 		out := c.mustDocker("node3", "node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.ManagerStatus}}")
 		if !strings.Contains(out, "node1 Down") || !strings.Contains(out, "node2 Ready") || !strings.Contains(out, "node3 Ready Leader") {
 			return fmt.Errorf("node ls:\n%s", out)
+		}
+		return nil
+	})
+	c.eventually("the worker knows the new manager", func() error { // its state Ready may be that of the backup
+		if out := c.mustDocker("node2", "info", "--format", "{{.Swarm.RemoteManagers}}"); !strings.Contains(out, c.address("node3")) {
+			return fmt.Errorf("its managers are %s", out)
 		}
 		return nil
 	})
