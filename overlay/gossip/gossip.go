@@ -167,9 +167,9 @@ func (g *Gossip) publish(down, left map[string]bool) bool {
 			g.logEvent(slog.LevelWarn, "node unreachable, removed from load balancing", id)
 		}
 	}
-	for id := range g.down {
-		if !down[id] {
-			g.logEvent(slog.LevelInfo, "node back in service", id)
+	for _, m := range g.members { // a node that was removed is not back
+		if g.down[m.ID] && !down[m.ID] {
+			g.logEvent(slog.LevelInfo, "node back in service", m.ID)
 		}
 	}
 	g.down = down
