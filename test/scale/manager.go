@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"runtime/metrics"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -46,6 +47,8 @@ type managerState struct {
 	Tasks, Run int
 	// Stray is the number of tasks that should run and are assigned to a node that is down.
 	Stray int
+	// AllocatedMB is how much heap the process has allocated since its start. Unlike CPU time, it does not depend on the machine's speed.
+	AllocatedMB uint64
 }
 
 // runManager runs a manager. It creates a cluster, joins one, or continues with the state
@@ -199,7 +202,7 @@ func tellManager(ctx context.Context, m *meshd.Standalone, id string, w io.Write
 				}
 			case <-tick.C:
 				next := c.state
-				next.NodeID, next.Ready, next.Leads = id, true, m.IsLeader()
+				next.NodeID, next.Ready, next.Leads, next.AllocatedMB = id, true, m.IsLeader(), allocatedMB()
 				if next == s {
 					continue
 				}
@@ -210,6 +213,12 @@ func tellManager(ctx context.Context, m *meshd.Standalone, id string, w io.Write
 			}
 		}
 	}
+}
+
+func allocatedMB() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64() / 1e6
 }
 
 // census counts the nodes and tasks of a store and follows its changes.

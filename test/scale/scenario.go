@@ -88,6 +88,16 @@ func (s *scenario) cpu() (sum time.Duration) {
 	return sum
 }
 
+// allocatedMB returns how much heap all running managers have allocated.
+func (s *scenario) allocatedMB() (sum uint64) {
+	for _, m := range s.managers {
+		if state, err := m.look(); err == nil {
+			sum += state.AllocatedMB
+		}
+	}
+	return sum
+}
+
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
 
 // end kills the processes that still run.

@@ -28,7 +28,7 @@ func (s *scenario) create(ctx context.Context) (string, error) {
 		}
 		networks[i] = name
 	}
-	began := time.Now()
+	began, cpu, allocated := time.Now(), s.cpu(), s.allocatedMB()
 	var g errgroup.Group
 	g.SetLimit(createAtOnce)
 	for i := range s.services {
@@ -50,7 +50,9 @@ func (s *scenario) create(ctx context.Context) (string, error) {
 	if err := s.settled(ctx); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s (services created: %s)", seconds(time.Since(began)), seconds(created)), nil
+	tasks := float64(s.tasks())
+	return fmt.Sprintf("%s (services created: %s); for each task, the managers took %.2f ms and allocated %.0f kB", seconds(time.Since(began)), seconds(created),
+		1e3*(s.cpu()-cpu).Seconds()/tasks, 1e3*float64(s.allocatedMB()-allocated)/tasks), nil
 }
 
 func (s *scenario) createService(ctx context.Context, spec swarm.ServiceSpec) error {
