@@ -7,10 +7,11 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 . test/gotest.sh
 export FLAKY
+export -f tests results without_end
 # Less garbage collection, as compilers, clients and engines are started thousands of times. Labs pass it on to their daemons.
 export GOGC=${GOGC:-200}
-began=$SECONDS failed=() FLAKY=$(mktemp) compiling=
-trap '[ -z "$compiling" ] || kill -- "-$compiling"; rm -f "$FLAKY"' EXIT
+began=$SECONDS failed=() FLAKY=$(mktemp) background='' background_log=$(mktemp)
+trap '[ -z "$background" ] || kill -- "-$background"; rm -f "$FLAKY" "$background_log"' EXIT
 
 step() {
 	local name=$1 from=$SECONDS
@@ -24,11 +25,20 @@ step() {
 	fi
 }
 
-# compile_ahead compiles the tests in the processor time that labs leave while they wait for timers. Linux shares processors between sessions first (sched(7),
-# "autogroup"), so the work needs a session of its own, with the lowest priority. The tests themselves report errors later.
-compile_ahead() {
-	setsid nice -n 19 sh -c 'echo 19 >/proc/self/autogroup; go list -test -export ./...' >/dev/null 2>&1 &
-	compiling=$!
+# start_background runs a command in the processor time that labs leave while they wait for timers. Linux shares processors between sessions first (sched(7),
+# "autogroup"), so the command needs a session of its own, with the lowest priority.
+start_background() {
+	setsid nice -n 19 bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; "$@"' bash "$@" >"$background_log" 2>&1 &
+	background=$!
+}
+
+# end_background waits for that command, prints its output, and returns its status.
+end_background() {
+	wait "$background"
+	local status=$?
+	background=
+	cat "$background_log"
+	return $status
 }
 
 # nothing_left compares the machine with its state before the tests. Processes that end with a delay have ten seconds.
@@ -41,21 +51,26 @@ nothing_left() {
 }
 
 before=$(test/leftovers.sh)
+# The tests of these packages can run in the background: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
+mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,docs,vulncheck}/... |
+	grep -vE '/(meshctl/lab|web/proxy|orchestrator/(admission|consensus|rpc|runner))$')
 # Those with the longest tests come first, so that none of them runs alone at the end.
-mapfile -t packages < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./meshd/membership ./orchestrator/consensus ./overlay/gossip ./orchestrator/admission ./... | grep -v -e /test/e2e -e /test/churn -e /test/migration -e /test/dashboard)
+mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
+	grep -vE '/test/(e2e|churn|migration|dashboard)' | grep -vxFf <(printf '%s\n' "${light[@]}"))
 step "images, registry, Prometheus, object store, ACME server and browser for tests" make --no-print-directory voting-images registry prometheus object-store acme-server browser
 step "scripts of the dashboard" meshd/dashboard/ui/check.sh
-compile_ahead
+start_background go list -test -export ./... # compiles the tests, which report errors later
 # The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the
 # dashboard.
 step "end to end, in labs" tests standard-verbose "./test/e2e/... ./test/dashboard" -count=1 -timeout 25m -vet=off -parallel 2
-wait "$compiling"
-compiling=
+end_background >/dev/null
+start_background tests pkgname "${light[*]}" -timeout 10m -vet=off -p 2
 # One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
 step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 1 -timeout 25m -vet=off
-step "commands of the documentation" test/docs/lab.sh # alone, since one of them builds bin/ anew
+step "commands of the documentation" test/docs/lab.sh # beside no other lab, since one of them builds bin/ anew
+step "packages that ran in the background" end_background
 # Many tests wait for timers, so that more packages than processors can run at the same time. make lint runs vet.
-step "packages" tests pkgname "${packages[*]}" -timeout 10m -vet=off -p $(($(nproc) * 2))
+step "packages that need the kernel or real time" tests pkgname "${heavy[*]}" -timeout 10m -vet=off -p $(($(nproc) * 2))
 step "other kernels, in virtual machines" test/vm/run.sh
 step "nothing left behind" nothing_left
 
