@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -221,5 +222,17 @@ func TestMissingWarning(t *testing.T) {
 		if got := w.due(step.missing, start.Add(step.after)); got != step.want {
 			t.Errorf("%d missing after %v: %v", step.missing, step.after, got)
 		}
+	}
+}
+
+func TestRemovedNodeIsNotLoggedAsBack(t *testing.T) {
+	var log strings.Builder
+	g := New(Config{NodeID: "a", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	g.SetSeeds(members("a b c"))
+	g.publish(set("b c"), nil)
+	g.SetSeeds(members("a b"))
+	g.publish(nil, nil)
+	if got := log.String(); strings.Count(got, "back in service") != 1 || !strings.Contains(got, `back in service" node=b`) {
+		t.Errorf("only b is back, but the log is:\n%s", got)
 	}
 }
