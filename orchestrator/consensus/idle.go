@@ -9,7 +9,7 @@ import (
 )
 
 // idlePause is how long a leader delays a request that repeats the previous one.
-const idlePause = 200 * time.Millisecond
+const idlePause = 2 * time.Second
 
 // transport is a raft.Transport with the optional methods that raft detects. A wrapper must keep them.
 type transport interface {
@@ -22,13 +22,16 @@ type transport interface {
 // every commitTimeout, even if it is unchanged. Those requests would be most of the work of idle managers.
 //
 // Such a request is delayed, not skipped: raft treats its response as proof that the follower still accepts this leader. A new
-// entry ends the delay, and the request travels while the leader writes to its disk.
+// entry ends the delay, and the request travels while the leader writes to its disk. So does a failed heartbeat: a follower that
+// restarts needs the commit index again.
 type idleTransport struct {
 	transport
 	log  *watchedLog
 	stop <-chan struct{}
 	// delivered maps the raft.ServerID of each follower that is up to date to the position that it last acknowledged.
 	delivered sync.Map
+	// failed is notified when a request to any follower fails.
+	failed broadcast
 }
 
 // position identifies the end of a fully committed log.
@@ -37,17 +40,35 @@ type position struct{ term, index uint64 }
 // AppendEntries implements raft.Transport.
 func (t *idleTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	if len(in.Entries) > 0 || in.LeaderCommitIndex == 0 || in.LeaderCommitIndex != in.PrevLogEntry { // heartbeats have no commit index
-		return t.transport.AppendEntries(id, to, in, out)
+		err := t.transport.AppendEntries(id, to, in, out)
+		if err != nil {
+			t.failed.notify()
+		}
+		return err
 	}
 	at := position{in.Term, in.PrevLogEntry}
 	if last, _ := t.delivered.LoadAndDelete(id); last == at {
-		t.log.awaitEntry(at.index, idlePause, t.stop)
+		t.pause(at.index)
 	}
 	err := t.transport.AppendEntries(id, to, in, out)
 	if err == nil && out.Success {
 		t.delivered.Store(id, at)
 	}
 	return err
+}
+
+// pause waits for an entry after index or a failed request, for idlePause at most.
+func (t *idleTransport) pause(index uint64) {
+	grown := t.log.grown.wait()
+	if t.log.last.Load() > index {
+		return
+	}
+	select {
+	case <-grown:
+	case <-t.failed.wait():
+	case <-t.stop:
+	case <-time.After(idlePause):
+	}
 }
 
 // watchedLog is a log that reports when entries are about to be stored.
@@ -67,17 +88,4 @@ func (l *watchedLog) StoreLogs(entries []*raft.Log) error {
 		l.grown.notify()
 	}
 	return l.LogStore.StoreLogs(entries)
-}
-
-// awaitEntry waits for an entry after index, until limit has passed or stop is closed.
-func (l *watchedLog) awaitEntry(index uint64, limit time.Duration, stop <-chan struct{}) {
-	grown := l.grown.wait()
-	if l.last.Load() > index {
-		return
-	}
-	select {
-	case <-grown:
-	case <-stop:
-	case <-time.After(limit):
-	}
 }

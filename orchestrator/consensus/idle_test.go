@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,13 +9,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// instantFollower accepts every request at once, or rejects it.
+// instantFollower accepts every request at once, or rejects it. The follower "gone" cannot be reached.
 type instantFollower struct {
 	transport
 	rejects bool
 }
 
-func (f *instantFollower) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, _ *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+func (f *instantFollower) AppendEntries(id raft.ServerID, _ raft.ServerAddress, _ *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+	if id == "gone" {
+		return io.EOF
+	}
 	out.Success = !f.rejects
 	return nil
 }
@@ -43,6 +47,13 @@ func TestOnlyRepeatedRequestsAreDelayed(t *testing.T) {
 			expect("a heartbeat", "a", raft.AppendEntriesRequest{Term: 1}, 0)
 			expect("an entry that is not committed", "a", raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 5, LeaderCommitIndex: 4}, 0)
 		}
+
+		time.AfterFunc(time.Millisecond, func() {
+			if leader.AppendEntries("gone", "", &raft.AppendEntriesRequest{Term: 1}, &raft.AppendEntriesResponse{}) == nil {
+				t.Error("a failed heartbeat has no error")
+			}
+		})
+		expect("while a heartbeat fails", "a", upTo(5), time.Millisecond)
 
 		time.AfterFunc(time.Millisecond, func() { noError(t, log.StoreLog(&raft.Log{Index: 6})) })
 		expect("while an entry is added", "a", upTo(5), time.Millisecond)
