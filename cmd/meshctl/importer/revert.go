@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
-	"golang.org/x/sync/errgroup"
 )
 
 // MovedServices returns the selected services that exist in both clusters. Revert and Finish operate on them.
@@ -71,6 +71,9 @@ func (m Mover) revert(ctx context.Context, services []Service) error {
 	return errs
 }
 
+// interruptedRevert explains a service of the new cluster that has stoppedLabel.
+const interruptedRevert = "an interrupted --revert has stopped it here; run that again"
+
 // drainTime limits the wait in drain. A node that is down never reports that its tasks have stopped.
 const drainTime = 15 * time.Second
 
@@ -79,14 +82,18 @@ const drainTime = 15 * time.Second
 func (m Mover) drain(ctx context.Context, services []Service) {
 	ctx, cancel := context.WithTimeout(ctx, min(drainTime, m.Timeout/2))
 	defer cancel()
-	var g errgroup.Group
-	for _, s := range services {
+	var stopping sync.WaitGroup
+	errs := make([]error, len(services))
+	for i, s := range services {
 		if len(s.Old.Endpoint.Ports) > 0 {
-			g.Go(func() error { return m.stopNew(ctx, s) })
+			stopping.Go(func() { errs[i] = m.stopNew(ctx, s) })
 		}
 	}
-	if err := g.Wait(); err != nil && !errdefs.IsNotFound(err) {
-		m.Logf("open connections may be cut: %v", err)
+	stopping.Wait()
+	for i, err := range errs {
+		if err != nil && !errdefs.IsNotFound(err) {
+			m.Logf("%s: open connections may be cut: %v", services[i].Name(), err)
+		}
 	}
 }
 
@@ -152,7 +159,7 @@ func (m Mover) Finish(ctx context.Context, services []Service) error {
 				continue // the filter matches prefixes
 			}
 			if _, reverting := h.Spec.Labels[stoppedLabel]; reverting {
-				return fmt.Errorf("%s stays in the Docker swarm: an interrupted --revert has stopped it here; run that again", s.Name())
+				return fmt.Errorf("%s stays in the Docker swarm: %s", s.Name(), interruptedRevert)
 			}
 			if h.ServiceStatus != nil && h.ServiceStatus.RunningTasks < h.ServiceStatus.DesiredTasks {
 				return fmt.Errorf("%s stays in the Docker swarm: only %d of its %d tasks run here", s.Name(), h.ServiceStatus.RunningTasks, h.ServiceStatus.DesiredTasks)

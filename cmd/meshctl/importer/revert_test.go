@@ -3,10 +3,12 @@ package importer
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 )
@@ -75,5 +77,33 @@ func TestRevertStopsBeforeItRemoves(t *testing.T) {
 	}
 	if err := m.Finish(t.Context(), []Service{{Old: web}}); err == nil || len(from.calls) > 0 {
 		t.Errorf("finish with a stopped service: error %v after %q", err, from.calls)
+	}
+	p, err := NewPlan(Swarm{Services: []swarm.Service{web}}, Swarm{Services: []swarm.Service{to.service}}, Selection{})
+	if err != nil || !strings.Contains(strings.Join(p.Services[0].Notes, ""), "interrupted --revert") {
+		t.Errorf("import with a stopped service: error %v, plan %+v", err, p.Services)
+	}
+}
+
+// partlyGoneAPI no longer has the service "gone", and fails to inspect all others.
+type partlyGoneAPI struct{ client.APIClient }
+
+func (partlyGoneAPI) ServiceInspect(_ context.Context, name string, _ client.ServiceInspectOptions) (client.ServiceInspectResult, error) {
+	if name == "gone" {
+		return client.ServiceInspectResult{}, errdefs.ErrNotFound
+	}
+	return client.ServiceInspectResult{}, errNoLeader
+}
+
+func TestDrainLogsEachFailure(t *testing.T) {
+	var services []Service
+	for _, name := range []string{"gone", "web", "api"} {
+		s := service(name, "shop", nil)
+		s.Endpoint.Ports = []swarm.PortConfig{{TargetPort: 80}}
+		services = append(services, Service{Old: s})
+	}
+	var named []any
+	Mover{To: partlyGoneAPI{}, Timeout: time.Minute, Logf: func(_ string, args ...any) { named = append(named, args[0]) }}.drain(t.Context(), services)
+	if !slices.Equal(named, []any{"web", "api"}) {
+		t.Errorf("the log names %v", named)
 	}
 }

@@ -27,8 +27,11 @@ func newBuilder(from, to Swarm) *builder {
 // service decides how a service moves, and translates its spec.
 func (b *builder) service(old swarm.Service) Service {
 	s := Service{Old: old, shared: b.sharedBy(old.Spec)}
-	if slices.ContainsFunc(b.to.Services, func(h swarm.Service) bool { return h.Spec.Name == old.Spec.Name }) {
+	if i := slices.IndexFunc(b.to.Services, func(h swarm.Service) bool { return h.Spec.Name == old.Spec.Name }); i >= 0 {
 		s.Strategy = Moved
+		if _, reverting := b.to.Services[i].Spec.Labels[stoppedLabel]; reverting {
+			s.Notes = []string{interruptedRevert}
+		}
 		return s
 	}
 	was, err := stoppedState(old)
