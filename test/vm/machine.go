@@ -100,6 +100,10 @@ const processor = "max,-erms,-la57,-smap,-smep,-pku"
 // for the next process, and a command takes two thirds of the time.
 const noHardening = "mitigations=off norandmaps init_on_alloc=0 randomize_kstack_offset=off"
 
+// noAccounting stops the kernel from counting its own memory for cgroups. It would patch its allocator when the first container starts, and that
+// crashes like the patches during boot; see run.
+const noAccounting = "cgroup.memory=nokmem,nosocket,nobpf"
+
 // arguments returns the arguments of qemu. The machine type is pc because microvm sometimes hangs at boot. The guest's output goes to
 // a file instead of stdio, because qemu closes both directions of stdio when the input ends.
 func (m machine) arguments(k kernel, scratch string) []string {
@@ -108,7 +112,7 @@ func (m machine) arguments(k kernel, scratch string) []string {
 		"-machine", "pc,memory-backend=memory", "-accel", "tcg,thread=multi", "-cpu", processor, "-smp", strconv.Itoa(m.processors),
 		"-m", strconv.Itoa(m.memory), "-object", fmt.Sprintf("memory-backend-memfd,id=memory,size=%dM,share=on", m.memory),
 		"-kernel", k.image, "-initrd", in("initramfs"),
-		"-append", "console=ttyS0,115200 quiet loglevel=4 no_timer_check panic=-1 oops=panic " + noHardening + " random.trust_cpu=on cryptomgr.notests rdinit=/" + guest.Init,
+		"-append", "console=ttyS0,115200 quiet loglevel=4 no_timer_check panic=-1 oops=panic " + noHardening + " " + noAccounting + " random.trust_cpu=on cryptomgr.notests rdinit=/" + guest.Init,
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-nic", "none",
 		"-serial", "file:" + in("console"),
 		"-device", "virtio-serial-pci",
