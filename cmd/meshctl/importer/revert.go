@@ -71,7 +71,13 @@ func (m Mover) revert(ctx context.Context, services []Service) error {
 	return errs
 }
 
-// interruptedRevert explains a service of the new cluster that has stoppedLabel.
+// stoppedByRevert reports whether a revert has stopped a service of the new cluster, but not removed it.
+func stoppedByRevert(s swarm.Service) bool {
+	_, has := s.Spec.Labels[stoppedLabel]
+	return has
+}
+
+// interruptedRevert is the message for such a service.
 const interruptedRevert = "an interrupted --revert has stopped it here; run that again"
 
 // drainTime limits the wait in drain. A node that is down never reports that its tasks have stopped.
@@ -158,7 +164,7 @@ func (m Mover) Finish(ctx context.Context, services []Service) error {
 			if h.Spec.Name != s.Name() {
 				continue // the filter matches prefixes
 			}
-			if _, reverting := h.Spec.Labels[stoppedLabel]; reverting {
+			if stoppedByRevert(h) {
 				return fmt.Errorf("%s stays in the Docker swarm: %s", s.Name(), interruptedRevert)
 			}
 			if h.ServiceStatus != nil && h.ServiceStatus.RunningTasks < h.ServiceStatus.DesiredTasks {

@@ -29,7 +29,7 @@ func (b *builder) service(old swarm.Service) Service {
 	s := Service{Old: old, shared: b.sharedBy(old.Spec)}
 	if i := slices.IndexFunc(b.to.Services, func(h swarm.Service) bool { return h.Spec.Name == old.Spec.Name }); i >= 0 {
 		s.Strategy = Moved
-		if _, reverting := b.to.Services[i].Spec.Labels[stoppedLabel]; reverting {
+		if stoppedByRevert(b.to.Services[i]) {
 			s.Notes = []string{interruptedRevert}
 		}
 		return s
