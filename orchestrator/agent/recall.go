@@ -16,8 +16,8 @@ func (a *Agent) Manager(ctx context.Context) string { return a.managers.await(ct
 // AwaitLoss returns when there is no session with a manager, or when ctx ends.
 func (a *Agent) AwaitLoss(ctx context.Context) { a.managers.awaitLoss(ctx) }
 
-// AddManager adds a manager, and uses it for the next session. That replaces the list. An attempt to reach another manager is given up,
-// since a lost machine lets it wait for seconds.
+// AddManager adds a manager, and uses it for the next session. That replaces the list. It cancels an attempt to connect to another
+// manager, which takes seconds to time out if that machine is down.
 func (a *Agent) AddManager(p swarm.Peer) {
 	if a.managers.add(p) {
 		signal(a.restart)

@@ -30,7 +30,7 @@ type idleTransport struct {
 	stop <-chan struct{}
 	// delivered maps the raft.ServerID of each follower that is up to date to the position that it last acknowledged.
 	delivered sync.Map
-	// failed is notified when a request to any follower fails.
+	// failed is notified when a heartbeat or a request with new entries fails, for any follower.
 	failed broadcast
 }
 

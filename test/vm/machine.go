@@ -100,8 +100,8 @@ const processor = "max,-erms,-la57,-smap,-smep,-pku"
 // for the next process, and a command takes two thirds of the time.
 const noHardening = "mitigations=off norandmaps init_on_alloc=0 randomize_kstack_offset=off"
 
-// noAccounting stops the kernel from counting its own memory for cgroups. It would patch its allocator when the first container starts, and that
-// crashes like the patches during boot; see run.
+// noAccounting stops the kernel from counting its own memory for cgroups. Otherwise it patches its allocator when the first container starts, and
+// crashes if another emulated processor sees the patch half written.
 const noAccounting = "cgroup.memory=nokmem,nosocket,nobpf"
 
 // arguments returns the arguments of qemu. The machine type is pc because microvm sometimes hangs at boot. The guest's output goes to
