@@ -314,5 +314,6 @@ func eventually(t *testing.T, what string, ok func() bool) {
 var ports atomic.Uint32
 
 // FreshPort returns a UDP port that no flow of this process has used. The kernel remembers flows by their
-// ports for minutes, and sends a new one to the same backend.
-func FreshPort() int { return 1024 + int(ports.Add(1)%30000) }
+// ports for minutes, and sends a new one to the same backend. The ports lie above those of the tests' servers
+// and below those that the kernel assigns.
+func FreshPort() int { return 10000 + int(ports.Add(1)%20000) }

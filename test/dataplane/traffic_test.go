@@ -15,6 +15,8 @@ import (
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/ipvs/ipvstest"
 )
 
 const patience = 4 * time.Second
@@ -72,16 +74,17 @@ type session struct {
 	seen   netip.AddrPort // the client's address as the server sees it
 }
 
-// dial connects to a server and reads the greeting. from may be empty.
+// dial connects to a server and reads the greeting. If from is empty, the connection is new to the balancer.
 func dial(ns, network, from, to string) (*session, error) {
 	s := &session{}
 	d := net.Dialer{Timeout: patience, Control: reuseAddr}
-	if from != "" {
-		a := netip.MustParseAddrPort(from)
-		d.LocalAddr = net.TCPAddrFromAddrPort(a)
-		if strings.HasPrefix(network, "udp") {
-			d.LocalAddr = net.UDPAddrFromAddrPort(a)
-		}
+	switch udp := strings.HasPrefix(network, "udp"); {
+	case udp && from == "":
+		d.LocalAddr = &net.UDPAddr{Port: ipvstest.FreshPort()}
+	case udp:
+		d.LocalAddr = net.UDPAddrFromAddrPort(netip.MustParseAddrPort(from))
+	case from != "":
+		d.LocalAddr = net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from))
 	}
 	err := in(ns, func() (err error) {
 		s.Conn, err = d.Dial(network, to)
