@@ -10,10 +10,11 @@ import (
 	"time"
 )
 
-// iptables runs a command in the node's namespace.
-func (n *node) iptables(args string) {
+// iptables runs a command in the node's namespace, and returns its output.
+func (n *node) iptables(args string) (out string) {
 	n.lab.t.Helper()
-	n.lab.within(n.ns, func() error { n.lab.sh("iptables-nft", strings.Fields(args)...); return nil })
+	n.lab.within(n.ns, func() error { out = n.lab.sh("iptables-nft", strings.Fields(args)...); return nil })
+	return out
 }
 
 func TestDockerUserRules(t *testing.T) {
@@ -28,20 +29,24 @@ func testContainersReachTheWorldThroughDockersFirewall(t *testing.T, d Driver, e
 	l.settle(a)
 	l.echo(l.world)
 	reaches := func() bool { return ping(a.ns, worldAddr, 8, absence) == nil }
+	ours := func(chain string) int { return strings.Count(n.iptables("-S "+chain), "meshd") }
 	l.pings(a.ns, worldAddr)
+	// The node may react before a ping is lost, so the test waits for its rules and not for the outage.
 	n.iptables("-P FORWARD DROP")
-	l.eventually("the policy takes effect", func() bool { return !reaches() })
+	l.eventually("our rules are in FORWARD", func() bool { return ours("FORWARD") > 0 && reaches() })
 	n.iptables("-N DOCKER-USER")
 	n.iptables("-A FORWARD -j DOCKER-USER")
 	n.iptables("-A DOCKER-USER -j RETURN")
-	l.eventually("our rules exist", reaches)
+	l.eventually("our rules move to DOCKER-USER", func() bool { return ours("FORWARD") == 0 && ours("DOCKER-USER") > 0 && reaches() })
 	if _, err := tcp(a.ns, worldAddr, 1<<16); err != nil {
 		t.Errorf("TCP to the world: %v", err)
 	}
+	rules := ours("DOCKER-USER")
+	restored := func() bool { return ours("DOCKER-USER") == rules && reaches() }
 	n.iptables("-D DOCKER-USER 1")
-	l.eventually("deleted rules are restored", reaches)
+	l.eventually("a deleted rule is restored", restored)
 	n.iptables("-F DOCKER-USER")
-	l.eventually("both rules are restored", reaches)
+	l.eventually("all rules are restored", restored)
 
 	// The rules do not open containers to the world, and what the host denies stays denied.
 	l.ip(l.world, "route", "add", "10.255.0.2", "via", n.addr.String())
@@ -50,9 +55,7 @@ func testContainersReachTheWorldThroughDockersFirewall(t *testing.T, d Driver, e
 	l.pingsNot(a.ns, worldAddr)
 
 	n.ask(request{Op: "set", State: State{}})
-	var left string
-	l.within(n.ns, func() error { left = l.sh("iptables-nft", "-S", "DOCKER-USER"); return nil })
-	if strings.Contains(left, "meshd") || !strings.Contains(left, "-d "+worldAddr) {
+	if left := n.iptables("-S DOCKER-USER"); strings.Contains(left, "meshd") || !strings.Contains(left, "-d "+worldAddr) {
 		t.Errorf("rules remain:\n%s", left)
 	}
 }
