@@ -9,7 +9,7 @@ import (
 // Trial contains what a node tested from inside of a container, and the same tests from the node itself, to find the cause of a
 // failure.
 type Trial struct {
-	// Error is the reason why no container could be started. All other fields are empty then. Engineless is true if the engine
+	// Error is the reason why no container could run the tests. All other fields are empty then. Engineless is true if the engine
 	// does not answer, which Machine reports, too.
 	Error      string
 	Engineless bool
@@ -48,7 +48,7 @@ func (t Trial) Findings() []Finding {
 		return []Finding{{Check: "containers", Level: Unseen, Says: "names, the way out and published ports were not tested: the Docker Engine does not answer"}}
 	}
 	if t.Error != "" {
-		return []Finding{problem("containers", "see journalctl -u meshd and journalctl -u docker", "cannot start a container to test names, the way out and published ports: %s", t.Error)}
+		return []Finding{problem("containers", "see journalctl -u meshd and journalctl -u docker", "cannot run a container to test names, the way out and published ports: %s", t.Error)}
 	}
 	return []Finding{t.names(), t.egress(), t.published()}
 }

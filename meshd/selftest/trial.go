@@ -32,8 +32,11 @@ import (
 )
 
 const (
-	// trialTime is the timeout of a trial without the removal of its container. tryTime is the timeout of each test.
-	trialTime, tryTime = 10 * time.Second, portcheck.Timeout + time.Second
+	// startTime limits the start of a trial's container, and testTime all of its tests. They are separate because tests that fail
+	// need their whole timeout, also after a slow start.
+	startTime, testTime = 10 * time.Second, 10 * time.Second
+	// tryTime is the timeout of each test.
+	tryTime = portcheck.Timeout + time.Second
 	// firstTrialPort and trialPorts are the start and size of the range from which a trial picks its published port. The range is
 	// below the ports that managers assign and below the kernel's ephemeral ports.
 	firstTrialPort, trialPorts = 20_000, 10_000
@@ -46,9 +49,7 @@ func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
 		return nil, membership.ErrNotInSwarm
 	}
 	found := e.trials.DoChan("", func() (any, error) {
-		ctx, cancel := context.WithTimeout(e.ctx, trialTime)
-		defer cancel()
-		t, err := e.trial(ctx, n)
+		t, err := e.trial(n)
 		if err != nil {
 			t = doctor.Trial{Error: err.Error(), Engineless: t.Engineless}
 		}
@@ -62,8 +63,10 @@ func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
 	}
 }
 
-// trial runs the tests in a new container, and the same ones on the machine.
-func (e *Examiner) trial(ctx context.Context, n *node.Node) (t doctor.Trial, err error) {
+// trial starts a container, runs the tests and removes the container.
+func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
+	ctx, cancel := context.WithTimeout(e.ctx, startTime)
+	defer cancel()
 	if err := e.cfg.Runner.RemoveHelpers(ctx); err != nil { // left over if the daemon was killed
 		t.Engineless = errdefs.IsUnavailable(err)
 		return t, err
@@ -75,7 +78,7 @@ func (e *Examiner) trial(ctx context.Context, n *node.Node) (t doctor.Trial, err
 	}
 	given, err := n.Agent.Attach(ctx, protocol.AttachRequest{})
 	if err != nil {
-		return t, err
+		return t, fmt.Errorf("get an address for it: %w", err)
 	}
 	defer given.Done()
 	program, err := os.Executable()
@@ -97,14 +100,22 @@ func (e *Examiner) trial(ctx context.Context, n *node.Node) (t doctor.Trial, err
 		}
 	}()
 	given.Done()
+	t, err = e.runTests(n, helper, spec, word)
 	t.Resolver = resolverAt(view)
+	return t, err
+}
+
+// runTests runs the tests in a started container, and the same ones on the machine. The container's port sends word.
+func (e *Examiner) runTests(n *node.Node, helper *runner.Helper, spec runner.HelperSpec, word string) (t doctor.Trial, err error) {
+	ctx, cancel := context.WithTimeout(e.ctx, testTime)
+	defer cancel()
 	t.Servers = dns.SystemUpstreams(machine.ResolvConf)
-	t.Beyond = externalHosts(t.Servers, given.Networks[0].Addrs)
+	t.Beyond = externalHosts(t.Servers, spec.Network.Addrs)
 	what := doctor.ContainerTests{Own: spec.Name, Beyond: t.Beyond, Time: tryTime, Word: word}
 	if len(t.Servers) > 0 {
 		what.Outside = doctor.OutsideName()
 	}
-	t.Known = e.awaitPort(ctx, given.TaskID) // also waits for the name, which the resolver would forward if it did not know it
+	t.Known = e.awaitPort(ctx, spec.TaskID) // also waits for the name, which the resolver would forward if it did not know it
 	var all errgroup.Group
 	all.Go(func() error {
 		stop := context.AfterFunc(ctx, helper.Disconnect)
@@ -123,13 +134,14 @@ func (e *Examiner) trial(ctx context.Context, n *node.Node) (t doctor.Trial, err
 		return nil
 	})
 	all.Go(func() error {
-		e.tryPublished(ctx, n, &t, port, word)
+		e.tryPublished(ctx, n, &t, spec.Published, word)
 		return nil
 	})
 	err = all.Wait()
-	if t.Input, t.Forward, _ = overlay.DenyingChains(); ctx.Err() != nil { // without the chains, the advice is less specific
-		err = ctx.Err()
+	if ctx.Err() != nil {
+		return t, fmt.Errorf("its tests did not end within %v", testTime)
 	}
+	t.Input, t.Forward, _ = overlay.DenyingChains() // without the chains, the advice is less specific
 	return t, err
 }
 
