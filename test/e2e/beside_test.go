@@ -56,12 +56,7 @@ func TestBesideDockerSwarm(t *testing.T) {
 	id := c.mustDocker("node2", "run", "-d", "--name", "guest", "--network", "old", image)
 	c.finds("node1", c.mustDocker("node1", "ps", "-q", "--filter", "network=old"), id, "guest")
 	c.reaches("node2", "guest", "old")
-	c.eventually("the doctor finds no problem", func() error {
-		if found := c.problems(); found != "" {
-			return fmt.Errorf("found %s", found)
-		}
-		return nil
-	})
+	c.noProblems()
 
 	for _, daemons := range [][]string{{lab.Engine}, {lab.Meshd, lab.Engine}, {lab.Engine, lab.Meshd}} {
 		for _, d := range daemons {

@@ -38,14 +38,20 @@ func (c *cluster) problems() string {
 	return strings.Join(all, "\n")
 }
 
-// testDoctor causes failures, and checks that the doctor reports them with the affected nodes.
-func testDoctor(t *testing.T, c *cluster) {
-	c.eventually("there is no problem", func() error {
+// noProblems waits until the doctor finds no problem.
+func (c *cluster) noProblems() {
+	c.t.Helper()
+	c.eventually("the doctor finds no problem", func() error {
 		if found := c.problems(); found != "" {
 			return fmt.Errorf("found %s", found)
 		}
 		return nil
 	})
+}
+
+// testDoctor causes failures, and checks that the doctor reports them with the affected nodes.
+func testDoctor(t *testing.T, c *cluster) {
+	c.noProblems()
 	for _, fault := range []struct {
 		port       string // the UDP port to close
 		harm, mend string // commands that cause and end another failure
@@ -67,6 +73,7 @@ func testDoctor(t *testing.T, c *cluster) {
 			}
 		}
 	}
+	c.noProblems() // the small MTU has cost node2 its session, which the container needs
 	testTrials(t, c)
 	// Without a daemon, the doctor examines the local machine.
 	c.refused(c.runEnv("doctor", []string{"DOCKER_HOST=unix:///nonexistent.sock"}, "meshctl", "doctor", "-a"), "kernel")
