@@ -33,6 +33,8 @@ type Agent struct {
 	restart  chan struct{}
 	// adopted is closed when there are workers for all saved assignments.
 	adopted chan struct{}
+	// claiming is held from the check that a task's volumes are free until the task is starting. It is taken before mu.
+	claiming sync.Mutex
 
 	mu      sync.Mutex
 	workers map[string]*worker

@@ -38,7 +38,7 @@ func (w target) interrupts() bool {
 func next(state swarm.TaskState, w target, c ContainerState) step {
 	ended := tasklife.Rank(state) >= tasklife.Rank(swarm.TaskStateComplete)
 	switch {
-	case w.Gone && c == ContainerRunning && !ended:
+	case c == ContainerRunning && (w.Gone || ended): // its successor may wait for its volumes
 		return stepStop
 	case w.Gone && c != ContainerNone:
 		return stepRemove

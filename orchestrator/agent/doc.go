@@ -39,6 +39,6 @@
 //
 // Locks: Agent.mu guards the workers, clusterView.mu the cluster view, reports.mu the
 // status queue, and worker.mu the assignment and status of a worker. Agent.mu may be held
-// while one of the others is taken, but not the other way round. No lock is held during a
+// while one of the others is taken, but not the other way round. None of them is held during a
 // call that can block.
 package agent

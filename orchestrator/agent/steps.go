@@ -88,7 +88,9 @@ func (w *worker) checkExclusive() error {
 }
 
 func (w *worker) start(ctx context.Context) error {
-	w.report(swarm.TaskStateStarting, "starting")
+	if err := w.awaitStorage(ctx); err != nil {
+		return err
+	}
 	if w.container.State != ContainerRunning {
 		if err := w.agent.awaitDataplane(ctx, w.assignment()); err != nil {
 			return err
@@ -180,6 +182,8 @@ func (w *worker) stop(ctx context.Context) error {
 		w.container.State = ContainerExited
 		w.setExit(exit.Code)
 	}
-	w.report(swarm.TaskStateShutdown, "shutdown")
+	if tasklife.Before(w.status.State, swarm.TaskStateComplete) {
+		w.report(swarm.TaskStateShutdown, "shutdown")
+	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // buildAssignment returns a task with everything that a node needs to run it. A task that has
@@ -21,7 +22,7 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 	}
 	if s := v.Service(t.ServiceID); s != nil {
 		out.ServiceName, out.Service = s.Spec.Name, s.Spec.Annotations
-		out.Endpoint = withTaskPorts(endpointSpec(s), t)
+		out.Endpoint, out.Exclusive = withTaskPorts(endpointSpec(s), t), exclusive(s)
 	}
 	if t.Attached() && len(t.Status.PortStatus.Ports) > 0 {
 		out.Endpoint = &swarm.EndpointSpec{Ports: t.Status.PortStatus.Ports}
@@ -56,6 +57,8 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 	}
 	return out
 }
+
+func exclusive(s *store.Service) bool { return len(volumes.Exclusive(&s.Spec)) > 0 }
 
 // endpointSpec returns the endpoint of a service with its allocated ports.
 func endpointSpec(s *store.Service) *swarm.EndpointSpec {

@@ -192,7 +192,7 @@ func sameService(a, b *store.Service) bool {
 	return reflect.DeepEqual(a.Spec.Annotations, b.Spec.Annotations) &&
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) &&
 		reflect.DeepEqual(a.Spec.EndpointSpec, b.Spec.EndpointSpec) &&
-		reflect.DeepEqual(a.Spec.TaskTemplate.Networks, b.Spec.TaskTemplate.Networks)
+		reflect.DeepEqual(a.Spec.TaskTemplate.Networks, b.Spec.TaskTemplate.Networks) && exclusive(a) == exclusive(b)
 }
 
 // samePeer compares what all nodes are sent about a node.

@@ -89,6 +89,8 @@ const (
 	History = "mesh.history"
 	// Rebalance moves tasks to emptier nodes. Its only value is auto.
 	Rebalance = "mesh.rebalance"
+	// Volume is how the tasks use their volumes: shared lets a new task start beside the old one.
+	Volume = "mesh.volume"
 )
 
 // Labels of containers that request more than Swarm offers. They are not service labels, because a change of them must update the tasks.

@@ -175,6 +175,8 @@ type Assignment struct {
 	RegistryAuth string              `json:",omitempty"`
 	Secrets      []swarm.Secret      `json:",omitempty"`
 	Configs      []swarm.Config      `json:",omitempty"`
+	// Exclusive says that only one task of the slot may write to the task's volumes and directories at a time.
+	Exclusive bool `json:",omitempty"`
 	// FilesFollow says that secrets and configs did not fit into this message and follow later.
 	FilesFollow bool `json:",omitempty"`
 }

@@ -1,9 +1,10 @@
 package services
 
 import (
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Exclusive returns the reason why the old and the new task of a slot must not run at the
@@ -11,6 +12,11 @@ import (
 // Otherwise the new one would wait forever for a port of its node, or two tasks would write
 // to one volume.
 func Exclusive(s *swarm.ServiceSpec) string {
+	for _, m := range volumes.Exclusive(s) {
+		if volumes.LocalDriver(m) { // of all other mounts, only the node knows whether two tasks have the same
+			return "it has the local volume " + m.Source
+		}
+	}
 	r := s.Mode.Replicated
 	single := r != nil && (r.Replicas == nil || *r.Replicas == 1)
 	if !single && s.Mode.Global == nil {
@@ -20,13 +26,6 @@ func Exclusive(s *swarm.ServiceSpec) string {
 		for _, p := range s.EndpointSpec.Ports {
 			if p.PublishMode == swarm.PortConfigPublishModeHost && (p.PublishedPort != 0 || onHostNetwork(s.TaskTemplate.Networks)) {
 				return "it publishes a port in mode host"
-			}
-		}
-	}
-	if c := s.TaskTemplate.ContainerSpec; c != nil {
-		for _, m := range c.Mounts {
-			if m.Type == mount.TypeVolume && m.Source != "" && !m.ReadOnly && isLocalVolume(m.VolumeOptions) {
-				return "it has the local volume " + m.Source
 			}
 		}
 	}
@@ -40,8 +39,4 @@ func onHostNetwork(networks []swarm.NetworkAttachmentConfig) bool {
 		}
 	}
 	return false
-}
-
-func isLocalVolume(o *mount.VolumeOptions) bool {
-	return o == nil || o.DriverConfig == nil || o.DriverConfig.Name == "" || o.DriverConfig.Name == "local"
 }

@@ -84,7 +84,7 @@ func (l *Loop) Observe(e store.Event) {
 		}
 	case *store.Task:
 		old, _ := e.Old.(*store.Task)
-		if e.New == nil || old == nil || stage(old) != stage(o) || unschedulable(old) != unschedulable(o) ||
+		if e.New == nil || old == nil || stage(old) != stage(o) || unschedulable(old) != unschedulable(o) || needsStopFirst(o) ||
 			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo {
 			l.dirty[o.ServiceID] = true
 		}

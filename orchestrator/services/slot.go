@@ -3,7 +3,6 @@ package services
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -11,9 +10,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
-
-// stopTimeout is how long a new task waits for its predecessor to stop.
-const stopTimeout = time.Minute
 
 // slot holds the tasks of one replica, or of one node if the service is global.
 type slot struct {
@@ -89,6 +85,9 @@ func (s *slot) newest() *store.Task {
 	return s.tasks[0]
 }
 
+// olderThan returns the tasks of the slot that were created before t, newest first.
+func (s *slot) olderThan(t *store.Task) []*store.Task { return s.tasks[slices.Index(s.tasks, t)+1:] }
+
 // action is what reconcileSlot does with a wanted task:
 //
 //	task                                                      action
@@ -96,6 +95,7 @@ func (s *slot) newest() *store.Task {
 //	ended before it was due to start                          keepTask, until that time
 //	ended, or its node is lost or violates the constraints    stopTask
 //	older than another task of the same version               stopTask
+//	has data that a newer task on its node waits for          stopTask
 //	has to leave its node, and the order is start-first       moveTask, stop it when its successor runs
 type action int
 
@@ -110,6 +110,8 @@ const (
 func (c *cycle) actionFor(t *store.Task, s *slot, kept []*store.Task, fill bool) action {
 	sameVersion := func(o *store.Task) bool { return o.SpecVersion == t.SpecVersion }
 	switch {
+	case slices.ContainsFunc(kept, func(o *store.Task) bool { return waitsForDataOf(o, t) }):
+		return stopTask
 	case fill && c.movesStartFirst(t):
 		return moveTask
 	case c.mustReplace(t) && !c.endedBeforeStart(s, t):
@@ -240,34 +242,4 @@ func (c *cycle) newTask(s *slot) *store.Task {
 	}
 	t.Status = swarm.TaskStatus{Timestamp: c.now, State: swarm.TaskStateNew, Message: "created"}
 	return t
-}
-
-// promoteReady starts the tasks that have waited long enough in the desired state ready.
-func (c *cycle) promoteReady(slots []*slot, d *decision) {
-	for _, s := range slots {
-		for _, t := range s.wanted {
-			if t.DesiredState != swarm.TaskStateReady {
-				continue
-			}
-			if at := c.startAt(s, t); at.After(c.now) {
-				d.wake(at)
-				continue
-			}
-			d.steps = append(d.steps, step{update: []*store.Task{withDesiredState(t, c.targetState())}})
-		}
-	}
-}
-
-// startAt returns when a task in the desired state ready is started, at the latest: after the
-// restart delay, and after stopTimeout if a predecessor does not stop.
-func (c *cycle) startAt(s *slot, t *store.Task) time.Time {
-	older := s.tasks[slices.Index(s.tasks, t)+1:]
-	if len(older) == 0 {
-		return t.CreatedAt
-	}
-	at := t.CreatedAt.Add(c.restartDelay(older[0]))
-	if slices.ContainsFunc(older, func(o *store.Task) bool { return !tasklife.Wanted(o) && c.mayStillRun(o) }) {
-		at = latest(at, t.CreatedAt.Add(stopTimeout))
-	}
-	return at
 }

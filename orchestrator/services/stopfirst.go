@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 const (
@@ -56,3 +57,11 @@ func (c *cycle) fallBackToStopFirst(s *slot, t *store.Task, d *decision) step {
 	}
 	return st
 }
+
+// needsStopFirst reports whether the node of a task does not start it, because its predecessor writes to the same data.
+func needsStopFirst(t *store.Task) bool {
+	return t.Status.State == swarm.TaskStateReady && t.Status.Message == tasklife.NeedsStopFirst
+}
+
+// waitsForDataOf reports whether t starts only after its predecessor old was stopped.
+func waitsForDataOf(t, old *store.Task) bool { return needsStopFirst(t) && t.NodeID == old.NodeID }

@@ -211,9 +211,9 @@ func (c *cycle) updateSlot(s *slot, order swarm.UpdateOrder) step {
 	}
 	for _, old := range s.wanted {
 		st.update = append(st.update, withDesiredState(old, swarm.TaskStateShutdown))
-		if c.mayStillRun(old) {
-			st.create.DesiredState = swarm.TaskStateReady
-		}
+	}
+	if slices.ContainsFunc(s.tasks, c.mayStillRun) {
+		st.create.DesiredState = swarm.TaskStateReady
 	}
 	return st
 }

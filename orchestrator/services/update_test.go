@@ -8,7 +8,9 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 func withUpdateConfig(c swarm.UpdateConfig) func(*swarm.ServiceSpec) {
@@ -281,6 +283,12 @@ func TestExclusive(t *testing.T) {
 		}, true},
 		{"several replicas", replicas(2), hostPort, false},
 		{"a local volume", replicas(1), volume("data", ""), true},
+		{"a volume for each replica", replicas(3), volume("data-{{.Task.Slot}}", ""), true},
+		{"one volume for all replicas", replicas(3), volume("data", ""), false},
+		{"a volume that is shared on request", replicas(1), func(s *swarm.ServiceSpec) {
+			volume("data", "")(s)
+			s.Labels = map[string]string{label.Volume: volumes.Shared}
+		}, false},
 		{"an anonymous volume", replicas(1), volume("", ""), false},
 		{"a volume of another driver", replicas(1), volume("data", "nfs"), false},
 		{"a job", replicatedJob(1, 1), hostPort, false},

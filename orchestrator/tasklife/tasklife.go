@@ -69,3 +69,12 @@ func Placed(t *store.Task) bool { return !Before(t.Status.State, swarm.TaskState
 func Failed(t *store.Task) bool {
 	return t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected
 }
+
+// Texts in the status of a task that is prepared, but must not start yet.
+const (
+	// WaitingFor begins the error, which names the other task.
+	WaitingFor = "waiting for task "
+	// NeedsStopFirst is the message if the other task is its predecessor and is not being stopped. Nodes send it to the leader, so it must
+	// not change.
+	NeedsStopFirst = "cannot start beside the previous task"
+)

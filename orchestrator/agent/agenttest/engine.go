@@ -7,6 +7,8 @@ package agenttest
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 
 	"github.com/containerd/errdefs"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Engine is a fake agent.Runner and agent.Engine. Its containers outlive the agent that created
@@ -38,6 +41,8 @@ type Engine struct {
 
 type fakeContainer struct {
 	agent.Container
+	name      string
+	writable  []string // volumes and directories
 	exit      agent.Exit
 	unhealthy bool
 	changed   chan struct{}
@@ -148,7 +153,33 @@ func (e *Engine) Prepare(ctx context.Context, t agent.Task) (string, error) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return e.addLocked(t.Task.ID).ID, nil
+	c := e.addLocked(t.Task.ID)
+	c.name, c.writable = agent.Name(t.Task, t.ServiceName), Writable(t)
+	return c.ID, nil
+}
+
+// Writable returns the volumes and directories that a task writes to. Their names may contain the slot, but no other template.
+func Writable(t agent.Task) (out []string) {
+	for _, m := range volumes.Writable(&t.Task.Spec) {
+		out = append(out, strings.ReplaceAll(m.Source, "{{.Task.Slot}}", agent.Slot(t.Task)))
+	}
+	return out
+}
+
+// Sharers implements agent.Runner.
+func (e *Engine) Sharers(_ context.Context, id string) (out []agent.Sharer, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.down {
+		return nil, errDown
+	}
+	for _, c := range e.containers {
+		i := slices.IndexFunc(c.writable, func(name string) bool { return slices.Contains(e.containers[id].writable, name) })
+		if i >= 0 && c.ID != id && c.State != agent.ContainerExited {
+			out = append(out, agent.Sharer{TaskID: c.TaskID, Name: c.name, Running: c.State == agent.ContainerRunning, Data: "volume " + c.writable[i]})
+		}
+	}
+	return out, nil
 }
 
 // Start implements agent.Runner.

@@ -1,0 +1,100 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// Two processes that write to one data directory corrupt it. Managers cannot prevent that, because they do not know what runs on a node that
+// was down, and forget the tasks of removed services. So the node checks before each start. It asks the engine, which makes the check
+// independent of what this agent remembers.
+
+// storagePoll is how often a waiting task checks whether its predecessor has stopped.
+const storagePoll = 200 * time.Millisecond
+
+// Sharer is the container of another task that can write to the same data as a given one.
+type Sharer struct {
+	TaskID string
+	// Name is the name of the task.
+	Name string
+	// Running is false if the container was only created.
+	Running bool
+	// Data describes what both can write to, such as "volume pgdata".
+	Data string
+}
+
+// awaitStorage moves the task to the state starting as soon as no container that it replaces can write to its volumes and directories.
+func (w *worker) awaitStorage(ctx context.Context) error {
+	for {
+		if free, err := w.claimStorage(ctx); free || err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(storagePoll):
+		}
+	}
+}
+
+// claimStorage moves the task to the state starting and returns true, or reports what the task waits for.
+func (w *worker) claimStorage(ctx context.Context) (bool, error) {
+	if t := w.assignment(); w.container.State != ContainerRunning && len(volumes.Writable(&t.Task.Spec)) > 0 {
+		w.agent.claiming.Lock()
+		defer w.agent.claiming.Unlock()
+		sharers, err := w.agent.cfg.Runner.Sharers(ctx, w.container.ID)
+		if err != nil {
+			return false, err
+		}
+		for _, s := range sharers {
+			if message := w.waitsFor(s); message != "" {
+				reason := fmt.Sprintf("%s%s to stop: it still has %s", tasklife.WaitingFor, s.Name, s.Data)
+				if w.status.Message != message || w.status.Err != reason {
+					w.publish(func(s *swarm.TaskStatus) { s.Message, s.Err = message, reason })
+				}
+				return false, nil
+			}
+		}
+	}
+	w.report(swarm.TaskStateStarting, "starting")
+	return true, nil
+}
+
+// waitsFor returns the status message of a task that has to wait for a container, or "" if both may run.
+//
+//	the other task                      waits
+//	is of the same replica, and stops   always
+//	is of the same replica              if the data is exclusive; the leader then stops the other task
+//	was removed                         if the data is exclusive: the service may have a new name, or another slot
+//	all others                          never, they share the data on purpose
+func (w *worker) waitsFor(s Sharer) string {
+	const stopping = "waiting for the previous task to stop"
+	w.agent.mu.Lock()
+	other := w.agent.workers[s.TaskID]
+	w.agent.mu.Unlock()
+	goal, starts := target{Gone: true}, false
+	if other != nil {
+		goal, starts = other.target(), other.current().State == swarm.TaskStateStarting
+	}
+	t := w.assignment()
+	replaced := t.Task
+	replaced.ID = s.TaskID
+	sameReplica := s.Name == Name(replaced, t.ServiceName)
+	switch {
+	case !s.Running && !starts:
+		return ""
+	case sameReplica && goal.interrupts():
+		return stopping
+	case sameReplica && t.Exclusive:
+		return tasklife.NeedsStopFirst
+	case t.Exclusive && (goal.Gone || goal.Desired == swarm.TaskStateRemove):
+		return stopping
+	}
+	return ""
+}

@@ -1,0 +1,86 @@
+package agent_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// writer returns a task of a service and a slot that writes to the volume "data".
+func writer(id, service string, slot int, exclusive bool) protocol.Assignment {
+	a := task(id, swarm.TaskStateAssigned, swarm.TaskStateRunning)
+	a.ServiceName, a.Task.Slot, a.Exclusive = service, slot, exclusive
+	a.Task.Spec.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data", Target: "/data"}}}
+	return a
+}
+
+func TestOneWriter(t *testing.T) {
+	const unassigned = swarm.TaskState("")
+	for _, tc := range []struct {
+		name    string
+		old     swarm.TaskState // desired state of the task db.1.old
+		next    protocol.Assignment
+		restart bool
+		waits   bool
+	}{
+		{"the predecessor stops", swarm.TaskStateShutdown, writer("new", "db", 1, true), false, true},
+		{"a manager of an earlier version", swarm.TaskStateShutdown, writer("new", "db", 1, false), false, true},
+		{"start-first", swarm.TaskStateRunning, writer("new", "db", 1, true), false, true},
+		{"the service was removed and created again", unassigned, writer("new", "db", 1, true), false, true},
+		{"the service has a new name", swarm.TaskStateRemove, writer("new", "postgres", 1, true), false, true},
+		{"the only replica has another slot", swarm.TaskStateRemove, writer("new", "db", 2, true), false, true},
+		{"the agent restarts", unassigned, writer("new", "db", 1, true), true, true},
+		{"start-first with a volume for all replicas", swarm.TaskStateRunning, writer("new", "db", 1, false), false, false},
+		{"another replica stops", swarm.TaskStateRemove, writer("new", "db", 2, false), false, false},
+		{"another service runs", swarm.TaskStateRunning, writer("new", "backup", 1, true), false, false},
+		{"another service is updated", swarm.TaskStateShutdown, writer("new", "backup", 1, true), false, false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			r := newRig(t)
+			r.start()
+			old := writer("old", "db", 1, true)
+			r.send(full(old))
+			r.waitForState("old", swarm.TaskStateRunning)
+			stopped := r.engine.Hold("stop old")
+			defer stopped()
+			if tc.restart {
+				r.stopAgent()
+				r.cfg.StateDir = t.TempDir()
+				r.start()
+			}
+			if old.Task.DesiredState = tc.old; tc.old == unassigned {
+				r.send(full(tc.next))
+			} else {
+				r.send(full(tc.next, old))
+			}
+			if tc.waits {
+				r.waitFor("the new task says what it waits for", func() bool {
+					return strings.HasSuffix(r.managers.Status("new").Err, "db.1.old to stop: it still has volume data")
+				})
+				s := r.managers.Status("new")
+				if r.engine.State("new") != agent.ContainerCreated || (s.Message == tasklife.NeedsStopFirst) != (tc.old == swarm.TaskStateRunning) {
+					t.Fatalf("the container is %s, its status %+v", r.engine.State("new"), s)
+				}
+				r.engine.Exit("old", agent.Exit{})
+			}
+			if s := r.waitForState("new", swarm.TaskStateRunning); s.Err != "" {
+				t.Errorf("the running task has the error %q", s.Err)
+			}
+		})
+	}
+}
+
+// A container must not keep its volumes if managers have given up its task.
+func TestEndedTaskIsStopped(t *testing.T) {
+	r := newRig(t)
+	r.engine.Add("old", agent.ContainerRunning, agent.Exit{})
+	r.start()
+	r.send(full(task("old", swarm.TaskStateOrphaned, swarm.TaskStateShutdown)))
+	r.waitFor("the container has stopped", func() bool { return r.engine.State("old") == agent.ContainerExited })
+}

@@ -1,0 +1,75 @@
+package runner
+
+import (
+	"context"
+	"os"
+	"strings"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/agent"
+)
+
+// Sharers implements agent.Runner.
+func (r *Runner) Sharers(ctx context.Context, id string) ([]agent.Sharer, error) {
+	ctx, cancel := context.WithTimeout(ctx, engineTimeout)
+	defer cancel()
+	own, err := r.engine().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	if err != nil {
+		return nil, convertError(err)
+	}
+	list, err := r.engine().ContainerList(ctx, client.ContainerListOptions{All: true, Filters: ownContainers()})
+	if err != nil {
+		return nil, convertError(err)
+	}
+	var out []agent.Sharer
+	for _, c := range list.Items {
+		// The engine kills a container that is being removed, which takes a moment.
+		running := stateOf(c.State) == agent.ContainerRunning || c.State == container.StateRemoving
+		if c.ID == id || !running && c.State != container.StateCreated {
+			continue
+		}
+		data := sharedData(own.Container.Mounts, c.Mounts)
+		if data == "" {
+			continue
+		}
+		is, err := r.isTask(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		if is {
+			out = append(out, agent.Sharer{TaskID: c.Labels[labelTaskID], Name: c.Labels[labelTaskName], Running: running, Data: data})
+		}
+	}
+	return out, nil
+}
+
+// sharedData describes a volume or a directory that two containers can both write to, or returns "" if there is none.
+func sharedData(own, other []container.MountPoint) string {
+	for _, a := range own {
+		for _, b := range other {
+			switch {
+			case !a.RW || !b.RW:
+			case a.Type == mount.TypeVolume && b.Type == mount.TypeVolume && a.Name == b.Name:
+				return "volume " + a.Name
+			case within(a.Source, b.Source):
+				return "directory " + a.Source
+			case within(b.Source, a.Source):
+				return "directory " + b.Source
+			}
+		}
+	}
+	return ""
+}
+
+// within reports whether dir is the directory parent, or one below it. Single files and sockets do not count: they are configuration, or
+// made for several users.
+func within(dir, parent string) bool {
+	if parent == "" || dir != parent && !strings.HasPrefix(dir, strings.TrimSuffix(parent, "/")+"/") {
+		return false
+	}
+	info, err := os.Stat(dir)
+	return err != nil || info.IsDir()
+}

@@ -1,0 +1,87 @@
+package services
+
+import (
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+const (
+	// stopTimeout is how long a new task waits for its predecessor after that one's grace period, in case its engine hangs.
+	stopTimeout = time.Minute
+	// stopPoll is the time after which a task that writes data says that it waits for its predecessor.
+	stopPoll = 2 * time.Second
+)
+
+// promoteReady starts the tasks that have waited long enough in the desired state ready.
+func (c *cycle) promoteReady(slots []*slot, d *decision) {
+	for _, s := range slots {
+		for _, t := range s.wanted {
+			if t.DesiredState != swarm.TaskStateReady {
+				continue
+			}
+			if at := c.startAt(s, t); at.After(c.now) {
+				d.wake(at)
+				c.explainWait(s, t, d)
+				continue
+			}
+			d.steps = append(d.steps, step{update: []*store.Task{withDesiredState(t, c.targetState())}})
+		}
+	}
+}
+
+// startAt returns when a task in the desired state ready is started, or checked again: after the restart delay, and after its
+// predecessor has stopped. If their data is exclusive, it waits for that without a limit, because they may share a directory across nodes.
+func (c *cycle) startAt(s *slot, t *store.Task) time.Time {
+	older := s.olderThan(t)
+	if len(older) == 0 {
+		return t.CreatedAt
+	}
+	at := t.CreatedAt.Add(c.restartDelay(older[0]))
+	switch old := c.stoppingTask(older); {
+	case old == nil:
+		return at
+	case len(volumes.Exclusive(&c.service.Spec)) > 0:
+		return latest(at, c.now.Add(stopPoll))
+	default:
+		return latest(at, t.CreatedAt.Add(c.gracePeriod(old)).Add(stopTimeout))
+	}
+}
+
+// stoppingTask returns the newest of the tasks that is being stopped, or nil if there is none.
+func (c *cycle) stoppingTask(tasks []*store.Task) *store.Task {
+	if i := slices.IndexFunc(tasks, func(t *store.Task) bool { return !tasklife.Wanted(t) && c.mayStillRun(t) }); i >= 0 {
+		return tasks[i]
+	}
+	return nil
+}
+
+// gracePeriod returns how long a task may take to stop, or zero if its template does not say.
+func (c *cycle) gracePeriod(t *store.Task) time.Duration {
+	for _, s := range c.specs {
+		if spec := s.Template.ContainerSpec; s.Number == t.SpecVersion && spec != nil && spec.StopGracePeriod != nil {
+			return *spec.StopGracePeriod
+		}
+	}
+	return 0
+}
+
+// explainWait names the predecessor in the status of a task that writes data. The node replaces the status when it starts the task.
+func (c *cycle) explainWait(s *slot, t *store.Task, d *decision) {
+	old := c.stoppingTask(s.olderThan(t))
+	if old == nil || t.Status.Err != "" || len(volumes.Writable(c.template)) == 0 {
+		return
+	}
+	if t.Status.State != swarm.TaskStateReady || c.now.Sub(t.CreatedAt) < stopPoll {
+		d.wake(c.now.Add(stopPoll))
+		return
+	}
+	next := *t
+	next.Status.Err = tasklife.WaitingFor + old.ID + " to stop on node " + c.nodes[old.NodeID].Hostname()
+	d.steps = append(d.steps, step{update: []*store.Task{&next}})
+}
