@@ -125,7 +125,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, ResolvConf: cfg.resolvConf(), MemoryDir: cfg.tasksDir(),
-		AllowPrivileged: cfg.AllowPrivileged, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger})
+		AllowPrivileged: cfg.AllowPrivileged, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open the engine's client: %w", err)
 	}

@@ -7,7 +7,7 @@
 //
 // A backup is
 //
-//	meshd backup 1\n     the format's name and version
+//	meshd backup 2\n     the format's name and version, which is the level of the cluster (store.Level)
 //	a gzip stream of     (RFC 1952; its checksum detects damage)
 //	  Info \n            in JSON
 //	  a snapshot         of orchestrator/store, as managers have them on disk
@@ -16,5 +16,5 @@
 // tampering. `age --decrypt` turns an encrypted backup into an unencrypted one, and both can be restored.
 //
 // Every release must read the backups of all earlier releases. testdata has a file for each format version. A change that older
-// releases would misread needs a new version. New fields in Info or in objects do not.
+// releases would misread needs a new level. New fields in Info or in objects do not.
 package backup

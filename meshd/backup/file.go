@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
@@ -14,9 +15,6 @@ import (
 
 // magic is the beginning of each backup, without the version.
 const magic = "meshd backup "
-
-// version is the version of the format that Write writes.
-const version = 1
 
 // Errors of files that cannot be restored.
 var (
@@ -44,7 +42,9 @@ func Write(w io.Writer, s *store.Store, meshd string) error {
 	snapshot := s.Snapshot()
 	info := describe(s)
 	info.Time, info.Meshd = time.Now().UTC().Truncate(time.Second), meshd
-	if _, err := fmt.Fprintf(w, "%s%d\n", magic, version); err != nil {
+	var level store.Level
+	s.View(func(v *store.View) { level = v.Level() }) // not below that of the snapshot
+	if _, err := fmt.Fprintf(w, "%s%d\n", magic, level); err != nil {
 		return err
 	}
 	z := gzip.NewWriter(w)
@@ -121,8 +121,9 @@ func Read(r io.Reader) (Info, *store.Store, error) {
 	if err != nil {
 		return Info{}, nil, damaged(err)
 	}
-	if written := string(line[len(magic) : len(line)-1]); written != fmt.Sprint(version) {
-		return Info{}, nil, fmt.Errorf("%w: its format has version %.20q, this version of meshd reads %d", ErrForeign, written, version)
+	written := string(line[len(magic) : len(line)-1])
+	if n, err := strconv.ParseUint(written, 10, 16); err != nil || store.Level(n) < store.LevelFirst || store.Level(n) > store.Capability {
+		return Info{}, nil, fmt.Errorf("%w: its format has version %.20q, this version of meshd reads up to %d", ErrForeign, written, store.Capability)
 	}
 	info, state, err := readBody(in, file)
 	if err != nil {

@@ -27,6 +27,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "backups", Run: backup.NewSchedules(backup.SchedulesConfig{Store: m.store, Proposer: term, NodeID: m.nodeID, Version: m.version, Log: m.log}).Run},
 		{Name: "certificate locks", Run: m.web.Lead},
 		{Name: "recall", Run: m.recall},
+		{Name: "levels", Run: admission.NewLevels(m.store, m.Node, m.log).Run},
 		{Name: "roles", Run: admission.NewRoles(m.store, m.Node, m.log).Run},
 	}
 }

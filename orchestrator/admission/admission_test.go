@@ -129,11 +129,14 @@ func parse(t *testing.T, text string) certs.Token {
 	return token
 }
 
+// current returns the description of a node with this version of meshd.
+func current() swarm.NodeDescription { return store.WithVersion(swarm.NodeDescription{}, "0.1.0") }
+
 // addManager adds a manager and makes it a voter.
 func addManager(t *testing.T, at *host) *host {
 	t.Helper()
 	addr, dir := rpctest.FreeAddr(t), t.TempDir()
-	j, err := Join(ctx(t), at.addr, parse(t, at.cluster().JoinTokens.Manager), Candidate{Addr: addr})
+	j, err := Join(ctx(t), at.addr, parse(t, at.cluster().JoinTokens.Manager), Candidate{Description: current(), Addr: addr})
 	noError(t, err)
 	k, err := certs.Create(filepath.Join(dir, "certs"), j.KeyPEM, j.CertPEM, j.RootPEM)
 	noError(t, err)
@@ -344,7 +347,7 @@ func TestManagersJoinRenewAndLeave(t *testing.T) {
 func TestNodeThatNeverStartedIsRemoved(t *testing.T) {
 	h := newCluster(t)
 	for _, token := range []string{h.cluster().JoinTokens.Worker, h.cluster().JoinTokens.Manager} {
-		j, err := Join(ctx(t), h.addr, parse(t, token), Candidate{})
+		j, err := Join(ctx(t), h.addr, parse(t, token), Candidate{Description: current()})
 		noError(t, err)
 		k, err := certs.Create(t.TempDir(), j.KeyPEM, j.CertPEM, j.RootPEM)
 		noError(t, err)
@@ -419,7 +422,8 @@ func TestRecover(t *testing.T) {
 	if n.Spec.Role != swarm.NodeRoleWorker || n.ManagerStatus != nil || second.node(second.id).Spec.Role != swarm.NodeRoleManager {
 		t.Errorf("after the recovery: %+v", n)
 	}
-	if _, blocked := second.cluster().BlockedNodes[first.id]; !blocked {
+	blocked := false
+	if second.store.View(func(v *store.View) { blocked = v.Blocked(first.id) }); !blocked {
 		t.Error("the lost manager is not blocked")
 	}
 	if err := Renew(ctx(t), first.client, second.addr, first.keeper); !errdefs.IsPermissionDenied(err) {

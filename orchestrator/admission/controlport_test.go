@@ -45,7 +45,7 @@ func TestManagersDoNotGetPortsOfServices(t *testing.T) {
 	_, err = Join(ctx(t), h.addr, parse(t, tokens.Worker), Candidate{Addr: taken}) // workers do not listen
 	noError(t, err)
 
-	j, err := Join(ctx(t), h.addr, parse(t, tokens.Manager), Candidate{Addr: free})
+	j, err := Join(ctx(t), h.addr, parse(t, tokens.Manager), Candidate{Description: current(), Addr: free})
 	noError(t, err)
 	k, err := certs.Create(t.TempDir(), j.KeyPEM, j.CertPEM, j.RootPEM)
 	noError(t, err)

@@ -22,6 +22,6 @@
 // was lost does not create a second node.
 //
 // The leader also runs control loops that end with its term: Roles removes demoted managers from
-// raft, GossipKeys rotates the encryption keys of gossip, Encryption those of WireGuard, and
-// Roots completes the rotation of the root certificate.
+// raft, GossipKeys rotates the encryption keys of gossip, Encryption those of WireGuard,
+// Roots completes the rotation of the root certificate, and Levels raises the level of the cluster.
 package admission

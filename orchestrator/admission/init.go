@@ -156,7 +156,7 @@ func signFirstNode(ctx context.Context, external []*swarm.ExternalCA, f InitResu
 }
 
 func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, error) {
-	c := &store.Cluster{RootCert: ca.CertPEM(), RootKey: ca.KeyPEM(), LastVNI: IngressVNI}
+	c := &store.Cluster{RootCert: ca.CertPEM(), RootKey: ca.KeyPEM(), LastVNI: IngressVNI, Level: store.Capability}
 	c.ID = id
 	c.Spec = withDefaults(f.Request.Spec)
 	if c.Spec.CAConfig.NodeCertExpiry < minCertLife {

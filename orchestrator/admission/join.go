@@ -182,6 +182,11 @@ func (s *Server) createNode(ctx context.Context, n *store.Node) error {
 		case old == nil && tx.NodeCount() >= limits.Nodes(tx.Cluster()):
 			return errTooManyNodes(limits.Nodes(tx.Cluster()))
 		case old == nil:
+			if n.Spec.Role == swarm.NodeRoleManager {
+				if err := tx.AdmitManager(n); err != nil {
+					return err
+				}
+			}
 			n := *n
 			identity.Join(tx.Nodes(), &n)
 			tx.Create(&n)

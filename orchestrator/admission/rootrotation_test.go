@@ -27,7 +27,7 @@ type member struct {
 
 func join(t *testing.T, h *host, token string) (member, error) {
 	t.Helper()
-	j, err := Join(ctx(t), h.addr, parse(t, token), Candidate{})
+	j, err := Join(ctx(t), h.addr, parse(t, token), Candidate{Description: current()})
 	if err != nil {
 		return member{}, err
 	}

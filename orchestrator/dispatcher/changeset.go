@@ -72,7 +72,7 @@ func (c *changeSet) add(e store.Event) {
 		c.clusterKeys = c.clusterKeys || !sameKeys(gossipKeys(oldCluster), gossipKeys(newCluster)) ||
 			!reflect.DeepEqual(trust(oldCluster), trust(newCluster)) || !reflect.DeepEqual(encryption(oldCluster), encryption(newCluster))
 		c.http = c.http || !maps.Equal(httpLabels(oldCluster), httpLabels(newCluster))
-	case store.KindSpec, store.KindSecret, store.KindConfig:
+	default: // other kinds reach nodes only with tasks
 	}
 }
 

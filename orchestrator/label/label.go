@@ -111,8 +111,18 @@ const (
 	MaxAttachments = "mesh.max-attachments"
 )
 
+// Labels that meshd adds to those of a node's engine.
+const (
+	// Version is the version of meshd on the node.
+	Version = "mesh.version"
+	// Capability is the highest level of a cluster that this version supports.
+	Capability = "mesh.capability"
+)
+
 // Labels of the swarm.
 const (
+	// HoldLevel keeps the level of the cluster from rising. Its value says who holds the level.
+	HoldLevel = "mesh.hold-level"
 	// Encrypt is which networks are encrypted: all, or those that ask for it.
 	Encrypt = "mesh.encrypt"
 	// MaxTasks is how many tasks all services together may ask for.

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Describe implements agent.Engine.
@@ -22,12 +23,9 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	r.mu.Lock()
 	r.engineRoot = res.Info.DockerRootDir
 	r.mu.Unlock()
-	d := describe(res.Info)
+	d := store.WithVersion(describe(res.Info), r.cfg.Version)
 	delete(d.Engine.Labels, placement.LabelAllowed) // only meshd may set this label
 	if r.cfg.AllowPrivileged {
-		if d.Engine.Labels == nil {
-			d.Engine.Labels = map[string]string{}
-		}
 		d.Engine.Labels[placement.LabelAllowed] = "true"
 	}
 	return d, nil

@@ -43,6 +43,8 @@ type Config struct {
 	Driver string
 	// Parallel limits how many containers are created or started at the same time. Default 8.
 	Parallel int
+	// Version is the version of meshd, for the description of the node.
+	Version string
 	// AllowPrivileged allows tasks to request devices and all capabilities.
 	AllowPrivileged bool
 	// PreferOffline uses the engine's image for a tag without asking the registry for a newer

@@ -340,7 +340,8 @@ func (f *fixture) testDescribe(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d.Hostname == "" || d.Platform.OS != "linux" || d.Resources.NanoCPUs == 0 || d.Engine.EngineVersion == "" || len(d.Engine.Plugins) == 0 {
+	if d.Hostname == "" || d.Platform.OS != "linux" || d.Resources.NanoCPUs == 0 || d.Engine.EngineVersion == "" || len(d.Engine.Plugins) == 0 ||
+		d.Engine.Labels["mesh.capability"] == "" {
 		t.Fatalf("%+v", d)
 	}
 }

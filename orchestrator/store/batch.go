@@ -82,6 +82,17 @@ func (t *Tx) Update(o Object) {
 	t.changes = append(t.changes, Change{Action: Update, Kind: o.Kind(), Key: o.Key(), Base: Version(o), Object: o, old: t.lookup(o.Kind(), o.Key())})
 }
 
+// save creates an object, or replaces the one with its key.
+func (t *Tx) save(o Object) {
+	old := t.lookup(o.Kind(), o.Key())
+	if old == nil {
+		t.Create(o)
+		return
+	}
+	*o.meta() = *old.meta()
+	t.Update(o)
+}
+
 // Remove removes an object. o must be the object that was read.
 func (t *Tx) Remove(o Object) {
 	t.changes = append(t.changes, Change{Action: Remove, Kind: o.Kind(), Key: o.Key(), Base: Version(o)})
@@ -96,7 +107,8 @@ const maxAttempts = 20
 
 // Transact calls fn with the current state and proposes the changes that it collects. If
 // another change conflicts, Transact tries again, so fn may run several times and must have no
-// other effects. If fn returns an error, nothing is proposed.
+// other effects. If fn returns an error, or a change has a kind that the level of the cluster does
+// not allow, nothing is proposed.
 func Transact(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) error {
 	var err error
 	for range maxAttempts {
@@ -115,12 +127,14 @@ func TransactOnce(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error)
 	return err
 }
 
-// transact makes one attempt. proposed is false if the error is from fn.
+// transact makes one attempt. proposed is false if the error is not from p.
 func transact(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) (proposed bool, err error) {
 	tx := &Tx{}
 	s.View(func(v *View) {
 		tx.View = v
-		err = fn(tx)
+		if err = fn(tx); err == nil {
+			err = tx.checkKinds()
+		}
 		tx.View = nil
 	})
 	if err != nil || len(tx.changes) == 0 {

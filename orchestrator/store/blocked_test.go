@@ -14,9 +14,15 @@ import (
 // Each removal must only add a small log entry, however many nodes were removed before, and all
 // removed nodes must stay blocked until their blocks expire.
 func TestBlockedNodes(t *testing.T) {
+	for _, level := range []store.Level{store.LevelFirst, store.LevelKinds} {
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { testBlockedNodes(t, level) })
+	}
+}
+
+func testBlockedNodes(t *testing.T, level store.Level) {
 	const removed, most = 1000, 20 << 10
 	st, p := storetest.New()
-	storetest.Create(t, st, p, &store.Cluster{})
+	storetest.Create(t, st, p, &store.Cluster{Level: level})
 	largest := 0
 	p.Refuse(func(b store.Batch) error {
 		data, err := b.Encode()

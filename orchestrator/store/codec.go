@@ -28,6 +28,23 @@ func must[T any](mode T, err error) T {
 // actionPatch is an Update whose body is a patch.
 const actionPatch Action = "patch"
 
+// actionLevel is not a change. It marks a batch that raises the level of the cluster to its Base, so that earlier versions
+// halt at once, and not at some later object. Versions of LevelFirst print its Kind as an unknown one.
+const actionLevel Action = "level"
+
+func tooOld(l Level) string {
+	return fmt.Sprintf("the swarm is at level %d, which this version does not support: upgrade meshd", l)
+}
+
+// raisedLevel returns the level to which the change raises the cluster, or zero if it does not.
+func (c Change) raisedLevel() Level {
+	next, is := c.Object.(*Cluster)
+	if old, was := c.old.(*Cluster); !is || next.Level <= LevelFirst || was && old.Level == next.Level {
+		return 0
+	}
+	return next.Level
+}
+
 type wireBatch struct {
 	_       struct{} `cbor:",toarray"`
 	Time    time.Time
@@ -52,6 +69,9 @@ func (b Batch) Encode() ([]byte, error) {
 			return nil, fmt.Errorf("store: encode %s %s: %w", c.Kind, c.Key, err)
 		}
 		w.Changes[i] = wireChange{Action: action, Kind: c.Kind, Key: c.Key, Base: c.Base, Body: body}
+		if l := c.raisedLevel(); l != 0 {
+			w.Changes = append(w.Changes, wireChange{Action: actionLevel, Kind: Kind(tooOld(l)), Base: uint64(l)})
+		}
 	}
 	return encoding.Marshal(w)
 }
@@ -79,12 +99,19 @@ func DecodeBatch(data []byte) (Batch, error) {
 	if err := decoding.Unmarshal(data, &w); err != nil {
 		return Batch{}, fmt.Errorf("store: decode batch: %w", err)
 	}
-	b := Batch{Time: w.Time, Changes: make([]Change, len(w.Changes))}
-	for i, c := range w.Changes {
-		var err error
-		if b.Changes[i], err = c.decode(); err != nil {
+	b := Batch{Time: w.Time, Changes: make([]Change, 0, len(w.Changes))}
+	for _, c := range w.Changes {
+		if c.Action == actionLevel {
+			if c.Base > uint64(Capability) {
+				return Batch{}, fmt.Errorf("store: %s", tooOld(Level(c.Base)))
+			}
+			continue
+		}
+		change, err := c.decode()
+		if err != nil {
 			return Batch{}, err
 		}
+		b.Changes = append(b.Changes, change)
 	}
 	return b, nil
 }

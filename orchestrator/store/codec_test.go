@@ -14,7 +14,12 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 )
 
-var kinds = []Kind{KindCluster, KindNode, KindService, KindSpec, KindTask, KindNetwork, KindSecret, KindConfig}
+func kinds() (all []Kind) {
+	for _, d := range declarations {
+		all = append(all, d.kind)
+	}
+	return all
+}
 
 // fill sets every field below v to a random value, so that tests notice any field that is lost.
 func fill(t *testing.T, rng *rand.Rand, v reflect.Value) {
@@ -77,6 +82,9 @@ func filled(t *testing.T, rng *rand.Rand, k Kind) Object {
 		t.Fatal(err)
 	}
 	fill(t, rng, reflect.ValueOf(o).Elem())
+	if c, ok := o.(*Cluster); ok {
+		c.Level = Capability // batches with a higher one are refused
+	}
 	return o
 }
 
@@ -108,7 +116,7 @@ func roundTrip(t *testing.T, b Batch) Batch {
 
 func TestEncodeObjects(t *testing.T) {
 	rng := newRand(t)
-	for _, k := range kinds {
+	for _, k := range kinds() {
 		o := filled(t, rng, k)
 		in := Batch{Time: time.Now().UTC(), Changes: []Change{
 			{Action: Create, Kind: k, Key: o.Key(), Object: o},
@@ -126,7 +134,7 @@ func TestEncodeObjects(t *testing.T) {
 // changed, unchanged and cleared fields.
 func TestEncodeUpdatesAsPatches(t *testing.T) {
 	rng := newRand(t)
-	for _, k := range kinds {
+	for _, k := range kinds() {
 		old, other := filled(t, rng, k), filled(t, rng, k)
 		layout := layoutOf(reflect.TypeOf(old).Elem())
 		for range 200 {

@@ -13,6 +13,9 @@
 // replica rejects the whole batch with the same error. Watchers receive the changes in the
 // order of the commits.
 //
+// One table declares the kinds of objects (kinds.go). A kind may be stored once the cluster has
+// reached its level (level.go).
+//
 // Updates in the log contain only the changed fields (patch.go), encoded in CBOR (codec.go).
 //
 // | state            | owner                                    |

@@ -8,14 +8,6 @@ import (
 // of other clients. The control loops write to the same objects, for example the virtual IPs of a new
 // service, and each write increases the version. Those writes must not make a client's update fail.
 
-// edited lists the fields that API clients change. Objects of other kinds are written only by
-// clients, or never by them.
-var edited = map[Kind][]string{
-	KindCluster: {"Spec", "JoinTokens"},
-	KindNode:    {"Spec"},
-	KindService: {"Spec", "PreviousSpec"},
-}
-
 // objectID identifies an object of any kind.
 type objectID struct {
 	kind Kind
@@ -35,8 +27,8 @@ func (v *View) Current(o Object, version uint64) bool {
 // noteEdit records the version of the last edit before an object changes. next is nil if the
 // object is removed.
 func (v *View) noteEdit(c Change, old, next Object) {
-	fields, mixed := edited[c.Kind]
-	if !mixed || old == nil {
+	fields := declarationOf(c.Kind).edited
+	if len(fields) == 0 || old == nil {
 		return
 	}
 	id := objectID{c.Kind, c.Key}

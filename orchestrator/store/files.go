@@ -1,44 +1,48 @@
 package store
 
 import (
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/binary"
+	"bytes"
 	"errors"
 	"fmt"
 	"path"
 	"strings"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 )
 
-// Files are small values with a path as their key. The certificates, keys and accounts for HTTP entry are
-// stored as such.
-//
-// Earlier versions fail if they find an unknown kind of object, so a file is stored as a Spec without a
-// service, like a block (blocked.go). Earlier versions keep these and include them in snapshots, but do not use
-// them. A Secret would be in their lists, events and limits while a cluster is upgraded, and users could remove
-// it there.
-//
-//	ServiceID     empty
-//	Number        hash of the key
-//	RegistryAuth  "file:", the key, a colon, and the value in base64. A block has a space, and this has none
-
-// File is a file of the cluster.
+// File is a small value with a path as its key. The certificates, keys and accounts for HTTP entry are stored as files.
 type File struct {
 	Key string
 	// Version is the raft index of the last change.
 	Version  uint64
 	Modified time.Time
-	value    string // in base64
+	size     int
+	value    func() ([]byte, error)
 }
 
 // Value returns the content of the file. The caller may modify it.
-func (f File) Value() ([]byte, error) { return base64.StdEncoding.DecodeString(f.value) }
+func (f File) Value() ([]byte, error) { return f.value() }
 
 // Size returns the size of the value in bytes.
-func (f File) Size() int {
-	return base64.StdEncoding.DecodedLen(len(f.value)) - (len(f.value) - len(strings.TrimRight(f.value, "=")))
+func (f File) Size() int { return f.size }
+
+// file is the object that contains a File.
+type file struct {
+	swarm.Meta
+	Path  string
+	Value []byte
+	// Modified is set if the value is older than the object, because it was migrated.
+	Modified time.Time `json:",omitzero"`
 }
+
+// Kind implements Object.
+func (*file) Kind() Kind { return KindFile }
+
+// Key implements Object.
+func (o *file) Key() string       { return o.Path }
+func (o *file) meta() *swarm.Meta { return &o.Meta }
+func (o *file) clone() Object     { c := *o; return &c }
 
 // MaxFileKey is the maximum length of a file's key.
 const MaxFileKey = 512
@@ -46,47 +50,49 @@ const MaxFileKey = 512
 // ErrFileKey is returned for a key that no file can have.
 var ErrFileKey = errors.New("a key must be a relative path of printable ASCII characters without spaces")
 
-const (
-	filePrefix = "file:"
-	// filesIndex is the only value in the index of files.
-	filesIndex = "files"
-)
-
 // fileUsage describes all files.
 type fileUsage struct {
 	// changed is the index of the last change, or that of the snapshot if there was none since.
 	changed uint64
+	count   int
 	bytes   int64
 }
 
-// FileOf returns the file that an object contains. ok is false for all other objects.
+// FileOf returns the file that an object contains. ok is false for all other objects. A commit may remove one object of a
+// file and create another. Then the file remains.
 func FileOf(o Object) (f File, ok bool) {
-	s, ok := o.(*Spec)
-	if !ok || !isFile(s) {
-		return File{}, false
+	stored, ok := o.(*file)
+	if !ok {
+		return oldFileOf(o)
 	}
-	text := s.RegistryAuth[len(filePrefix):]
-	end := strings.LastIndexByte(text[:min(len(text), MaxFileKey+1)], ':') // base64 has none, and may be long
-	if end < 0 {
-		return File{}, false
+	f = File{Key: stored.Path, Version: stored.Version.Index, Modified: stored.Modified, size: len(stored.Value)}
+	f.value = func() ([]byte, error) { return bytes.Clone(stored.Value), nil }
+	if f.Modified.IsZero() {
+		f.Modified = stored.UpdatedAt
 	}
-	return File{Key: text[:end], Version: s.Version.Index, Modified: s.UpdatedAt, value: text[end+1:]}, true
+	return f, true
 }
-
-func isFile(s *Spec) bool { return s.ServiceID == "" && strings.HasPrefix(s.RegistryAuth, filePrefix) }
 
 // File returns a file. ok is false if there is none with this key.
 func (v *View) File(key string) (f File, ok bool) {
-	f, ok = FileOf(v.lookup(KindSpec, SpecKey("", fileNumber(key))))
-	return f, ok && f.Key == key
+	f, ok = FileOf(v.lookup(KindFile, key))
+	// Both forms exist if a manager has written the file before it learned that the level had risen.
+	if old, found := oldFileOf(v.oldFile(key)); found && (!ok || old.Version > f.Version) {
+		return old, true
+	}
+	return f, ok
 }
 
 // Files returns all files, in any order.
 func (v *View) Files() []File {
-	rows := v.specs.index(specByFile)[filesIndex]
-	out := make([]File, 0, len(rows))
-	for _, s := range rows {
-		if f, ok := FileOf(s); ok {
+	rows := fileTable.in(v).rows
+	out := make([]File, 0, v.files.count)
+	for key := range rows {
+		f, _ := v.File(key)
+		out = append(out, f)
+	}
+	for _, s := range v.oldFiles() {
+		if f, ok := oldFileOf(s); ok && rows[f.Key] == nil {
 			out = append(out, f)
 		}
 	}
@@ -94,9 +100,7 @@ func (v *View) Files() []File {
 }
 
 // FileUsage returns the number of files and the size of their values in bytes.
-func (v *View) FileUsage() (files int, bytes int64) {
-	return len(v.specs.index(specByFile)[filesIndex]), v.files.bytes
-}
+func (v *View) FileUsage() (files int, bytes int64) { return v.files.count, v.files.bytes }
 
 // FilesChanged returns the index of the last change of a file. After a restart it may be higher, but a watcher
 // gets all later changes in any case.
@@ -107,26 +111,31 @@ func (t *Tx) PutFile(key string, value []byte) error {
 	if !ValidFileKey(key) {
 		return fmt.Errorf("key %.100q: %w", key, ErrFileKey)
 	}
-	s := &Spec{Number: fileNumber(key), RegistryAuth: filePrefix + key + ":" + base64.StdEncoding.EncodeToString(value)}
-	old := t.Spec("", s.Number)
-	if old == nil {
-		t.Create(s)
-		return nil
+	if f, ok := t.File(key); ok {
+		if have, err := f.Value(); err == nil && bytes.Equal(have, value) {
+			return nil
+		}
 	}
-	if f, ok := FileOf(old); !ok || f.Key != key {
-		return fmt.Errorf("key %.100q has the number of another object: %w", key, ErrExists)
+	if t.Level() < LevelKinds {
+		return t.putOldFile(key, value)
 	}
-	if old.RegistryAuth != s.RegistryAuth {
-		s.Meta = old.Meta
-		t.Update(s)
-	}
+	t.putFile(&file{Path: key, Value: bytes.Clone(value)})
 	return nil
+}
+
+func (t *Tx) putFile(f *file) {
+	if old := t.oldFile(f.Path); old != nil {
+		t.Remove(old)
+	}
+	t.save(f)
 }
 
 // RemoveFile removes a file if there is one with this key.
 func (t *Tx) RemoveFile(key string) {
-	if _, ok := t.File(key); ok {
-		t.Remove(t.Spec("", fileNumber(key)))
+	for _, o := range []Object{t.lookup(KindFile, key), t.oldFile(key)} {
+		if o != nil {
+			t.Remove(o)
+		}
 	}
 }
 
@@ -136,17 +145,12 @@ func ValidFileKey(key string) bool {
 	return printable && len(key) <= MaxFileKey && key != "." && !strings.HasPrefix(key, "..") && !path.IsAbs(key) && path.Clean(key) == key
 }
 
-func fileNumber(key string) uint64 {
-	sum := sha256.Sum256([]byte(filePrefix + key))
-	return binary.BigEndian.Uint64(sum[:])
-}
-
 // noteFile updates the usage of all files after a change. old is nil for a new object, and next for a removed one.
 func (v *View) noteFile(index uint64, old, next Object) {
-	before, was := FileOf(old)
-	after, is := FileOf(next)
-	if was || is {
-		v.files.changed = index
-		v.files.bytes += int64(after.Size() - before.Size())
+	if f, ok := FileOf(old); ok {
+		v.files = fileUsage{index, v.files.count - 1, v.files.bytes - int64(f.size)}
+	}
+	if f, ok := FileOf(next); ok {
+		v.files = fileUsage{index, v.files.count + 1, v.files.bytes + int64(f.size)}
 	}
 }

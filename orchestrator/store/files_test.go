@@ -52,8 +52,14 @@ func checkFiles(t *testing.T, s *Store, want map[string][]byte) {
 }
 
 func TestFiles(t *testing.T) {
-	s := New()
-	p := &loggedProposer{store: s}
+	for _, level := range []Level{LevelFirst, LevelKinds} {
+		t.Run(fmt.Sprint("level ", level), func(t *testing.T) { testFiles(t, level) })
+	}
+}
+
+func testFiles(t *testing.T, level Level) {
+	p := newTestCluster(t, &Cluster{Level: level})
+	s := p.store
 	do := func(fn func(*Tx) error) error { return Transact(t.Context(), s, p, fn) }
 	random := rand.New(rand.NewPCG(1, 2))
 	want := map[string][]byte{}

@@ -1,124 +1,178 @@
 package store
 
-// The functions below are the only places that map a Kind to its table.
+import (
+	"fmt"
 
+	"github.com/moby/moby/api/types/swarm"
+)
+
+// The kinds of objects, in the order of snapshots. A new kind needs a type that implements Object, and a row here. The log,
+// snapshots, copies and Advance take all that they know about kinds from the rows, and a View can only be read through one.
+var (
+	clusterTable = declare(LevelFirst, traits[*Cluster]{edited: []string{"Spec", "JoinTokens"}})
+	nodeTable    = declare(LevelFirst, traits[*Node]{edited: []string{"Spec"}})
+	serviceTable = declare(LevelFirst, traits[*Service]{
+		name:   func(s *Service) string { return s.Spec.Name },
+		edited: []string{"Spec", "PreviousSpec"},
+	})
+	specTable = declare(LevelFirst, traits[*Spec]{indexes: []func(*Spec) []string{
+		specByService: func(s *Spec) []string { return one(s.ServiceID) },
+		specByOldForm: oldFormOf,
+	}})
+	taskTable = declare(LevelFirst, traits[*Task]{indexes: []func(*Task) []string{
+		taskByService:   func(t *Task) []string { return one(t.ServiceID) },
+		taskByNode:      func(t *Task) []string { return one(t.NodeID) },
+		taskByNetwork:   networksOf,
+		taskByContainer: containerOf,
+	}})
+	networkTable = declare(LevelFirst, traits[*Network]{
+		name:    func(n *Network) string { return n.Spec.Name },
+		indexes: []func(*Network) []string{networkByRole: roleOf},
+	})
+	secretTable = declare(LevelFirst, traits[*Secret]{name: func(s *Secret) string { return s.Spec.Name }})
+	configTable = declare(LevelFirst, traits[*Config]{name: func(c *Config) string { return c.Spec.Name }})
+	fileTable   = declare(LevelKinds, traits[*file]{})
+	blockTable  = declare(LevelKinds, traits[*block]{indexes: []func(*block) []string{
+		blockByEnd: func(b *block) []string { return one(day(b.Until)) },
+	}})
+)
+
+// Indexes of tasks.
+const (
+	taskByService = iota
+	taskByNode
+	taskByNetwork
+	taskByContainer
+)
+
+// Indexes of specs.
+const (
+	specByService = iota
+	specByOldForm
+)
+
+// The only indexes of networks and of blocks.
+const networkByRole, blockByEnd = 0, 0
+
+// ingressRole is the only value in the index of networks.
+const ingressRole = "ingress"
+
+// one returns the values of an object in an index that has at most one. The empty string is not indexed.
+func one(s string) []string {
+	if s == "" {
+		return nil
+	}
+	return []string{s}
+}
+
+func networksOf(t *Task) []string {
+	var ids []string
+	for _, a := range t.NetworksAttachments {
+		ids = append(ids, a.Network.ID)
+	}
+	return ids
+}
+
+func containerOf(t *Task) []string {
+	if c := t.Status.ContainerStatus; c != nil && (t.Status.State == swarm.TaskStateStarting || t.Status.State == swarm.TaskStateRunning) {
+		return one(shortID(c.ContainerID))
+	}
+	return nil
+}
+
+func roleOf(n *Network) []string {
+	if n.Spec.Ingress {
+		return one(ingressRole)
+	}
+	return nil
+}
+
+// traits are the optional properties of a kind.
+type traits[T Object] struct {
+	// name returns the name that must be unique within the kind.
+	name func(T) string
+	// indexes return the values under which an object is found.
+	indexes []func(T) []string
+	// edited lists the fields that API clients change, if the control loops write to the objects, too (edits.go).
+	edited []string
+}
+
+// declaration is a row of the table of kinds.
+type declaration struct {
+	kind Kind
+	// level is the level of the cluster from which objects of the kind may be stored.
+	level Level
+	// slot is the position in declarations and in View.tables.
+	slot      int
+	edited    []string
+	newObject func() Object
+	newTable  func() anyTable
+}
+
+// declarations contains the rows. It does not change after the package was initialized.
+var declarations []*declaration
+
+// declare adds a row to the table of kinds.
+func declare[S any, T interface {
+	*S
+	Object
+}](level Level, t traits[T]) tableRef[T] {
+	d := &declaration{
+		kind: T(nil).Kind(), level: level, slot: len(declarations), edited: t.edited,
+		newObject: func() Object { return T(new(S)) },
+		newTable:  func() anyTable { return newTable(t.name, t.indexes...) },
+	}
+	if declarationOf(d.kind) != nil {
+		panic("store: two types have the kind " + d.kind)
+	}
+	declarations = append(declarations, d)
+	return tableRef[T]{d.slot}
+}
+
+// tableRef finds the table of a kind in a view.
+type tableRef[T Object] struct{ slot int }
+
+func (r tableRef[T]) in(v *View) *table[T] { return v.tables[r.slot].(*table[T]) }
+
+// declarationOf returns the row of a kind, or nil if there is none.
+func declarationOf(k Kind) *declaration {
+	for _, d := range declarations {
+		if d.kind == k {
+			return d
+		}
+	}
+	return nil
+}
+
+// newObject returns an empty object of a kind.
+func newObject(k Kind) (Object, error) {
+	d := declarationOf(k)
+	if d == nil {
+		return nil, errUnknownKind(k)
+	}
+	return d.newObject(), nil
+}
+
+func errUnknownKind(k Kind) error { return fmt.Errorf("store: unknown kind of object %q", k) }
+
+// tableOf returns the table of a declared kind.
+func (v *View) tableOf(k Kind) anyTable { return v.tables[declarationOf(k).slot] }
+
+// lookup returns an object, or nil if there is none.
 func (v *View) lookup(k Kind, key string) Object {
-	switch k {
-	case KindCluster:
-		return orNil(v.clusters, key)
-	case KindNode:
-		return orNil(v.nodes, key)
-	case KindService:
-		return orNil(v.services, key)
-	case KindSpec:
-		return orNil(v.specs, key)
-	case KindTask:
-		return orNil(v.tasks, key)
-	case KindNetwork:
-		return orNil(v.networks, key)
-	case KindSecret:
-		return orNil(v.secrets, key)
-	case KindConfig:
-		return orNil(v.configs, key)
+	if d := declarationOf(k); d != nil {
+		return v.tables[d.slot].object(key)
 	}
 	return nil
 }
 
-// orNil avoids an Object that contains a typed nil.
-func orNil[T Object](t *table[T], key string) Object {
-	if o, ok := t.rows[key]; ok {
-		return o
-	}
-	return nil
-}
+func (v *View) put(o Object) { v.tableOf(o.Kind()).putObject(o) }
 
-func (v *View) put(o Object) {
-	switch o := o.(type) {
-	case *Cluster:
-		v.clusters.put(o)
-	case *Node:
-		v.nodes.put(o)
-	case *Service:
-		v.services.put(o)
-	case *Spec:
-		v.specs.put(o)
-	case *Task:
-		v.tasks.put(o)
-	case *Network:
-		v.networks.put(o)
-	case *Secret:
-		v.secrets.put(o)
-	case *Config:
-		v.configs.put(o)
-	}
-}
-
-func (v *View) drop(k Kind, key string) {
-	switch k {
-	case KindCluster:
-		v.clusters.remove(key)
-	case KindNode:
-		v.nodes.remove(key)
-	case KindService:
-		v.services.remove(key)
-	case KindSpec:
-		v.specs.remove(key)
-	case KindTask:
-		v.tasks.remove(key)
-	case KindNetwork:
-		v.networks.remove(key)
-	case KindSecret:
-		v.secrets.remove(key)
-	case KindConfig:
-		v.configs.remove(key)
-	}
-}
-
-// nameOf returns the name that must be unique within the object's kind.
-func nameOf(o Object) string {
-	switch o := o.(type) {
-	case *Service:
-		return o.Spec.Name
-	case *Network:
-		return o.Spec.Name
-	case *Secret:
-		return o.Spec.Name
-	case *Config:
-		return o.Spec.Name
-	}
-	return ""
-}
-
-func (v *View) named(k Kind, name string) bool {
-	switch k {
-	case KindService:
-		return v.services.byName(name) != nil
-	case KindNetwork:
-		return v.networks.byName(name) != nil
-	case KindSecret:
-		return v.secrets.byName(name) != nil
-	case KindConfig:
-		return v.configs.byName(name) != nil
-	case KindCluster, KindNode, KindSpec, KindTask:
-	}
-	return false
-}
-
+// objects returns all objects, sorted by the rows of their kinds and by key.
 func (v *View) objects() []Object {
 	var out []Object
-	out = appendObjects(out, v.clusters)
-	out = appendObjects(out, v.nodes)
-	out = appendObjects(out, v.services)
-	out = appendObjects(out, v.specs)
-	out = appendObjects(out, v.tasks)
-	out = appendObjects(out, v.networks)
-	out = appendObjects(out, v.secrets)
-	return appendObjects(out, v.configs)
-}
-
-func appendObjects[T Object](out []Object, t *table[T]) []Object {
-	for _, o := range t.all() {
-		out = append(out, o)
+	for _, t := range v.tables {
+		out = t.appendTo(out)
 	}
 	return out
 }

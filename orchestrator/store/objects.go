@@ -14,7 +14,7 @@ import (
 // Kind is the kind of an object. The values are stored in the raft log and must not change.
 type Kind string
 
-// Kinds of objects.
+// Kinds of objects. Each has a row in kinds.go.
 const (
 	KindCluster Kind = "cluster"
 	KindNode    Kind = "node"
@@ -24,6 +24,8 @@ const (
 	KindNetwork Kind = "network"
 	KindSecret  Kind = "secret"
 	KindConfig  Kind = "config"
+	KindFile    Kind = "file"
+	KindBlock   Kind = "block"
 )
 
 // Object is an object of the store. Stored objects are never modified.
@@ -56,8 +58,9 @@ type Cluster struct {
 	// Cross is a certificate that connects the previous root to the current one, or the current
 	// root to the next.
 	Cross []byte `json:",omitempty"`
-	// BlockedNodes contains removed nodes whose certificates have not expired, but not always
-	// all of them (blocked.go). View.Blocked checks all.
+	// Level is the level of the cluster. It is zero in clusters of LevelFirst; use View.Level.
+	Level Level `json:",omitempty"`
+	// BlockedNodes contains some of the removed nodes below LevelKinds (oldform.go). View.Blocked checks all.
 	BlockedNodes map[string]time.Time `json:",omitempty"`
 	// UnlockKey is the key that managers need to start (certs.UnlockKey). It is empty if
 	// autolock is off.
@@ -282,29 +285,6 @@ func (*Config) Kind() Kind { return KindConfig }
 func (o *Config) Key() string       { return o.ID }
 func (o *Config) meta() *swarm.Meta { return &o.Meta }
 func (o *Config) clone() Object     { c := *o; return &c }
-
-// newObject returns an empty object of a kind.
-func newObject(k Kind) (Object, error) {
-	switch k {
-	case KindCluster:
-		return &Cluster{}, nil
-	case KindNode:
-		return &Node{}, nil
-	case KindService:
-		return &Service{}, nil
-	case KindSpec:
-		return &Spec{}, nil
-	case KindTask:
-		return &Task{}, nil
-	case KindNetwork:
-		return &Network{}, nil
-	case KindSecret:
-		return &Secret{}, nil
-	case KindConfig:
-		return &Config{}, nil
-	}
-	return nil, fmt.Errorf("store: unknown kind of object %q", k)
-}
 
 // decodeObject decodes an object in JSON and returns the fields with unknown content.
 func decodeObject(k Kind, data []byte) (Object, unknownFields, error) {

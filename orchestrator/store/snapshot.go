@@ -12,11 +12,11 @@ import (
 func (s *Store) Snapshot() func(io.Writer) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	index, objects := s.view.index, s.view.objects()
+	index, level, objects := s.view.index, s.view.Level(), s.view.objects()
 	edits, unknown := maps.Clone(s.view.edits), maps.Clone(s.view.unknown)
 	return func(w io.Writer) error {
 		enc := json.NewEncoder(w)
-		if err := enc.Encode(snapshotHeader{Format: 1, Index: index, Objects: len(objects)}); err != nil {
+		if err := enc.Encode(snapshotHeader{Format: level, Index: index, Objects: len(objects)}); err != nil {
 			return err
 		}
 		for _, o := range objects {
@@ -31,7 +31,8 @@ func (s *Store) Snapshot() func(io.Writer) error {
 }
 
 type snapshotHeader struct {
-	Format  int
+	// Format is the level of the cluster, so that versions of meshd below it refuse the snapshot.
+	Format  Level
 	Index   uint64
 	Objects int
 }
@@ -85,8 +86,8 @@ func (s *Store) Restore(r io.Reader) error {
 	if err := dec.Decode(&h); err != nil {
 		return fmt.Errorf("store: read snapshot: %w", err)
 	}
-	if h.Format != 1 {
-		return fmt.Errorf("store: snapshot has format %d, this version reads 1", h.Format)
+	if h.Format < LevelFirst || h.Format > Capability {
+		return fmt.Errorf("store: snapshot has format %d, this version reads up to %d: upgrade meshd", h.Format, Capability)
 	}
 	v := newView()
 	v.index, v.changed, v.files.changed = h.Index, h.Index, h.Index

@@ -49,7 +49,7 @@ func (s *Store) Apply(index uint64, b Batch) error {
 		s.view.keepUnknown(c)
 		if c.Action == Remove {
 			s.view.noteEdit(c, old, nil)
-			s.view.drop(c.Kind, c.Key)
+			s.view.tableOf(c.Kind).remove(c.Key)
 			s.view.noteFile(index, old, nil)
 		} else {
 			o := c.result(old)
@@ -96,8 +96,8 @@ func (v *View) check(b Batch) error {
 			return fmt.Errorf("%s %s: %w", c.Kind, c.Key, ErrSequence)
 		}
 		if c.Action == Create {
-			name := nameOf(c.Object)
-			if name != "" && (v.named(c.Kind, name) || names[objectID{c.Kind, name}]) {
+			name, taken := v.tableOf(c.Kind).nameOf(c.Object)
+			if name != "" && (taken || names[objectID{c.Kind, name}]) {
 				return fmt.Errorf("%s %s: %w", c.Kind, name, ErrNameConflict)
 			}
 			names[objectID{c.Kind, name}] = true

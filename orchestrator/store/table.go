@@ -9,6 +9,20 @@ import (
 	"sync/atomic"
 )
 
+// anyTable is a table of any kind. Objects that are passed to it have that kind.
+type anyTable interface {
+	// object returns an object, or nil if there is none.
+	object(key string) Object
+	putObject(o Object)
+	remove(key string)
+	// nameOf returns the unique name of an object, or "" if it has none. taken reports whether a stored object has it.
+	nameOf(o Object) (name string, taken bool)
+	// appendTo appends all objects, sorted by key.
+	appendTo(out []Object) []Object
+	// copy returns a table with the same rows. It is for a single goroutine.
+	copy() anyTable
+}
+
 // table contains the objects of one kind and its secondary indexes. An index maps a value, such
 // as the ID of a service, to the objects that have it.
 type table[T Object] struct {
@@ -38,8 +52,32 @@ func (ix *index[T]) add(key string, o T) {
 	}
 }
 
-// copy returns a table with the same rows. It is for a single goroutine.
-func (t *table[T]) copy() *table[T] {
+func (t *table[T]) object(key string) Object {
+	if o, ok := t.rows[key]; ok {
+		return o
+	}
+	return nil // not a typed nil
+}
+
+func (t *table[T]) putObject(o Object) { t.put(o.(T)) }
+
+func (t *table[T]) nameOf(o Object) (name string, taken bool) {
+	if t.name == nil {
+		return "", false
+	}
+	name = t.name(o.(T))
+	_, taken = t.names[name]
+	return name, taken
+}
+
+func (t *table[T]) appendTo(out []Object) []Object {
+	for _, o := range t.all() {
+		out = append(out, o)
+	}
+	return out
+}
+
+func (t *table[T]) copy() anyTable {
 	out := &table[T]{rows: maps.Clone(t.rows), names: maps.Clone(t.names), name: t.name}
 	for _, ix := range t.indexes {
 		out.indexes = append(out.indexes, &index[T]{of: ix.of})

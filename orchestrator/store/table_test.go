@@ -35,21 +35,21 @@ func TestListFollowsChanges(t *testing.T) {
 // A copy has the same objects and indexes, and later changes of the table do not affect it.
 func TestCopyOfTable(t *testing.T) {
 	byRole := func(n *Node) []string { return []string{string(n.Spec.Role)} }
-	table := newTable(nil, byRole)
+	nodes := newTable(nil, byRole)
 	add := func(id, role string) {
 		n := &Node{}
 		n.ID, n.Spec.Role = id, swarm.NodeRole(role)
-		table.put(n)
+		nodes.put(n)
 	}
 	add("a", "worker")
 	add("b", "manager")
-	c := table.copy()
+	c := nodes.copy().(*table[*Node])
 	add("c", "worker")
-	table.remove("a")
+	nodes.remove("a")
 	if got := c.by(0, "worker"); len(got) != 1 || got[0].ID != "a" {
 		t.Errorf("workers in the copy: %v", got)
 	}
-	if len(c.all()) != 2 || c.get("b") == nil || len(table.by(0, "worker")) != 1 {
+	if len(c.all()) != 2 || c.get("b") == nil || len(nodes.by(0, "worker")) != 1 {
 		t.Errorf("the copy has %d objects", len(c.all()))
 	}
 }

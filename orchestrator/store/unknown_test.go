@@ -146,7 +146,7 @@ func TestUnknownFieldsInSnapshot(t *testing.T) {
 // Patches use the Go names of fields, and whole objects the names in their tags. They must be
 // the same.
 func TestFieldNamesMatchTags(t *testing.T) {
-	for _, k := range kinds {
+	for _, k := range kinds() {
 		o, err := newObject(k)
 		if err != nil {
 			t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 const (
@@ -146,10 +147,10 @@ func (n *node) join(ctx context.Context, dir, token string) error {
 
 // describe returns the description of a machine with the given number of CPUs.
 func describe(name string, cpus int64) swarm.NodeDescription {
-	return swarm.NodeDescription{
+	return store.WithVersion(swarm.NodeDescription{
 		Hostname:  name,
 		Platform:  swarm.Platform{OS: "linux", Architecture: "x86_64"},
 		Resources: swarm.Resources{NanoCPUs: cpus * 1e9, MemoryBytes: cpus << 32},
 		Engine:    swarm.EngineDescription{EngineVersion: "28.0.0"},
-	}
+	}, "0.1.0")
 }

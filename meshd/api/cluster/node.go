@@ -139,6 +139,11 @@ func (h *Handlers) nodeUpdate(w http.ResponseWriter, r *http.Request, c member.C
 		if isDemotion(n.Spec, next.Spec) && otherManagers(tx.View, n.ID) == 0 {
 			return fault.Invalid("attempting to demote the last manager of the swarm")
 		}
+		if n.Spec.Role != swarm.NodeRoleManager && next.Spec.Role == swarm.NodeRoleManager {
+			if err := tx.AdmitManager(n); err != nil {
+				return err
+			}
+		}
 		tx.Update(&next)
 		return nil
 	})

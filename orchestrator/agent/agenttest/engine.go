@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -285,7 +286,7 @@ func (e *Engine) Describe(context.Context) (swarm.NodeDescription, error) {
 	if e.down {
 		return swarm.NodeDescription{}, errDown
 	}
-	return swarm.NodeDescription{Hostname: "fake"}, nil
+	return store.WithVersion(swarm.NodeDescription{Hostname: "fake"}, "0.1.0"), nil
 }
 
 // PruneNetworks implements agent.Engine.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -127,12 +128,10 @@ func (f *feed) publish(u message.Update) bool {
 // updateOf returns the changes of files in a commit. The Index is zero if there are none.
 func updateOf(c store.Commit) (u message.Update, err error) {
 	for _, e := range c.Events {
-		old, was := store.FileOf(e.Old)
-		next, is := store.FileOf(e.New)
-		if was && (!is || old.Key != next.Key) {
+		if old, was := store.FileOf(e.Old); was {
 			u.Index, u.Removed = c.Index, append(u.Removed, old.Key)
 		}
-		if is {
+		if next, is := store.FileOf(e.New); is {
 			file, err := messageOf(next, 0)
 			if err != nil {
 				return u, err
@@ -140,6 +139,10 @@ func updateOf(c store.Commit) (u message.Update, err error) {
 			u.Index, u.Files = c.Index, append(u.Files, file)
 		}
 	}
+	// A file that was replaced remains, also if another object contains it now.
+	u.Removed = slices.DeleteFunc(u.Removed, func(key string) bool {
+		return slices.ContainsFunc(u.Files, func(f message.File) bool { return f.Key == key })
+	})
 	return u, nil
 }
 
