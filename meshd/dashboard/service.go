@@ -72,7 +72,7 @@ func updated(s *store.Service, tasks []*store.Task) (n int) {
 func (r Reader) task(t *store.Task) Task {
 	out := Task{
 		ID: t.ID, Name: strings.TrimSuffix(lookup.TaskName(r.View, t), "."+t.ID), Service: t.ServiceID, Slot: t.Slot, Node: t.NodeID,
-		State: t.Status.State, Desired: t.DesiredState, Message: t.Status.Message, Error: t.Status.Err,
+		State: t.Status.State, Desired: tasklife.Desired(t), Message: t.Status.Message, Error: t.Status.Err,
 		Since: t.Status.Timestamp, Created: t.CreatedAt, Version: t.SpecVersion,
 	}
 	if c := t.Status.ContainerStatus; c != nil {

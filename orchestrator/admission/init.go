@@ -26,7 +26,6 @@ const IngressVNI = 4096
 // Docker's defaults for a new swarm.
 const (
 	defaultHistory       = 5
-	defaultHeartbeat     = 5 * time.Second
 	defaultSubnetSize    = 24
 	defaultDataPathPort  = 4789
 	defaultSnapshotEvery = 10000
@@ -158,7 +157,7 @@ func signFirstNode(ctx context.Context, external []*swarm.ExternalCA, f InitResu
 func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, error) {
 	c := &store.Cluster{RootCert: ca.CertPEM(), RootKey: ca.KeyPEM(), LastVNI: IngressVNI, Level: store.Capability}
 	c.ID = id
-	c.Spec = withDefaults(f.Request.Spec)
+	c.Spec, c.HeartbeatSet = withDefaults(f.Request.Spec), f.Request.Spec.Dispatcher.HeartbeatPeriod != 0
 	if c.Spec.CAConfig.NodeCertExpiry < minCertLife {
 		return nil, rpc.Errorf(errdefs.ErrInvalidArgument, "minimum certificate expiry time must be at least %v", minCertLife)
 	}
@@ -213,7 +212,7 @@ func withDefaults(s swarm.Spec) swarm.Spec {
 	s.Raft.LogEntriesForSlowFollowers = orDefault(s.Raft.LogEntriesForSlowFollowers, defaultSlowFollowers)
 	s.Raft.ElectionTick = orDefault(s.Raft.ElectionTick, defaultElectionTick)
 	s.Raft.HeartbeatTick = orDefault(s.Raft.HeartbeatTick, defaultHeartbeatTick)
-	s.Dispatcher.HeartbeatPeriod = orDefault(s.Dispatcher.HeartbeatPeriod, defaultHeartbeat)
+	s.Dispatcher.HeartbeatPeriod = orDefault(s.Dispatcher.HeartbeatPeriod, store.DockerHeartbeat)
 	s.CAConfig.NodeCertExpiry = orDefault(s.CAConfig.NodeCertExpiry, certs.DefaultLife)
 	return s
 }

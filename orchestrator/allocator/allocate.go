@@ -229,7 +229,9 @@ func (al *allocations) allocateTask(v clusterState, t *store.Task, template *swa
 		networks = append([]*store.Network{mesh}, networks...)
 	}
 	steps := len(al.undo)
-	if lost, err = al.inheritAddrs(v, t); err != nil {
+	if t.Standby {
+		networks = nil
+	} else if lost, err = al.inheritAddrs(v, t); err != nil {
 		return nil, nil, err
 	}
 	inherited := slices.Clone(al.claims[t.ID])

@@ -33,7 +33,7 @@ func CheckLabels(s *swarm.ServiceSpec) error {
 	if len(vips) > 0 && s.EndpointSpec != nil && s.EndpointSpec.Mode == swarm.ResolutionModeDNSRR {
 		return fmt.Errorf("label %s: a service in endpoint mode dnsrr has no virtual IP", label.VIP)
 	}
-	stable, err := parseStable(s.Labels)
+	stable, err := StableIP(s.Labels)
 	if err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func CheckLabels(s *swarm.ServiceSpec) error {
 	return nil
 }
 
-func parseStable(labels map[string]string) (bool, error) {
+func StableIP(labels map[string]string) (bool, error) {
 	v, ok := labels[label.StableIP]
 	if !ok {
 		return false, nil

@@ -59,6 +59,9 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 		}
 		return al.setAddrs(attachmentOwner(t.ID), claimsOfTask(t))
 	}
+	if t.Standby {
+		return nil
+	}
 	ended := gone || tasklife.Ended(t)
 	slotEnds := t.DesiredState == swarm.TaskStateRemove // a scale-down or the end of the service
 	want, at := claimsOfTask(t), slotKeyOf(t)

@@ -59,7 +59,7 @@ func (d *Dispatcher) runHeartbeats(ctx context.Context) error {
 // anyway, since no lease can expire before a node is overdue.
 func (d *Dispatcher) checkPeriod(state heartbeatState) time.Duration {
 	if state.leading && !state.overdue {
-		return max(d.cfg.Relay, min(d.cfg.Heartbeat, d.cfg.Lease/3))
+		return max(d.cfg.Relay, min(d.cfg.Heartbeat, d.lease()/3))
 	}
 	return d.cfg.Relay
 }
@@ -76,7 +76,7 @@ func (d *Dispatcher) checkLeases(ctx context.Context, state *heartbeatState, lea
 	state.leading, state.lastTick, state.leaderLoss, state.leaderLedger = true, now, leaderLoss{}, ""
 	d.reachesLeader.Store(true)
 
-	check := leaseCheck{now: now, lease: d.lease(), lastHeartbeat: d.ledger.lastHeartbeat, leader: leader, addr: addr, hostReachable: d.reachableHosts(ctx, now)}
+	check := leaseCheck{now: now, lease: d.downAfter(), lastHeartbeat: d.ledger.lastHeartbeat, leader: leader, addr: addr, hostReachable: d.reachableHosts(ctx, now)}
 	if d.cfg.Members != nil {
 		check.members = d.cfg.Members()
 	}

@@ -143,6 +143,43 @@ func TestIdleLeaderChecksLeasesRarelyButOnTime(t *testing.T) {
 	})
 }
 
+func TestHeartbeatPeriodOfTheSwarm(t *testing.T) {
+	for _, tc := range []struct {
+		period time.Duration
+		set    bool
+		want   time.Duration
+	}{
+		{5 * time.Second, false, 3 * time.Second},
+		{5 * time.Second, true, 15 * time.Second},
+		{30 * time.Second, false, 90 * time.Second}, // stored by an earlier version
+		{time.Millisecond, true, 1500 * time.Millisecond},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestCluster(t)
+			d := New(Config{Store: w.store, Proposer: w.proposer, Leader: func() (string, string, bool) { return "n1", "n1:2377", true }})
+			go d.Run(t.Context())
+			w.change(func(tx *store.Tx) {
+				c := &store.Cluster{HeartbeatSet: tc.set}
+				c.Spec.Dispatcher.HeartbeatPeriod = tc.period
+				if old := tx.Cluster(); old != nil {
+					c.Meta = old.Meta
+					tx.Update(c)
+				} else {
+					tx.Create(c)
+				}
+			})
+			time.Sleep(time.Second)
+			d.recordHeartbeat("n3")
+			time.Sleep(tc.want - 10*time.Millisecond)
+			before := w.node("n3").Status.State
+			time.Sleep(2 * d.cfg.Relay)
+			if after := w.node("n3").Status.State; before != swarm.NodeStateReady || after != swarm.NodeStateDown {
+				t.Errorf("%+v: the node is %s just before that time, and %s after it", tc, before, after)
+			}
+		})
+	}
+}
+
 // TestLeases runs the dispatcher of a leader in virtual time.
 func TestLeases(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -135,7 +135,7 @@ func New(cfg Config) *Dispatcher {
 		ready:          make(chan struct{}),
 		sessions:       map[string]*session{},
 	}
-	d.scaleHeartbeat(0)
+	d.scaleHeartbeat(0, store.DefaultHeartbeat)
 	return d
 }
 

@@ -24,7 +24,7 @@ func (d *Dispatcher) applyCommits(ctx context.Context) {
 	var services []*store.Service
 	w := d.cfg.Store.Watch(func(v *store.View) {
 		index, services = v.Index(), v.Services()
-		d.scaleHeartbeat(v.NodeCount())
+		d.scaleHeartbeat(v.NodeCount(), v.Cluster().Heartbeat())
 	})
 	defer w.Close()
 	d.cache.reset(index, services)
@@ -56,7 +56,7 @@ func (d *Dispatcher) applyCommit(c store.Commit) {
 	changes := newChangeSet()
 	d.cfg.Store.View(func(v *store.View) {
 		changes.addServiceTasks(v, c)
-		d.scaleHeartbeat(v.NodeCount())
+		d.scaleHeartbeat(v.NodeCount(), v.Cluster().Heartbeat())
 	})
 	d.cache.commitMu.Lock()
 	defer d.cache.commitMu.Unlock()

@@ -49,7 +49,7 @@ func (d *Dispatcher) reachableHosts(ctx context.Context, now time.Time) map[stri
 		for _, n := range v.Nodes() {
 			_, since := d.ledger.lastHeartbeat(n.ID, now)
 			silence := now.Sub(since)
-			if n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && silence > d.lease() && silence <= d.lease()+DaemonGrace {
+			if n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && silence > d.downAfter() && silence <= d.downAfter()+DaemonGrace {
 				silent[n.ID] = n.DataAddr
 			}
 		}

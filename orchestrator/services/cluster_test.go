@@ -94,7 +94,7 @@ func (cl *testCluster) agents() {
 				continue
 			}
 			switch {
-			case tasklife.Ended(t):
+			case tasklife.Ended(t), tasklife.Stranded(t):
 				continue
 			case !tasklife.Wanted(t):
 				n.Status.State = swarm.TaskStateShutdown
@@ -209,7 +209,7 @@ func (cl *testCluster) tasks(ok func(*store.Task) bool) (out []*store.Task) {
 }
 
 func running(t *store.Task) bool {
-	return t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
+	return t.Status.State == swarm.TaskStateRunning && tasklife.Desired(t) == swarm.TaskStateRunning
 }
 
 func atVersion(version uint64) func(*store.Task) bool {

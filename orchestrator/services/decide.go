@@ -80,6 +80,7 @@ func decide(s snapshot) decision {
 		return d
 	}
 	slots := c.slots()
+	c.resolveStranded(slots, &d)
 	switch {
 	case s.service.Spec.Mode.Replicated != nil:
 		slots = c.reconcileReplicated(removeOtherMode(slots, false, &d), &d)

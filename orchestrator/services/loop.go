@@ -85,7 +85,7 @@ func (l *Loop) Observe(e store.Event) {
 	case *store.Task:
 		old, _ := e.Old.(*store.Task)
 		if e.New == nil || old == nil || stage(old) != stage(o) || unschedulable(old) != unschedulable(o) || needsStopFirst(o) ||
-			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo {
+			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo || old.Stranded != o.Stranded {
 			l.dirty[o.ServiceID] = true
 		}
 	case *store.Node:

@@ -72,7 +72,7 @@ func TestTasksOfLostNodeAreReplaced(t *testing.T) {
 				cl.nodes(3)
 				cl.createService(replicas(6), nil)
 				cl.advance(time.Second)
-				on1 := func(t *store.Task) bool { return t.NodeID == "n1" && t.DesiredState == swarm.TaskStateRunning }
+				on1 := func(t *store.Task) bool { return t.NodeID == "n1" && tasklife.Wanted(t) }
 				cl.expect(2, "on n1", on1)
 				lose(cl)
 				cl.expect(0, "meant to run on n1", on1)

@@ -23,6 +23,8 @@ type slot struct {
 	wanted []*store.Task
 	// running is set if a wanted task runs and does not have to be replaced.
 	running bool
+	// stranded is set if the slot has a task on a node that is down, which may continue.
+	stranded bool
 }
 
 // slots groups the tasks by slot number and node. All slots share three allocations,
@@ -93,7 +95,9 @@ func (s *slot) olderThan(t *store.Task) []*store.Task { return s.tasks[slices.In
 //	task                                                      action
 //	starts or runs as it should                               keepTask
 //	ended before it was due to start                          keepTask, until that time
+//	has started, and its node is down                         strandTask
 //	ended, or its node is lost or violates the constraints    stopTask
+//	is a standby, and no task is stranded                     stopTask
 //	older than another task of the same version               stopTask
 //	has data that a newer task on its node waits for          stopTask
 //	has to leave its node, and the order is start-first       moveTask, stop it when its successor runs
@@ -103,6 +107,7 @@ const (
 	keepTask action = iota
 	stopTask
 	moveTask
+	strandTask
 )
 
 // actionFor returns the action for the wanted task t. kept holds the newer tasks of the slot
@@ -114,7 +119,9 @@ func (c *cycle) actionFor(t *store.Task, s *slot, kept []*store.Task, fill bool)
 		return stopTask
 	case fill && c.movesStartFirst(t):
 		return moveTask
-	case c.mustReplace(t) && !c.endedBeforeStart(s, t):
+	case !placement.Reached(c.nodes[t.NodeID]) && c.mayContinue(t):
+		return strandTask
+	case c.mustReplace(t) && !c.endedBeforeStart(s, t), t.Standby && !s.stranded:
 		return stopTask
 	case slices.ContainsFunc(kept, sameVersion): // left over from a change of leader
 		return stopTask
@@ -136,6 +143,8 @@ func (c *cycle) reconcileSlot(s *slot, fill bool, d *decision) {
 			st.update = append(st.update, c.shutDown(t))
 		case moveTask:
 			moving = append(moving, t)
+		case strandTask:
+			st.update, s.stranded = append(st.update, strand(t)), true
 		}
 	}
 	s.wanted = kept
@@ -237,6 +246,9 @@ func (c *cycle) newTask(s *slot) *store.Task {
 	t.ServiceID = c.service.ID
 	t.Slot, t.NodeID = s.number, s.node
 	t.DesiredState = c.targetState()
+	if c.needsStandby(s) {
+		t.Standby, t.DesiredState = true, swarm.TaskStateReady
+	}
 	if isJob(c.service.Spec.Mode) {
 		t.JobIteration = &swarm.Version{Index: c.iteration()}
 	}

@@ -76,6 +76,8 @@ type Cluster struct {
 	KeyEpoch      uint64        `json:",omitempty"`
 	KeyEpochSince time.Time     `json:",omitzero"`
 	KeyLife       time.Duration `json:",omitempty"`
+	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
+	HeartbeatSet bool `json:",omitempty"`
 	// Backups are the regular backups.
 	Backups []BackupSchedule `json:",omitempty"`
 	// Restored is when the cluster was restored from a backup, or zero if it was not.
@@ -203,6 +205,12 @@ type Task struct {
 	// MovesTo is a node with fewer tasks that has room for this one. The task will be replaced,
 	// and its replacement runs there if that is still possible.
 	MovesTo string `json:",omitempty"`
+	// Stranded is set while the task's node is down and no successor has started. The task continues if the node returns. Returned is when
+	// the leader noticed that, or zero.
+	Stranded bool      `json:",omitempty"`
+	Returned time.Time `json:",omitzero"`
+	// Standby is set if the task only shows whether a stranded task can be replaced. It gets no addresses and never starts.
+	Standby bool `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.
 	Exposed []uint16 `json:",omitempty"`
 }

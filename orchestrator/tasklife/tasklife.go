@@ -54,12 +54,29 @@ func Before(a, b swarm.TaskState) bool { return Rank(a) < Rank(b) }
 func Ended(t *store.Task) bool { return Before(swarm.TaskStateRunning, t.Status.State) }
 
 // Wanted reports whether the task is supposed to run, now or after a delay. A task of a job is
-// wanted until it has ended.
+// wanted until it has ended. A stranded task is not wanted, although its node is not told so.
 func Wanted(t *store.Task) bool {
+	if t.Stranded {
+		return false
+	}
 	if t.DesiredState == swarm.TaskStateComplete {
 		return !Ended(t)
 	}
 	return !Before(swarm.TaskStateRunning, t.DesiredState)
+}
+
+// Stranded reports whether the task's node is down or has just returned, and the task has not been given up yet.
+func Stranded(t *store.Task) bool {
+	return t.Stranded && Before(t.DesiredState, swarm.TaskStateShutdown)
+}
+
+// Desired returns the desired state that users see. As in Swarm, it is shutdown on a node that is down, because programs such as Traefik
+// send requests to all tasks that run and should run.
+func Desired(t *store.Task) swarm.TaskState {
+	if Stranded(t) {
+		return swarm.TaskStateShutdown
+	}
+	return t.DesiredState
 }
 
 // Placed reports whether the task was assigned to a node, which may have started it.

@@ -152,6 +152,7 @@ func (h *Handlers) swarmUpdate(w http.ResponseWriter, r *http.Request, c member.
 		next, spec := *old, want
 		spec.CAConfig.ExternalCAs = admission.FillRootCerts(old.Spec.CAConfig.ExternalCAs, spec.CAConfig.ExternalCAs, old.RootCert)
 		next.Spec = mergeSwarmSpec(old.Spec, spec)
+		next.HeartbeatSet = old.HeartbeatSet || spec.Dispatcher.HeartbeatPeriod != 0
 		next.Spec.CAConfig.ForceRotate = old.Spec.CAConfig.ForceRotate
 		if err := admission.RotateRoot(&next, spec.CAConfig); err != nil {
 			return err

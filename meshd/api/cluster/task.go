@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // taskFilter holds the filters for a list of tasks. It resolves names to IDs and checks the labels of a service
@@ -102,7 +103,7 @@ func (tf taskFilter) candidates(v *store.View) []*store.Task {
 
 func (tf taskFilter) match(v *store.View, t *store.Task) bool {
 	// As in Docker, the list does not contain attachments, although they can be inspected.
-	if t.Attached() || len(tf.nodes) > 0 && !tf.nodes[t.NodeID] || !tf.Match("desired-state", string(t.DesiredState)) ||
+	if t.Attached() || len(tf.nodes) > 0 && !tf.nodes[t.NodeID] || !tf.Match("desired-state", string(tasklife.Desired(t))) ||
 		!tf.MatchPrefix("id", t.ID) {
 		return false
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/scheduler"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // Explanation describes the state of a task. Nodes tells for each node whether it could run the task, or why not. The reasons are from
@@ -31,7 +32,7 @@ func (h *Handlers) taskExplain(w http.ResponseWriter, r *http.Request, c member.
 			return err
 		}
 		out = Explanation{
-			ID: t.ID, Name: lookup.TaskName(v, t), NodeID: t.NodeID, DesiredState: t.DesiredState, Status: t.Status,
+			ID: t.ID, Name: lookup.TaskName(v, t), NodeID: t.NodeID, DesiredState: tasklife.Desired(t), Status: t.Status,
 			Nodes: scheduler.Explain(v, t),
 		}
 		return nil

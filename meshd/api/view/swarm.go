@@ -14,6 +14,7 @@ import (
 func Swarm(c *store.Cluster) swarm.Swarm {
 	out := c.Swarm
 	out.Spec.Labels = wire.OrEmpty(out.Spec.Labels)
+	out.Spec.Dispatcher.HeartbeatPeriod = c.Heartbeat()
 	if len(out.DefaultAddrPool) == 0 { // see ipam.DefaultPools
 		out.DefaultAddrPool, out.SubnetSize = []netip.Prefix{ipam.DefaultRange()}, ipam.DefaultSize
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // Task returns a task in Docker's format.
@@ -17,7 +18,7 @@ import (
 // returns addresses as Docker does, because programs such as Prometheus use each of them as a target.
 func Task(v *store.View, t *store.Task) swarm.Task {
 	out := v.JoinTask(t)
-	out.Labels = wire.OrEmpty(out.Labels)
+	out.Labels, out.DesiredState = wire.OrEmpty(out.Labels), tasklife.Desired(t)
 	for _, c := range out.Spec.Networks {
 		if n := v.Network(c.Target); n != nil && n.NodeLocal() { // without addresses, as in Docker: only the node knows them
 			out.NetworksAttachments = append(out.NetworksAttachments, swarm.NetworkAttachment{Network: n.Network})
