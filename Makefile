@@ -163,9 +163,12 @@ bench-dns: setup build
 bench-scale: go-is-there
 	go run ./test/scale $(ARGS)
 
-# A newer Docker Engine than Debian 12 has, and its client. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make test
-engine: go-is-there
-	@test/engine.sh $(VERSION)
+# The Docker Engine of Debian's testing suite, with its client, containerd and runc. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make test
+engine: build/engine/dockerd
+
+build/engine/dockerd: test/engine.sh test/debian-testing.list
+	@echo "unpacking the Docker Engine of Debian's testing suite below build/engine"
+	@test/engine.sh
 
 # Needs the clang version that the go:generate lines name. go build does not need clang.
 generate: go-is-there
