@@ -21,8 +21,13 @@ func documents(t *testing.T) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	examples, err := filepath.Glob(root + "/examples/*/README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	paths = append(paths, examples...)
 	texts := map[string]string{}
-	for _, path := range append(paths, root+"/README.md", root+"/CONTRIBUTING.md", root+"/SECURITY.md", root+"/examples/voting/README.md", root+"/test/demo/demo.sh") {
+	for _, path := range append(paths, root+"/README.md", root+"/CONTRIBUTING.md", root+"/SECURITY.md", root+"/test/demo/demo.sh") {
 		raw, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
