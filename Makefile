@@ -5,7 +5,7 @@ export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images registry prometheus object-store acme-server setup check lint vulncheck test test-vm test-migration test-hosts test-packages test-setup bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check lint vulncheck test test-apps test-vm test-migration test-hosts test-packages test-setup bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 demo: setup build voting-images
@@ -33,14 +33,26 @@ sample: go-is-there
 # The voting app's images, examples/voting: its programs, and Redis and PostgreSQL from this distribution's packages.
 voting-images: build/voting/app.tar build/voting/databases.tar
 
-build/voting/app.tar: $(wildcard examples/voting/*.go) examples/voting/go.sum examples/voting/images.sh | go-is-there
+build/voting/app.tar: $(wildcard examples/voting/*.go) examples/voting/go.sum examples/voting/images.sh test/images.sh | go-is-there
 	@echo "building the voting app's image, $@"
 	@go build -C examples/voting -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o ../../bin/voting .
 	@examples/voting/images.sh app bin/voting $@
 
-build/voting/databases.tar: examples/voting/images.sh examples/voting/postgres.sh test/unpack.sh | go-is-there
+build/voting/databases.tar: examples/voting/images.sh examples/voting/postgres.sh test/images.sh test/unpack.sh | go-is-there
 	@echo "making images of Redis and PostgreSQL, $@ (the first time takes a minute or two)"
 	@examples/voting/images.sh databases $@
+
+# The images of the drills, test/apps: their client, and PostgreSQL, Redis and etcd from this distribution's packages.
+apps-images: build/apps/client.tar build/apps/databases.tar
+
+build/apps/client.tar: $(wildcard test/apps/client/*.go) test/apps/images.sh test/images.sh | go-is-there
+	@echo "building the client of the drills, $@"
+	@go build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/apps-client ./test/apps/client
+	@test/apps/images.sh client bin/apps-client $@
+
+build/apps/databases.tar: test/apps/images.sh test/apps/witness.sh test/images.sh test/unpack.sh | go-is-there
+	@echo "making an image of PostgreSQL, Redis and etcd, $@ (the first time takes a minute or two)"
+	@test/apps/images.sh databases $@
 
 # Debian's docker-registry for the tests, unpacked only: the package would run it as a service of this machine.
 registry: build/registry/usr/bin/docker-registry
@@ -91,6 +103,10 @@ pictures: setup browser build
 
 test: setup build
 	@test/run.sh
+
+# PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults: about 35 minutes. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
+test-apps: setup build apps-images
+	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 $(ARGS)
 
 # Part of make test. Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
 test-vm: setup build

@@ -56,7 +56,7 @@ mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,d
 	grep -vE '/(meshctl/lab|web/proxy|orchestrator/(admission|consensus|rpc|runner))$')
 # Those with the longest tests come first, so that none of them runs alone at the end.
 mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
-	grep -vE '/test/(e2e|churn|migration|dashboard)' | grep -vxFf <(printf '%s\n' "${light[@]}"))
+	grep -vE '/test/(e2e|apps|churn|migration|dashboard)' | grep -vxFf <(printf '%s\n' "${light[@]}"))
 step "images, registry, Prometheus, object store, ACME server and browser for tests" make --no-print-directory voting-images registry prometheus object-store acme-server browser
 step "scripts of the dashboard" meshd/dashboard/ui/check.sh
 start_background go list -test -export ./... # compiles the tests, which report errors later

@@ -1,0 +1,82 @@
+package apps
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/cmd/meshctl/lab"
+)
+
+var (
+	seedFlag   = flag.Uint64("apps.seed", 0, "seed of the faults; 0: a different one each time")
+	faultsFlag = flag.Int("apps.faults", len(kinds), "number of faults; the default is one of each kind")
+)
+
+func TestMain(m *testing.M) {
+	if code, ran := lab.Reexec(); ran {
+		os.Exit(code)
+	}
+	os.Exit(m.Run())
+}
+
+func TestDrills(t *testing.T) {
+	if os.Getuid() != 0 || testing.Short() {
+		t.Skip("SKIPPED: the drills need root, and are not short")
+	}
+	seed := *seedFlag
+	if seed == 0 {
+		seed = rand.Uint64()
+	}
+	repeat := fmt.Sprintf("to repeat these faults: -apps.seed=%d -apps.faults=%d", seed, *faultsFlag)
+	t.Log(repeat)
+
+	d := newDrill(t)
+	var history []string
+	defer func() {
+		if err := d.checkVolumes(); err != nil {
+			t.Error(err)
+		}
+		if t.Failed() {
+			d.dump()
+			t.Logf("faults so far:\n%s\n%s", strings.Join(history, "\n"), repeat)
+		}
+	}()
+	d.install()
+	d.check()
+	for round := range slices.Chunk(plan(seed, *faultsFlag), len(kinds)) {
+		if t.Failed() || d.checkVolumes() != nil {
+			return
+		}
+		for _, f := range round {
+			history = append(history, fmt.Sprintf("%s fault %d: %s", time.Now().UTC().Format(time.TimeOnly), len(history)+1, f.name))
+			t.Log(history[len(history)-1])
+			f.run(d)
+			if !d.awaitRecovery() {
+				break
+			}
+		}
+		d.check()
+	}
+}
+
+func TestPlanFollowsTheSeed(t *testing.T) {
+	names := func(seed uint64, n int) (out []string) {
+		for _, f := range plan(seed, n) {
+			out = append(out, f.name)
+		}
+		return out
+	}
+	long := names(7, 200)
+	if short := names(7, 30); !slices.Equal(short, long[:30]) {
+		t.Errorf("30 faults are %q, want the first of 200 with the same seed: %q", short, long[:30])
+	}
+	if slices.Equal(names(8, 200), long) {
+		t.Error("two seeds give the same faults")
+	}
+}

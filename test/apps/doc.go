@@ -1,0 +1,14 @@
+// Package apps runs drills with real databases: the stacks examples/postgres, examples/redis and examples/etcd on a lab of three managers. A client on each
+// node writes to all three and records the acknowledged keys, while faults follow each other in an order that a seed determines.
+//
+// The faults come in rounds, with each kind once. The next fault begins as soon as PostgreSQL and etcd accept writes again, so it often hits a cluster that is
+// still recovering. After each round the drills check that:
+//
+//   - All services run completely and all databases accept writes, without help.
+//   - Each member of each database has every acknowledged key. For PostgreSQL and etcd, that is every write that succeeded. Redis replicates asynchronously, so
+//     a key counts only if WAIT reports that both replicas have it. A failover may lose other keys on any platform.
+//   - No two containers used a volume at the same time, and no task started on an empty volume after the first. The image's entrypoint, witness.sh,
+//     records both without relying on meshd.
+//
+// A power cut in a lab ends all processes of a node, but keeps the page cache. So the drills do not test whether a database syncs its files.
+package apps
