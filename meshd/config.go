@@ -155,6 +155,7 @@ func (c Config) resolvConf() string   { return filepath.Join(c.StateDir, "resolv
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use
+func (c Config) fenceDir() string     { return filepath.Join(c.RunDir, "fence") }
 func (c Config) tasksDir() string     { return filepath.Join(c.RunDir, "tasks") }
 func (c Config) pluginSocket() string { return filepath.Join(c.PluginDir, "meshd.sock") }
 

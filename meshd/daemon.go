@@ -36,6 +36,7 @@ import (
 	"github.com/meshd/meshd/meshd/selftest"
 	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/meshd/web/launch"
+	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/runner"
 	"github.com/meshd/meshd/overlay"
@@ -133,7 +134,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Keys: d.overlay.Keys, Direct: path.Direct,
-			Handler: calls, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
+			Guard: guard.New(cfg.fenceDir()), Handler: calls, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet,
 	})

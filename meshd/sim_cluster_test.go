@@ -59,6 +59,7 @@ type simNode struct {
 	keeper *certs.Keeper
 	dir    string
 	engine *simEngine
+	guard  *agenttest.Guard
 	api    *api.Server
 
 	mu      sync.Mutex       // guards the following fields
@@ -137,6 +138,7 @@ func (s *simulation) node(i int, seed uint64) *simNode {
 		addr:   netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), DefaultControlPort),
 		engine: newSimEngine(s.TB, seed+uint64(i)),
 	}
+	n.guard = agenttest.NewGuard(n.engine.Engine)
 	n.api = api.New(api.Config{Node: n, Engine: filepath.Join(n.dir, "no-engine.sock"), Logger: s.log})
 	return n
 }
@@ -193,7 +195,7 @@ func (n *simNode) start() {
 	a := agent.New(agent.Config{
 		NodeID: n.id, DataAddr: n.addr.Addr(), StateDir: filepath.Join(n.dir, "agent"), Managers: s.managers(),
 		Client: agent.Remote(client), Runner: n.engine, Engine: n.engine, Dataplane: agenttest.NewDataplane(),
-		Tunnels: calls.Accept, Logger: log, Now: n.now,
+		Guard: n.guard, Tunnels: calls.Accept, Logger: log, Now: n.now,
 	})
 	g.Go(func() error { return calls.Run(ctx) })
 	g.Go(func() error { return a.Run(ctx) })

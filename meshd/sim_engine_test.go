@@ -22,6 +22,8 @@ type simEngine struct {
 	rng    *rand.Rand
 	tasks  map[string]agent.Task // by container
 	faulty bool
+	// started, if set, is called with each task that has started.
+	started func(agent.Task)
 }
 
 func newSimEngine(t testing.TB, seed uint64) *simEngine {
@@ -33,6 +35,13 @@ func (e *simEngine) setFaulty(faulty bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.faulty = faulty
+}
+
+// onStart sets the function that is called with each task that has started.
+func (e *simEngine) onStart(started func(agent.Task)) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.started = started
 }
 
 // delay waits for a random time up to most. It returns an error if the operation should fail.
@@ -69,7 +78,14 @@ func (e *simEngine) Start(ctx context.Context, id string) (agent.Process, error)
 		return agent.Process{}, err
 	}
 	e.checkPorts(id)
-	return e.Engine.Start(ctx, id)
+	process, err := e.Engine.Start(ctx, id)
+	e.mu.Lock()
+	started, task := e.started, e.tasks[id]
+	e.mu.Unlock()
+	if started != nil && err == nil {
+		started(task)
+	}
+	return process, err
 }
 
 // Stop implements agent.Runner.

@@ -20,6 +20,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "services", Run: services.New(services.Config{Store: m.store, Proposer: term, Log: m.log, Serving: m.dispatcher.Serving}).Run},
 		{Name: "allocator", Run: allocator.New(allocator.Config{Store: m.store, Proposer: term, Log: m.log, HostRoutes: machine.Ranges}).Run},
 		{Name: "scheduler", Run: scheduler.New(scheduler.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
+		{Name: "leases", Run: func(ctx context.Context) error { return m.fence.Lead(ctx, term) }},
 		{Name: "reaper", Run: reaper.New(reaper.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "gossip keys", Run: admission.NewGossipKeys(m.store, m.Node, admission.Rotation{}, m.log).Run},
 		{Name: "encryption keys", Run: admission.NewEncryption(m.store, m.Node, m.log).Run},

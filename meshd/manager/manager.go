@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
+	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/journal"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/stats"
@@ -35,6 +36,7 @@ import (
 //	control port -> consensus   raft
 //	             -> admission   joining, certificates, leaving
 //	             -> dispatcher  the nodes' sessions
+//	             -> fence       leases of fenced tasks
 //	             -> tunnel      calls to the nodes
 //	             -> portcheck   calls of published ports
 //	             -> web storage certificates for HTTP
@@ -46,6 +48,7 @@ type Manager struct {
 	admission  *admission.Server
 	authorizer *admission.Authorizer
 	dispatcher *dispatcher.Dispatcher
+	fence      *fence.Server
 	hub        *tunnel.Hub
 	journal    *journal.Journal
 	stats      *stats.Recorder
@@ -115,6 +118,9 @@ func Open(cfg Config) (*Manager, error) {
 		Barrier: raft.Barrier, Electing: raft.Electing, Members: mgr.memberAddrs, HostResponds: cfg.HostResponds,
 	})
 	mgr.dispatcher.Register(mgr.server)
+	leader := func() string { _, addr := raft.Leader(); return addr }
+	mgr.fence = fence.NewServer(fence.Config{Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Log: cfg.Logger})
+	mgr.fence.Register(mgr.server)
 	mgr.hub = tunnel.NewHub(tunnel.HubConfig{
 		Self: func() string { return mgr.memberAddrs()[cfg.NodeID] }, Managers: mgr.addrs,
 		Sessions: mgr.dispatcher, Caller: cfg.Client, Down: mgr.down,
@@ -125,7 +131,7 @@ func Open(cfg Config) (*Manager, error) {
 	secrets.Register(mgr.server, mgr.store)
 	mgr.web = webstorage.New(webstorage.Config{
 		Store: mgr.store, Proposer: raft, Caller: cfg.Client, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
-		Leader: func() string { _, addr := raft.Leader(); return addr },
+		Leader: leader,
 	})
 	mgr.web.Register(mgr.server)
 	if err := mgr.server.Listen(cfg.ListenAddr); err != nil {

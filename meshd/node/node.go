@@ -61,6 +61,7 @@ type Config struct {
 	Dir       Dir
 	Engine    Engine
 	Dataplane Dataplane
+	Guard     agent.Guard
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
 	// Direct reports whether this node accepts overlay packets without encapsulation.
@@ -141,7 +142,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	n.Agent = agent.New(agent.Config{
 		NodeID: rec.NodeID, DataAddr: rec.DataAddr, Direct: cfg.Direct, Keys: n.encryptionKeys, StateDir: cfg.Dir.Agent(),
 		Managers: n.preferred(), SaveManagers: n.saveManagers,
-		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Views: n.learn,
+		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Views: n.learn,
 		Tunnels: n.tunnel.Accept, Trust: func(t protocol.Trust) { replace(n.trust, t) }, Logger: n.log,
 	})
 	return n, nil

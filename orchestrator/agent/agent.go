@@ -24,6 +24,7 @@ type Agent struct {
 	cluster   *clusterView
 	reports   *reports
 	managers  *managerPool
+	leases    *leases
 	saves     chan struct{}
 	prunes    chan struct{}
 	desc      swarm.NodeDescription // set before the first worker starts
@@ -48,9 +49,9 @@ func New(cfg Config) *Agent {
 	return &Agent{
 		cfg: cfg, log: cfg.Logger,
 		cluster: newClusterView(nil, 0), reports: newReports(), managers: newManagerPool(cfg.Managers),
-		attaching: newAttachCalls(),
-		adopted:   make(chan struct{}),
-		restart:   make(chan struct{}, 1), saves: make(chan struct{}, 1), prunes: make(chan struct{}, 1),
+		attaching: newAttachCalls(), leases: newLeases(cfg.Guard),
+		adopted: make(chan struct{}),
+		restart: make(chan struct{}, 1), saves: make(chan struct{}, 1), prunes: make(chan struct{}, 1),
 		workers: map[string]*worker{}, orphans: map[string]Container{},
 	}
 }
@@ -72,6 +73,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	if err != nil {
 		a.log.Error("cannot load saved assignments", "error", err)
 	}
+	if err := a.leases.load(); err != nil {
+		a.log.Error("cannot load the leases of fenced tasks", "error", err)
+	}
 	a.cluster = newClusterView(saved.Assignments, saved.Index)
 	for _, c := range containers {
 		a.orphans[c.TaskID] = c
@@ -84,6 +88,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	close(a.adopted)
 	g.Go(func() error { return a.runSessions(gctx) })
+	g.Go(func() error { return a.runRenewer(gctx) })
 	g.Go(func() error { return a.runSaver(gctx) })
 	g.Go(func() error { return a.runPruner(gctx) })
 	g.Go(func() error { return a.runAttachedReporter(gctx) })
@@ -168,6 +173,7 @@ func (a *Agent) assign(ctx context.Context, t protocol.Assignment) {
 		return
 	}
 	w.assign(t)
+	w.fenceRunning()
 	if u := w.update(); tasklife.Rank(u.Status.State) > tasklife.Rank(t.Task.Status.State) {
 		a.reports.put(u) // the manager has an older status
 	}
@@ -176,6 +182,7 @@ func (a *Agent) assign(ctx context.Context, t protocol.Assignment) {
 // spawnLocked starts a worker, which runs until its task is removed.
 func (a *Agent) spawnLocked(ctx context.Context, w *worker) {
 	a.workers[w.id] = w
+	w.fenceRunning()
 	a.group.Go(func() {
 		for ctx.Err() == nil {
 			w.run(ctx)

@@ -29,6 +29,8 @@ type Config struct {
 	Runner    Runner
 	Engine    Engine
 	Dataplane Dataplane
+	// Guard may be nil if no task is fenced.
+	Guard Guard
 	// Views, if set, is called with each new view before Dataplane. It must not block.
 	Views func(View)
 	// Tunnels, if set, is called when managers ask the node to open tunnels to them. It must

@@ -11,7 +11,7 @@
 // Workers queue the status of their tasks, and the queue is sent while there is a session.
 // The agent acknowledges the network revisions that the kernel has applied, when they
 // change and with every heartbeat. An acknowledgement is also the node's own heartbeat.
-// Without a manager, all tasks continue to run.
+// Without a manager, all tasks continue to run, except for fenced ones (leases.go).
 //
 // Containers outlive the agent. A new agent lists the containers with the node's label and
 // continues from there. It removes containers of tasks that are no longer assigned, but
@@ -31,6 +31,8 @@
 // | acker     | acknowledgements, which are heartbeats  | with its session
 // |
 // | pruner    | unused networks of the engine           | with Run
+// |
+// | renewer   | the leases of fenced tasks              | with Run
 // |
 // | saver     | the file of assignments                 | with Run, after a last write
 // |

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"strconv"
+	"syscall"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -31,6 +32,8 @@ type Runner interface {
 	// Stop asks the process to end, and kills it after the grace period in the container's
 	// spec. If the container does not run, Stop only releases what was created for its process.
 	Stop(ctx context.Context, id string) error
+	// StopSignal returns the signal with which Stop asks the process to end.
+	StopSignal(ctx context.Context, id string) (syscall.Signal, error)
 	// Remove removes the container and its anonymous volumes, even if it runs. It returns nil
 	// if there is no such container.
 	Remove(ctx context.Context, id string) error

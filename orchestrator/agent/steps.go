@@ -88,6 +88,9 @@ func (w *worker) checkExclusive() error {
 }
 
 func (w *worker) start(ctx context.Context) error {
+	if err := w.awaitLease(ctx); err != nil {
+		return err
+	}
 	if err := w.awaitStorage(ctx); err != nil {
 		return err
 	}
@@ -95,6 +98,9 @@ func (w *worker) start(ctx context.Context) error {
 		if err := w.agent.awaitDataplane(ctx, w.assignment()); err != nil {
 			return err
 		}
+	}
+	if err := w.beforeLaunch(ctx); err != nil {
+		return err
 	}
 	w.container.State = ContainerRunning // even if Start fails, the container has to be stopped
 	process, err := w.agent.cfg.Runner.Start(ctx, w.container.ID)

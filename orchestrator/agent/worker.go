@@ -23,6 +23,8 @@ type worker struct {
 	mu   sync.Mutex
 	task protocol.Assignment
 	gone bool
+	// launched is the ID of the container from its start until the task has ended.
+	launched string
 	// Only the worker's goroutine writes these.
 	status  swarm.TaskStatus
 	exposed []uint16 // ports of the container's image, once it runs
@@ -41,10 +43,14 @@ type worker struct {
 // newWorker returns a worker that continues from the status in the assignment.
 func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 	task.Task.Status.Err = protocol.Truncate(task.Task.Status.Err, protocol.MaxStatusText) // earlier versions saved longer texts
-	return &worker{
+	w := &worker{
 		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1),
 		task: task, status: task.Task.Status, container: c,
 	}
+	if c.State == ContainerRunning && w.mayRun() {
+		w.launched = c.ID
+	}
+	return w
 }
 
 // assign replaces the assignment, except for the status, which the worker knows better. The
@@ -209,8 +215,11 @@ func (w *worker) report(state swarm.TaskState, message string) {
 }
 
 func (w *worker) publish(change func(*swarm.TaskStatus)) {
+	next := w.status
+	change(&next)
+	w.releaseLease(&next)
 	w.setStatus(func(s *swarm.TaskStatus) {
-		change(s)
+		*s = next
 		s.Err = protocol.Truncate(s.Err, protocol.MaxStatusText) // registries and engines quote texts of any length
 		s.Timestamp = w.agent.cfg.Now().UTC()
 	})

@@ -16,7 +16,7 @@ import (
 // started gets its secrets and configs, too, because the node creates the container again if it is
 // gone after a restart.
 func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
-	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut}
+	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced}
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}
@@ -113,7 +113,7 @@ func (s sentTask) same(t *store.Task, svc *store.Service) bool {
 		if !sameAttachmentSpec(s.task, t) || s.task.Beside != t.Beside || s.task.WayOut != t.WayOut || s.task.DesiredState != t.DesiredState || s.task.Stranded != t.Stranded || s.task.SpecVersion != t.SpecVersion || !sameAttachments(s.task, t) {
 			return false
 		}
-		if !reflect.DeepEqual(s.task.Annotations, t.Annotations) || !reflect.DeepEqual(s.task.Volumes, t.Volumes) {
+		if !reflect.DeepEqual(s.task.Annotations, t.Annotations) || !reflect.DeepEqual(s.task.Volumes, t.Volumes) || s.task.Fenced != t.Fenced {
 			return false
 		}
 	}

@@ -39,7 +39,9 @@ type session struct {
 	maxMessage int
 	// acceptsParts is SessionRequest.Parts.
 	acceptsParts bool
-	networks     map[string]subscription
+	// fences is set if the node can run fenced tasks.
+	fences   bool
+	networks map[string]subscription
 	// tasksOnNetwork has the number of the node's live tasks by network ID.
 	tasksOnNetwork map[string]int
 	// nodesDigest is SessionRequest.NodesDigest.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/identity"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -47,6 +48,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	sender := rpc.NewSender(w)
 	sender.Limit = min(max(req.MaxMessage, rpc.MinMaxMessage), rpc.MaxMessage)
 	s.maxMessage, s.acceptsParts, s.nodesDigest = sender.Limit, req.Parts, req.NodesDigest
+	s.fences = fence.Supported(req.Description)
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)

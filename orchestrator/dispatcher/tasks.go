@@ -6,9 +6,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // Limits of the tasks in a message, in bytes. Nodes leave a manager that sends nothing for some
@@ -46,7 +48,7 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 				deferred = append(deferred, id)
 				continue
 			}
-			a, size := sizes.refer(buildAssignment(v, t), t)
+			a, size := sizes.refer(s.assignment(v, t), t)
 			if s.maxMessage > 0 && size > s.maxMessage-messageOverhead { // created by an earlier version; the node rejects the task
 				a.Secrets, a.Configs = nil, nil
 				size = sizes.of(a, t)
@@ -81,6 +83,16 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 		return nil
 	}
 	return out
+}
+
+// assignment returns a task as this node gets it. A node that has come back with an earlier version would run a fenced task without a
+// lease. It is told to shut the task down, so that another node gets the replacement.
+func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
+	a := buildAssignment(v, t)
+	if !s.fences && tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && (a.Fenced || fence.Requested(a.Service.Labels)) {
+		a.Task.DesiredState = swarm.TaskStateShutdown
+	}
+	return a
 }
 
 // byPriority returns the tasks in the order in which they get space for files in a message. Running

@@ -85,6 +85,9 @@ const (
 	// ScheduleHistory is the number of past runs that keep their tasks.
 	ScheduleHistory = "mesh.schedule.history"
 
+	// Fence lets at most one copy of each replica run, also while nodes are cut off. Its values are true and false.
+	Fence = "mesh.fence"
+
 	// History is the maximum age of ended tasks.
 	History = "mesh.history"
 	// Rebalance moves tasks to emptier nodes. Its only value is auto.

@@ -177,6 +177,8 @@ type Assignment struct {
 	Configs      []swarm.Config      `json:",omitempty"`
 	// Exclusive says that only one task of the slot may write to the task's volumes and directories at a time.
 	Exclusive bool `json:",omitempty"`
+	// Fenced says that the task must not run without a lease, whatever the labels of its service are now.
+	Fenced bool `json:",omitempty"`
 	// FilesFollow says that secrets and configs did not fit into this message and follow later.
 	FilesFollow bool `json:",omitempty"`
 }

@@ -147,7 +147,7 @@ func oldestRunInLimit(tasks []*store.Task) uint64 {
 
 // removable reports whether a task can be removed whatever the history of its slot.
 func removable(t *store.Task, n *store.Node) bool {
-	if tasklife.Wanted(t) {
+	if tasklife.Wanted(t) || tasklife.Leased(t) {
 		return false
 	}
 	if !tasklife.Placed(t) {
@@ -167,7 +167,7 @@ func (r retention) expired(tasks []*store.Task, nodes func(string) *store.Node) 
 		return cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID))
 	})
 	for i, t := range tasks {
-		if i == 0 || tasklife.Wanted(t) || !tasklife.Ended(t) && nodes(t.NodeID) != nil {
+		if i == 0 || tasklife.Wanted(t) || tasklife.Leased(t) || !tasklife.Ended(t) && nodes(t.NodeID) != nil {
 			continue
 		}
 		old := t.UpdatedAt.Add(r.age) // set by the clock of a manager, not of the node

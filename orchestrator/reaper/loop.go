@@ -62,7 +62,7 @@ func (l *Loop) Observe(e store.Event) {
 		l.dirty[o.ID] = true
 	case *store.Task:
 		old, _ := e.Old.(*store.Task)
-		if old == nil || old.DesiredState != o.DesiredState || old.Status.State != o.Status.State && mayAllowRemoval(o) {
+		if old == nil || old.DesiredState != o.DesiredState || (old.Status.State != o.Status.State || old.Lease != o.Lease) && mayAllowRemoval(o) {
 			l.dirty[o.ServiceID] = true
 		}
 	case *store.Spec:

@@ -8,11 +8,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
+	"github.com/moby/sys/signal"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/singleflight"
 	"golang.org/x/time/rate"
@@ -202,6 +204,18 @@ func (r *Runner) Stop(ctx context.Context, id string) error {
 		return nil
 	}
 	return convertError(err)
+}
+
+// StopSignal implements agent.Runner.
+func (r *Runner) StopSignal(ctx context.Context, id string) (syscall.Signal, error) {
+	config, _, err := r.inspectContainer(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	if config == nil || config.StopSignal == "" {
+		return syscall.SIGTERM, nil
+	}
+	return signal.ParseSignal(config.StopSignal)
 }
 
 // Kill kills a container.

@@ -73,6 +73,9 @@ func (req *requirements) reasons(n *node) []string {
 	if !supportsLocalNetworks(n, req) {
 		out = append(out, "its meshd version does not support node-local networks")
 	}
+	if !supportsFence(n, req) {
+		out = append(out, "its meshd version does not support "+label.Fence)
+	}
 	if !hasPorts(n, req) {
 		out = append(out, explainPorts([]*node{n}, req))
 	}

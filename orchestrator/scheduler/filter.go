@@ -6,6 +6,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 )
 
@@ -26,6 +28,8 @@ type requirements struct {
 	services map[string]publishedPorts
 	// nodeLocal is set if a network of the tasks is created by each node itself.
 	nodeLocal bool
+	// fenced is set if the tasks need leases.
+	fenced bool
 }
 
 func (req *requirements) serviceName(service string) string { return req.services[service].name }
@@ -66,6 +70,7 @@ var filters = []filter{
 	{func(n *node, req *requirements) bool { return req.rules.Permitted(n.Node) }, reasonOn("privileges and devices not allowed on ")},
 	{func(n *node, req *requirements) bool { return placement.OnPlatform(req.rules.Platforms, n.Node) }, reasonOn(OtherPlatform)},
 	{supportsLocalNetworks, reasonOn("node-local networks not supported by the meshd version on ")},
+	{supportsFence, reasonOn(label.Fence + " not supported by the meshd version on ")},
 	{hasPorts, explainPorts},
 	{func(n *node, req *requirements) bool {
 		return req.maxReplicas == 0 || uint64(n.byService[req.version.service]) < req.maxReplicas
@@ -96,6 +101,10 @@ func nodes(n int) string {
 
 func supportsLocalNetworks(n *node, req *requirements) bool {
 	return !req.nodeLocal || placement.MakesNetworks(n.Node)
+}
+
+func supportsFence(n *node, req *requirements) bool {
+	return !req.fenced || fence.Supported(n.Description)
 }
 
 func hasResources(n *node, req *requirements) bool {

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -33,6 +34,8 @@ type Loop struct {
 	services map[string]publishedPorts
 	// localNetworks holds the IDs of networks that each node creates itself.
 	localNetworks map[string]bool
+	// fenced holds the IDs of fenced services.
+	fenced map[string]bool
 	// pending holds the tasks to place. queue holds their IDs in order of arrival, and may
 	// contain IDs that are no longer pending. unschedulable holds the tasks for which no
 	// node qualified.
@@ -75,7 +78,7 @@ func (l *Loop) Reset(v *store.View) {
 	l.services = make(map[string]publishedPorts, len(services))
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
-	l.localNetworks = map[string]bool{}
+	l.localNetworks, l.fenced = map[string]bool{}, map[string]bool{}
 	for _, n := range v.Networks() {
 		l.observeNetwork(n)
 	}
@@ -121,6 +124,7 @@ func (l *Loop) Observe(e store.Event) {
 	case *store.Service:
 		if l.observeService(o); gone {
 			delete(l.services, o.ID)
+			delete(l.fenced, o.ID)
 			delete(l.rebalanceAt, o.ID)
 		}
 	case *store.Task:
@@ -161,6 +165,9 @@ func (l *Loop) observeNode(o *store.Node, gone bool) {
 
 func (l *Loop) observeService(s *store.Service) {
 	l.services[s.ID] = publishedPortsOf(s)
+	if fenced := fence.Requested(s.Spec.Labels); fenced != l.fenced[s.ID] {
+		l.fenced[s.ID], l.retryUnschedulable = fenced, true
+	}
 	l.observeRebalance(s)
 }
 

@@ -47,7 +47,7 @@ func (l *Loop) requirements(v version) *requirements {
 		return &requirements{version: v, rulesKey: fmt.Sprint(placement.Rules{})}
 	}
 	req := requirementsOf(v, &s.Template, l.services[v.service].host)
-	req.services = l.services
+	req.services, req.fenced = l.services, l.fenced[v.service]
 	req.nodeLocal = slices.ContainsFunc(s.Template.Networks, func(n swarm.NetworkAttachmentConfig) bool { return l.localNetworks[n.Target] })
 	if len(req.ports) > 0 {
 		req.ingressPorts = ingressPorts(l.services)

@@ -4,6 +4,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -12,6 +14,9 @@ import (
 // Otherwise the new one would wait forever for a port of its node, or two tasks would write
 // to one volume.
 func Exclusive(s *swarm.ServiceSpec) string {
+	if fence.Requested(s.Labels) {
+		return "it has the label " + label.Fence
+	}
 	for _, m := range volumes.Exclusive(s) {
 		if volumes.LocalDriver(m) { // of all other mounts, only the node knows whether two tasks have the same
 			return "it has the local volume " + m.Source

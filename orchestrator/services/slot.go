@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -241,7 +242,7 @@ func (c *cycle) nextTask(s *slot) *store.Task {
 }
 
 func (c *cycle) newTask(s *slot) *store.Task {
-	t := &store.Task{SpecVersion: c.service.SpecVersion}
+	t := &store.Task{SpecVersion: c.service.SpecVersion, Fenced: fence.Requested(c.service.Spec.Labels)}
 	t.ID = store.NewID()
 	t.ServiceID = c.service.ID
 	t.Slot, t.NodeID = s.number, s.node

@@ -213,6 +213,10 @@ type Task struct {
 	Standby bool `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.
 	Exposed []uint16 `json:",omitempty"`
+	// Fenced is set if the task cannot run without a lease (package fence). Lease is the name of the lease
+	// once it was granted; see tasklife.Leased.
+	Fenced bool   `json:",omitempty"`
+	Lease  string `json:",omitempty"`
 }
 
 // Attached reports whether the task is an attachment.

@@ -82,6 +82,11 @@ func Desired(t *store.Task) swarm.TaskState {
 // Placed reports whether the task was assigned to a node, which may have started it.
 func Placed(t *store.Task) bool { return !Before(t.Status.State, swarm.TaskStateAssigned) }
 
+// Leased reports whether the task has the lease of its replica. It keeps it until its node has reported its end, or the lease has expired.
+func Leased(t *store.Task) bool {
+	return t.Lease != "" && (!Ended(t) || t.Status.State == swarm.TaskStateOrphaned)
+}
+
 // Failed reports whether the task failed or was rejected.
 func Failed(t *store.Task) bool {
 	return t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected

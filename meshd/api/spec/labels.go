@@ -7,6 +7,7 @@ import (
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/cron"
+	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/reaper"
@@ -19,6 +20,9 @@ func validateLabels(s *swarm.ServiceSpec) error {
 		return fault.Invalid("%v", err)
 	}
 	if err := allocator.CheckLabels(s); err != nil {
+		return fault.Invalid("%v", err)
+	}
+	if err := fence.Check(s); err != nil {
 		return fault.Invalid("%v", err)
 	}
 	if err := validateSchedule(s); err != nil {

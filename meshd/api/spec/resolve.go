@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/allocator"
+	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -40,6 +41,9 @@ func Resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		spec.TaskTemplate.Networks = nets
 	}
 	if err := checkReferences(v, spec, v.Service(selfID)); err != nil {
+		return err
+	}
+	if err := fence.Admit(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := checkEngineNetwork(v, spec); err != nil {

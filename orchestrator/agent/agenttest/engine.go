@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -243,6 +244,11 @@ func (e *Engine) Stop(ctx context.Context, id string) error {
 		}
 	})
 	return nil
+}
+
+// StopSignal implements agent.Runner.
+func (e *Engine) StopSignal(context.Context, string) (syscall.Signal, error) {
+	return syscall.SIGINT, nil
 }
 
 // Remove implements agent.Runner.

@@ -1,0 +1,55 @@
+// Package fence lets at most one copy of a replica run, for services with the label mesh.fence.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// A fenced task runs only while it has the lease of its replica. The leader grants each lease to one task at a time (leader.go), and the
+// task's node renews it (orchestrator/agent/leases.go). If renewals end, a separate process on the node stops the container (package guard).
+//
+// A node counts from the moment at which it sent its last successful request. The leader counts from the later moment at which it answered,
+// or from the start of its term. So the clocks only have to run at about the same rate.
+//
+// The store records which task has a lease, so that the next leader knows it. Renewals are not stored.
+package fence
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// Times since the last renewal of a lease. Nodes and leaders of different versions must agree on KillAfter and Expiry.
+const (
+	// RenewAfter is when the node renews the lease.
+	RenewAfter = 2 * time.Second
+	// StopAfter is when the container gets its stop signal. Restarts of meshd and elections have to end before. From then on,
+	// the lease cannot be renewed.
+	StopAfter = 17 * time.Second
+	// KillAfter is when the container is killed.
+	KillAfter = 22 * time.Second
+	// Expiry is when another task may get the lease. The margin is for a slow node.
+	Expiry = 24 * time.Second
+)
+
+// Stopped is the error text of a task that has lost its lease.
+const Stopped = "fenced: its node could not renew the lease with the managers"
+
+// Requested reports whether the labels of a service ask for fencing.
+func Requested(labels map[string]string) bool { return labels[label.Fence] == "true" }
+
+// Check returns an error if a service has an invalid label.Fence.
+func Check(s *swarm.ServiceSpec) error {
+	switch value, found := s.Labels[label.Fence]; {
+	case !found, value == "false":
+	case value != "true":
+		return fmt.Errorf("label %s: invalid value %q, must be true or false", label.Fence, value)
+	case s.Mode.ReplicatedJob != nil || s.Mode.GlobalJob != nil:
+		return fmt.Errorf("label %s requires a service in mode replicated or global", label.Fence)
+	}
+	if c := s.TaskTemplate.ContainerSpec; c != nil && c.Labels[label.Fence] != "" {
+		return fmt.Errorf("label %s is for services, not containers: use --label, or deploy.labels in a stack file", label.Fence)
+	}
+	return nil
+}
