@@ -10,6 +10,7 @@
 //	sample transfer URL ...   send data to servers and receive it back (-bytes N, -timeout D)
 //	sample udp HOST:PORT      send one datagram, and print the answer (-timeout D)
 //	sample lookup NAME|ADDR   resolve a name or an address (-type T, -tcp, -reverse)
+//	sample lock FILE          hold a lock on FILE until SIGTERM, and record there whether another process had it
 //	sample sleep [DURATION]   wait (default: forever) until SIGTERM
 //	sample exit CODE          exit with this status
 //
@@ -78,6 +79,8 @@ func run(ctx context.Context, args []string) error {
 		return lookup(ctx, rest)
 	case "show":
 		return show(rest)
+	case "lock":
+		return lock(ctx, rest)
 	case "sleep":
 		return sleep(ctx, rest)
 	case "exit":
@@ -87,7 +90,7 @@ func run(ctx context.Context, args []string) error {
 	case "false":
 		return exitStatus(1)
 	}
-	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, show, sleep or exit", command)
+	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, show, lock, sleep or exit", command)
 }
 
 // sleep accepts seconds, as sleep(1) does, or a Go duration. It returns nil after SIGTERM.
