@@ -229,7 +229,7 @@ func (d *Daemon) newAPI(cfg Config) (*api.Server, error) {
 // registerHandlers registers the handlers for requests of managers.
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
-	for _, path := range []string{"check", "trace", "doctor", "try", "activity"} {
+	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes"} {
 		calls.Handle("GET "+api.NetPath+path, d.api)
 	}
 	calls.HandleFunc("GET "+portcheck.NodePath, portcheck.ServeNode)

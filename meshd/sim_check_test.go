@@ -7,13 +7,16 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -117,6 +120,26 @@ func (s *simulation) check() {
 				s.Errorf("store of %s: %v", n.name, err)
 			}
 		}
+	}
+}
+
+// checkHomes fails the test if a task serves with a volume that another has served with on another node.
+func (u *user) checkHomes() {
+	u.Helper()
+	for _, m := range u.live() {
+		m.Store().View(func(v *store.View) {
+			for t := range v.EachTask() {
+				if t.Slot == 0 || !tasklife.Wanted(t) || t.Status.State != swarm.TaskStateRunning || v.Service(t.ServiceID) == nil {
+					continue
+				}
+				for _, name := range agenttest.Writable(agent.Task{Assignment: protocol.Assignment{Task: v.JoinTask(t)}}) {
+					if home := u.homes[name]; home != "" && home != t.NodeID && !path.IsAbs(name) {
+						u.Errorf("task %s runs on node %s, but volume %s is on node %s", t.ID, t.NodeID, name, home)
+					}
+					u.homes[name] = t.NodeID
+				}
+			}
+		})
 	}
 }
 

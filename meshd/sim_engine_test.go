@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -13,7 +14,7 @@ import (
 )
 
 // simEngine is an engine with random delays and failures. It fails the test if two of its containers publish the same port of the
-// machine.
+// machine, or write to the same data.
 type simEngine struct {
 	*agenttest.Engine
 	t testing.TB
@@ -78,6 +79,7 @@ func (e *simEngine) Start(ctx context.Context, id string) (agent.Process, error)
 		return agent.Process{}, err
 	}
 	e.checkPorts(id)
+	e.checkWriters(id)
 	process, err := e.Engine.Start(ctx, id)
 	e.mu.Lock()
 	started, task := e.started, e.tasks[id]
@@ -90,8 +92,35 @@ func (e *simEngine) Start(ctx context.Context, id string) (agent.Process, error)
 
 // Stop implements agent.Runner.
 func (e *simEngine) Stop(ctx context.Context, id string) error {
-	e.delay(ctx, 300*time.Millisecond) // stopping never fails
+	e.delay(ctx, e.stopTime(id)) // stopping never fails
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
 	return e.Engine.Stop(ctx, id)
+}
+
+// stopTime returns how long a container may take to stop. Some of those with data take longer than a minute.
+func (e *simEngine) stopTime(id string) time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if t := e.tasks[id]; e.faulty && e.State(t.Task.ID) == agent.ContainerRunning && len(agenttest.Writable(t)) > 0 {
+		return []time.Duration{time.Second, 10 * time.Second, 100 * time.Second}[e.rng.IntN(3)]
+	}
+	return 300 * time.Millisecond
+}
+
+// checkWriters fails the test if a running container of the same service, or of a former one with its name, has a volume or a
+// directory of this one. No replicas share any on purpose.
+func (e *simEngine) checkWriters(id string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for other, t := range e.tasks {
+		for _, data := range agenttest.Writable(t) {
+			if other != id && t.ServiceName == e.tasks[id].ServiceName && e.State(t.Task.ID) == agent.ContainerRunning && slices.Contains(agenttest.Writable(e.tasks[id]), data) {
+				e.t.Errorf("tasks %s and %s both write to %s on node %s", e.tasks[id].Task.ID, t.Task.ID, data, t.Task.NodeID)
+			}
+		}
+	}
 }
 
 // checkPorts fails the test if a running container has a port that this one publishes.

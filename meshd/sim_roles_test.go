@@ -31,7 +31,7 @@ func workerRoutes() []string {
 	return []string{
 		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path,
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks, protocol.PathAck,
-		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases,
+		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes,
 		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path,
 	}
 }

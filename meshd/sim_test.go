@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
@@ -34,6 +35,9 @@ type user struct {
 	// services contains, by name, true if its creation was acknowledged, and false if its removal was requested.
 	services map[string]bool
 	calls    map[int]int // by status
+
+	// homes has the node on which a task has served with a volume, by the volume's name. It belongs to the test's goroutine.
+	homes map[string]string
 }
 
 // TestClusterUnderRandomActions runs random actions of users, nodes, tasks, the network and the clocks. The invariants hold after each
@@ -44,6 +48,7 @@ func TestClusterUnderRandomActions(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				u := &user{
 					simulation: newSimulation(t, seed, 3, 3), configs: map[string]bool{}, services: map[string]bool{}, calls: map[int]int{},
+					homes: map[string]string{},
 				}
 				defer u.close()
 				for _, n := range u.nodes {
@@ -53,10 +58,12 @@ func TestClusterUnderRandomActions(t *testing.T) {
 					u.step()
 					<-time.After(time.Duration(u.rng.Int64N(int64(4 * time.Second))))
 					u.check()
+					u.checkHomes()
 				}
 				u.heal()
 				u.until("the cluster is in the desired state", u.settled)
 				u.check()
+				u.checkHomes()
 				u.same()
 				u.acknowledged()
 				t.Logf("answers by status: %v", u.calls)
@@ -293,6 +300,9 @@ func randomSpec(rng *rand.Rand, name string) swarm.ServiceSpec {
 		replicas %= 4
 		s.EndpointSpec.Ports = []swarm.PortConfig{{TargetPort: 80, PublishedPort: 8000 + uint32(name[1]), Protocol: network.TCP, PublishMode: swarm.PortConfigPublishModeHost}}
 	}
+	if len(s.EndpointSpec.Ports) == 0 || s.EndpointSpec.Ports[0].PublishMode != swarm.PortConfigPublishModeHost {
+		addData(rng, &s)
+	}
 	s.UpdateConfig = &swarm.UpdateConfig{Order: swarm.UpdateOrderStopFirst} // the order never changes
 	if rng.IntN(2) == 0 {
 		s.UpdateConfig.Order = swarm.UpdateOrderStartFirst
@@ -300,6 +310,29 @@ func randomSpec(rng *rand.Rand, name string) swarm.ServiceSpec {
 	changeUpdate(rng, &s)
 	return s
 }
+
+// addData gives most services a volume or a directory that no two of their tasks may share.
+func addData(rng *rand.Rand, s *swarm.ServiceSpec) {
+	m := mount.Mount{Type: mount.TypeVolume, Source: s.Name, Target: "/data"}
+	switch kind := rng.IntN(5); {
+	case kind == 0:
+		return
+	case s.Mode.Global != nil:
+		m.Source += "-global"
+	case kind <= 2:
+		m.Source += "-{{.Task.Slot}}"
+	default:
+		*s.Mode.Replicated.Replicas = 1
+		s.Labels = map[string]string{singleLabel: ""}
+	}
+	if rng.IntN(3) == 0 {
+		m.Type, m.Source = mount.TypeBind, "/srv/"+m.Source
+	}
+	s.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{m}
+}
+
+// singleLabel marks a service that must never have several replicas.
+const singleLabel = "single"
 
 func changeUpdate(rng *rand.Rand, s *swarm.ServiceSpec) {
 	s.UpdateConfig = &swarm.UpdateConfig{
@@ -314,6 +347,9 @@ func changeSpec(rng *rand.Rand, s *swarm.ServiceSpec) {
 		replicas := uint64(rng.IntN(8))
 		if len(s.EndpointSpec.Ports) > 0 && s.EndpointSpec.Ports[0].PublishMode == swarm.PortConfigPublishModeHost {
 			replicas %= 4
+		}
+		if _, single := s.Labels[singleLabel]; single {
+			replicas = min(replicas, 1)
 		}
 		r.Replicas = &replicas
 	case rng.IntN(3) == 0:

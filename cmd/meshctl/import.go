@@ -94,7 +94,7 @@ func runImport(ctx context.Context, dockerCLI command.Cli, from client.APIClient
 		return err
 	}
 	out := dockerCLI.Out()
-	m := importer.Mover{From: from, To: to, Timeout: o.timeout, LaggingNodes: laggingNodes(to), Logf: func(format string, args ...any) {
+	m := importer.Mover{From: from, To: to, Timeout: o.timeout, LaggingNodes: laggingNodes(to), AdoptVolumes: adoptVolumes(to), Logf: func(format string, args ...any) {
 		fmt.Fprintln(out, printable(fmt.Sprintf(format, args...)))
 	}}
 	if o.registryAuth {

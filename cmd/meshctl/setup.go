@@ -131,7 +131,7 @@ func printProblems(out io.Writer, findings []doctor.Finding) int {
 
 func confirm(dockerCLI command.Cli) error {
 	if !dockerCLI.In().IsTerminal() {
-		return errors.New("nobody to ask for a confirmation here: add --yes, or --dry-run to change nothing")
+		return errors.New("nobody to ask for a confirmation here: add --yes to go on")
 	}
 	fmt.Fprint(dockerCLI.Out(), "Continue? [y/N] ")
 	answer, err := bufio.NewReader(dockerCLI.In()).ReadString('\n')

@@ -75,13 +75,14 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 	there := &cliWithClient{Cli: dockerCLI}
 	cmd := findCommand(findCommand(dockerCommands(there), "swarm").Commands(), "update")
 	run := cmd.RunE
-	labels := map[string]string{"max-tasks": label.MaxTasks, "max-nodes": label.MaxNodes, "acme": label.ACME, "acme-email": label.ACMEEmail, "http-proxies": label.HTTPProxies, "traefik-labels": label.Traefik}
+	labels := map[string]string{"max-tasks": label.MaxTasks, "max-nodes": label.MaxNodes, "acme": label.ACME, "acme-email": label.ACMEEmail, "http-proxies": label.HTTPProxies, "traefik-labels": label.Traefik, "volumes": label.Volume}
 	cmd.Flags().Uint64("max-tasks", 0, "Maximum number of tasks that all services together may request (default 200000)")
 	cmd.Flags().Uint64("max-nodes", 0, "Maximum number of nodes, including those that are down (default 10000)")
 	cmd.Flags().String("acme", "", `Who issues certificates for services with the label mesh.http.host: the URL of an ACME directory, "internal" (the swarm itself) or "off" (default Let's Encrypt)`)
 	cmd.Flags().String("acme-email", "", "Address of the account there, for warnings")
 	cmd.Flags().String("http-proxies", "", "Networks of load balancers and proxies in front of the nodes, which say who a client is")
 	cmd.Flags().String("traefik-labels", "", "Serve services by host name that have labels for Traefik: on or off (default off)")
+	cmd.Flags().String("volumes", "", `What a task does if the node with its volume cannot take it: wait ("pinned"), or start elsewhere with an empty volume ("anywhere")`)
 	roots := cmd.Flags().String("acme-roots", "", "File of PEM certificates that the directory's own one is checked with (default those of the system)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		added := map[string]string{}

@@ -23,6 +23,10 @@ type (
 	Examiner = mesh.Examiner
 	// Explanation describes the state of a task, and why nodes cannot run it.
 	Explanation = mesh.Explanation
+	// Volume is a named volume on one node.
+	Volume = mesh.Volume
+	// VolumeAdoption says where the data of a service is that is about to be created.
+	VolumeAdoption = mesh.VolumeAdoption
 )
 
 // Path prefixes of requests that managers send through a node's tunnel.

@@ -114,7 +114,7 @@ func New(c Config) *Server {
 		e.Routes(),
 		mesh.New(mesh.Config{
 			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, GossipPort: c.GossipPort, HTTPStatus: c.HTTPStatus,
-			Version: c.Version,
+			VolumeSizes: e.VolumeSizes, Version: c.Version,
 		}).Routes(),
 	)
 	return s

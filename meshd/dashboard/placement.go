@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/orchestrator/scheduler"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // wantedLabel matches a node label constraint whose label needs no shell quoting.
@@ -18,6 +19,14 @@ func placementSymptoms() []symptom {
 		return func(f failure) (string, string) { return f.unschedulable(), advice + " " + f.service + "`" }
 	}
 	return []symptom{
+		{[]string{scheduler.NoNode + " (" + scheduler.VolumeAway}, func(f failure) (string, string) {
+			reason, advice := scheduler.WaitsForVolume(f.err)
+			before, command, _ := strings.Cut(advice, ": ")
+			return "The task waits for its data: " + reason + ".", strings.TrimSuffix(sentence(before), ".") + ": `" + command + "`"
+		}},
+		{[]string{tasklife.WaitingFor}, func(f failure) (string, string) {
+			return sentence(f.err), fmt.Sprintf("It starts by itself afterwards. If that takes longer than the grace period, see what the old task does: `docker service logs %s`", f.service)
+		}},
 		{[]string{scheduler.Constrained}, func(f failure) (string, string) {
 			if l := wantedLabel.FindStringSubmatch(f.err); l != nil {
 				return f.unschedulable(), fmt.Sprintf("Give the label to a node that should run it: `docker node update --label-add %s=%s NODE`. Or remove the constraint: `docker service update --constraint-rm %s %s`",

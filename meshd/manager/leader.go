@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/reaper"
 	"github.com/meshd/meshd/orchestrator/scheduler"
 	"github.com/meshd/meshd/orchestrator/services"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // loops returns the control loops of one term as leader, in the order in which a task passes through them.
@@ -22,6 +23,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "scheduler", Run: scheduler.New(scheduler.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "leases", Run: func(ctx context.Context) error { return m.fence.Lead(ctx, term) }},
 		{Name: "reaper", Run: reaper.New(reaper.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
+		{Name: "volumes", Run: volumes.NewLoop(m.store, term, m.log).Run},
 		{Name: "gossip keys", Run: admission.NewGossipKeys(m.store, m.Node, admission.Rotation{}, m.log).Run},
 		{Name: "encryption keys", Run: admission.NewEncryption(m.store, m.Node, m.log).Run},
 		{Name: "roots", Run: admission.NewRoots(m.store, m.Node, m.log).Run},

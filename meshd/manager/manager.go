@@ -25,10 +25,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/journal"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/stats"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Manager is one manager's part of the control plane. It implements api.Control.
@@ -39,6 +41,7 @@ import (
 //	             -> fence       leases of fenced tasks
 //	             -> tunnel      calls to the nodes
 //	             -> portcheck   calls of published ports
+//	             -> volumes     which node has which
 //	             -> web storage certificates for HTTP
 //	leader only  -> the control loops (leader.go)
 type Manager struct {
@@ -129,6 +132,7 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.hub.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
+	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.web = webstorage.New(webstorage.Config{
 		Store: mgr.store, Proposer: raft, Caller: cfg.Client, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
 		Leader: leader,

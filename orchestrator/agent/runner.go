@@ -50,6 +50,8 @@ type Engine interface {
 	Run(ctx context.Context) error
 	// Describe returns the node's description for the managers.
 	Describe(ctx context.Context) (swarm.NodeDescription, error)
+	// Volumes lists the named volumes. The channel gets a value when the list may have changed.
+	Volumes(ctx context.Context) ([]protocol.Volume, <-chan struct{}, error)
 	// EnsureNetwork creates the engine's network for a cluster network.
 	EnsureNetwork(ctx context.Context, n protocol.Network) error
 	// Attached lists the containers without a task that are connected to cluster networks. The

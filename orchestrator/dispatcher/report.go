@@ -12,6 +12,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 const (
@@ -185,13 +187,18 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 			}
 		}
 	}
+	var started []*store.Task
 	for _, id := range order {
 		t := *tx.Task(id)
+		if !tasklife.Started(&t) {
+			started = append(started, &t)
+		}
 		t.Status = status[id]
 		if ports := exposed[id]; ports != nil {
 			t.Exposed = ports
 		}
 		tx.Update(&t)
 	}
+	volumes.Record(tx, started) // in the same batch, so that no client reaches a task whose volumes are not recorded
 	applyDescriptions(tx, descriptions)
 }

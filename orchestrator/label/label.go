@@ -92,7 +92,7 @@ const (
 	History = "mesh.history"
 	// Rebalance moves tasks to emptier nodes. Its only value is auto.
 	Rebalance = "mesh.rebalance"
-	// Volume is how the tasks use their volumes: shared lets a new task start beside the old one.
+	// Volume is how the tasks use their volumes. As a label of the swarm, it is the default.
 	Volume = "mesh.volume"
 )
 

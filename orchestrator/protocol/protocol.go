@@ -29,6 +29,8 @@ const (
 
 	PathAttach   = "/v1/attach" // see attach.go
 	PathAttached = "/v1/attached"
+
+	PathVolumes = "/v1/volumes" // see volume.go
 )
 
 // SessionRequest opens a session. The certificate of the connection identifies the node.

@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -212,21 +213,27 @@ func (r *Runner) detachAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// followAttached signals attachments when the result of Attached may have changed.
-func (r *Runner) followAttached(ctx context.Context) error {
+// followChanges signals when the result of Attached or of Volumes may have changed.
+func (r *Runner) followChanges(ctx context.Context) error {
 	for ctx.Err() == nil {
 		stream := r.engine().Events(ctx, client.EventsListOptions{
 			Since: strconv.FormatInt(time.Now().Add(-time.Second).Unix(), 10),
-			Filters: client.Filters{}.Add("type", string(events.ContainerEventType), string(events.NetworkEventType)).
-				Add("event", string(events.ActionStart), string(events.ActionDie), string(events.ActionDestroy), string(events.ActionRename),
+			Filters: client.Filters{}.Add("type", string(events.ContainerEventType), string(events.NetworkEventType), string(events.VolumeEventType)).
+				Add("event", string(events.ActionCreate), string(events.ActionStart), string(events.ActionDie), string(events.ActionDestroy), string(events.ActionRename),
 					string(events.ActionConnect), string(events.ActionDisconnect)),
 		})
-		r.attachmentsChanged()
+		notify(r.attachments)
+		notify(r.volumes)
 		for open := true; open; {
 			select {
 			case m := <-stream.Messages:
-				if !r.isTaskEvent(m) {
-					r.attachmentsChanged()
+				switch {
+				case m.Type == events.VolumeEventType:
+					if !volumes.Anonymous(m.Actor.ID) {
+						notify(r.volumes)
+					}
+				case m.Action != events.ActionCreate && !r.isTaskEvent(m):
+					notify(r.attachments)
 				}
 			case <-stream.Err: //nolint:errcheck // the stream is reopened in any case
 				open = false
@@ -249,9 +256,9 @@ func (r *Runner) isTaskEvent(m events.Message) bool {
 	return m.Actor.Attributes[netopt.Task] != ""
 }
 
-func (r *Runner) attachmentsChanged() {
+func notify(c chan<- struct{}) {
 	select {
-	case r.attachments <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

@@ -88,6 +88,8 @@ type Runner struct {
 	writing sync.Mutex
 	// attachments gets a value when the result of Attached may have changed.
 	attachments chan struct{}
+	// volumes gets a value when the result of Volumes may have changed.
+	volumes     chan struct{}
 	portWarning rate.Sometimes
 }
 
@@ -123,7 +125,7 @@ func New(cfg Config) (*Runner, error) {
 	r := &Runner{
 		cfg: cfg, log: cfg.Logger, hub: newHub(), pulls: newPulls(),
 		slots: make(chan struct{}, cfg.Parallel), networks: map[string]string{}, requested: map[string]time.Time{}, tasks: map[string]string{}, helpers: map[string]bool{},
-		attachments: make(chan struct{}, 1), portWarning: rate.Sometimes{Interval: 10 * time.Minute},
+		attachments: make(chan struct{}, 1), volumes: make(chan struct{}, 1), portWarning: rate.Sometimes{Interval: 10 * time.Minute},
 	}
 	r.api.Store(&engineClient{Client: api})
 	return r, nil
@@ -134,7 +136,7 @@ func New(cfg Config) (*Runner, error) {
 func (r *Runner) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.followEvents(ctx) })
-	g.Go(func() error { return r.followAttached(ctx) })
+	g.Go(func() error { return r.followChanges(ctx) })
 	g.Go(func() error {
 		if err := r.RemoveHelpers(ctx); err != nil {
 			r.log.Debug("cannot remove helpers of an earlier process", "error", err)

@@ -67,9 +67,14 @@ func sharedData(own, other []container.MountPoint) string {
 // within reports whether dir is the directory parent, or one below it. Single files and sockets do not count: they are configuration, or
 // made for several users.
 func within(dir, parent string) bool {
-	if parent == "" || dir != parent && !strings.HasPrefix(dir, strings.TrimSuffix(parent, "/")+"/") {
+	if !below(dir, parent) {
 		return false
 	}
 	info, err := os.Stat(dir)
 	return err != nil || info.IsDir()
+}
+
+// below reports whether a path is parent, or below it.
+func below(path, parent string) bool {
+	return parent != "" && (path == parent || strings.HasPrefix(path, strings.TrimSuffix(parent, "/")+"/"))
 }

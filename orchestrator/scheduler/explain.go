@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Verdict lists the reasons why a node cannot take a task. There are none if it can.
@@ -28,6 +29,7 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 	l.Reset(v)
 	l.forget(t.ID)
 	req := l.requirements(versionOf(t))
+	home := volumes.HomeOf(v, t)
 	var out []Verdict
 	for _, n := range slices.SortedFunc(maps.Values(l.nodes), func(a, b *node) int {
 		return cmp.Or(cmp.Compare(a.Hostname(), b.Hostname()), cmp.Compare(a.ID, b.ID))
@@ -35,6 +37,9 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 		reasons := req.reasons(n)
 		if boundToNode(v, t) && n.ID != t.NodeID {
 			reasons = append([]string{"the task of the global service belongs to another node"}, reasons...)
+		}
+		if c := home.Missing(n.ID); c != nil && home.Pinned {
+			reasons = append(reasons, fmt.Sprintf("volume %s is on node %s", c.Name, c.Hostname))
 		}
 		out = append(out, Verdict{NodeID: n.ID, Hostname: n.Hostname(), Reasons: reasons})
 	}

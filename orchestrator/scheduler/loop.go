@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Config holds the dependencies of the loop.
@@ -42,6 +43,8 @@ type Loop struct {
 	pending       map[string]*store.Task
 	queue         []string
 	unschedulable map[string]*store.Task
+	// homes holds where the data of the tasks in the current batch is, by task ID.
+	homes map[string]home
 	// batchSize is the maximum number of tasks in the next batch.
 	batchSize int
 	// retryUnschedulable is set when a change may help unschedulable tasks.
@@ -110,6 +113,8 @@ func (l *Loop) Observe(e store.Event) {
 	switch o := e.Object().(type) {
 	case *store.Node:
 		l.observeNode(o, gone)
+	case *store.Volume, *store.Cluster:
+		l.retryUnschedulable = true
 	case *store.Network:
 		if l.observeNetwork(o); gone {
 			delete(l.localNetworks, o.ID)
@@ -169,6 +174,7 @@ func (l *Loop) observeService(s *store.Service) {
 		l.fenced[s.ID], l.retryUnschedulable = fenced, true
 	}
 	l.observeRebalance(s)
+	l.retryUnschedulable = l.retryUnschedulable || len(volumes.Writable(&s.Spec.TaskTemplate)) > 0 // its label or its replicas decide where they belong
 }
 
 func (l *Loop) observeTask(old, t *store.Task) {

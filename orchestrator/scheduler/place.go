@@ -36,7 +36,11 @@ func (l *Loop) place(tasks []*store.Task, now time.Time) []result {
 			req := l.requirements(v)
 			g = group{requirements: req, index: l.indexes.byRules[req.rulesKey], now: now}
 		}
-		results = append(results, l.placeOne(t, &g))
+		if h, hasData := l.homes[t.ID]; hasData {
+			results = append(results, l.placeAtHome(t, &g, h))
+		} else {
+			results = append(results, l.placeOne(t, &g))
+		}
 	}
 	return results
 }

@@ -19,6 +19,7 @@ const (
 	OtherPlatform = "unsupported platform on "
 	PortTaken     = "host-mode port already in use on "
 	TooMany       = "max replicas per node limit exceed"
+	VolumeAway    = "volume "
 )
 
 // The error is stored with each waiting task, so it names only a few constraints, and only the beginning of long ones.

@@ -37,9 +37,9 @@ func restPeriod(s *store.Service) time.Duration {
 	return defaultRest
 }
 
-// observeRebalance records whether a service asks for rebalancing.
+// observeRebalance records whether a service asks for rebalancing. Tasks with volumes of their own do not move.
 func (l *Loop) observeRebalance(s *store.Service) {
-	if wants, err := placement.Rebalances(&s.Spec); err != nil || !wants {
+	if wants, err := placement.Rebalances(&s.Spec); err != nil || !wants || hasVolumes(s) {
 		delete(l.rebalanceAt, s.ID)
 		return
 	}

@@ -165,7 +165,7 @@ func (c *cycle) reconcileReplicated(slots []*slot, d *decision) []*slot {
 			kept = append(kept, s)
 		}
 	}
-	kept, surplus := split(kept, want)
+	kept, surplus := c.scaleDown(kept, want)
 	for _, s := range surplus {
 		d.remove(s.tasks)
 	}

@@ -3,7 +3,18 @@ package services
 import (
 	"cmp"
 	"slices"
+
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
+
+// scaleDown divides slots, which are sorted by number, into those to keep and those to remove. Slots with volumes of their own are removed
+// from the end, so that the same slots, and so the same data, are in use after the service was removed and created again.
+func (c *cycle) scaleDown(slots []*slot, want int) (kept, surplus []*slot) {
+	if len(slots) > want && len(volumes.Owned(c.service.Spec.Mode, c.template)) > 0 {
+		return slots[:want], slots[want:]
+	}
+	return split(slots, want)
+}
 
 // split divides slots into those to keep and those that a scale-down removes. It removes
 // slots that do not run first, and then, one by one, the highest slot number on the node

@@ -32,16 +32,7 @@ func (c *cycle) mayContinue(t *store.Task) bool {
 	if n == nil || n.Stopping || n.Spec.Availability == swarm.NodeAvailabilityDrain {
 		return false
 	}
-	return started(t) && !tasklife.Ended(t) && t.MovesTo == "" && c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !isJob(c.service.Spec.Mode))
-}
-
-// started reports whether the process of a task runs or has run.
-func started(t *store.Task) bool {
-	switch t.Status.State { //nolint:exhaustive // in all others, it has not started or it is not known
-	case swarm.TaskStateStarting, swarm.TaskStateRunning, swarm.TaskStateComplete, swarm.TaskStateFailed:
-		return true
-	}
-	return false
+	return tasklife.Started(t) && !tasklife.Ended(t) && t.MovesTo == "" && c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !isJob(c.service.Spec.Mode))
 }
 
 func strand(t *store.Task) *store.Task {
@@ -68,7 +59,7 @@ func (c *cycle) resolveStranded(slots []*slot, d *decision) {
 func (c *cycle) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision) []*store.Task {
 	returned := placement.Reached(c.nodes[t.NodeID])
 	switch {
-	case slices.ContainsFunc(newer, started):
+	case slices.ContainsFunc(newer, tasklife.Started):
 	case t.Status.State == swarm.TaskStateComplete && isJob(c.service.Spec.Mode) && c.isCurrent(t):
 		return append(s.withdraw(newer), c.shutDown(t)) // the work is done
 	case !c.mayContinue(t):

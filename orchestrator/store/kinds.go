@@ -35,7 +35,14 @@ var (
 	blockTable  = declare(LevelKinds, traits[*block]{indexes: []func(*block) []string{
 		blockByEnd: func(b *block) []string { return one(day(b.Until)) },
 	}})
+	volumeTable = declare(LevelKinds, traits[*Volume]{indexes: []func(*Volume) []string{
+		volumeByName: func(v *Volume) []string { return one(v.Name) },
+		volumeByNode: func(v *Volume) []string { return one(v.NodeID) },
+	}})
 )
+
+// Indexes of volumes.
+const volumeByName, volumeByNode = 0, 1
 
 // Indexes of tasks.
 const (

@@ -22,7 +22,7 @@ type Level int
 const (
 	// LevelFirst is that of all versions that report no capability.
 	LevelFirst Level = 1
-	// LevelKinds adds the report of versions, and the kinds file and block.
+	// LevelKinds adds the report of versions, and the kinds file, block and volume.
 	LevelKinds Level = 2
 
 	// Capability is the level of this version of meshd.

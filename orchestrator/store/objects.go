@@ -26,6 +26,7 @@ const (
 	KindConfig  Kind = "config"
 	KindFile    Kind = "file"
 	KindBlock   Kind = "block"
+	KindVolume  Kind = "volume"
 )
 
 // Object is an object of the store. Stored objects are never modified.
@@ -76,6 +77,8 @@ type Cluster struct {
 	KeyEpoch      uint64        `json:",omitempty"`
 	KeyEpochSince time.Time     `json:",omitzero"`
 	KeyLife       time.Duration `json:",omitempty"`
+	// PinsVolumes is the default of label.Volume. It is not set in clusters of earlier versions until they switch.
+	PinsVolumes bool `json:",omitempty"`
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
 	HeartbeatSet bool `json:",omitempty"`
 	// Backups are the regular backups.

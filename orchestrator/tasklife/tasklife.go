@@ -82,6 +82,15 @@ func Desired(t *store.Task) swarm.TaskState {
 // Placed reports whether the task was assigned to a node, which may have started it.
 func Placed(t *store.Task) bool { return !Before(t.Status.State, swarm.TaskStateAssigned) }
 
+// Started reports whether the process of a task runs or has run.
+func Started(t *store.Task) bool {
+	switch t.Status.State { //nolint:exhaustive // in all others, it has not started or it is not known
+	case swarm.TaskStateStarting, swarm.TaskStateRunning, swarm.TaskStateComplete, swarm.TaskStateFailed:
+		return true
+	}
+	return false
+}
+
 // Leased reports whether the task has the lease of its replica. It keeps it until its node has reported its end, or the lease has expired.
 func Leased(t *store.Task) bool {
 	return t.Lease != "" && (!Ended(t) || t.Status.State == swarm.TaskStateOrphaned)

@@ -1,29 +1,18 @@
-// Package volumes decides which data belongs to the replicas of a service.
-//
-// This package is internal to meshd. Other modules should not import it.
 package volumes
 
 import (
-	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placeholder"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 )
-
-// Shared is the value of label.Volume for data that is made for several writers.
-const Shared = "shared"
-
-// CheckLabel returns an error if label.Volume of a service has an invalid value.
-func CheckLabel(labels map[string]string) error {
-	if value, found := labels[label.Volume]; found && value != Shared {
-		return fmt.Errorf("label %s: invalid value %q, must be %s", label.Volume, value, Shared)
-	}
-	return nil
-}
 
 // Writable returns the named volumes and the paths of the node that tasks write to. Their sources may be templates.
 func Writable(template *swarm.TaskSpec) []mount.Mount {
@@ -48,20 +37,72 @@ func Exclusive(s *swarm.ServiceSpec) []mount.Mount {
 	return slices.DeleteFunc(Writable(&s.TaskTemplate), func(m mount.Mount) bool { return !single(s.Mode) && s.Mode.Global == nil && !perSlot(m) })
 }
 
+// Owned returns the volumes of a template that belong to the slots of a service in a mode.
+func Owned(mode swarm.ServiceMode, template *swarm.TaskSpec) []mount.Mount {
+	if mode.Replicated == nil && mode.ReplicatedJob == nil {
+		return nil
+	}
+	return slices.DeleteFunc(Writable(template), func(m mount.Mount) bool {
+		d := driverOf(m)
+		return m.Type != mount.TypeVolume || !OnOwnDisk(d.Name, d.Options) || !single(mode) && !perSlot(m) || mentions(m, ".Node", ".Task.ID", ".Task.Name")
+	})
+}
+
+// namesOf returns the names of the volumes that belong to the slot of a task.
+func namesOf(s *store.Service, template *swarm.TaskSpec, slot int) (out []string) {
+	var v placeholder.Values
+	v.Service.ID, v.Service.Name, v.Service.Labels, v.Task.Slot = s.ID, s.Spec.Name, s.Spec.Labels, strconv.Itoa(slot)
+	for _, m := range Owned(s.Spec.Mode, template) {
+		if slot == 0 && perSlot(m) {
+			continue // in the first slot of a job, the template yields the ID of the node
+		}
+		// A node rejects the task if the template fails or the name is too long.
+		if name, err := placeholder.Expand(m.Source, v); err == nil && name != "" && len(name) <= protocol.MaxName {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
 // LocalDriver reports whether a mount is a volume of the engine's own driver.
-func LocalDriver(m mount.Mount) bool {
-	o := m.VolumeOptions
-	return m.Type == mount.TypeVolume && (o == nil || o.DriverConfig == nil || o.DriverConfig.Name == "" || o.DriverConfig.Name == "local")
+func LocalDriver(m mount.Mount) bool { return m.Type == mount.TypeVolume && isLocal(driverOf(m).Name) }
+
+func isLocal(driver string) bool { return driver == "" || driver == "local" }
+
+func driverOf(m mount.Mount) mount.Driver {
+	if o := m.VolumeOptions; o != nil && o.DriverConfig != nil {
+		return *o.DriverConfig
+	}
+	return mount.Driver{}
+}
+
+// OnOwnDisk reports whether a volume with a driver and its options keeps its data on the node's own disk. Unknown file systems count as
+// such, because a task that waits does less harm than one that starts without its data.
+func OnOwnDisk(driver string, options map[string]string) bool {
+	elsewhere := []string{"nfs", "cifs", "smb", "ceph", "glusterfs", "fuse.", "davfs", "lustre", "gfs2", "ocfs2", "9p", "virtiofs", "tmpfs", "ramfs"}
+	return isLocal(driver) && !strings.Contains(options["o"], "addr=") &&
+		!slices.ContainsFunc(elsewhere, func(prefix string) bool { return strings.HasPrefix(options["type"], prefix) })
+}
+
+// Anonymous reports whether a name is one that the engine generates.
+func Anonymous(name string) bool {
+	return len(name) == 64 && strings.Trim(name, "0123456789abcdef") == ""
 }
 
 // single reports whether a service has one replica at most.
 func single(m swarm.ServiceMode) bool {
-	r := m.Replicated
-	return r != nil && (r.Replicas == nil || *r.Replicas <= 1)
+	one := func(n *uint64) bool { return n == nil || *n <= 1 }
+	if j := m.ReplicatedJob; j != nil {
+		return one(j.TotalCompletions) && one(j.MaxConcurrent)
+	}
+	return m.Replicated != nil && one(m.Replicated.Replicas)
 }
 
 // perSlot reports whether the source of a mount is a template that uses the task's slot.
-func perSlot(m mount.Mount) bool {
+func perSlot(m mount.Mount) bool { return mentions(m, ".Slot") }
+
+// mentions reports whether the source of a mount is a template with one of the fields.
+func mentions(m mount.Mount, fields ...string) bool {
 	_, template, _ := strings.Cut(m.Source, "{{")
-	return strings.Contains(template, ".Slot")
+	return slices.ContainsFunc(fields, func(field string) bool { return strings.Contains(template, field) })
 }

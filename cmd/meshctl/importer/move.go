@@ -19,6 +19,8 @@ type Mover struct {
 	RegistryAuth func(image string) (string, error)
 	// LaggingNodes returns the nodes that do not yet route traffic to all tasks of the new cluster.
 	LaggingNodes func(context.Context) ([]string, error)
+	// AdoptVolumes tells the new cluster which node has the volumes of each slot of a service. Other nodes may have stale copies.
+	AdoptVolumes func(context.Context, swarm.ServiceSpec, map[int]string) error
 	// Timeout is the timeout for each wait, such as for a service to start or stop.
 	Timeout time.Duration
 	// Logf prints a progress message.
@@ -93,6 +95,11 @@ func Names(services []Service) string {
 func (m Mover) start(ctx context.Context, services []Service) error {
 	began := time.Now()
 	for _, s := range services {
+		if s.Strategy == StopFirst && len(s.slots) > 0 {
+			if err := m.AdoptVolumes(ctx, s.Spec, s.slots); err != nil {
+				return fmt.Errorf("record the volumes of service %s: %w", s.Name(), err)
+			}
+		}
 		if s.Strategy == StopFirst {
 			m.Logf("%s: stops in the Docker swarm", s.Name())
 			if err := m.stopOld(ctx, s); err != nil {

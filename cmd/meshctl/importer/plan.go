@@ -35,11 +35,12 @@ type Service struct {
 	// Notes explain the decision to the user, and what will differ after the move.
 	Notes []string
 
-	running int      // number of running tasks
-	nodes   []node   // nodes that run them
-	label   string   // node label that pins the service, if its data is on several nodes
-	shared  []string // networks and volumes that other services may share
-	group   int      // services in the same group depend on each other
+	running int            // number of running tasks
+	nodes   []node         // nodes that run them
+	slots   map[int]string // IDs of those nodes in the new cluster, by slot
+	label   string         // node label that pins the service, if its data is on several nodes
+	shared  []string       // networks and volumes that other services may share
+	group   int            // services in the same group depend on each other
 }
 
 // Name returns the name of the service.

@@ -41,6 +41,7 @@ func (b *builder) service(old swarm.Service) Service {
 	}
 	s.Spec = copySpec(restored(old.Spec, was))
 	s.running, s.nodes = b.placementOf(old.ID, was)
+	s.slots = b.slotsOf(old.ID)
 	if reason := b.translate(&s); reason != "" {
 		s.Strategy, s.Notes = Stays, []string{reason}
 		return s
@@ -72,7 +73,7 @@ func (b *builder) placementOf(id string, was *stopped) (running int, on []node) 
 		running, ids = was.Running, was.Nodes
 	}
 	for _, t := range b.from.Tasks {
-		if was == nil && t.ServiceID == id && t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+		if was == nil && t.ServiceID == id && isRunning(t) {
 			running, ids = running+1, append(ids, t.NodeID)
 		}
 	}
@@ -82,6 +83,24 @@ func (b *builder) placementOf(id string, was *stopped) (running int, on []node) 
 		}
 	}
 	return running, on
+}
+
+// slotsOf returns the node in the new cluster for each slot of a service whose task runs.
+func (b *builder) slotsOf(id string) map[int]string {
+	out := map[int]string{}
+	for _, t := range b.from.Tasks {
+		if t.ServiceID != id || !isRunning(t) {
+			continue
+		}
+		if i := slices.IndexFunc(b.nodes, func(n node) bool { return n.old.ID == t.NodeID && n.target != nil }); i >= 0 {
+			out[t.Slot] = b.nodes[i].target.ID
+		}
+	}
+	return out
+}
+
+func isRunning(t swarm.Task) bool {
+	return t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning
 }
 
 // translate rewrites the parts of a spec that are specific to the Docker swarm. It returns why the service cannot move, or "".

@@ -66,7 +66,7 @@ func (m Mover) waitRunning(ctx context.Context, api client.APIClient, service st
 		tasks, err := api.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service)})
 		running, problem, newest := 0, "", time.Time{}
 		for _, t := range tasks.Items {
-			if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			if isRunning(t) {
 				running++
 			}
 			if t.Status.Err != "" && t.Status.Timestamp.After(newest) {

@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 func (h *Handlers) swarmInspect(w http.ResponseWriter, _ *http.Request, c member.Control) error {
@@ -149,9 +150,13 @@ func (h *Handlers) swarmUpdate(w http.ResponseWriter, r *http.Request, c member.
 		if err := spec.CheckSwarmLimits(tx.View, want); err != nil {
 			return err
 		}
+		if err := volumes.CheckSwarmLabel(tx.View, want.Labels); err != nil {
+			return err
+		}
 		next, spec := *old, want
 		spec.CAConfig.ExternalCAs = admission.FillRootCerts(old.Spec.CAConfig.ExternalCAs, spec.CAConfig.ExternalCAs, old.RootCert)
 		next.Spec = mergeSwarmSpec(old.Spec, spec)
+		next.PinsVolumes = old.PinsVolumes || volumes.Pins(&next) // also for clients that drop the labels
 		next.HeartbeatSet = old.HeartbeatSet || spec.Dispatcher.HeartbeatPeriod != 0
 		next.Spec.CAConfig.ForceRotate = old.Spec.CAConfig.ForceRotate
 		if err := admission.RotateRoot(&next, spec.CAConfig); err != nil {

@@ -2,18 +2,15 @@ package engine
 
 import (
 	"context"
-	"encoding/json"
-	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
-	"time"
 
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // anonymousPrune is the first version in which a prune of volumes removes only anonymous volumes, unless the filter
@@ -23,8 +20,6 @@ var anonymousPrune = wire.V(1, 42)
 // anonymousLabel is the label of anonymous volumes on engines since anonymousPrune. On older engines, only the name
 // shows that a volume is anonymous.
 const anonymousLabel = "com.docker.volume.anonymous"
-
-var anonymousName = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
 // volumePrune keeps named volumes on older engines if the client uses a version of the API that does so.
 func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
@@ -89,7 +84,7 @@ func (e *Engine) pruneAnonymous(ctx context.Context, f wire.Filters) (report vol
 	var names []string
 	for _, v := range unused.Volumes {
 		_, labelled := v.Labels[anonymousLabel]
-		anonymous := v.Driver == "local" && (labelled || anonymousName.MatchString(v.Name))
+		anonymous := v.Driver == "local" && (labelled || volumes.Anonymous(v.Name))
 		excluded := len(f["label!"]) > 0 && f.MatchLabels("label!", v.Labels)
 		if anonymous && !excluded && f.MatchLabels("label", v.Labels) {
 			names = append(names, v.Name)
@@ -98,7 +93,10 @@ func (e *Engine) pruneAnonymous(ctx context.Context, f wire.Filters) (report vol
 	if len(names) == 0 {
 		return report, nil
 	}
-	sizes := e.volumeSizes(ctx)
+	sizes, err := e.VolumeSizes(ctx)
+	if err != nil {
+		e.log.Warn("sizes of pruned volumes unknown", "error", err)
+	}
 	for _, name := range names {
 		if err := e.Do(ctx, http.MethodDelete, "/volumes/"+url.PathEscape(name), nil); err != nil {
 			e.log.Warn("volume not pruned", "volume", name, "error", err)
@@ -108,30 +106,4 @@ func (e *Engine) pruneAnonymous(ctx context.Context, f wire.Filters) (report vol
 		report.SpaceReclaimed += sizes[name]
 	}
 	return report, nil
-}
-
-// sizeTimeout limits how long the engine may take to compute the sizes of volumes.
-const sizeTimeout = 30 * time.Second
-
-// volumeSizes returns the sizes of the engine's volumes in bytes, or nil if the engine does not respond in time.
-func (e *Engine) volumeSizes(ctx context.Context) map[string]uint64 {
-	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
-	defer cancel()
-	var usage struct{ Volumes []volume.Volume }
-	body, err := e.Open(ctx, "/system/df?type=volume")
-	if err == nil {
-		defer body.Close()
-		err = json.NewDecoder(io.LimitReader(body, maxResponse)).Decode(&usage)
-	}
-	if err != nil {
-		e.log.Warn("sizes of pruned volumes unknown", "error", err)
-		return nil
-	}
-	sizes := map[string]uint64{}
-	for _, v := range usage.Volumes {
-		if v.UsageData != nil && v.UsageData.Size > 0 {
-			sizes[v.Name] = uint64(v.UsageData.Size)
-		}
-	}
-	return sizes
 }

@@ -45,7 +45,9 @@ type Config struct {
 	TryContainer func(context.Context) ([]doctor.Finding, error)
 	// HTTPStatus returns what this node serves by host name, or only the route that a URL takes. It may be nil.
 	HTTPStatus func(context.Context, *url.URL) (web.Status, error)
-	GossipPort uint16
+	// VolumeSizes returns the sizes of this node's volumes in bytes.
+	VolumeSizes func(context.Context) (map[string]uint64, error)
+	GossipPort  uint16
 	// Version is meshd's own version.
 	Version string
 }

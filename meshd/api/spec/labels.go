@@ -11,7 +11,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/reaper"
-	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // validateLabels checks the mesh.* labels of a service, each with the parser of the package that reads it. Those for HTTP are in http.go.
@@ -29,9 +28,6 @@ func validateLabels(s *swarm.ServiceSpec) error {
 		return err
 	}
 	if _, err := placement.Rebalances(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := volumes.CheckLabel(s.Labels); err != nil {
 		return fault.Invalid("%v", err)
 	}
 	if _, err := reaper.KeepsFor(s); err != nil {

@@ -12,11 +12,15 @@ import (
 	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Resolve replaces the names of networks in a spec by their IDs, and checks the spec against the other objects of
 // the swarm. It copies slices before it changes them, so that a transaction can call it again with the same spec.
 func Resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
+	if err := volumes.CheckServiceLabel(v, spec.Labels); err != nil {
+		return err
+	}
 	nets := make([]swarm.NetworkAttachmentConfig, 0, len(spec.TaskTemplate.Networks))
 	seen := map[string]bool{}
 	for _, n := range spec.TaskTemplate.Networks {

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/ipam"
 )
 
@@ -40,6 +41,9 @@ func ValidateSwarm(s swarm.Spec) error {
 		return err
 	}
 	if err := validateEncrypt(s.Labels); err != nil {
+		return err
+	}
+	if err := volumes.CheckSwarmLabel(nil, s.Labels); err != nil {
 		return err
 	}
 	if err := validateHTTP(s.Labels); err != nil {

@@ -39,6 +39,8 @@ type Engine struct {
 
 	attached    []protocol.Attached
 	attachments chan struct{}
+	volumes     map[string]bool
+	newVolume   chan struct{}
 }
 
 type fakeContainer struct {
@@ -52,7 +54,10 @@ type fakeContainer struct {
 
 // NewEngine returns an engine without containers.
 func NewEngine() *Engine {
-	return &Engine{containers: map[string]*fakeContainer{}, fail: map[string]error{}, hold: map[string]chan struct{}{}, attachments: make(chan struct{}, 1)}
+	return &Engine{
+		containers: map[string]*fakeContainer{}, fail: map[string]error{}, hold: map[string]chan struct{}{}, volumes: map[string]bool{},
+		attachments: make(chan struct{}, 1), newVolume: make(chan struct{}, 1),
+	}
 }
 
 // Fail makes an operation on a task, such as "start t1", fail with err. A nil err makes it
@@ -87,8 +92,12 @@ func (e *Engine) Attach(attached ...protocol.Attached) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.attached = attached
+	signal(e.attachments)
+}
+
+func signal(c chan struct{}) {
 	select {
-	case e.attachments <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
@@ -157,6 +166,12 @@ func (e *Engine) Prepare(ctx context.Context, t agent.Task) (string, error) {
 	defer e.mu.Unlock()
 	c := e.addLocked(t.Task.ID)
 	c.name, c.writable = agent.Name(t.Task, t.ServiceName), Writable(t)
+	for _, name := range c.writable {
+		if !e.volumes[name] {
+			e.volumes[name] = true
+			signal(e.newVolume)
+		}
+	}
 	return c.ID, nil
 }
 
@@ -166,6 +181,18 @@ func Writable(t agent.Task) (out []string) {
 		out = append(out, strings.ReplaceAll(m.Source, "{{.Task.Slot}}", agent.Slot(t.Task)))
 	}
 	return out
+}
+
+// Volumes implements agent.Engine. It returns those of all containers so far.
+func (e *Engine) Volumes(context.Context) (out []protocol.Volume, changed <-chan struct{}, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for name := range e.volumes {
+		if v := (protocol.Volume{Name: name}); v.Valid() {
+			out = append(out, v)
+		}
+	}
+	return out, e.newVolume, nil
 }
 
 // Sharers implements agent.Runner.

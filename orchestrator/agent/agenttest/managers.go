@@ -194,6 +194,7 @@ func (m *Managers) Call(ctx context.Context, addr, path string, in, out any) err
 		m.mu.Lock()
 		m.acks = append(m.acks, in)
 		m.mu.Unlock()
+	case protocol.VolumeReport:
 	case protocol.AttachRequest:
 		return recode(m.attach(in), out)
 	case protocol.AttachedReport:

@@ -1,0 +1,214 @@
+package mesh
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/scheduler"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// Volume is a named volume on one node.
+type Volume struct {
+	Name, NodeID, Hostname string
+	// NodeState is the state of the node, or "removed".
+	NodeState swarm.NodeState
+	// Services are the names of the services whose data is in this copy. They may have been removed.
+	Services []string
+	// Remote is set if the data is not on the node's own disk, and Released if tasks may start without it.
+	Remote, Released bool
+	// Others are the other nodes with a separate volume of this name.
+	Others []string
+	// Size is in bytes, or nil if it is not known.
+	Size *uint64 `json:",omitempty"`
+}
+
+// VolumeAdoption says where the data of a service is that is about to be created.
+type VolumeAdoption struct {
+	Spec swarm.ServiceSpec
+	// Nodes has the ID of a node for each slot.
+	Nodes map[int]string
+}
+
+// sizesTimeout limits how long a manager waits for the sizes of a node's volumes. The node's engine reads all their directories.
+const sizesTimeout = 40 * time.Second
+
+// maxOthers limits Volume.Others. The volume of a global service is on every node.
+const maxOthers = 10
+
+func volumeOf(v *store.View, c *store.Volume, copies []*store.Volume) Volume {
+	out := Volume{Name: c.Name, NodeID: c.NodeID, Hostname: c.Hostname, NodeState: "removed", Services: c.Services, Remote: c.Remote, Released: c.Released}
+	if n := v.Node(c.NodeID); n != nil {
+		out.NodeState = n.Status.State
+	}
+	for _, o := range copies {
+		if c.Remote || len(out.Others) == maxOthers {
+			break
+		}
+		if o != c && !o.Remote {
+			out.Others = append(out.Others, o.Hostname)
+		}
+	}
+	slices.Sort(out.Others)
+	return out
+}
+
+// listVolumes returns the named volumes of all nodes. With the parameter size, it asks the nodes for their sizes.
+func (h *Handlers) listVolumes(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var out []Volume
+	nodes := map[string]*store.Node{}
+	err := lookup.View(c.Store(), func(v *store.View) error {
+		byName := map[string][]*store.Volume{}
+		for _, vol := range v.Volumes() {
+			byName[vol.Name] = append(byName[vol.Name], vol)
+			if n := v.Node(vol.NodeID); placement.Reached(n) {
+				nodes[n.ID] = n
+			}
+		}
+		for _, copies := range byName {
+			for _, vol := range copies {
+				out = append(out, volumeOf(v, vol, copies))
+			}
+		}
+		return v.Require("listing the volumes of all nodes", store.Need{Level: store.LevelKinds})
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(out, func(a, b Volume) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Hostname, b.Hostname)) })
+	if wire.IsSet(r, "size") {
+		addSizes(r.Context(), c, nodes, out)
+	}
+	wire.ReplyList(w, out)
+	return nil
+}
+
+// addSizes sets the sizes of the volumes on those nodes that respond.
+func addSizes(ctx context.Context, c member.Control, nodes map[string]*store.Node, list []Volume) {
+	sizes := map[string]*map[string]uint64{}
+	var g errgroup.Group
+	g.SetLimit(parallelChecks)
+	for id, n := range nodes {
+		of := new(map[string]uint64)
+		sizes[id] = of
+		g.Go(func() error { return getReport(ctx, c, n, "volumes", sizesTimeout, of) })
+	}
+	_ = g.Wait() // the sizes of a node that fails are unknown
+	for i, vol := range list {
+		if of := sizes[vol.NodeID]; of != nil {
+			if size, known := (*of)[vol.Name]; known {
+				list[i].Size = &size
+			}
+		}
+	}
+}
+
+// volumeSizes returns the sizes of this node's volumes in bytes, by name.
+func (h *Handlers) volumeSizes(w http.ResponseWriter, r *http.Request) error {
+	sizes, err := h.VolumeSizes(r.Context())
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusOK, sizes)
+	return nil
+}
+
+// releaseVolume lets the tasks that wait for a volume start without it, and returns the copies that it has released. The parameter node
+// selects one of them. With dry-run, it changes nothing.
+func (h *Handlers) releaseVolume(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var out []Volume
+	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		name := r.PathValue("id")
+		nodeID, err := volumeNode(tx.View, name, r.URL.Query().Get("node"))
+		if err != nil {
+			return err
+		}
+		held, err := volumes.Holding(tx.View, name, nodeID)
+		out = nil
+		for _, vol := range held {
+			usable := slices.DeleteFunc(tx.VolumesNamed(name), func(o *store.Volume) bool { return o.Released || slices.Contains(held, o) })
+			if out = append(out, volumeOf(tx.View, vol, usable)); !wire.IsSet(r, "dry-run") {
+				volumes.Release(tx, vol)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	wire.ReplyList(w, out)
+	return nil
+}
+
+// volumeNode returns the ID of the node that a user means, or "" for none. It also finds removed nodes that have a copy of the volume.
+func volumeNode(v *store.View, name, ref string) (string, error) {
+	if ref == "" {
+		return "", nil
+	}
+	for _, c := range v.VolumesNamed(name) {
+		if v.Node(c.NodeID) == nil && (c.Hostname == ref || c.NodeID == ref) {
+			return c.NodeID, nil
+		}
+	}
+	n, err := lookup.Node(v, ref)
+	if err != nil {
+		return "", err
+	}
+	return n.ID, nil
+}
+
+// adoptVolumes records where the data of a service is that an import is about to create.
+func (h *Handlers) adoptVolumes(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var a VolumeAdoption
+	if err := wire.DecodeBody(w, r, &a); err != nil {
+		return err
+	}
+	if err := spec.ValidateService(&a.Spec); err != nil {
+		return err
+	}
+	if err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error { volumes.Adopt(tx, a.Spec, a.Nodes); return nil }); err != nil {
+		return err
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// volumeFindings returns a finding for each task that waits for its volume, and one if tasks may lose theirs because of the swarm's age.
+func volumeFindings(c member.Control) (out []doctor.Finding) {
+	c.Store().View(func(v *store.View) {
+		var unprotected []string
+		for _, s := range v.Services() {
+			if len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) == 0 {
+				continue
+			}
+			if value := s.Spec.Labels[label.Volume]; value != volumes.Pinned && value != volumes.Anywhere {
+				unprotected = append(unprotected, s.Spec.Name)
+			}
+			for _, t := range v.TasksOfService(s.ID) {
+				if reason, advice := scheduler.WaitsForVolume(t.Status.Err); reason != "" && tasklife.Wanted(t) {
+					out = append(out, doctor.WaitingForVolume(strings.TrimSuffix(lookup.TaskName(v, t), "."+t.ID), reason, advice))
+				}
+			}
+		}
+		if cl := v.Cluster(); len(unprotected) > 0 && cl != nil && !volumes.Pins(cl) && cl.Spec.Labels[label.Volume] == "" {
+			out = append(out, doctor.UnpinnedVolumes(unprotected))
+		}
+	})
+	return out
+}

@@ -1,0 +1,38 @@
+package protocol
+
+import (
+	"regexp"
+	"slices"
+)
+
+// MaxVolumes limits the named volumes that a node reports.
+const MaxVolumes = 5000
+
+// VolumeReport lists the named volumes of the sender. A node sends it in each session, and after each change.
+type VolumeReport struct {
+	Volumes []Volume
+}
+
+// Volume is a named volume of a node.
+type Volume struct {
+	Name string
+	// Remote says that the data is not on the node's own disk.
+	Remote bool `json:",omitempty"`
+}
+
+// volumeName matches the names that the engine's own driver accepts.
+var volumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)
+
+// Valid reports whether a volume may be in a report.
+func (v Volume) Valid() bool { return len(v.Name) <= MaxName && volumeName.MatchString(v.Name) }
+
+// Validate implements rpc.Validator.
+func (r VolumeReport) Validate() error {
+	if len(r.Volumes) > MaxVolumes {
+		return invalid("the node has %d named volumes, at most %d can be recorded", len(r.Volumes), MaxVolumes)
+	}
+	if i := slices.IndexFunc(r.Volumes, func(v Volume) bool { return !v.Valid() }); i >= 0 {
+		return invalid("invalid name of a volume: %.100q", r.Volumes[i].Name)
+	}
+	return nil
+}

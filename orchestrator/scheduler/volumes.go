@@ -1,0 +1,93 @@
+package scheduler
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// home is where the data of a task is.
+type home struct {
+	volumes.Home
+	// clearing is set if a node with the data has tasks that are being stopped, so that it may have room soon.
+	clearing bool
+}
+
+// homesOf returns the homes of those tasks that have data, by task ID.
+func homesOf(v *store.View, tasks []*store.Task) map[string]home {
+	out := map[string]home{}
+	for _, t := range tasks {
+		h := home{Home: volumes.HomeOf(v, t)}
+		if len(h.Copies) == 0 {
+			continue
+		}
+		for _, id := range h.Nodes() {
+			for o := range v.EachTaskOnNode(id) {
+				h.clearing = h.clearing || placement.Open(v.Node(id)) && !tasklife.Wanted(o) && tasklife.Placed(o) && !tasklife.Ended(o)
+			}
+		}
+		out[t.ID] = h
+	}
+	return out
+}
+
+// placeAtHome assigns a task to a node with its data, or returns why it waits. A task that is not pinned may have to run elsewhere.
+func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
+	for _, id := range h.Nodes() {
+		if n := l.nodes[id]; n != nil && g.fits(n) {
+			g.ranking = nil // it is valid only as long as it makes all picks
+			return l.assign(t, n, g)
+		}
+	}
+	if h.Pinned || h.clearing {
+		return result{task: t, reason: NoNode + " (" + l.explainHome(h.Home, g.requirements) + ")"}
+	}
+	r := l.chooseNode(t, g)
+	if r.reason == "" {
+		l.cfg.Log.Warn("task placed without its volume", "task", t.ID, "volume", h.Copies[0].Name, "on", h.Copies[0].Hostname)
+	}
+	return r
+}
+
+// explainHome returns why a task cannot run where its data is, and the ways out.
+func (l *Loop) explainHome(h volumes.Home, req *requirements) string {
+	c := h.Copies[0]
+	var why, remedy string
+	switch n, other := l.nodes[c.NodeID], h.Missing(c.NodeID); {
+	case other != nil:
+		why, remedy = fmt.Sprintf("but volume %s is on node %s", other.Name, other.Hostname), "mount only one of them"
+	case n == nil:
+		why, remedy = "which was removed from the swarm", "let the machine join again"
+	case n.Stopping || n.Status.State != swarm.NodeStateReady:
+		why, remedy = "which "+unavailable(n.Node), "bring the node back"
+	case !placement.Open(n.Node):
+		why, remedy = "whose availability is "+string(n.Spec.Availability), "make the node active"
+	case !req.rules.Allow(n.Node):
+		why, remedy = "which the constraints or the platform of the service exclude", "change them"
+	default:
+		why, remedy = "which has no room: "+filters[req.firstFailed(n)].explain([]*node{n}, req), "make room there"
+	}
+	return fmt.Sprintf("%s%s is on node %s, %s; %s, or start with an empty volume: meshctl volume release %s", VolumeAway, c.Name, c.Hostname, why, remedy, c.Name)
+}
+
+// WaitsForVolume splits the error of a task that waits for the node with its volume into the reason and the ways out. Both are empty for
+// other errors.
+func WaitsForVolume(taskErr string) (reason, advice string) {
+	text, waits := strings.CutPrefix(taskErr, NoNode+" ("+VolumeAway)
+	i := strings.LastIndex(text, "; ")
+	if !waits || i < 0 {
+		return "", ""
+	}
+	return VolumeAway + text[:i], strings.TrimSuffix(text[i+2:], ")")
+}
+
+// hasVolumes reports whether the tasks of a service have volumes of their own.
+func hasVolumes(s *store.Service) bool {
+	return len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) > 0
+}

@@ -1,0 +1,43 @@
+package store
+
+import "github.com/moby/moby/api/types/swarm"
+
+// Volume is a named volume on one node. Nodes with a volume of the same name have separate copies.
+type Volume struct {
+	swarm.Meta
+	Name   string
+	NodeID string
+	// Hostname is that of the node, which may have been removed since.
+	Hostname string
+	// Remote is set if the data is not on the node's own disk.
+	Remote bool `json:",omitempty"`
+	// Services are the names of the services whose data is in this copy, sorted. They may have been removed.
+	Services []string `json:",omitempty"`
+	// Released is set if the administrator has let the tasks of these services start without this copy.
+	Released bool `json:",omitempty"`
+}
+
+// VolumeKey returns the key of a volume on a node.
+func VolumeKey(name, nodeID string) string { return nodeID + "/" + name }
+
+// Kind implements Object.
+func (*Volume) Kind() Kind { return KindVolume }
+
+// Key implements Object.
+func (o *Volume) Key() string       { return VolumeKey(o.Name, o.NodeID) }
+func (o *Volume) meta() *swarm.Meta { return &o.Meta }
+func (o *Volume) clone() Object     { c := *o; return &c }
+
+// Volume returns the volume with a name on a node, or nil if there is none.
+func (v *View) Volume(name, nodeID string) *Volume {
+	return volumeTable.in(v).get(VolumeKey(name, nodeID))
+}
+
+// Volumes returns the volumes of all nodes, sorted by node ID and name.
+func (v *View) Volumes() []*Volume { return volumeTable.in(v).all() }
+
+// VolumesNamed returns all copies of a volume, sorted by node ID.
+func (v *View) VolumesNamed(name string) []*Volume { return volumeTable.in(v).by(volumeByName, name) }
+
+// VolumesOnNode returns the volumes of a node, sorted by name.
+func (v *View) VolumesOnNode(id string) []*Volume { return volumeTable.in(v).by(volumeByNode, id) }

@@ -1,0 +1,85 @@
+package volumes
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// A node may report this many volumes in a second, and all of them twice at once.
+const volumesPerSecond, volumesBurst = 500, 2 * protocol.MaxVolumes
+
+// Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has. barrier waits until s has all acknowledged
+// changes.
+func Inventory(s *store.Store, p store.Proposer, barrier func(context.Context) error) http.HandlerFunc {
+	limit := rpc.NewRateLimiter(volumesPerSecond, volumesBurst)
+	handle := func(r *http.Request) error {
+		var report protocol.VolumeReport
+		if err := rpc.Read(r, &report); err != nil {
+			return err
+		}
+		ctx, node := r.Context(), rpc.Peer(r.Context()).NodeID
+		if err := limit.Wait(ctx, node, max(len(report.Volumes), control.MaxBatch/10)); err != nil {
+			return err
+		}
+		if err := barrier(ctx); err != nil {
+			return err
+		}
+		for more := true; more; {
+			err := store.Transact(ctx, s, p, func(tx *store.Tx) error {
+				err := applyReport(tx, node, report.Volumes)
+				more = tx.Len() >= control.MaxBatch
+				return err
+			})
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		if err := handle(r); err != nil {
+			rpc.Fail(w, err)
+			return
+		}
+		rpc.Reply(w, struct{}{})
+	}
+}
+
+// applyReport makes the stored volumes of a node match those that it has, until the batch is full.
+func applyReport(tx *store.Tx, nodeID string, volumes []protocol.Volume) error {
+	n := tx.Node(nodeID)
+	if err := tx.Require("recording volumes", store.Need{Level: store.LevelKinds}); err != nil || n == nil {
+		return err
+	}
+	exists := make(map[string]bool, len(volumes))
+	for _, v := range volumes {
+		if !exists[v.Name] && tx.Len() < control.MaxBatch {
+			save(tx, n, v)
+		}
+		exists[v.Name] = true
+	}
+	for _, c := range tx.VolumesOnNode(nodeID) {
+		// A task may have created the volume after the node listed them.
+		if !exists[c.Name] && tx.Len() < control.MaxBatch && !inUse(tx.View, c) {
+			tx.Remove(c)
+		}
+	}
+	return nil
+}
+
+// save stores a volume that a node has.
+func save(tx *store.Tx, n *store.Node, v protocol.Volume) {
+	if old := tx.Volume(v.Name, n.ID); old != nil {
+		if next := *old; next.Remote != v.Remote || next.Hostname != n.Hostname() {
+			next.Remote, next.Hostname = v.Remote, n.Hostname()
+			tx.Update(&next)
+		}
+		return
+	}
+	tx.Create(&store.Volume{Name: v.Name, NodeID: n.ID, Hostname: n.Hostname(), Remote: v.Remote})
+}

@@ -1,0 +1,71 @@
+package volumes
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
+)
+
+func TestHomeFollowsReports(t *testing.T) {
+	s, p := storetest.New()
+	do := func(fn func(*store.Tx)) { storetest.Do(t, s, p, fn) }
+	addNode := func(id, hostname string) {
+		n := &store.Node{}
+		n.ID, n.Description.Hostname = id, hostname
+		do(func(tx *store.Tx) { tx.Create(n) })
+	}
+	report := func(node string, volumes ...protocol.Volume) {
+		do(func(tx *store.Tx) {
+			if err := applyReport(tx, node, volumes); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	db := &store.Service{SpecVersion: 1}
+	db.ID, db.Spec.Name, db.Spec.Mode.Replicated = "db", "db", &swarm.ReplicatedService{}
+	db.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data"}}}
+	expect := func(when string, want ...string) {
+		t.Helper()
+		do(func(tx *store.Tx) { forgetRemoved(tx) })
+		s.View(func(v *store.View) {
+			if got := HomeOf(v, &store.Task{Task: swarm.Task{ServiceID: "db", Slot: 1}, SpecVersion: 1}).Nodes(); !slices.Equal(got, want) {
+				t.Errorf("%s: the data is on %q, want %q", when, got, want)
+			}
+		})
+	}
+	do(func(tx *store.Tx) {
+		tx.Create(&store.Cluster{Level: store.LevelKinds})
+		tx.Create(db)
+		tx.Create(&store.Spec{ServiceID: "db", Number: 1, Template: db.Spec.TaskTemplate})
+	})
+	addNode("n1", "one")
+	addNode("n2", "two")
+	data := protocol.Volume{Name: "data"}
+
+	expect("without a volume")
+	report("n1", protocol.Volume{Name: "data", Remote: true})
+	expect("with a volume on NFS that the service does not describe")
+	report("n1", data, data)
+	report("n2", data)
+	expect("with two copies that no task has used", "n1", "n2")
+	do(func(tx *store.Tx) { Adopt(tx, db.Spec, map[int]string{1: "n2"}) })
+	expect("after an import", "n2")
+
+	do(func(tx *store.Tx) { tx.Remove(tx.Node("n2")) })
+	expect("after the node was removed", "n2")
+	addNode("n3", "two")
+	expect("after an empty machine has joined with its name", "n2")
+	report("n3", data)
+	expect("after the machine has joined again with its disk", "n3")
+
+	report("n3")
+	expect("after the volume was removed", "n1")
+	do(func(tx *store.Tx) { tx.Remove(tx.Node("n1")) })
+	expect("after the node with an unused copy was removed")
+}

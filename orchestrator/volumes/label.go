@@ -1,0 +1,63 @@
+package volumes
+
+import (
+	"fmt"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Values of label.Volume.
+const (
+	// Pinned lets tasks run only on the node with their volumes.
+	Pinned = "pinned"
+	// Anywhere lets them start with empty volumes if that node cannot take them.
+	Anywhere = "anywhere"
+	// Shared lets a new task start while the old one has the same volumes. It is only for services.
+	Shared = "shared"
+)
+
+// CheckServiceLabel returns an error if label.Volume of a service is invalid, or the cluster cannot apply it.
+func CheckServiceLabel(v *store.View, labels map[string]string) error {
+	switch value, found := labels[label.Volume]; {
+	case !found, value == Anywhere, value == Shared:
+		return nil
+	case value == Pinned:
+		return v.Require("label "+label.Volume+"="+value, store.Need{Level: store.LevelKinds})
+	default:
+		return invalid(value, Pinned+", "+Anywhere+" or "+Shared)
+	}
+}
+
+// CheckSwarmLabel returns an error if label.Volume of the swarm is invalid, or the cluster cannot apply it. v is nil for a new swarm.
+func CheckSwarmLabel(v *store.View, labels map[string]string) error {
+	switch value, found := labels[label.Volume]; {
+	case !found, value == Anywhere, value == Pinned && (v == nil || Pins(v.Cluster())):
+		return nil
+	case value == Pinned: // earlier versions do not report their volumes
+		return v.Require("keeping tasks with their volumes", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+	default:
+		return invalid(value, Pinned+" or "+Anywhere)
+	}
+}
+
+func invalid(value, valid string) error {
+	return errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf("label %s: invalid value %q, must be %s", label.Volume, value, valid))
+}
+
+// Pins reports whether tasks run only on the node with their volumes, unless their service says otherwise. c may be nil.
+func Pins(c *store.Cluster) bool {
+	if c == nil {
+		return false
+	}
+	value := c.Spec.Labels[label.Volume]
+	return value == Pinned || value == "" && c.PinsVolumes
+}
+
+// isPinned reports whether the tasks of a service run only on the node with their volumes.
+func isPinned(v *store.View, s *store.Service) bool {
+	value := s.Spec.Labels[label.Volume]
+	return value == Pinned || value != Anywhere && Pins(v.Cluster())
+}
