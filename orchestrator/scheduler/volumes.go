@@ -67,7 +67,7 @@ func (l *Loop) explainHome(h volumes.Home, req *requirements) string {
 	case n.Stopping || n.Status.State != swarm.NodeStateReady:
 		why, remedy = "which "+unavailable(n.Node), "bring the node back"
 	case !placement.Open(n.Node):
-		why, remedy = "whose availability is "+string(n.Spec.Availability), "make the node active"
+		why, remedy = "whose availability is "+string(n.Spec.Availability), "set it to active"
 	case !req.rules.Allow(n.Node):
 		why, remedy = "which the constraints or the platform of the service exclude", "change them"
 	default:

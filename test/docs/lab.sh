@@ -61,6 +61,8 @@ check "both backups are there" within stored
 echo word | docker secret create key - >/dev/null
 follow docs/operations.md#names-of-nodes 's/<node>/node2/; s/\.\.\.$/IMAGE/'
 follow docs/install.md#completion "s|/etc/bash_completion.d|$work|"
+follow docs/services.md#when-a-node-goes-down
+docker swarm update --dispatcher-heartbeat 1s >/dev/null
 follow docs/services.md#scheduled-jobs
 follow docs/http.md#from-a-domain-to-https
 follow docs/http.md#from-a-domain-to-https-2
@@ -80,6 +82,17 @@ follow docs/networks.md#containers-started-by-hand 's/CONTAINER/own/'
 grep -o '`\(docker\|meshctl\) [^`]*`' docs/troubleshooting.md | tr -d '`' | grep -v -e login -e setup | sort -u |
 	sed 's/TASK/web.1/; s/SERVICE:PORT/db:5432/; s/SERVICE/web/; s/CONTAINER/web.1/' >"$work/commands"
 while read -r command; do check "$command" bash -c "$command" </dev/null; done <"$work/commands"
+
+# The guide's stack, with the sample image instead of PostgreSQL. test/apps runs the real one.
+awk '/^```yaml/ {on = 1; next} /^```/ && on {exit} on' docs/databases.md | sed 's|postgres:.*[0-9]$|meshd/sample:latest|; s/test: .*/test: [CMD, sample, "true"]/' >"$work/stack.yaml"
+follow docs/databases.md#deploy-it "s|stack.yaml|$work/&|; s/--detach=false/--resolve-image never/"
+has_data() { meshctl volume ls --all-nodes | grep 'shop_pgdata.*shop_db'; }
+check "the volume is recorded" within has_data
+home=$(has_data | awk '{print $2}')
+follow docs/databases.md#when-the-node-is-not-available "s/node3/$home/"
+follow docs/databases.md#when-the-node-is-not-available-2 's/$/ --yes/'
+follow docs/databases.md#caches
+follow docs/databases.md#swarms-of-earlier-versions
 
 follow "$tour" '/^meshctl lab down/!d'
 exit "$failed"
