@@ -5,7 +5,7 @@ export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check lint vulncheck test test-apps test-vm test-migration test-hosts test-packages test-setup bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check lint vulncheck test test-apps test-vm test-upgrade test-migration test-hosts test-packages test-setup bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 demo: setup build voting-images
@@ -111,6 +111,10 @@ test-apps: setup build apps-images
 # Part of make test. Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
 test-vm: setup build
 	@test/vm/run.sh
+
+# Upgrades a cluster of the release 8b1f74e5 node by node under load. The first run builds that release from the history of this repository.
+test-upgrade: setup build
+	go test ./test/e2e -count=1 -timeout 20m -v -run TestUpgrade -e2e.upgrade
 
 # No call is lost while a service moves from a real Docker swarm with its routing mesh: about ten minutes, in a virtual machine. NODES=2 is quicker.
 test-migration: setup build

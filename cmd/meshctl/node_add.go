@@ -29,6 +29,7 @@ func extendNode(dockerCLI command.Cli, all []*cobra.Command) {
 	node := findCommand(all, "node")
 	upgrade := nodeUpgrade(dockerCLI)
 	upgrade.ValidArgsFunction = siblingCompletion(node, "inspect")
+	showVersions(dockerCLI, findCommand(node.Commands(), "ls"))
 	node.AddCommand(nodeAdd(dockerCLI), upgrade)
 }
 

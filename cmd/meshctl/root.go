@@ -109,7 +109,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.Version = version.Read().String()
 	root.SetVersionTemplate("meshctl {{.Version}}\n")
 	root.Flags().BoolP("version", "v", false, "Print version and commit, and quit")
-	root.Annotations["additionalHelp"] = "Every command except dashboard, doctor, import, lab, net, setup, shutdown, task, node add and upgrade, service exec, service restart, volume release, and swarm backup, backups, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + defaultHost
+	root.Annotations["additionalHelp"] = "Every command except dashboard, doctor, import, lab, net, setup, shutdown, task, node add and upgrade, service exec, service restart, volume release, and swarm backup, backups, level, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + defaultHost
 	dockers := dockerCommands(dockerCLI)
 	extendNode(dockerCLI, dockers)
 	extendService(dockerCLI, dockers)

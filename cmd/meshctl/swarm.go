@@ -23,7 +23,7 @@ import (
 func extendSwarm(dockerCLI command.Cli, commands []*cobra.Command) {
 	swarm := findCommand(commands, "swarm")
 	swarm.RemoveCommand(findCommand(swarm.Commands(), "init"), findCommand(swarm.Commands(), "update"))
-	swarm.AddCommand(initCommand(dockerCLI), updateCommand(dockerCLI), rotateKeysCommand(dockerCLI), backupCommand(dockerCLI), backupsCommand(dockerCLI), restoreCommand(dockerCLI))
+	swarm.AddCommand(initCommand(dockerCLI), updateCommand(dockerCLI), levelCommand(dockerCLI), rotateKeysCommand(dockerCLI), backupCommand(dockerCLI), backupsCommand(dockerCLI), restoreCommand(dockerCLI))
 }
 
 // initCommand returns Docker's `swarm init` with the flag --encrypt, which also prints how to set up another machine. Docker's command cannot set

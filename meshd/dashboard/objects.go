@@ -47,6 +47,7 @@ type Node struct {
 	Availability   swarm.NodeAvailability `json:"availability"`
 	Addr           string                 `json:"addr"`
 	Engine         string                 `json:"engine"`
+	Version        string                 `json:"version,omitempty"` // of meshd
 	OS             string                 `json:"os"`
 	Arch           string                 `json:"arch"`
 	CPUs           float64                `json:"cpus"`

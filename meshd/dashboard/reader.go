@@ -84,7 +84,7 @@ func (r Reader) node(n *store.Node) Node {
 	out := Node{
 		ID: n.ID, Name: n.Hostname(), Role: n.Spec.Role, State: n.Status.State, Message: n.Status.Message, Labels: n.Spec.Labels,
 		Availability: cmp.Or(n.Spec.Availability, swarm.NodeAvailabilityActive), Addr: n.Status.Addr, Engine: d.Engine.EngineVersion,
-		OS: d.Platform.OS, Arch: d.Platform.Architecture, CPUs: cores(d.Resources.NanoCPUs), Memory: d.Resources.MemoryBytes,
+		Version: n.MeshdVersion(), OS: d.Platform.OS, Arch: d.Platform.Architecture, CPUs: cores(d.Resources.NanoCPUs), Memory: d.Resources.MemoryBytes,
 	}
 	if m := n.ManagerStatus; m != nil {
 		out.Leader, out.Reachability = n.ID == r.Leader, m.Reachability

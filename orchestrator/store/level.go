@@ -58,10 +58,12 @@ func (v *View) Level() Level {
 	return LevelFirst
 }
 
-// LevelHeld reports whether the level of the cluster must not rise.
-func (v *View) LevelHeld() bool {
-	c := v.Cluster()
-	return c != nil && c.Spec.Labels[label.HoldLevel] != ""
+// LevelHolder returns who keeps the level of the cluster from rising, or "" if nobody does.
+func (v *View) LevelHolder() string {
+	if c := v.Cluster(); c != nil {
+		return c.Spec.Labels[label.HoldLevel]
+	}
+	return ""
 }
 
 // Need is what a feature needs. Fields that are zero need nothing.
@@ -101,7 +103,7 @@ func (v *View) LevelObstacle(to Level) string {
 	if away := namesOf(managers, func(n *Node) bool { return n.Capability() >= to && n.Status.State != swarm.NodeStateReady }); away != "" {
 		steps = append(steps, "bring back or demote "+away)
 	}
-	if v.LevelHeld() {
+	if v.LevelHolder() != "" {
 		steps = append(steps, `release the held level with "meshctl swarm level --release"`)
 	}
 	return strings.Join(steps, "; ")

@@ -97,7 +97,7 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	}
 	containers := <-containerTrials
 	containers.addTo(reports)
-	return doctor.Reports{Reports: reports, Cluster: slices.Concat([]doctor.Finding{quorum(ctx, c, nodes)}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), volumeFindings(c), connections, containers.summary())}
+	return doctor.Reports{Reports: reports, Cluster: slices.Concat([]doctor.Finding{quorum(ctx, c, nodes), levelOf(c).Finding()}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), volumeFindings(c), connections, containers.summary())}
 }
 
 // workerFindings returns a finding that a worker has no information about the cluster, or nil outside of a swarm.

@@ -33,6 +33,12 @@ const columns: Column<Node>[] = [
   },
   { head: "Role", cell: roleOf, kind: "extra", sort: (a, b) => byName(roleOf(a), roleOf(b)) },
   {
+    head: "Version",
+    cell: n => n.version ?? "unknown",
+    kind: "extra",
+    sort: (a, b) => byName(a.version ?? "", b.version ?? ""),
+  },
+  {
     head: "Processor",
     cell: n => <Meter label={`Processor of ${n.name}`} share={loadOf(n).cpu} />,
     sort: (a, b) => (loadOf(a).cpu ?? -1) - (loadOf(b).cpu ?? -1),

@@ -1,0 +1,25 @@
+package mesh
+
+import (
+	"net/http"
+
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// level returns the level of the cluster.
+func (h *Handlers) level(w http.ResponseWriter, _ *http.Request, c member.Control) error {
+	wire.Reply(w, http.StatusOK, levelOf(c))
+	return nil
+}
+
+func levelOf(c member.Control) (out doctor.ClusterLevel) {
+	c.Store().View(func(v *store.View) {
+		out = doctor.ClusterLevel{
+			Level: int(v.Level()), Supported: int(store.Capability), HeldBy: v.LevelHolder(), Obstacle: v.LevelObstacle(store.Capability),
+		}
+	})
+	return out
+}

@@ -1,0 +1,222 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/probe"
+)
+
+var upgrade = flag.Bool("e2e.upgrade", false, "build the last release of level 1, and upgrade a cluster of it")
+
+// levelOneRelease is the last release whose nodes report no capability.
+const levelOneRelease = "8b1f74e5"
+
+// buildRelease builds the daemons of a commit of this repository, unless they exist, and returns the path of meshd.
+func buildRelease(t *testing.T, commit string) string {
+	t.Helper()
+	root := filepath.Dir(binDir(t))
+	dir := filepath.Join(root, "build", commit)
+	if isFile(filepath.Join(dir, "meshd")) && isFile(filepath.Join(dir, "meshd-http")) {
+		return filepath.Join(dir, "meshd")
+	}
+	if exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skipf("SKIPPED: this checkout does not have commit %s; try git fetch --unshallow", commit)
+	}
+	const script = `git -C "$1" archive "$2" | tar -x && go build -o "$3/" ./cmd/meshd ./cmd/meshd-http`
+	build := exec.CommandContext(t.Context(), "sh", "-c", script, "sh", root, commit, dir)
+	build.Dir, build.Env = t.TempDir(), append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build %s: %v\n%s", commit, err, out)
+	}
+	return filepath.Join(dir, "meshd")
+}
+
+// upgraded is a lab of three managers that begins with an earlier release. Its node4 is removed.
+type upgraded struct {
+	*cluster
+	old, next string // paths of meshd
+	// root is the file with the swarm's authority for HTTPS, and certificate what the earlier release served.
+	root, certificate string
+}
+
+const upgradedHost = "shop.example.com"
+
+// TestUpgrade upgrades a cluster node by node under load, goes back while the level is held, and lets the level rise.
+func TestUpgrade(t *testing.T) {
+	if !*upgrade {
+		t.Skip("SKIPPED: it builds an earlier release; run make test-upgrade")
+	}
+	requireMachine(t)
+	c := &upgraded{cluster: prepare(t, labname.Of("e2eupgrade")), old: buildRelease(t, levelOneRelease), next: filepath.Join(binDir(t), "meshd")}
+	c.env = append(c.env, "MESHD="+c.old)
+	c.up("--nodes", "4", "--managers", "3")
+	c.populate()
+	managers := []string{"node1", "node2", "node3"}
+	containers := c.containers(managers)
+	k := &calls{c: c.cluster}
+	t.Cleanup(func() { k.stop() })
+	for _, node := range managers {
+		for _, port := range []string{"80", "8080"} {
+			k.start(probe.Spec{
+				Node: lab.Client, Sample: filepath.Join(c.bin, "sample"), Target: "http://" + c.address(node) + ":" + port + "/",
+				Every: 50 * time.Millisecond, Timeout: 20 * time.Second,
+			})
+		}
+	}
+	from := k.calm(2 * time.Second)
+
+	c.shows("swarm level --hold", "held")
+	c.shows("swarm level", "Level: 1 Supported: 1 Held by: administrator")
+	c.restart("node3", c.next)
+	c.restart("node2", c.next)
+	c.showsOn("node2", "swarm level", "upgrade meshd on node1;")
+	c.restart("node1", c.next)
+	c.mustDocker("node1", "swarm", "update", "--task-history-limit", "4")
+	c.shows("swarm level", "Level: 1 Supported: 2 Held by: administrator To rise: release")
+	if r := c.meshctl("node1", "node", "ls"); strings.Contains(r.out, "unknown") || !strings.Contains(r.out, "MESHD VERSION") {
+		t.Errorf("want the versions of all nodes, got %v", r)
+	}
+
+	c.restart("node2", c.old)
+	c.shows("swarm level --release", "released")
+	c.shows("swarm level", "Level: 1 Supported: 2 To rise: upgrade meshd on node2")
+	c.mustDocker("node2", "config", "create", "written-after-going-back", c.root)
+	c.restart("node2", c.next)
+	c.shows("swarm level", "Level: 2")
+
+	k.callFor(2 * time.Second)
+	k.none(from)
+	if now := c.containers(managers); !slices.Equal(now, containers) {
+		t.Errorf("containers have changed:\n%q\nwant\n%q", now, containers)
+	}
+	c.checkOldNode()
+	c.checkOldManager()
+}
+
+// populate removes node4 without its knowledge, and starts services with a secret and a certificate.
+func (c *upgraded) populate() {
+	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
+	c.signal("node4", lab.Meshd, syscall.SIGTERM)
+	c.mustDocker("node1", "node", "rm", "--force", "node4")
+	c.mustDocker("node1", "secret", "create", "password", temporary(c.t, "sesame"))
+	c.create("shop", "--replicas", "3", "--secret", "password", "--publish", "8080:8080", "--label", "mesh.http.host="+upgradedHost, image)
+	c.create("site", "--replicas", "2", "--label", "mesh.http.tls=off",
+		"--label", "mesh.http.host="+c.address("node1")+","+c.address("node2")+","+c.address("node3"), image)
+	c.running("node1", "shop", 3)
+	c.running("node1", "site", 2)
+	c.shows("http root", "BEGIN CERTIFICATE")
+	c.root = temporary(c.t, c.meshctl("node1", "http", "root").out+"\n")
+	c.certificate = c.served("node1")
+}
+
+// served returns the certificates that a node presents.
+func (c *upgraded) served(node string) (pem string) {
+	c.t.Helper()
+	c.eventually(node+" serves HTTPS", func() error {
+		r := c.outside("curl", "-fsS", "-m", "5", "--cacert", c.root, "--resolve", upgradedHost+":443:"+c.address(node),
+			"-o", "/dev/null", "-w", "%{certs}", "https://"+upgradedHost+"/")
+		if pem = r.out; r.code != 0 || !strings.Contains(pem, "BEGIN CERTIFICATE") {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
+	return pem
+}
+
+func (c *upgraded) checkCertificate(node string) {
+	c.t.Helper()
+	if got := c.served(node); got != c.certificate {
+		c.t.Errorf("%s has another certificate:\n%s\nwant\n%s", node, got, c.certificate)
+	}
+}
+
+// containers returns the IDs and start times of the running containers.
+func (c *upgraded) containers(nodes []string) (out []string) {
+	for _, node := range nodes {
+		for id := range strings.FieldsSeq(c.mustDocker(node, "ps", "--quiet")) {
+			out = append(out, c.mustDocker(node, "inspect", "--format", "{{.Name}} {{.Id}} {{.State.StartedAt}}", id))
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// shows waits until a command of meshctl prints a text. Runs of white space count as one space.
+func (c *upgraded) shows(command, want string) { c.t.Helper(); c.showsOn("node1", command, want) }
+
+func (c *upgraded) showsOn(node, command, want string) {
+	c.t.Helper()
+	c.eventually(fmt.Sprintf("%s on %s shows %q", command, node, want), func() error {
+		if r := c.meshctl(node, strings.Fields(command)...); !strings.Contains(strings.Join(strings.Fields(r.out), " "), want) {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
+}
+
+// start replaces the running meshd of a node.
+func (c *upgraded) start(node, meshd string) {
+	c.t.Helper()
+	c.replace(node, meshd)
+	c.signal(node, lab.Meshd, syscall.SIGTERM)
+	c.must("meshctl", "lab", "start", "--name", c.name, node)
+}
+
+// restart replaces meshd on a manager, and waits until the cluster knows its version.
+func (c *upgraded) restart(node, meshd string) {
+	c.t.Helper()
+	c.start(node, meshd)
+	c.eventually(node+" is back", func() error {
+		r := c.docker(node, "node", "inspect", "self", "--format", `{{.Status.State}} {{.ManagerStatus.Reachability}} {{.Description.Engine.Labels}}`)
+		if !strings.HasPrefix(r.out, "ready reachable") || strings.Contains(r.out, "mesh.version") != (meshd == c.next) {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
+	c.checkCertificate(node)
+}
+
+// checkOldNode starts the removed node, which still has the earlier release. It may come back as a worker only.
+func (c *upgraded) checkOldNode() {
+	c.must("meshctl", "lab", "start", "--name", c.name, "node4")
+	c.showsOn("node4", "info --format {{.Swarm.Error}}", "this node was removed from the swarm")
+	c.mustDocker("node4", "swarm", "leave", "--force")
+	join := func(role string) result {
+		token := c.mustDocker("node1", "swarm", "join-token", "--quiet", role)
+		return c.docker("node4", "swarm", "join", "--advertise-addr", c.address("node4"), "--token", token, c.address("node1"))
+	}
+	const refusal = "node node4 cannot become a manager: the swarm is at level 2"
+	c.refused(join("manager"), refusal)
+	if r := join("worker"); r.code != 0 {
+		c.t.Fatalf("join as a worker: %v", r)
+	}
+	c.refused(c.docker("node1", "node", "promote", "node4"), refusal)
+
+	// This node has nothing yet, so it gets the certificate and the secret from the migrated state.
+	c.checkCertificate("node4")
+	c.create("reader", "--constraint", "node.hostname==node4", "--secret", "password", image)
+	c.running("node1", "reader", 1)
+	secret := fmt.Sprintf("/proc/%d/root/run/secrets/password", c.pid(c.tasks("node1", "reader")[0]))
+	if r := c.on("node4", "cat", secret); r.out != "sesame" {
+		c.t.Errorf("want the secret, got %v", r)
+	}
+}
+
+// checkOldManager starts the earlier release on the state of level 2. It must say what is wrong, and damage nothing.
+func (c *upgraded) checkOldManager() {
+	c.start("node3", c.old)
+	c.showsOn("node3", "info --format {{.Swarm.Error}}", "the swarm is at level 2, which this version does not support: upgrade meshd")
+	c.restart("node3", c.next)
+	c.mustDocker("node3", "config", "inspect", "written-after-going-back")
+}
