@@ -186,6 +186,9 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore implements raft.FSM.
 func (f *fsm) Restore(rc io.ReadCloser) error {
 	defer rc.Close()
+	if err := f.failure(); err != nil {
+		return err // raft tries an older snapshot, and would panic if the log does not reach back to it
+	}
 	if err := f.restore(rc); err != nil {
 		f.halt(err)
 		return err

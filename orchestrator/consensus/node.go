@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,9 +141,8 @@ func Open(cfg Config) (*Node, error) {
 	n.raft, err = raft.NewRaft(n.conf, n.fsm, logs, d.stable, d.snapshots, peers)
 	if err == nil {
 		n.stream.open(n.raft)
-		err = n.fsm.failure() // raft may have fallen back to an older snapshot
 	}
-	if err != nil {
+	if err = cmp.Or(n.fsm.failure(), err); err != nil { // raft's error does not say why a snapshot was refused
 		n.Close()
 		return nil, fmt.Errorf("consensus: open %s: %w", cfg.Dir, err)
 	}

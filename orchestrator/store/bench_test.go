@@ -25,3 +25,22 @@ func BenchmarkEncode(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkApply updates a task and reads it, among many.
+func BenchmarkApply(b *testing.B) {
+	s := New()
+	var ids []string
+	for range 10_000 {
+		t := &Task{}
+		t.ID, t.ServiceID, t.NodeID = NewID(), "service", "node"
+		ids = append(ids, t.ID)
+		s.view.put(t)
+	}
+	b.ReportAllocs()
+	for i := uint64(1); b.Loop(); i++ {
+		t := s.view.Task(ids[i%uint64(len(ids))])
+		if err := s.Apply(i, Batch{Changes: []Change{{Action: Update, Kind: KindTask, Key: t.ID, Base: Version(t), Object: t}}}); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

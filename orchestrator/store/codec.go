@@ -126,7 +126,7 @@ func (c wireChange) decode() (Change, error) {
 		out.Action = Update
 		out.patch, err = decodePatch(c.Kind, c.Body)
 		return out, err
-	case Create, Update:
+	case Create, Update, actionLevel:
 	}
 	if out.Object, err = newObject(c.Kind); err != nil {
 		return out, err
