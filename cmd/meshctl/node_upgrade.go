@@ -173,7 +173,7 @@ until [ "$(root meshctl info --format '{{.Swarm.LocalNodeState}}{{.Swarm.Error}}
 	[ $n -lt 60 ] || { echo "meshd is not back in the swarm, see: journalctl -u meshd" >&2; exit 1; }
 	sleep 1
 done
-meshctl --version
+meshctl --version || true # the first release has no such flag
 `
 
 // versionLine matches the answer to --version.
@@ -188,7 +188,7 @@ func upgrade(ctx context.Context, api client.APIClient, n swarm.Node, here bool,
 	c.Stdin = bytes.NewReader(file)
 	out, err := c.CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("%w: %s", err, strings.TrimSpace(string(out)))
+		return "", fmt.Errorf("%s: %s", err.Error(), strings.TrimSpace(string(out))) // errorText would not print an exec.ExitError
 	}
 	if m := versionLine.FindSubmatch(out); m != nil {
 		version = string(m[1])

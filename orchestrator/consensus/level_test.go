@@ -11,7 +11,7 @@ import (
 // After a downgrade, the newest snapshot may have a higher level, and the log may not reach back to the one before.
 func TestSnapshotOfHigherLevelIsRefused(t *testing.T) {
 	c := newCluster(t, 1)
-	p := c.leader()
+	p := c.leader(c.peers...)
 	propose := func(name string) {
 		_, err := p.Propose(ctx(t), createConfig(name))
 		noError(t, err)
