@@ -22,7 +22,7 @@ type help struct {
 }
 
 var (
-	usageLine = regexp.MustCompile(`(?m)^Usage:\s+meshctl((?: [a-z-]+)*)`)
+	usageLine = regexp.MustCompile(`(?m)^Usage:\s+meshctl((?: [a-z][a-z-]*)*)`)
 	flagLine  = regexp.MustCompile(`(?m)^\s+(?:(-\w), )?(--[a-z0-9-]+)(?: ([a-zA-Z0-9-]+))?(?:\s{2,}|$)`)
 )
 
