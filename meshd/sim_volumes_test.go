@@ -221,6 +221,27 @@ func TestServicesWithOneVolumeName(t *testing.T) {
 	})
 }
 
+func TestVolumesOnTwoNodes(t *testing.T) {
+	runDataCluster(t, func(c dataCluster) {
+		withLogs := func(s *swarm.ServiceSpec) {
+			s.TaskTemplate.ContainerSpec.Mounts = append(s.TaskTemplate.ContainerSpec.Mounts, mount.Mount{Type: mount.TypeVolume, Source: "logs", Target: "/logs"})
+		}
+		onlyLogs := func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Mounts = nil; withLogs(s) }
+		c.create("other", on(c.nodes[1]))
+		c.create("db", on(c.nodes[2]), onlyLogs)
+		c.runs("other")
+		c.runs("db")
+		c.forceUpdate("db", func(s *swarm.ServiceSpec) {
+			s.TaskTemplate.Placement = nil
+			s.TaskTemplate.ContainerSpec.Mounts = append(s.TaskTemplate.ContainerSpec.Mounts, mount.Mount{Type: mount.TypeVolume, Source: "data", Target: "/data"})
+		})
+		c.runsOn("db", c.nodes[2]) // the copy of another service does not count
+		c.expect(http.StatusOK, http.MethodDelete, "/services/db", nil, nil)
+		c.forceUpdate("other", withLogs, func(s *swarm.ServiceSpec) { s.TaskTemplate.Placement = nil })
+		c.await("other", "waits", func(t *store.Task) bool { return strings.Contains(t.Status.Err, "but volume logs is on node") })
+	})
+}
+
 func TestVolumesOfAnUpgradedSwarmAreRecorded(t *testing.T) {
 	runDataCluster(t, func(c dataCluster) {
 		setLevel := func(l store.Level, labels map[string]string) {

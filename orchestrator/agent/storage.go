@@ -80,7 +80,8 @@ func (w *worker) waitsFor(s Sharer) string {
 	w.agent.mu.Unlock()
 	goal, starts := target{Gone: true}, false
 	if other != nil {
-		goal, starts = other.target(), other.current().State == swarm.TaskStateStarting
+		state := other.current().State // it may have started since the engine was asked
+		goal, starts = other.target(), state == swarm.TaskStateStarting || state == swarm.TaskStateRunning
 	}
 	t := w.assignment()
 	replaced := t.Task

@@ -150,10 +150,15 @@ func (d *Dispatcher) storeParts(ctx context.Context, r report) error {
 func (d *Dispatcher) store(ctx context.Context, batch []report) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	return store.Transact(ctx, d.cfg.Store, d.cfg.Proposer, func(tx *store.Tx) error {
-		applyReports(tx, batch, d.cfg.Clock())
-		return nil
-	})
+	for {
+		err := store.Transact(ctx, d.cfg.Store, d.cfg.Proposer, func(tx *store.Tx) error {
+			applyReports(tx, batch, d.cfg.Clock())
+			return nil
+		})
+		if !errors.Is(err, store.ErrExists) { // otherwise a node has just reported a volume that its task creates
+			return err
+		}
+	}
 }
 
 // applyReports merges the reports into one update per object.

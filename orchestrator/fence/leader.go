@@ -136,7 +136,7 @@ func (t *term) obstacle(v *store.View, replica string, task *store.Task) string 
 	}
 	for other := range v.EachTaskOfService(task.ServiceID) {
 		sameReplica := other.Slot == task.Slot && (task.Slot != 0 || other.NodeID == task.NodeID)
-		if sameReplica && other.ID != task.ID && !other.Fenced && tasklife.Placed(other) && !tasklife.Ended(other) {
+		if sameReplica && other.ID != task.ID && !other.Fenced && tasklife.Placed(other) && !tasklife.Ended(other) && v.Node(other.NodeID) != nil {
 			return fmt.Sprintf("task %s on %s is not fenced and may still run; if that node is gone for good, remove it with docker node rm",
 				other.ID, nodeName(v, other))
 		}

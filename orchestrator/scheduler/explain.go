@@ -29,7 +29,7 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 	l.Reset(v)
 	l.forget(t.ID)
 	req := l.requirements(versionOf(t))
-	home := volumes.HomeOf(v, t)
+	home := volumes.NewLocator(v).HomeOf(t)
 	var out []Verdict
 	for _, n := range slices.SortedFunc(maps.Values(l.nodes), func(a, b *node) int {
 		return cmp.Or(cmp.Compare(a.Hostname(), b.Hostname()), cmp.Compare(a.ID, b.ID))

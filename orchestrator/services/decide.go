@@ -31,6 +31,8 @@ type snapshot struct {
 	// maxTasks limits the tasks of the service, whatever its spec asks for. Zero means no
 	// limit.
 	maxTasks int
+	// standbys is set if all managers know standby tasks. An earlier version would start them.
+	standbys bool
 	// rules keeps parsed rules between cycles. It may be nil.
 	rules rulesCache
 	now   time.Time
@@ -161,7 +163,7 @@ func (c *cycle) reconcileReplicated(slots []*slot, d *decision) []*slot {
 	want := Tasks(c.service.Spec.Mode, 0)
 	kept := make([]*slot, 0, len(slots))
 	for _, s := range slots {
-		if len(s.wanted) > 0 || c.finished(s) {
+		if len(s.wanted) > 0 || s.inUse || c.finished(s) {
 			kept = append(kept, s)
 		}
 	}

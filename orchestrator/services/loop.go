@@ -237,6 +237,7 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 			d := decide(snapshot{
 				id: id, service: service, tasks: tasks, specs: tx.SpecsOf(id), nodes: nodes, serving: serving,
 				fitsInPlaceOf: replacing, maxTasks: l.quota.perService(), rules: l.rules, now: time.Now().UTC(),
+				standbys: tx.Level() >= store.LevelKinds,
 			})
 			last = id
 			results[id] = result{service, len(tasks), d.wakeAt, d.full()}

@@ -26,6 +26,8 @@ type slot struct {
 	running bool
 	// stranded is set if the slot has a task on a node that is down, which may continue.
 	stranded bool
+	// inUse is set if the slot has or just had such a task. It keeps its number, on which the names of its volumes may depend.
+	inUse bool
 }
 
 // slots groups the tasks by slot number and node. All slots share three allocations,
@@ -247,7 +249,7 @@ func (c *cycle) newTask(s *slot) *store.Task {
 	t.ServiceID = c.service.ID
 	t.Slot, t.NodeID = s.number, s.node
 	t.DesiredState = c.targetState()
-	if c.needsStandby(s) {
+	if s.stranded && c.stableIP() {
 		t.Standby, t.DesiredState = true, swarm.TaskStateReady
 	}
 	if isJob(c.service.Spec.Mode) {

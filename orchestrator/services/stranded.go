@@ -32,6 +32,9 @@ func (c *cycle) mayContinue(t *store.Task) bool {
 	if n == nil || n.Stopping || n.Spec.Availability == swarm.NodeAvailabilityDrain {
 		return false
 	}
+	if !c.standbys && c.stableIP() {
+		return false
+	}
 	return tasklife.Started(t) && !tasklife.Ended(t) && t.MovesTo == "" && c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !isJob(c.service.Spec.Mode))
 }
 
@@ -48,6 +51,7 @@ func (c *cycle) resolveStranded(slots []*slot, d *decision) {
 			if !tasklife.Stranded(t) {
 				continue
 			}
+			s.inUse = true
 			if changed := c.resolve(s, t, s.tasks[:i], d); len(changed) > 0 {
 				d.steps = append(d.steps, step{update: changed})
 			}
@@ -59,7 +63,9 @@ func (c *cycle) resolveStranded(slots []*slot, d *decision) {
 func (c *cycle) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision) []*store.Task {
 	returned := placement.Reached(c.nodes[t.NodeID])
 	switch {
-	case slices.ContainsFunc(newer, tasklife.Started):
+	case slices.ContainsFunc(newer, func(o *store.Task) bool {
+		return tasklife.Started(o) && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
+	}):
 	case t.Status.State == swarm.TaskStateComplete && isJob(c.service.Spec.Mode) && c.isCurrent(t):
 		return append(s.withdraw(newer), c.shutDown(t)) // the work is done
 	case !c.mayContinue(t):
@@ -107,8 +113,8 @@ func (c *cycle) resume(s *slot, t *store.Task, d *decision) []*store.Task {
 	return []*store.Task{&next}
 }
 
-// needsStandby reports whether the next task of a slot would take the addresses of a stranded one.
-func (c *cycle) needsStandby(s *slot) bool {
+// stableIP reports whether a new task takes the addresses of its predecessor.
+func (c *cycle) stableIP() bool {
 	stable, _ := allocator.StableIP(c.service.Spec.Labels) // the API rejects invalid labels
-	return s.stranded && stable
+	return stable
 }

@@ -19,6 +19,10 @@ func is(task *store.Task) func(*store.Task) bool {
 
 func stableIP(s *swarm.ServiceSpec) { s.Labels = map[string]string{label.StableIP: "true"} }
 
+func (cl *testCluster) raiseLevel() {
+	cl.do(func(tx *store.Tx) { tx.Create(&store.Cluster{Level: store.Capability}) })
+}
+
 func TestReturningNodeKeepsItsTasks(t *testing.T) {
 	for name, tc := range map[string]struct {
 		mode   swarm.ServiceMode
@@ -35,6 +39,7 @@ func TestReturningNodeKeepsItsTasks(t *testing.T) {
 			runCluster(t, func(cl *testCluster) {
 				defer cl.startScheduler()()
 				cl.nodes(1)
+				cl.raiseLevel()
 				cl.createService(tc.mode, tc.change)
 				cl.advance(time.Second)
 				old := cl.tasks(running)[0]
@@ -58,6 +63,7 @@ func TestSuccessorEndsStrandedTask(t *testing.T) {
 			runCluster(t, func(cl *testCluster) {
 				defer cl.startScheduler()()
 				cl.nodes(2)
+				cl.raiseLevel()
 				cl.createService(replicas(1), change)
 				cl.advance(time.Second)
 				old := cl.tasks(running)[0]
@@ -102,6 +108,7 @@ func TestStrandedTaskIsGivenUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runCluster(t, func(cl *testCluster) {
 				cl.nodes(1)
+				cl.raiseLevel()
 				cl.createService(replicas(1), stableIP)
 				cl.advance(time.Second)
 				old := cl.tasks(running)[0]
@@ -150,5 +157,40 @@ func TestJobCompletesWhileStranded(t *testing.T) {
 		cl.node("n1", up)
 		cl.advance(time.Second)
 		cl.expect(0, "wanted", tasklife.Wanted)
+	})
+}
+
+// A task that failed in an earlier update is no successor.
+func TestBlipAfterRollback(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(1)
+		cl.createService(replicas(1), withUpdateConfig(swarm.UpdateConfig{Order: swarm.UpdateOrderStartFirst, FailureAction: swarm.UpdateFailureActionRollback}))
+		cl.advance(time.Second)
+		old := cl.tasks(running)[0]
+		cl.failingVersion = 2
+		cl.update(forceUpdate)
+		cl.advance(time.Minute)
+		cl.expectUpdate(swarm.UpdateStateRollbackCompleted)
+		cl.node("n1", down)
+		cl.node("n1", up)
+		cl.advance(2 * returnTime)
+		cl.expect(1, "that ran before", is(old))
+	})
+}
+
+// The number of a slot may be part of the names of its volumes.
+func TestPowerCutKeepsTheSlot(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(1)
+		cl.createService(replicas(1), nil)
+		cl.advance(time.Second)
+		old := *cl.tasks(running)[0]
+		old.Slot = 3
+		cl.do(func(tx *store.Tx) { tx.Update(&old) })
+		cl.node("n1", down)
+		cl.node("n1", up)
+		cl.endTask(&old, swarm.TaskStateShutdown)
+		cl.advance(time.Second)
+		cl.expect(1, "in slot 3", func(t *store.Task) bool { return running(t) && t.Slot == 3 })
 	})
 }

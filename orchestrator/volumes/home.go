@@ -1,7 +1,11 @@
 package volumes
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
+	"strings"
+	"sync"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -12,113 +16,175 @@ import (
 
 // Home says where the data of a task is. The zero value means that the task has none yet.
 type Home struct {
-	// Copies are the copies that the task should use. It needs one copy of each name, all on one node.
-	Copies []*store.Volume
+	// Volumes has the copies that the task may use of each volume. The volume that is most certainly its own comes first.
+	Volumes [][]*store.Volume
+	// Nodes are the IDs of the nodes that have all these volumes.
+	Nodes []string
 	// Pinned is set if the task must not run anywhere else.
 	Pinned bool
 }
 
-// Nodes returns the IDs of the nodes that have all volumes of the task.
-func (h Home) Nodes() (out []string) {
-	for _, c := range h.Copies {
-		if c.Name == h.Copies[0].Name && h.Missing(c.NodeID) == nil {
-			out = append(out, c.NodeID)
-		}
-	}
-	return out
-}
-
 // Missing returns a copy of a volume that a node does not have, or nil if the node has them all.
 func (h Home) Missing(nodeID string) *store.Volume {
-	for _, c := range h.Copies {
-		if !slices.ContainsFunc(h.Copies, func(o *store.Volume) bool { return o.Name == c.Name && o.NodeID == nodeID }) {
-			return c
+	for _, copies := range h.Volumes {
+		if _, found := slices.BinarySearchFunc(copies, nodeID, func(c *store.Volume, id string) int { return cmp.Compare(c.NodeID, id) }); !found {
+			return copies[0]
 		}
 	}
 	return nil
 }
 
-// claim is how certain it is that a copy has the data of a task. Only the copies with the strongest claim count.
+// claim is how certain it is that a copy has the data of a task. Of the copies of a volume, only those with the strongest claim count.
 type claim int
 
 const (
 	noClaim claim = iota
 	// unowned is a copy that no task has used since the cluster records that.
 	unowned
-	// ofOther is a copy of another service that shares the volume, or that was removed and may live on under a new name.
+	// ofOther is a copy of another service that shares the volume.
 	ofOther
+	// ofRemoved is a copy of a removed service, which may live on under a new name.
+	ofRemoved
 	// ofPredecessor is a copy without an owner on the node of the slot's last task.
 	ofPredecessor
 	own
 )
 
+// candidates are the copies of a volume with the strongest claim, sorted by node ID.
+type candidates struct {
+	claim  claim
+	copies []*store.Volume
+}
+
+// Locator finds the data of tasks in one view of the store.
+type Locator struct {
+	view *store.View
+	// previous has the newest task that has run, by service and slot. It is filled when a service needs it.
+	previous map[string]map[int]*store.Task
+}
+
+// NewLocator returns a Locator that is valid as long as v is.
+func NewLocator(v *store.View) Locator { return Locator{v, map[string]map[int]*store.Task{}} }
+
 // HomeOf returns where the data of a task is.
-func HomeOf(v *store.View, t *store.Task) Home {
-	s, spec := v.Service(t.ServiceID), v.Spec(t.ServiceID, t.SpecVersion)
+func (l Locator) HomeOf(t *store.Task) Home {
+	s, spec := l.view.Service(t.ServiceID), l.view.Spec(t.ServiceID, t.SpecVersion)
 	if s == nil || spec == nil {
 		return Home{}
 	}
-	var copies []*store.Volume
-	best := unowned
+	var found []candidates
 	for _, name := range namesOf(s, &spec.Template, t.Slot) {
-		for _, c := range copiesOf(v, name, t) {
-			switch claim := claimOn(v, c, s, t, &spec.Template); {
-			case claim > best:
-				best, copies = claim, []*store.Volume{c}
-			case claim == best:
-				copies = append(copies, c)
-			}
+		if c := l.candidates(name, s, t, &spec.Template); c.claim != noClaim {
+			found = append(found, c)
 		}
 	}
-	return Home{Copies: copies, Pinned: len(copies) > 0 && isPinned(v, s)}
+	if len(found) == 0 {
+		return Home{}
+	}
+	// A volume that is shared with another service, such as one for backups, must not pull a task away from its own data.
+	if slices.ContainsFunc(found, func(c candidates) bool { return c.claim != ofOther }) {
+		found = slices.DeleteFunc(found, func(c candidates) bool { return c.claim == ofOther })
+	}
+	slices.SortStableFunc(found, func(a, b candidates) int { return cmp.Compare(b.claim, a.claim) })
+	h := homeIn(found, isPinned(l.view, s))
+	if len(h.Nodes) == 0 && !h.Pinned {
+		return homeIn(found[:1], false)
+	}
+	return h
 }
 
-// copiesOf returns the copies of a volume. While the cluster cannot record any, it assumes one on the node of the task's predecessor.
-func copiesOf(v *store.View, name string, t *store.Task) []*store.Volume {
-	if v.Level() >= store.LevelKinds {
-		return v.VolumesNamed(name)
+func homeIn(found []candidates, pinned bool) Home {
+	h := Home{Pinned: pinned}
+	for _, c := range found {
+		h.Volumes = append(h.Volumes, c.copies)
 	}
-	if n := v.Node(previousNode(v, t)); n != nil {
-		return []*store.Volume{{Name: name, NodeID: n.ID, Hostname: n.Hostname()}}
+	for _, c := range h.Volumes[0] {
+		if h.Missing(c.NodeID) == nil {
+			h.Nodes = append(h.Nodes, c.NodeID)
+		}
 	}
-	return nil
+	return h
 }
 
-func claimOn(v *store.View, c *store.Volume, s *store.Service, t *store.Task, template *swarm.TaskSpec) claim {
-	// Services that their constraints keep apart may use the same name for different data, such as a primary and its replica.
-	allowed := func() bool {
-		rules, err := placement.RulesOf(template)
-		n := v.Node(c.NodeID)
-		return err == nil && n != nil && rules.Allow(n)
+func (l Locator) candidates(name string, s *store.Service, t *store.Task, template *swarm.TaskSpec) (best candidates) {
+	if l.view.Level() < store.LevelKinds { // the cluster cannot record volumes yet
+		if n := l.view.Node(l.previousNode(t)); n != nil {
+			best = candidates{ofPredecessor, []*store.Volume{{Name: name, NodeID: n.ID, Hostname: n.Hostname()}}}
+		}
+		return best
 	}
+	rules := sync.OnceValues(func() (placement.Rules, error) { return placement.RulesOf(template) })
+	allowed := func(c *store.Volume) bool {
+		r, err := rules()
+		n := l.view.Node(c.NodeID)
+		return err == nil && n != nil && r.Allow(n)
+	}
+	for _, c := range l.view.VolumesNamed(name) {
+		switch claim := l.claimOn(c, s, t, allowed); {
+		case claim > best.claim:
+			best = candidates{claim, []*store.Volume{c}}
+		case claim == best.claim:
+			best.copies = append(best.copies, c)
+		}
+	}
+	return best
+}
+
+// claimOn returns the claim of a task on a copy. Weak claims count only on nodes that the task's constraints allow, because services that
+// they keep apart may use one name for different data, such as a primary and its replica.
+func (l Locator) claimOn(c *store.Volume, s *store.Service, t *store.Task, allowed func(*store.Volume) bool) claim {
+	owned := len(c.Services) > 0
 	switch {
 	case c.Remote, c.Released:
 		return noClaim
 	case slices.Contains(c.Services, s.Spec.Name):
 		return own
-	case len(c.Services) > 0:
-		if allowed() || !slices.ContainsFunc(c.Services, func(owner string) bool { return v.ServiceByName(owner) != nil }) {
-			return ofOther
-		}
-	case previousNode(v, t) == c.NodeID:
+	case !owned && l.previousNode(t) == c.NodeID:
 		return ofPredecessor
-	case allowed():
-		return unowned
+	case owned && !slices.ContainsFunc(c.Services, func(owner string) bool { return l.view.ServiceByName(owner) != nil }):
+		return ofRemoved
+	case !allowed(c):
+		return noClaim
+	case owned:
+		return ofOther
 	}
-	return noClaim
+	return unowned
 }
 
-// previousNode returns the node of the newest other task in the slot that had a container, or "" if there is none.
-func previousNode(v *store.View, t *store.Task) string {
-	var last *store.Task
-	for o := range v.EachTaskOfService(t.ServiceID) {
-		ran := o.Status.ContainerStatus != nil && o.Status.State != swarm.TaskStateRejected && tasklife.Before(swarm.TaskStateReady, o.Status.State)
-		if o.Slot == t.Slot && o.ID != t.ID && ran && (last == nil || o.CreatedAt.After(last.CreatedAt)) {
-			last = o
-		}
-	}
+// previousNode returns the node of the newest task in the slot of t that had a container, or "" if there is none.
+func (l Locator) previousNode(t *store.Task) string {
+	last := l.previous[t.ServiceID]
 	if last == nil {
-		return ""
+		last = map[int]*store.Task{}
+		for o := range l.view.EachTaskOfService(t.ServiceID) {
+			ran := o.Status.ContainerStatus != nil && o.Status.State != swarm.TaskStateRejected && tasklife.Before(swarm.TaskStateReady, o.Status.State)
+			if ran && (last[o.Slot] == nil || o.CreatedAt.After(last[o.Slot].CreatedAt)) {
+				last[o.Slot] = o
+			}
+		}
+		l.previous[t.ServiceID] = last
 	}
-	return last.NodeID
+	if o := last[t.Slot]; o != nil {
+		return o.NodeID
+	}
+	return ""
+}
+
+// Warnings returns a warning for each volume of a service's first slots of which the cluster cannot tell which copy has the data.
+func Warnings(v *store.View, s *store.Service, slots int) (out []string) {
+	const checked, named = 10, 5
+	l := NewLocator(v)
+	for slot := range min(slots, checked) {
+		h := l.HomeOf(&store.Task{Task: swarm.Task{ServiceID: s.ID, Slot: slot + 1}, SpecVersion: s.SpecVersion})
+		if len(h.Nodes) < 2 {
+			continue
+		}
+		var hosts []string
+		for _, id := range h.Nodes[:min(len(h.Nodes), named)] {
+			hosts = append(hosts, v.Volume(h.Volumes[0][0].Name, id).Hostname)
+		}
+		out = append(out, fmt.Sprintf("volume %s is on %d nodes (%s), and the task starts with any one of these copies: if they differ, add a constraint for the right node",
+			h.Volumes[0][0].Name, len(h.Nodes), strings.Join(hosts, ", ")))
+	}
+	return out
 }

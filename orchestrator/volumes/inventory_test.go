@@ -1,7 +1,9 @@
 package volumes
 
 import (
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/moby/moby/api/types/mount"
@@ -32,9 +34,13 @@ func TestHomeFollowsReports(t *testing.T) {
 	db.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data"}}}
 	expect := func(when string, want ...string) {
 		t.Helper()
-		do(func(tx *store.Tx) { forgetRemoved(tx) })
+		loop := NewLoop(s, p, slog.New(slog.DiscardHandler))
+		s.View(loop.Reset)
+		if _, err := loop.Round(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		s.View(func(v *store.View) {
-			if got := HomeOf(v, &store.Task{Task: swarm.Task{ServiceID: "db", Slot: 1}, SpecVersion: 1}).Nodes(); !slices.Equal(got, want) {
+			if got := NewLocator(v).HomeOf(&store.Task{Task: swarm.Task{ServiceID: "db", Slot: 1}, SpecVersion: 1}).Nodes; !slices.Equal(got, want) {
 				t.Errorf("%s: the data is on %q, want %q", when, got, want)
 			}
 		})
@@ -54,6 +60,11 @@ func TestHomeFollowsReports(t *testing.T) {
 	report("n1", data, data)
 	report("n2", data)
 	expect("with two copies that no task has used", "n1", "n2")
+	s.View(func(v *store.View) {
+		if got := Warnings(v, db, 1); len(got) != 1 || !strings.Contains(got[0], "(one, two)") {
+			t.Errorf("warnings about two copies: %q", got)
+		}
+	})
 	do(func(tx *store.Tx) { Adopt(tx, db.Spec, map[int]string{1: "n2"}) })
 	expect("after an import", "n2")
 

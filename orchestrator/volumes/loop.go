@@ -3,6 +3,7 @@ package volumes
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,10 +19,12 @@ type Loop struct {
 	store    *store.Store
 	proposer store.Proposer
 	log      *slog.Logger
-	// services holds the services with volumes of their own, and whether they have to be checked.
-	services map[string]bool
-	// checkNodes is set if a volume on a removed node may have to go.
-	checkNodes bool
+	// services holds the services with volumes of their own. dirty holds those whose tasks have to be recorded, and tasks single ones.
+	services     map[string]*store.Service
+	dirty, tasks map[string]bool
+	// removed holds the removed nodes that may have volumes, and checkRemoved is set if one of these may have to go.
+	removed      map[string]bool
+	checkRemoved bool
 }
 
 // NewLoop returns a Loop.
@@ -34,9 +37,15 @@ func (l *Loop) Run(ctx context.Context) error { return control.Run(ctx, l.store,
 
 // Reset implements control.Loop.
 func (l *Loop) Reset(v *store.View) {
-	l.services, l.checkNodes = map[string]bool{}, true
+	l.services, l.dirty, l.tasks = map[string]*store.Service{}, map[string]bool{}, map[string]bool{}
+	l.removed, l.checkRemoved = map[string]bool{}, true
 	for _, s := range v.Services() {
-		l.Observe(store.Event{New: s})
+		l.observeService(s, false)
+	}
+	for _, c := range v.Volumes() {
+		if v.Node(c.NodeID) == nil {
+			l.removed[c.NodeID] = true
+		}
 	}
 }
 
@@ -46,70 +55,107 @@ func (l *Loop) Observe(e store.Event) {
 	case *store.Cluster:
 		if old, _ := e.Old.(*store.Cluster); old == nil || old.Level != o.Level {
 			for id := range l.services {
-				l.services[id] = true
+				l.dirty[id] = true
 			}
 		}
 	case *store.Service:
-		if delete(l.services, o.ID); e.New != nil && len(Owned(o.Spec.Mode, &o.Spec.TaskTemplate)) > 0 {
-			l.services[o.ID] = true
-		}
+		l.observeService(o, e.New == nil)
 	case *store.Task:
 		old, _ := e.Old.(*store.Task)
-		if _, owns := l.services[o.ServiceID]; owns && old != nil && tasklife.Wanted(old) != tasklife.Wanted(o) {
-			l.services[o.ServiceID] = true
+		switch s := l.services[o.ServiceID]; {
+		case s == nil || old == nil || tasklife.Wanted(old) == tasklife.Wanted(o):
+		case single(s.Spec.Mode):
+			l.dirty[s.ID] = true
+		case tasklife.Wanted(o):
+			l.tasks[o.ID] = true
 		}
 	case *store.Node:
-		l.checkNodes = l.checkNodes || e.New == nil
+		if e.New == nil {
+			l.removed[o.ID], l.checkRemoved = true, true
+		}
 	case *store.Volume:
-		l.checkNodes = l.checkNodes || e.New != nil && len(o.Services) == 0
+		l.checkRemoved = l.checkRemoved || e.New != nil && len(o.Services) == 0
 	}
 }
 
+func (l *Loop) observeService(s *store.Service, gone bool) {
+	if gone || len(Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) == 0 {
+		delete(l.services, s.ID)
+		return
+	}
+	if l.services[s.ID] == nil || single(s.Spec.Mode) {
+		l.dirty[s.ID] = true
+	}
+	l.services[s.ID] = s
+}
+
+// tasksInBatch is the number of tasks whose volumes are recorded together.
+const tasksInBatch = 50
+
 // Round implements control.Loop.
 func (l *Loop) Round(ctx context.Context) (time.Time, error) {
-	for id, dirty := range l.services {
-		if !dirty {
-			continue
-		}
-		if err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error { Record(tx, settledTasks(tx.View, id)); return nil }); err != nil {
-			return time.Time{}, err
-		}
-		l.services[id] = false
+	for id := range l.dirty {
+		l.store.View(func(v *store.View) {
+			for _, t := range settledTasks(v, id) {
+				l.tasks[t.ID] = true
+			}
+		})
 	}
-	for l.checkNodes {
-		more := false
-		if err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error { more = forgetRemoved(tx); return nil }); err != nil {
+	clear(l.dirty)
+	for ids := range slices.Chunk(slices.Collect(maps.Keys(l.tasks)), tasksInBatch) {
+		err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error {
+			var tasks []*store.Task
+			for _, id := range ids {
+				if t := tx.Task(id); t != nil {
+					tasks = append(tasks, t)
+				}
+			}
+			Record(tx, tasks)
+			return nil
+		})
+		if err != nil {
 			return time.Time{}, err
 		}
-		l.checkNodes = more
+	}
+	clear(l.tasks)
+	for l.checkRemoved {
+		more := false
+		if err := store.Transact(ctx, l.store, l.proposer, func(tx *store.Tx) error { more = forgetRemoved(tx, l.removed); return nil }); err != nil {
+			return time.Time{}, err
+		}
+		l.checkRemoved = more
 	}
 	return time.Time{}, nil
 }
 
-// settledTasks returns the tasks of a service that should run and have not ended, oldest first. It returns none while a single replica has
-// several, because it is not known yet which one stays.
+// settledTasks returns the tasks of a service that should run and have not ended. It returns none while a single replica has several,
+// because it is not known yet which one stays.
 func settledTasks(v *store.View, id string) []*store.Task {
 	tasks := slices.DeleteFunc(v.TasksOfService(id), func(t *store.Task) bool { return !tasklife.Wanted(t) || tasklife.Ended(t) })
 	if s := v.Service(id); s == nil || single(s.Spec.Mode) && len(tasks) > 1 {
 		return nil
 	}
-	slices.SortFunc(tasks, func(a, b *store.Task) int { return a.CreatedAt.Compare(b.CreatedAt) })
 	return tasks
 }
 
-// forgetRemoved removes volumes of removed nodes. One that a service owns stays, so that its task waits. It reports whether there may be
-// more.
-func forgetRemoved(tx *store.Tx) bool {
-	for _, c := range tx.Volumes() {
-		switch {
-		case tx.Node(c.NodeID) != nil:
-		case tx.Len() >= control.MaxBatch:
-			return true
-		case len(c.Services) == 0 || c.Remote:
-			tx.Remove(c)
-		case inherit(tx, c):
-			tx.Remove(c)
-			return true // the next one might have the same heir
+// forgetRemoved removes the volumes of removed nodes, and deletes the nodes without any from the set. A volume that a service owns stays,
+// so that its task waits. It reports whether there may be more to remove.
+func forgetRemoved(tx *store.Tx, nodes map[string]bool) bool {
+	for id := range nodes {
+		copies := tx.VolumesOnNode(id)
+		if len(copies) == 0 {
+			delete(nodes, id)
+		}
+		for _, c := range copies {
+			switch {
+			case tx.Len() >= control.MaxBatch:
+				return true
+			case len(c.Services) == 0 || c.Remote:
+				tx.Remove(c)
+			case inherit(tx, c):
+				tx.Remove(c)
+				return true // the next one might have the same heir
+			}
 		}
 	}
 	return false

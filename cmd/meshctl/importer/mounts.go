@@ -72,3 +72,17 @@ func remote(m mount.Mount) bool {
 	kind := d.Options["type"]
 	return strings.HasPrefix(kind, "nfs") || kind == "cifs" || kind == "ceph" || kind == "glusterfs"
 }
+
+// lostSlot returns the highest slot of a service if the names of its data depend on the slot, and the new service would not have that slot.
+// Otherwise it returns zero. Scaling down in Swarm leaves gaps, but a new service counts from one.
+func (s Service) lostSlot() (highest int) {
+	for slot := range s.slots {
+		highest = max(highest, slot)
+	}
+	r := s.Spec.Mode.Replicated
+	perSlot := slices.ContainsFunc(dataMounts(s.Spec), func(m mount.Mount) bool { return strings.Contains(m.Source, ".Task.Slot") })
+	if !perSlot || r == nil || r.Replicas == nil || uint64(highest) <= *r.Replicas {
+		return 0
+	}
+	return highest
+}

@@ -224,6 +224,10 @@ func (b *builder) keepData(s *Service) {
 		s.Strategy = StopFirst
 		s.Notes = append(s.Notes, fmt.Sprintf("only one may write to %s", strings.Join(sources(data), ", ")))
 	}
+	if slot := s.lostSlot(); slot > 0 {
+		s.Strategy, s.Notes = Stays, []string{fmt.Sprintf("its replicas would get other slots, and the data of slot %d no task: scale it to %[1]d first", slot)}
+		return
+	}
 	local := localMounts(s.Spec)
 	if len(local) == 0 || s.Spec.Mode.Global != nil || len(s.nodes) == len(b.nodes) {
 		return

@@ -15,12 +15,18 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
 // warnings returns a warning for each setting that meshd does not apply as requested.
 func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
-	c.Store().View(func(v *store.View) { out = spec.HTTPWarnings(v, s) })
+	c.Store().View(func(v *store.View) {
+		out = spec.HTTPWarnings(v, s)
+		if stored := v.ServiceByName(s.Name); stored != nil {
+			out = append(out, volumes.Warnings(v, stored, services.Tasks(s.Mode, 0))...)
+		}
+	})
 	if u, reason := s.UpdateConfig, services.Exclusive(s); u != nil && u.Order == swarm.UpdateOrderStartFirst && reason != "" {
 		out = append(out, "update order start-first is ignored: updates of this service stop the old task first, because "+reason)
 	}
