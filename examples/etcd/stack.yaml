@@ -5,6 +5,7 @@ services:
   member:
     image: ${ETCD_IMAGE:?must name an image of etcd}
     command: [etcd]
+    init: true # process 1 would ignore a stop signal that arrives while it starts
     hostname: "etcd-{{.Task.Slot}}"
     environment:
       ETCD_NAME: "etcd-{{.Task.Slot}}"
@@ -23,7 +24,7 @@ services:
       interval: 30s
       timeout: 10s
       start_period: 10m
-    stop_grace_period: 2m
+    stop_grace_period: 30s
     deploy:
       replicas: 3
       placement: {max_replicas_per_node: 1}

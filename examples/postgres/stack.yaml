@@ -4,6 +4,7 @@ version: "3.8"
 x-server: &server
   image: ${POSTGRES_IMAGE:-postgres:18}
   user: postgres
+  init: true # process 1 would ignore a stop signal that arrives while it starts
   networks: [postgres]
   secrets: [password]
   configs: [{source: start, target: /start.sh}]

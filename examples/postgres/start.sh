@@ -18,5 +18,5 @@ if [ ! -d "$data" ]; then
 	fi
 	mv "$data.new" "$data" # an interrupted start leaves no partial database
 fi
-# A replica can catch up as long as the primary has the log that it missed.
-exec postgres -D "$data" -c listen_addresses='*' -c wal_keep_size=1GB -c wal_receiver_timeout=15s
+# A replica can catch up as long as the primary has the log that it missed. A primary that stops waits for an unreachable replica until the timeout.
+exec postgres -D "$data" -c listen_addresses='*' -c wal_keep_size=1GB -c wal_sender_timeout=10s -c wal_receiver_timeout=10s

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Starts a Redis server or a Sentinel. Both record the current master in their configuration file, so the file is on the volume and is written only once.
-# Members announce their host names, because each new task has a new address.
+# Members announce their names, because addresses change when tasks or services are replaced.
 #
 #	start.sh server|sentinel
 set -eu

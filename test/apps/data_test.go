@@ -30,14 +30,14 @@ func (d *drill) keysPresent(want map[string][]string) func(context.Context) erro
 	return func(ctx context.Context) error {
 		var errs []error
 		for _, s := range services {
-			if s.ledger == "" {
+			if s.listKeys == nil {
 				continue
 			}
 			answers, err := d.askAll(ctx, s, s.listKeys...)
 			errs = append(errs, err)
 			for task, answer := range answers {
-				if lost := missing(want[s.ledger], strings.Fields(answer)); len(lost) > 0 {
-					errs = append(errs, fmt.Errorf("%s lacks %d of %d keys, from %s to %s", task, len(lost), len(want[s.ledger]), lost[0], lost[len(lost)-1]))
+				if lost := missing(want[s.stack], strings.Fields(answer)); len(lost) > 0 {
+					errs = append(errs, fmt.Errorf("%s lacks %d of %d keys, from %s to %s", task, len(lost), len(want[s.stack]), lost[0], lost[len(lost)-1]))
 				}
 			}
 		}

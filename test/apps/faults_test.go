@@ -20,17 +20,18 @@ type fault struct {
 
 // kinds has a function for each kind of fault, which chooses its target and duration.
 var kinds = []func(*rand.Rand) fault{
-	slowShutdown(5, 20), partition, powerCut, reboot, drain, update("start-first"), update("stop-first"), redeploy, restart(lab.Meshd), restart(lab.Engine), scale,
+	slowShutdown(services, 5, 20), partition, powerCut, reboot, drain, update("start-first"), update("stop-first"), redeploy, restart(lab.Meshd), restart(lab.Engine), scale,
 }
 
-// plan returns n faults in rounds, each with all kinds in a random order. In every fourth round, the slow shutdown comes first and takes more than a minute.
+// plan returns n faults in rounds, each with all kinds in a random order. In every fourth round, the slow shutdown comes first and takes more than a minute,
+// which only the grace period of PostgreSQL allows.
 func plan(seed uint64, n int) (faults []fault) {
 	rng := rand.New(rand.NewPCG(seed, seed))
 	for i := 0; len(faults) < n; i++ {
 		round := slices.Clone(kinds)
 		shuffled := round
 		if i%4 == 0 {
-			round[0], shuffled = slowShutdown(70, 80), round[1:]
+			round[0], shuffled = slowShutdown(servicesOf("postgres"), 70, 80), round[1:]
 		}
 		rng.Shuffle(len(shuffled), func(a, b int) { shuffled[a], shuffled[b] = shuffled[b], shuffled[a] })
 		for _, kind := range round {
@@ -87,7 +88,10 @@ func update(order string) func(*rand.Rand) fault {
 	// Without room for a second task on the node, start-first would stop the old task first.
 	perNode := map[string]string{"start-first": "0", "stop-first": "1"}[order]
 	return func(rng *rand.Rand) fault {
-		names := []string{pick(rng, services[:2]).name, pick(rng, services[2:4]).name, services[4].name}
+		var names []string
+		for _, stack := range stacks {
+			names = append(names, pick(rng, servicesOf(stack)).name)
+		}
 		return fault{fmt.Sprintf("%s update of %v", order, names), func(d *drill) {
 			for _, name := range names {
 				d.replaceTasks(name, "--update-order", order, "--update-parallelism", "1", "--replicas-max-per-node", perNode)

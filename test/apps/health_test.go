@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -16,7 +15,7 @@ import (
 // Redis may need longer, because its writes count only while all three servers run.
 func (d *drill) awaitRecovery() bool {
 	writing := slices.DeleteFunc([]string{"postgres", "etcd"}, func(stack string) bool {
-		return slices.ContainsFunc(d.shutdowns, func(s shutdown) bool { return strings.HasPrefix(s.service, stack) && s.lasts() })
+		return slices.ContainsFunc(d.shutdowns, func(s shutdown) bool { return s.service.stack == stack && s.lasts() })
 	})
 	return d.eventually("all nodes are ready", d.nodesReady) && d.awaitWrites(writing)
 }

@@ -13,21 +13,22 @@ import (
 
 // shutdown is a task that takes long to stop. Other faults continue in the meantime.
 type shutdown struct {
-	service, node string
-	length        time.Duration
-	end           time.Time
+	service service
+	node    string
+	length  time.Duration
+	end     time.Time
 }
 
 func (s shutdown) long() bool  { return s.length > time.Minute }
 func (s shutdown) lasts() bool { return time.Now().Before(s.end) }
 
-// slowShutdown suspends the main process of a task, and replaces all tasks of its service. The process keeps its files open, and handles the stop signal
-// only when it resumes.
-func slowShutdown(least, most float64) func(*rand.Rand) fault {
+// slowShutdown suspends the init process of a task, and replaces all tasks of its service. The database continues to write, and gets its stop signal
+// only when init resumes.
+func slowShutdown(among []service, least, most float64) func(*rand.Rand) fault {
 	return func(rng *rand.Rand) fault {
-		service, task, length := pick(rng, services), rng.IntN(len(nodes)), seconds(rng, least, most)
+		service, task, length := pick(rng, among), rng.IntN(len(nodes)), seconds(rng, least, most)
 		return fault{fmt.Sprintf("shutdown of a task of %s that takes %v", service.name, length), func(d *drill) {
-			s := shutdown{service: service.name, length: length}
+			s := shutdown{service: service, length: length}
 			var pid int
 			if !d.eventually("a task can be suspended", func(ctx context.Context) (err error) {
 				s.node, pid, err = d.suspend(ctx, service.name, task)
@@ -43,7 +44,7 @@ func slowShutdown(least, most float64) func(*rand.Rand) fault {
 	}
 }
 
-// suspend stops the main process of a service's nth container, and returns its node and its process ID there.
+// suspend stops the init process of a service's nth container, and returns its node and its process ID there.
 func (d *drill) suspend(ctx context.Context, service string, n int) (node string, pid int, err error) {
 	running, err := d.containers(ctx, service)
 	if err != nil || len(running) == 0 {
@@ -64,7 +65,7 @@ func (d *drill) resume(s shutdown, pid int) {
 	case <-d.t.Context().Done():
 	case <-time.After(time.Until(s.end)):
 		if err := d.signal(s.node, pid, "CONT"); err != nil && s.long() {
-			d.t.Errorf("the task of %s on %s was killed within its grace period: %v", s.service, s.node, err)
+			d.t.Errorf("the task of %s on %s was killed within its grace period: %v", s.service.name, s.node, err)
 		}
 	}
 }

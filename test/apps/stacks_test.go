@@ -6,35 +6,43 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 const databasesImage = "apps/databases"
 
-// stacks are the directories in examples. Each stack has a network and a ledger with its name.
-var stacks = []string{"postgres", "redis", "etcd"}
+// stacks are the directories in examples. Each stack has a network and a ledger with its name. The scheduler spreads the Redis servers only as long as all
+// nodes have the same number of tasks, so they come first.
+var stacks = []string{"redis", "etcd", "postgres"}
 
 type service struct {
-	name     string
-	replicas int
-	ledger   string   // of the keys that each task must have, or empty if it stores none
-	listKeys []string // command that prints the keys that a task has locally
+	stack, name string
+	replicas    int
+	listKeys    []string // command that prints the keys that a task has locally, or nil if it stores none
 }
 
 var (
-	psql = []string{"psql", "--no-align", "--tuples-only", "--command"}
+	psql      = []string{"psql", "--no-align", "--tuples-only", "--command"}
+	redisKeys = []string{"redis-cli", "-e", "keys", "*"}
 
-	primary   = service{"postgres_primary", 1, "postgres", append(psql, "SELECT key FROM writes")}
-	sentinels = service{name: "redis_sentinel", replicas: 3}
+	primary   = service{"postgres", "postgres_primary", 1, append(psql, "SELECT key FROM writes")}
+	sentinels = service{"redis", "redis_sentinel", 3, nil}
 	// services are those of the stacks. Each of their tasks has a volume.
 	services = []service{
 		primary,
-		{"postgres_replica", 1, "postgres", primary.listKeys},
-		{"redis_server", 3, "redis", []string{"redis-cli", "-e", "keys", "*"}},
+		{"postgres", "postgres_replica", 1, primary.listKeys},
+		{"redis", "redis_redis-1", 1, redisKeys},
+		{"redis", "redis_redis-2", 1, redisKeys},
+		{"redis", "redis_redis-3", 1, redisKeys},
 		sentinels,
-		{"etcd_member", 3, "etcd", []string{"etcdctl", "get", "", "--prefix", "--keys-only", "--consistency", "s"}},
+		{"etcd", "etcd_member", 3, []string{"etcdctl", "get", "", "--prefix", "--keys-only", "--consistency", "s"}},
 	}
-	clients = service{name: "client", replicas: len(nodes)}
+	clients = service{name: "client"}
 )
+
+func servicesOf(stack string) []service {
+	return slices.DeleteFunc(slices.Clone(services), func(s service) bool { return s.stack != stack })
+}
 
 // install deploys the stacks as their READMEs say, and starts the clients and an unrelated service.
 func (d *drill) install() {

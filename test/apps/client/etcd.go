@@ -14,7 +14,8 @@ func writeEtcd(key string) error {
 	if err != nil {
 		return err
 	}
-	client := http.Client{Timeout: timeout}
+	// A pool may keep a connection that it has never used, and etcd does not stop while one is open.
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Post("http://member:2379/v3/kv/put", "application/json", bytes.NewReader(body))
 	if err != nil {
 		return err
