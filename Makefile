@@ -104,7 +104,7 @@ pictures: setup browser build
 test: setup build
 	@test/run.sh
 
-# PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults: about 35 minutes. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
+# PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults: about 40 minutes. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
 test-apps: setup build apps-images
 	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 $(ARGS)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all tests: those of the dashboard's scripts, the end-to-end tests in labs, the commands of the documentation, and the tests of
+# Runs all tests: those of the dashboard's scripts, the end-to-end tests and drills in labs, the commands of the documentation, and the tests of
 # the packages, some of them with other kernels. Then it checks that nothing is left behind. The last line has the format of go test. The script does not read
 # from the terminal.
 set -uo pipefail
@@ -57,7 +57,7 @@ mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,d
 # Those with the longest tests come first, so that none of them runs alone at the end.
 mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
 	grep -vE '/test/(e2e|apps|churn|migration|dashboard)' | grep -vxFf <(printf '%s\n' "${light[@]}"))
-step "images, registry, Prometheus, object store, ACME server and browser for tests" make --no-print-directory voting-images registry prometheus object-store acme-server browser
+step "images, registry, Prometheus, object store, ACME server and browser for tests" make --no-print-directory voting-images apps-images registry prometheus object-store acme-server browser
 step "scripts of the dashboard" meshd/dashboard/ui/check.sh
 start_background go list -test -export ./... # compiles the tests, which report errors later
 # The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the
@@ -67,6 +67,8 @@ end_background >/dev/null
 start_background tests pkgname "${light[*]}" -timeout 10m -vet=off -p 2
 # One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
 step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 1 -timeout 25m -vet=off
+# Without a second try, which would have another seed and hide a lost write.
+step "drills with databases" go test ./test/apps -count=1 -v -timeout 15m -vet=off
 step "commands of the documentation" test/docs/lab.sh # beside no other lab, since one of them builds bin/ anew
 step "packages that ran in the background" end_background
 # Many tests wait for timers, so that more packages than processors can run at the same time. make lint runs vet.
