@@ -47,7 +47,7 @@ func newContainer(t *testing.T) *container {
 	id := make([]byte, 32)
 	rand.Read(id)
 	c := &container{id: hex.EncodeToString(id)}
-	for _, root := range []string{"/sys/fs/cgroup/pids", "/sys/fs/cgroup"} { // versions 1 and 2
+	for _, root := range []string{"/sys/fs/cgroup/freezer", "/sys/fs/cgroup"} { // versions 1 and 2
 		c.cgroup = filepath.Join(root, "meshd-test-"+c.id+".scope")
 		if _, err := os.Stat(filepath.Join(root, "cgroup.procs")); err == nil && os.Mkdir(c.cgroup, 0o755) == nil {
 			t.Cleanup(func() { waitFor(t, "the cgroup is removed", func() bool { return os.Remove(c.cgroup) == nil }) })
@@ -65,13 +65,17 @@ func (c *container) start(t *testing.T) {
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
+	kill := func() {
+		cmd.Process.Kill()
+		os.WriteFile(filepath.Join(c.cgroup, "freezer.state"), []byte("THAWED"), 0)
+	}
 	limit := time.AfterFunc(time.Minute, func() {
 		t.Error("the guard has not killed the container")
-		cmd.Process.Kill()
+		kill()
 	})
 	t.Cleanup(func() {
 		limit.Stop()
-		cmd.Process.Kill()
+		kill()
 		cmd.Wait()
 	})
 	c.lines = bufio.NewScanner(out)
@@ -155,6 +159,16 @@ func TestContainerThatStartsAfterItsLeaseIsKilled(t *testing.T) {
 	first.signals() // so the guard has looked for both
 	late.start(t)
 	late.signals()
+}
+
+func TestPausedContainerIsKilled(t *testing.T) {
+	c, g := newContainer(t), newGuard(t)
+	c.start(t)
+	if os.WriteFile(filepath.Join(c.cgroup, "freezer.state"), []byte("FROZEN"), 0) != nil {
+		must(t, os.WriteFile(filepath.Join(c.cgroup, "cgroup.freeze"), []byte("1"), 0))
+	}
+	must(t, g.Set([]Lease{{Container: c.id, Stop: 1, Kill: 1}}))
+	c.signals()
 }
 
 func TestGuardExitsWhenAllContainersHaveEnded(t *testing.T) {

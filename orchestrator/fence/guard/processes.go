@@ -4,6 +4,7 @@ import (
 	"os"
 	"regexp"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -16,6 +17,10 @@ var containerID = regexp.MustCompile(`[0-9a-f]{64}`)
 // firstProcess matches the status of a process with PID 1 in a nested namespace.
 var firstProcess = regexp.MustCompile(`(?m)^NSpid:\t.*\t1$`)
 
+// freezer matches the cgroup of a process in the freezer of cgroup v1. Unlike that of v2, it delays even SIGKILL, so a paused container
+// would keep its locks.
+var freezer = regexp.MustCompile(`(?m)^\d+:freezer:(.+)$`)
+
 // send sends signals to containers, and returns those that have processes. SIGKILL goes to all processes of a container, and other
 // signals only to the first one, as with docker stop. complete is false if the processes could not be listed.
 func send(signals map[string]syscall.Signal) (running map[string]bool, complete bool) {
@@ -23,6 +28,7 @@ func send(signals map[string]syscall.Signal) (running map[string]bool, complete 
 		return nil, true
 	}
 	running = map[string]bool{}
+	thaw := map[string]bool{}
 	entries, err := os.ReadDir("/proc")
 	for _, entry := range entries {
 		pid, err := strconv.Atoi(entry.Name())
@@ -32,7 +38,13 @@ func send(signals map[string]syscall.Signal) (running map[string]bool, complete 
 		if container := containerOf(pid, signals); container != "" {
 			running[container] = true
 			signalProcess(pid, container, signals)
+			if m := freezer.FindStringSubmatch(procFile(pid, "cgroup")); m != nil && signals[container] == unix.SIGKILL && strings.Contains(m[1], container) {
+				thaw[m[1]] = true
+			}
 		}
+	}
+	for cgroup := range thaw { // last, so that no process continues
+		_ = os.WriteFile("/sys/fs/cgroup/freezer"+cgroup+"/freezer.state", []byte("THAWED"), 0) // fails if the container has ended
 	}
 	return running, err == nil
 }
