@@ -21,8 +21,11 @@ func placementSymptoms() []symptom {
 	return []symptom{
 		{[]string{scheduler.NoNode + " (" + scheduler.VolumeAway}, func(f failure) (string, string) {
 			reason, advice := scheduler.WaitsForVolume(f.err)
-			before, command, _ := strings.Cut(advice, ": ")
-			return "The task waits for its data: " + reason + ".", strings.TrimSuffix(sentence(before), ".") + ": `" + command + "`"
+			remedy, command, _ := strings.Cut(advice, ": ")
+			if f.node != "" { // a node has reported the text, and must not suggest commands
+				return sentence(f.err), "See `docker service ps --no-trunc " + f.service + "`"
+			}
+			return "The task waits for its data: " + reason + ".", strings.TrimSuffix(sentence(remedy), ".") + ": `" + command + "`"
 		}},
 		{[]string{tasklife.WaitingFor}, func(f failure) (string, string) {
 			return sentence(f.err), fmt.Sprintf("It starts by itself afterwards. If that takes longer than the grace period, see what the old task does: `docker service logs %s`", f.service)

@@ -50,6 +50,9 @@ func TestTaskProblems(t *testing.T) {
 		{"pending", "no suitable node (insufficient resources on 3 nodes: the service reserves 64GiB of memory)", 0, "reserves 64GiB of memory", "--reserve-memory"},
 		{"pending", "no suitable node (host-mode port already in use on 2 nodes: 80/tcp by service shop)", 0, "80/tcp by service shop", "--publish-rm 8000 --publish-add mode=host,published=PORT,target=8000 web0"},
 		{"pending", "no suitable node (3 nodes not available for new tasks)", 0, "3 nodes not available", "meshctl task explain"},
+		{"pending", "no suitable node (volume data is on node n2, which is down; bring the node back, or start with an empty volume: meshctl volume release data)", 0,
+			"waits for its data: volume data is on node n2, which is down.", "Bring the node back|`meshctl volume release data`"},
+		{"ready", "waiting for task web0.1.x to stop: it still has volume data", 0, "it still has volume data.", "starts by itself"},
 		{"rejected", "No such image: ngnix:1: pull access denied for ngnix, repository does not exist or may require 'docker login': denied: requested access to the resource is denied (--with-registry-auth passes credentials on)", 0,
 			"image nginx:1|needs a login", "--with-registry-auth"},
 		{"rejected", "No such image: nginx:nope: manifest for nginx:nope not found: manifest unknown: manifest unknown", 0, "nginx:1 does not exist", "docker service update --image"},
@@ -72,6 +75,9 @@ func TestTaskProblems(t *testing.T) {
 		s := newSource(t, 1, 1, 1)
 		task := runningTask(0, 0, 1, 0)
 		task.Status.State, task.Status.Err = c.state, c.err
+		if c.state == swarm.TaskStatePending {
+			task.NodeID = ""
+		}
 		task.Status.ContainerStatus = &swarm.ContainerStatus{ExitCode: c.exit}
 		spec := &store.Spec{ServiceID: "service0", Number: 2}
 		spec.Template.ContainerSpec = &swarm.ContainerSpec{Image: "nginx:1@sha256:12", Command: []string{"nope", "-x"}}

@@ -100,6 +100,7 @@ func TestUpgrade(t *testing.T) {
 	if now := c.containers(managers); !slices.Equal(now, containers) {
 		t.Errorf("containers have changed:\n%q\nwant\n%q", now, containers)
 	}
+	c.checkVolume()
 	c.checkOldNode()
 	c.checkOldManager()
 }
@@ -113,6 +114,8 @@ func (c *upgraded) populate() {
 	c.create("shop", "--replicas", "3", "--secret", "password", "--publish", "8080:8080", "--label", "mesh.http.host="+upgradedHost, image)
 	c.create("site", "--replicas", "2", "--label", "mesh.http.tls=off",
 		"--label", "mesh.http.host="+c.address("node1")+","+c.address("node2")+","+c.address("node3"), image)
+	c.createWriter("db", "source=data", "--constraint", "node.hostname==node3")
+	c.running("node1", "db", 1)
 	c.running("node1", "shop", 3)
 	c.running("node1", "site", 2)
 	c.shows("http root", "BEGIN CERTIFICATE")
@@ -185,6 +188,15 @@ func (c *upgraded) restart(node, meshd string) {
 		return nil
 	})
 	c.checkCertificate(node)
+}
+
+// checkVolume checks that the volume of a task from before the upgrade is recorded, and pins it once the administrator switches.
+func (c *upgraded) checkVolume() {
+	c.shows("volume ls --all-nodes", "data node3 6B db")
+	c.shows("doctor", "tasks of db start elsewhere with empty volumes -> let them wait for their data: meshctl swarm update --volumes pinned")
+	c.shows("swarm update --volumes pinned", "Swarm updated")
+	c.mustDocker("node1", "service", "update", "-d", "--constraint-rm", "node.hostname==node3", "--constraint-add", "node.hostname==node2", "db")
+	c.taskError("db", "volume data is on node node3")
 }
 
 // checkOldNode starts the removed node, which still has the earlier release. It may come back as a worker only.

@@ -111,6 +111,23 @@ func TestMigrationStrategy(t *testing.T) {
 	}
 }
 
+func TestVolumesOfSlots(t *testing.T) {
+	db := service("db", "shop", func(s *swarm.ServiceSpec) {
+		s.TaskTemplate.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeVolume, Source: "data-{{.Task.Slot}}", Target: "/data"}}
+	})
+	for second, want := range map[int]Strategy{2: StopFirst, 3: Stays} {
+		tasks := runs(db, "old3", "old1")
+		tasks[0].Slot, tasks[1].Slot = 1, second
+		p, err := NewPlan(Swarm{Nodes: machines("old", 3), Services: []swarm.Service{db}, Tasks: tasks}, Swarm{Nodes: machines("new", 3)}, Selection{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := p.Services[0]; got.Strategy != want || got.slots[1] != "new3" || got.slots[second] != "new1" {
+			t.Errorf("slots 1 and %d: %v with the nodes %v, want %v", second, got.Strategy, got.slots, want)
+		}
+	}
+}
+
 func on(networks ...string) func(*swarm.ServiceSpec) {
 	return func(s *swarm.ServiceSpec) {
 		for _, n := range networks {

@@ -201,7 +201,7 @@ func volumeFindings(c member.Control) (out []doctor.Finding) {
 				unprotected = append(unprotected, s.Spec.Name)
 			}
 			for _, t := range v.TasksOfService(s.ID) {
-				if reason, advice := scheduler.WaitsForVolume(t.Status.Err); reason != "" && tasklife.Wanted(t) {
+				if reason, advice := scheduler.WaitsForVolume(t.Status.Err); reason != "" && tasklife.Wanted(t) && !tasklife.Placed(t) {
 					out = append(out, doctor.WaitingForVolume(strings.TrimSuffix(lookup.TaskName(v, t), "."+t.ID), reason, advice))
 				}
 			}
