@@ -91,6 +91,7 @@ check "the volume is recorded" within has_data
 home=$(has_data | awk '{print $2}')
 follow docs/databases.md#when-the-node-is-not-available "s/node3/$home/"
 follow docs/databases.md#when-the-node-is-not-available-2 's/$/ --yes/'
+follow docs/fencing.md#at-most-one-copy "s/update/& --detach/"
 follow docs/databases.md#caches
 follow docs/databases.md#swarms-of-earlier-versions
 
