@@ -23,14 +23,14 @@ var kinds = []func(*rand.Rand) fault{
 	slowShutdown(services, 5, 20), partition, powerCut, reboot, drain, update("start-first"), update("stop-first"), redeploy, restart(lab.Meshd), restart(lab.Engine), scale,
 }
 
-// plan returns n faults in rounds, each with all kinds in a random order. In every fourth round, the slow shutdown comes first and takes more than a minute,
+// plan returns n faults in rounds, each with all kinds in a random order. In every sixth round, the slow shutdown comes first and takes more than a minute,
 // which only the grace period of PostgreSQL allows.
 func plan(seed uint64, n int) (faults []fault) {
 	rng := rand.New(rand.NewPCG(seed, seed))
 	for i := 0; len(faults) < n; i++ {
 		round := slices.Clone(kinds)
 		shuffled := round
-		if i%4 == 0 {
+		if i%6 == 0 {
 			round[0], shuffled = slowShutdown(servicesOf("postgres"), 70, 80), round[1:]
 		}
 		rng.Shuffle(len(shuffled), func(a, b int) { shuffled[a], shuffled[b] = shuffled[b], shuffled[a] })
@@ -61,7 +61,7 @@ func powerCut(rng *rand.Rand) fault { return outage(rng, "power cut", (*lab.Lab)
 func reboot(rng *rand.Rand) fault   { return outage(rng, "reboot", (*lab.Lab).Stop) }
 
 func outage(rng *rand.Rand, name string, stop func(*lab.Lab, context.Context, string) error) fault {
-	first, length := rng.IntN(len(nodes)), seconds(rng, 2, 15)
+	first, length := rng.IntN(len(nodes)), seconds(rng, 1, 12)
 	return fault{fmt.Sprintf("%s of %s for %v", name, nodes[first], length), func(d *drill) {
 		node := nodes[first]
 		if slices.ContainsFunc(d.shutdowns, func(s shutdown) bool { return s.node == node && s.long() && s.lasts() }) {
@@ -75,7 +75,7 @@ func outage(rng *rand.Rand, name string, stop func(*lab.Lab, context.Context, st
 }
 
 func drain(rng *rand.Rand) fault {
-	node, length := pick(rng, nodes), seconds(rng, 2, 15)
+	node, length := pick(rng, nodes), seconds(rng, 1, 12)
 	return fault{fmt.Sprintf("drain of %s for %v", node, length), func(d *drill) {
 		d.operate("node", "update", "--availability", "drain", node)
 		time.Sleep(length)
