@@ -24,7 +24,6 @@ services:
       interval: 30s
       timeout: 10s
       start_period: 10m
-    stop_grace_period: 30s
     deploy:
       replicas: 3
       placement: {max_replicas_per_node: 1}
