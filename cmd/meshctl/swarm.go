@@ -26,11 +26,18 @@ func extendSwarm(dockerCLI command.Cli, commands []*cobra.Command) {
 	swarm.AddCommand(initCommand(dockerCLI), updateCommand(dockerCLI), levelCommand(dockerCLI), rotateKeysCommand(dockerCLI), backupCommand(dockerCLI), backupsCommand(dockerCLI), restoreCommand(dockerCLI))
 }
 
+// dockerSwarmCommand returns Docker's `swarm init` or `swarm update`, with meshd's default in its help.
+func dockerSwarmCommand(dockerCLI command.Cli, name string) *cobra.Command {
+	cmd := findCommand(findCommand(dockerCommands(dockerCLI), "swarm").Commands(), name)
+	cmd.Flag("dispatcher-heartbeat").DefValue = "1s"
+	return cmd
+}
+
 // initCommand returns Docker's `swarm init` with the flag --encrypt, which also prints how to set up another machine. Docker's command cannot set
 // labels.
 func initCommand(dockerCLI command.Cli) *cobra.Command {
 	there := &cliWithClient{Cli: dockerCLI}
-	cmd := findCommand(findCommand(dockerCommands(there), "swarm").Commands(), "init")
+	cmd := dockerSwarmCommand(there, "init")
 	run := cmd.RunE
 	which := cmd.Flags().String("encrypt", "", `Which networks are encrypted: those with "--opt encrypted" ("opt-in"), or also the mesh network and all others ("all") (default: setting of the node's daemon)`)
 	cmd.MarkFlagsMutuallyExclusive("encrypt", "force-new-cluster")
@@ -73,7 +80,7 @@ func (e encryptingAPI) SwarmInit(ctx context.Context, o client.SwarmInitOptions)
 // updateCommand returns Docker's `swarm update` with flags for what meshd keeps in labels of the swarm.
 func updateCommand(dockerCLI command.Cli) *cobra.Command {
 	there := &cliWithClient{Cli: dockerCLI}
-	cmd := findCommand(findCommand(dockerCommands(there), "swarm").Commands(), "update")
+	cmd := dockerSwarmCommand(there, "update")
 	run := cmd.RunE
 	labels := map[string]string{"max-tasks": label.MaxTasks, "max-nodes": label.MaxNodes, "acme": label.ACME, "acme-email": label.ACMEEmail, "http-proxies": label.HTTPProxies, "traefik-labels": label.Traefik, "volumes": label.Volume}
 	cmd.Flags().Uint64("max-tasks", 0, "Maximum number of tasks that all services together may request (default 200000)")

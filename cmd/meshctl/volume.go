@@ -26,7 +26,7 @@ func extendVolume(dockerCLI command.Cli, commands []*cobra.Command) {
 	volume.AddCommand(releaseCommand(dockerCLI))
 	ls := findCommand(volume.Commands(), "ls")
 	run := ls.RunE
-	all := ls.Flags().Bool("all-nodes", false, "List the named volumes of all nodes, with their sizes and services")
+	all := ls.Flags().Bool("all-nodes", false, "List the named volumes of all nodes, with their sizes and services; not with --filter")
 	ls.MarkFlagsMutuallyExclusive("all-nodes", "filter")
 	ls.MarkFlagsMutuallyExclusive("all-nodes", "cluster")
 	ls.RunE = func(cmd *cobra.Command, args []string) error {
@@ -68,6 +68,9 @@ func volumeNotes(v api.Volume) string {
 	var notes []string
 	if v.NodeState != swarm.NodeStateReady {
 		notes = append(notes, "node is "+string(v.NodeState))
+	}
+	if len(v.Removed) > 0 {
+		notes = append(notes, strings.Join(v.Removed, ", ")+" was removed")
 	}
 	if v.Remote {
 		notes = append(notes, "not on the node's disk")
@@ -111,12 +114,7 @@ func runRelease(ctx context.Context, dockerCLI command.Cli, name, node string, y
 		return err
 	}
 	for _, c := range copies {
-		instead := "an EMPTY volume"
-		if len(c.Others) > 0 {
-			instead = "the copy on " + strings.Join(c.Others, " or ") + ", which has OTHER data"
-		}
-		fmt.Fprintln(dockerCLI.Out(), printable(fmt.Sprintf("The data in volume %s stays on node %s (%s). Tasks of %s may then start with %s.",
-			c.Name, c.Hostname, c.NodeState, cmp.Or(strings.Join(c.Services, ", "), "any service"), instead)))
+		fmt.Fprintln(dockerCLI.Out(), printable(releaseWarning(c)))
 	}
 	if !yes {
 		if err := confirm(dockerCLI); err != nil {
@@ -130,6 +128,24 @@ func runRelease(ctx context.Context, dockerCLI command.Cli, name, node string, y
 	}
 	_, err = fmt.Fprintln(dockerCLI.Out(), printable(name))
 	return err
+}
+
+// releaseWarning says what happens if a copy is released.
+func releaseWarning(c api.Volume) string {
+	text := fmt.Sprintf("The data in volume %s stays on node %s (%s). Tasks of %s may then start with ",
+		c.Name, c.Hostname, c.NodeState, cmp.Or(strings.Join(c.Services, ", "), "any service"))
+	switch {
+	case len(c.Others) > 0:
+		text += "the separate copy on " + strings.Join(c.Others, " or ") + "."
+	case len(c.Stale) > 0:
+		text += "an EMPTY volume, or with the OLD copy that you released on " + strings.Join(c.Stale, " or ") + ". To prevent that, first remove that copy there."
+	default:
+		text += "an EMPTY volume."
+	}
+	if c.NodeState == swarm.NodeStateDown {
+		text += " If the node is only cut off, the old task runs there until it returns."
+	}
+	return text
 }
 
 // adoptVolumes returns a function that tells the cluster which node has the data of each slot of a service.

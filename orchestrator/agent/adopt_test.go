@@ -207,6 +207,9 @@ func TestTaskWaitsForUnassignedContainers(t *testing.T) {
 			r.waitForState("plain", swarm.TaskStateRunning)
 			r.waitForState("port", swarm.TaskStatePreparing)
 			r.waitForState("device", swarm.TaskStatePreparing)
+			if assigned {
+				r.waitFor("the task says what it waits for", func() bool { return strings.Contains(r.managers.Status("port").Err, "removed task old") })
+			}
 			r.engine.Events.Add("released")
 			release()
 			for _, id := range []string{"port", "device"} {

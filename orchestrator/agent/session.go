@@ -113,7 +113,7 @@ func (a *Agent) runSessions(ctx context.Context) error {
 var errRestart = errors.New("session restarted")
 
 // ErrRemoved is returned by Run if the node was removed from the swarm.
-var ErrRemoved = errors.New(`this node was removed from the swarm; "docker swarm leave" frees it to join one again`)
+var ErrRemoved = errors.New(`this node was removed from the swarm; "docker swarm leave --force" frees it to join one again`)
 
 // stopRemoved stops all tasks after a manager has reported that the node was removed. Their
 // replacements run on other nodes.

@@ -36,8 +36,8 @@ type worker struct {
 	container Container
 	retries   int
 	pulls     int // failed attempts to pull the image
-	// stepBegan is the start of the current step, pullBegan that of the first failed pull.
-	stepBegan, pullBegan time.Time
+	// stepBegan is the start of the current step, pullBegan that of the first failed pull, and retryBegan the time of the first retry.
+	stepBegan, pullBegan, retryBegan time.Time
 }
 
 // newWorker returns a worker that continues from the status in the assignment.
@@ -171,6 +171,10 @@ func (w *worker) interruptible(ctx context.Context, s step) error {
 	}
 }
 
+// explainAfter is how long a task is kept from being prepared until its status says why. The containers of a removed stack can hold its
+// ports and networks for their whole grace period.
+const explainAfter = 2 * time.Second
+
 // handleResult turns the error of a step into a retry or a failure of the task.
 func (w *worker) handleResult(ctx context.Context, s step, err error) {
 	switch {
@@ -180,7 +184,12 @@ func (w *worker) handleResult(ctx context.Context, s step, err error) {
 		// The agent ends, or the target has changed. The next step is chosen from the new
 		// state.
 	case errdefs.IsUnavailable(err), s == stepStop, s == stepRemove:
-		w.retries++
+		if w.retries++; w.retries == 1 {
+			w.retryBegan = time.Now()
+		}
+		if s == stepPrepare && time.Since(w.retryBegan) > explainAfter && w.status.Err != protocol.Truncate(err.Error(), protocol.MaxStatusText) {
+			w.publish(func(s *swarm.TaskStatus) { s.Err = err.Error() })
+		}
 		w.waitForRetry(ctx, w.agent.cfg.Backoff.Delay(w.retries), err)
 	case errors.Is(err, ErrImage) && w.retryPull(ctx, err):
 	default:

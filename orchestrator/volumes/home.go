@@ -2,9 +2,7 @@ package volumes
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -168,23 +166,4 @@ func (l Locator) previousNode(t *store.Task) string {
 		return o.NodeID
 	}
 	return ""
-}
-
-// Warnings returns a warning for each volume of a service's first slots of which the cluster cannot tell which copy has the data.
-func Warnings(v *store.View, s *store.Service, slots int) (out []string) {
-	const checked, named = 10, 5
-	l := NewLocator(v)
-	for slot := range min(slots, checked) {
-		h := l.HomeOf(&store.Task{Task: swarm.Task{ServiceID: s.ID, Slot: slot + 1}, SpecVersion: s.SpecVersion})
-		if len(h.Nodes) < 2 {
-			continue
-		}
-		var hosts []string
-		for _, id := range h.Nodes[:min(len(h.Nodes), named)] {
-			hosts = append(hosts, v.Volume(h.Volumes[0][0].Name, id).Hostname)
-		}
-		out = append(out, fmt.Sprintf("volume %s is on %d nodes (%s), and the task starts with any one of these copies: if they differ, add a constraint for the right node",
-			h.Volumes[0][0].Name, len(h.Nodes), strings.Join(hosts, ", ")))
-	}
-	return out
 }

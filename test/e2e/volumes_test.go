@@ -114,11 +114,14 @@ func testPinnedVolume(c *cluster) {
 	volumes("data node2 6B [] released; other copy on node3; data node3 6B [db] other copy on node2;")
 
 	c.mustDocker("node1", "service", "rm", "db")
+	if r := c.meshctl("node1", "volume", "release", "data"); !strings.Contains(r.out, "OLD copy that you released on node2") {
+		c.t.Errorf("a second release does not warn of the first copy: %s", r)
+	}
 	c.eventually("the volume can be removed", func() error {
 		if r := c.docker("node2", "volume", "rm", "data"); r.code != 0 {
 			return fmt.Errorf("%s", r)
 		}
 		return nil
 	})
-	volumes("data node3 6B [db] ;")
+	volumes("data node3 6B [db] db was removed;")
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/network"
@@ -13,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -28,6 +30,9 @@ func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
 		}
 	})
 	if u, reason := s.UpdateConfig, services.Exclusive(s); u != nil && u.Order == swarm.UpdateOrderStartFirst && reason != "" {
+		if slices.ContainsFunc(volumes.Exclusive(s), volumes.LocalDriver) {
+			reason += "; if two tasks may write to it, add the label " + label.Volume + "=" + volumes.Shared
+		}
 		out = append(out, "update order start-first is ignored: updates of this service stop the old task first, because "+reason)
 	}
 	return out

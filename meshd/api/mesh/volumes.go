@@ -29,12 +29,13 @@ type Volume struct {
 	Name, NodeID, Hostname string
 	// NodeState is the state of the node, or "removed".
 	NodeState swarm.NodeState
-	// Services are the names of the services whose data is in this copy. They may have been removed.
-	Services []string
+	// Services are the names of the services whose data is in this copy, and Removed those of them that do not exist now.
+	Services, Removed []string
 	// Remote is set if the data is not on the node's own disk, and Released if tasks may start without it.
 	Remote, Released bool
-	// Others are the other nodes with a separate volume of this name.
-	Others []string
+	// Others are the other nodes with a separate volume of this name. In the response to a release, those whose copy was released before
+	// are in Stale instead.
+	Others, Stale []string
 	// Size is in bytes, or nil if it is not known.
 	Size *uint64 `json:",omitempty"`
 }
@@ -57,15 +58,24 @@ func volumeOf(v *store.View, c *store.Volume, copies []*store.Volume) Volume {
 	if n := v.Node(c.NodeID); n != nil {
 		out.NodeState = n.Status.State
 	}
-	for _, o := range copies {
-		if c.Remote || len(out.Others) == maxOthers {
+	out.Removed = slices.DeleteFunc(slices.Clone(c.Services), func(name string) bool { return v.ServiceByName(name) != nil })
+	if !c.Remote {
+		out.Others = hostsOf(copies, func(o *store.Volume) bool { return o != c })
+	}
+	return out
+}
+
+// hostsOf returns the hostnames of some of the copies on own disks that match.
+func hostsOf(copies []*store.Volume, match func(*store.Volume) bool) (out []string) {
+	for _, c := range copies {
+		if len(out) == maxOthers {
 			break
 		}
-		if o != c && !o.Remote {
-			out.Others = append(out.Others, o.Hostname)
+		if !c.Remote && match(c) {
+			out = append(out, c.Hostname)
 		}
 	}
-	slices.Sort(out.Others)
+	slices.Sort(out)
 	return out
 }
 
@@ -142,8 +152,10 @@ func (h *Handlers) releaseVolume(w http.ResponseWriter, r *http.Request, c membe
 		held, err := volumes.Holding(tx.View, name, nodeID)
 		out = nil
 		for _, vol := range held {
-			usable := slices.DeleteFunc(tx.VolumesNamed(name), func(o *store.Volume) bool { return o.Released || slices.Contains(held, o) })
-			if out = append(out, volumeOf(tx.View, vol, usable)); !wire.IsSet(r, "dry-run") {
+			shown, copies := volumeOf(tx.View, vol, nil), tx.VolumesNamed(name)
+			shown.Others = hostsOf(copies, func(o *store.Volume) bool { return !o.Released && !slices.Contains(held, o) })
+			shown.Stale = hostsOf(copies, func(o *store.Volume) bool { return o.Released })
+			if out = append(out, shown); !wire.IsSet(r, "dry-run") {
 				volumes.Release(tx, vol)
 			}
 		}
