@@ -132,7 +132,7 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.hub.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
-	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
+	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)
 	mgr.web = webstorage.New(webstorage.Config{
 		Store: mgr.store, Proposer: raft, Caller: cfg.Client, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
 		Leader: leader,

@@ -1,7 +1,6 @@
 package volumes
 
 import (
-	"context"
 	"net/http"
 
 	"github.com/meshd/meshd/orchestrator/control"
@@ -13,9 +12,8 @@ import (
 // A node may report this many volumes in a second, and all of them twice at once.
 const volumesPerSecond, volumesBurst = 500, 2 * protocol.MaxVolumes
 
-// Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has. barrier waits until s has all acknowledged
-// changes.
-func Inventory(s *store.Store, p store.Proposer, barrier func(context.Context) error) http.HandlerFunc {
+// Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has.
+func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 	limit := rpc.NewRateLimiter(volumesPerSecond, volumesBurst)
 	handle := func(r *http.Request) error {
 		var report protocol.VolumeReport
@@ -24,9 +22,6 @@ func Inventory(s *store.Store, p store.Proposer, barrier func(context.Context) e
 		}
 		ctx, node := r.Context(), rpc.Peer(r.Context()).NodeID
 		if err := limit.Wait(ctx, node, max(len(report.Volumes), control.MaxBatch/10)); err != nil {
-			return err
-		}
-		if err := barrier(ctx); err != nil {
 			return err
 		}
 		for more := true; more; {
