@@ -75,11 +75,8 @@ func (w *worker) claimStorage(ctx context.Context) (bool, error) {
 //	all others                          never, they share the data on purpose
 func (w *worker) waitsFor(s Sharer) string {
 	const stopping = "waiting for the previous task to stop"
-	w.agent.mu.Lock()
-	other := w.agent.workers[s.TaskID]
-	w.agent.mu.Unlock()
 	goal, starts := target{Gone: true}, false
-	if other != nil {
+	if other := w.agent.worker(s.TaskID); other != nil {
 		state := other.current().State // it may have started since the engine was asked
 		goal, starts = other.target(), state == swarm.TaskStateStarting || state == swarm.TaskStateRunning
 	}
