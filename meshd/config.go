@@ -42,16 +42,17 @@ type Config struct {
 	PluginDir string
 	// BesideSwarm lets this node work while the engine is in a Docker swarm. The default ports are then others than Docker's.
 	BesideSwarm bool
-	// DataPathPort is the UDP port of VXLAN if `swarm init` does not set one. The default is DefaultDataPathPort.
+	// DataPathPort is the UDP port of VXLAN if `swarm init` does not set one. The default is DefaultDataPathPort, or another
+	// one if that is in use.
 	DataPathPort uint16
 	// GossipPort is the TCP and UDP port by which nodes detect failures of each other. It is the same on all nodes of a cluster.
-	// The default is DefaultGossipPort.
+	// The default is the swarm's. A new swarm takes DefaultGossipPort, or another one if that is in use.
 	GossipPort uint16
 	// Encrypt selects the encrypted networks of a new swarm. store.EncryptAll encrypts all networks, including the mesh network. By
 	// default, only networks with the option encrypted are.
 	Encrypt string
-	// WireGuardPort is the UDP port of encrypted packets between nodes. They also use the next port. The default is
-	// DefaultWireGuardPort.
+	// WireGuardPort is the UDP port of encrypted packets between nodes. They also use the next port. The default is the swarm's. A new
+	// swarm takes DefaultWireGuardPort, or another one if that is in use.
 	WireGuardPort uint16
 	// DirectRouting sends packets without VXLAN to nodes on the same link, if they arrive there, and accepts such packets; see
 	// overlay/DESIGN.md.
@@ -147,6 +148,7 @@ func (c Config) ports() ports.Ports {
 	return ports.Ports{
 		Control: p.Control, Gossip: cmp.Or(c.GossipPort, p.Gossip), DataPath: cmp.Or(c.DataPathPort, p.DataPath),
 		WireGuard: cmp.Or(c.WireGuardPort, p.WireGuard),
+		Given:     ports.Given{Gossip: c.GossipPort != 0, DataPath: c.DataPathPort != 0, WireGuard: c.WireGuardPort != 0},
 	}
 }
 

@@ -222,7 +222,7 @@ func (d *Daemon) newAPI(cfg Config) (*api.Server, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},
 		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard, ResolvConf: cfg.resolvConf(),
-		AnyOrigin: cfg.InsecureTCP,
+		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP,
 	}), nil
 }
 

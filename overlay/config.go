@@ -75,6 +75,9 @@ func (c Config) complete(s State) State {
 	if s.VXLANPort == 0 {
 		s.VXLANPort = c.VXLANPort
 	}
+	if s.WireGuardPort == 0 {
+		s.WireGuardPort = c.WireGuardPort
+	}
 	return s
 }
 

@@ -44,11 +44,24 @@ func (e *encryption) putDevices(k kernel, s State, host *hostInfo, overlap time.
 	e.devices = map[string]wgDevice{}
 	for _, want := range e.wantDevices(s) {
 		d, derr := k.putWireGuard(want, mtu)
-		if err = errors.Join(err, derr); derr == nil {
-			e.devices[want.Name], host.wireguard[want.Name] = d, d
+		if derr != nil {
+			err = errors.Join(err, ofEncrypted(s, derr))
+			continue
 		}
+		e.devices[want.Name], host.wireguard[want.Name] = d, d
 	}
 	return err
+}
+
+// ofEncrypted returns err as a NetworkError of each encrypted network. The other networks work without WireGuard.
+func ofEncrypted(s State, err error) error {
+	var errs []error
+	for _, n := range s.Networks {
+		if n.encrypted() {
+			errs = append(errs, &NetworkError{n.VNI, err})
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // removeDevices removes the devices that are no longer needed.
@@ -70,8 +83,9 @@ func (e *encryption) updateKeys(s State, host hostInfo, overlap time.Duration) e
 		return e.unlessUnsaved(e.ring.Forget())
 	}
 	now := time.Now()
+	moved := e.ring.Move(s.WireGuardPort)
 	changed, err := e.ring.Follow(s.KeyEpoch, now)
-	err = e.unlessUnsaved(err)
+	changed, err = changed || moved, e.unlessUnsaved(err)
 	if since, rotating := e.ring.Rotating(); rotating && err == nil {
 		if !host.keysSettled(s) {
 			e.settled = time.Time{}

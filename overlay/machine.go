@@ -63,6 +63,25 @@ func HostRoutes() ([]HostRoute, error) {
 	return out, err
 }
 
+// DeviceOnPort returns the name of the VXLAN or WireGuard device that listens on a UDP port, or "" if it finds none. own reports whether
+// the device is the overlay's.
+func DeviceOnPort(port uint16) (name string, own bool) {
+	netlink, err := link.OpenWithoutFrames()
+	if err != nil {
+		return "", false
+	}
+	defer netlink.Close()
+	tunnels, _ := netlink.Tunnels() // after an error, no device is known
+	for _, t := range tunnels {
+		if t.Port == port || t.Port == 0 && wireguard.PortOf(t.Name) == port {
+			if name, own = t.Name, t.Own; own {
+				break
+			}
+		}
+	}
+	return name, own
+}
+
 // WatchAddrs calls changed whenever an address of this machine is added or removed. It
 // returns when ctx ends or the kernel refuses.
 func WatchAddrs(ctx context.Context, changed func()) error { return link.WatchAddrs(ctx, changed) }

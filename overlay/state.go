@@ -17,6 +17,8 @@ type State struct {
 	Local netip.Addr
 	// VXLANPort is the UDP port of the cluster's tunnels, or 0 for Config.VXLANPort.
 	VXLANPort uint16
+	// WireGuardPort is the first of this node's two UDP ports for encrypted packets, or 0 for Config.WireGuardPort.
+	WireGuardPort uint16
 	// ResolverPort is where the node answers the DNS queries that containers send to port 53
 	// of a gateway, or 0 for port 53.
 	ResolverPort uint16

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/system"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/overlay"
 )
@@ -43,6 +44,8 @@ type Config struct {
 	// WireGuardPort is the first of the two ports for encrypted packets. Services cannot publish them while the swarm
 	// has an encrypted network. If it is zero, no ports are reserved.
 	WireGuardPort uint16
+	// GivenPorts says which of the two the user set. The swarm's ports replace the others.
+	GivenPorts ports.Given
 	// Audit is the audit log. It gets a line for each request that may change something or returns a
 	// secret. If it is nil, there is no audit log.
 	Audit io.Writer
@@ -103,7 +106,7 @@ func New(c Config) *Server {
 		s.audit = audit.New(c.Audit, c.Logger)
 	}
 	ch := containers.New(containers.Config{Node: c.Node, Engine: e, ResolvConf: c.ResolvConf, Log: c.Logger})
-	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort}
+	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
 	s.routes = slices.Concat(
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
 		cluster.New(cluster.Config{Node: c.Node, Engine: e, Ports: ports}).Routes(),
@@ -113,7 +116,7 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		mesh.New(mesh.Config{
-			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, GossipPort: c.GossipPort, HTTPStatus: c.HTTPStatus,
+			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus,
 			VolumeSizes: e.VolumeSizes, Version: c.Version,
 		}).Routes(),
 	)

@@ -89,6 +89,8 @@ type Dataplane struct {
 	changed chan struct{}     // closed and replaced whenever held changes
 	// behind holds, by network ID, the time since when the kernel has held an older revision than the view.
 	behind map[string]time.Time
+	// failure is the error of the last attempt to apply a view, or nil.
+	failure error
 }
 
 // New returns a Dataplane. It changes nothing before Run.
@@ -110,6 +112,8 @@ type Identity struct {
 	// Addr and Port are the address that peers send overlay traffic to.
 	Addr netip.Addr
 	Port uint16
+	// WireGuardPort is the first of the two ports for encrypted networks.
+	WireGuardPort uint16
 }
 
 // Join sets the identity of this node. The kernel's configuration does not change until the first view.
@@ -163,7 +167,7 @@ func (d *Dataplane) Masked() map[string]bool {
 	return d.dead
 }
 
-// Ready implements agent.Dataplane.
+// Ready implements agent.Dataplane. If ctx expires after a view could not be applied, it returns that error.
 func (d *Dataplane) Ready(ctx context.Context, network string, revision uint64) error {
 	for {
 		d.mu.Lock()
@@ -176,6 +180,12 @@ func (d *Dataplane) Ready(ctx context.Context, network string, revision uint64) 
 		select {
 		case <-changed:
 		case <-ctx.Done():
+			d.mu.Lock()
+			failure := d.failure
+			d.mu.Unlock()
+			if failure != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				return failure
+			}
 			return fmt.Errorf("network %s is not yet in this node's data plane: %w", network, ctx.Err())
 		}
 	}
@@ -222,7 +232,11 @@ func (d *Dataplane) Run(ctx context.Context) error {
 			d.machineChanged.Store(true)
 		}
 		next := checkPeriod
-		if err := d.apply(); err != nil {
+		err := d.apply()
+		d.mu.Lock()
+		d.failure = err
+		d.mu.Unlock()
+		if err != nil {
 			d.log.Error("data plane does not hold the newest state yet", "error", err, "retry", retry)
 			next, retry = retry, min(retry*retryFactor, lastRetry)
 		} else {
@@ -244,7 +258,7 @@ func (d *Dataplane) apply() error {
 	out := d.compiler.Compile(d.input(self, view, d.lastMachine()))
 	var errs []error
 	if err := d.cfg.Overlay.Set(out.Overlay); err != nil {
-		errs = append(errs, fmt.Errorf("overlay: %w", err))
+		errs = append(errs, fmt.Errorf("overlay: %w", explainPorts(self, out.Overlay, err)))
 	}
 	out.IPVS.TunnelLimit = d.cfg.Overlay.TunnelLimit()
 	if err := d.cfg.Balancer.Set(out.IPVS); err != nil {
@@ -298,7 +312,7 @@ func failedNetworks(err error) (vnis map[uint32]bool, confined bool) {
 // input returns everything that the desired state depends on.
 func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.Input {
 	return plan.Input{
-		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, KeyEpoch: view.KeyEpoch,
+		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
 		Nodes: view.Nodes, Dead: d.Masked(), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 	}

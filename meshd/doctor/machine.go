@@ -244,7 +244,7 @@ func port(ctx context.Context, p ports.Port) Finding {
 	}
 	switch {
 	case errors.Is(err, unix.EADDRINUSE):
-		return problem(check, fmt.Sprintf("ss -lnp 'sport = :%d' shows the process; the VXLAN device of a Docker swarm has none", p.Number), "it is in use, and needed for %s", p.For)
+		return takenPort(check, p)
 	case err != nil:
 		return unseen(check, err)
 	}

@@ -59,6 +59,12 @@ func PublishedInterfaces() ([]Interface, error) {
 	return append(all, withoutInterface(all, local)...), err
 }
 
+// Has reports whether the machine accepts packets for an address.
+func Has(a netip.Addr) bool {
+	local, _ := overlay.LocalAddrs() // after an error, no address is known
+	return a.IsLoopback() || a.IsLinkLocalUnicast() || slices.Contains(local, a.WithZone(""))
+}
+
 // maxLocal limits the addresses without an interface. The load balancer has room for 1,024 addresses in all.
 const maxLocal = 512
 

@@ -1,7 +1,9 @@
 package machine
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -11,11 +13,33 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay"
 )
 
-// ExplainPortInUse returns an error that names the process if err is about a port in use. otherwise is the alternative to ending that process.
-// It returns any other error unchanged.
+// PortInUseError says what has a port that meshd needs. It is an errdefs.ErrUnavailable.
+type PortInUseError struct {
+	network string
+	port    uint16
+	holder  string
+	// otherwise is the alternative to ending the holder.
+	otherwise string
+}
+
+// Fact returns the error without advice.
+func (e *PortInUseError) Fact() string {
+	return fmt.Sprintf("port %d/%s is in use on this machine by %s", e.port, e.network, e.holder)
+}
+
+// Advice returns what the user can do.
+func (e *PortInUseError) Advice() string { return "end that, or " + e.otherwise }
+
+func (e *PortInUseError) Error() string { return e.Fact() + ": " + e.Advice() }
+
+// Unwrap returns the class of the error.
+func (e *PortInUseError) Unwrap() error { return errdefs.ErrUnavailable }
+
+// ExplainPortInUse returns a PortInUseError if err is about a port in use. otherwise is the alternative to ending its holder. It returns
+// any other error unchanged.
 func ExplainPortInUse(err error, otherwise string) error {
 	var op *net.OpError
 	if !errors.Is(err, unix.EADDRINUSE) || !errors.As(err, &op) || op.Addr == nil {
@@ -25,19 +49,46 @@ func ExplainPortInUse(err error, otherwise string) error {
 	if perr != nil {
 		return err
 	}
-	return rpc.Errorf(errdefs.ErrUnavailable, "port %d/%s is in use on this machine by %s: end that, or %s", at.Port(), op.Net, holderOf(op.Net, at.Port()), otherwise)
+	return &PortInUseError{op.Net, at.Port(), cmp.Or(HolderOf(op.Net, at.Port()), "another program"), otherwise}
 }
 
-// holderOf returns the name of the process that listens on a port.
-func holderOf(network string, port uint16) string {
+// DataPathInUse returns a PortInUseError if anything but meshd has the UDP port of VXLAN.
+func DataPathInUse(port uint16) error {
+	return udpInUse(port, "create the swarm with another --data-path-port")
+}
+
+// WireGuardInUse returns a PortInUseError if anything but meshd has one of the two UDP ports of WireGuard. Each node tells its peers its
+// own ports, so they may differ from those of the swarm.
+func WireGuardInUse(first uint16) error {
+	const otherwise = "start meshd on this node with another --wireguard-port"
+	return cmp.Or(udpInUse(first, otherwise), udpInUse(first+1, otherwise))
+}
+
+func udpInUse(port uint16, otherwise string) error {
+	if holder := HolderOf("udp", port); holder != "" {
+		return &PortInUseError{"udp", port, holder, otherwise}
+	}
+	return nil
+}
+
+// HolderOf returns the device or the process that listens on a port. It returns "" if there is none, or it is a device of meshd.
+func HolderOf(network string, port uint16) string {
 	protocol := ipvs.TCP
 	if network == "udp" {
 		protocol = ipvs.UDP
 	}
-	sockets, _ := observe.Sockets() // after an error, the process is unknown
+	sockets, _ := observe.Sockets() // after an error, no holder is known
 	i := slices.IndexFunc(sockets, func(s observe.Socket) bool { return s.Protocol == protocol && s.Addr.Port() == port })
 	if i < 0 {
-		return "another program"
+		return ""
+	}
+	if protocol == ipvs.UDP {
+		switch device, own := overlay.DeviceOnPort(port); {
+		case own:
+			return ""
+		case device != "":
+			return "the device " + device
+		}
 	}
 	return observe.ProcessOf(sockets[i])
 }

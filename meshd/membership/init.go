@@ -1,13 +1,14 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -37,17 +38,22 @@ func (m *Membership) Init(ctx context.Context, r swarm.InitRequest) (string, err
 	if err != nil {
 		return "", err
 	}
-	rec.DataPathPort = uint16(r.DataPathPort)
-	if rec.DataPathPort == 0 {
-		rec.DataPathPort = m.cfg.Ports.DataPath
-	}
 	desc, err := m.cfg.Engine.Describe(ctx)
 	if err != nil {
 		return "", fmt.Errorf("get the machine's description from the Docker Engine: %w", err)
 	}
-	if err := cmp.Or(m.checkEngine(ctx), m.checkGossipPort(rec.DataAddr)); err != nil {
+	if err := m.checkEngine(ctx); err != nil {
 		return "", err
 	}
+	use := m.cfg.Ports
+	if r.DataPathPort != 0 {
+		use.DataPath, use.Given.DataPath = uint16(r.DataPathPort), true
+	}
+	use, warnings := choosePorts(rec.DataAddr, use)
+	if err := checkPorts(rec.DataAddr, use); err != nil {
+		return "", err
+	}
+	rec.GossipPort, rec.DataPathPort, rec.WireGuardPort = use.Gossip, use.DataPath, use.WireGuard
 	mesh, err := machine.FreeMeshSubnet(m.cfg.MeshSubnet, r.DefaultAddrPool)
 	if err != nil {
 		return "", err
@@ -59,7 +65,7 @@ func (m *Membership) Init(ctx context.Context, r swarm.InitRequest) (string, err
 	}
 	found, err := admission.InitCluster(ctx, admission.InitConfig{
 		Request: r, Description: desc, Addr: rec.AdvertiseAddr.String(), DataAddr: rec.DataAddr, DataPathPort: rec.DataPathPort,
-		MeshSubnet: mesh, IPv6: overlay.HasIPv6(),
+		GossipPort: rec.GossipPort, WireGuardPort: rec.WireGuardPort, MeshSubnet: mesh, IPv6: overlay.HasIPv6(),
 	})
 	if err != nil {
 		return "", err
@@ -86,6 +92,7 @@ func (m *Membership) Init(ctx context.Context, r swarm.InitRequest) (string, err
 		return "", errors.Join(err, m.drop(n))
 	}
 	m.log.Info("swarm created", "cluster", rec.ClusterID, "node", rec.NodeID, "address", rec.AdvertiseAddr)
+	m.warn(slices.Concat(warnings, portWarnings(rec, use), addressWarnings(rec, netip.Addr{})))
 	return rec.NodeID, nil
 }
 

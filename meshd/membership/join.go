@@ -1,7 +1,6 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,12 +64,12 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 	if err != nil {
 		return fmt.Errorf("get the machine's description from the Docker Engine: %w", err)
 	}
-	if err := cmp.Or(m.checkEngine(ctx), m.checkGossipPort(rec.DataAddr)); err != nil {
+	if err := m.checkEngine(ctx); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.StartTimeout)
 	defer cancel()
-	in, err := joinAny(ctx, r.RemoteAddrs, m.cfg.Ports.Control, token, admission.Candidate{
+	in, via, err := joinAny(ctx, r.RemoteAddrs, m.cfg.Ports.Control, token, admission.Candidate{
 		Token: r.JoinToken, Description: desc, Availability: r.Availability,
 		Addr: rec.AdvertiseAddr.String(), DataAddr: rec.DataAddr,
 	})
@@ -78,19 +77,23 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 		return m.explainPort(r.RemoteAddrs, err)
 	}
 	rec.NodeID, rec.ClusterID, rec.Managers, rec.DataPathPort = in.NodeID, in.ClusterID, in.Managers, in.DataPathPort
+	rec.GossipPort, rec.WireGuardPort = in.GossipPort, in.WireGuardPort
 	k, err := certs.Create(m.cfg.Dir.Certificates(), in.KeyPEM, in.CertPEM, in.RootPEM)
 	if err != nil {
 		return fmt.Errorf("save the node's certificate: %w", err)
 	}
-	n, err := node.Open(m.cfg.Config, rec, k, nil)
+	n, err := m.openJoined(ctx, rec, k, via)
 	if err != nil {
-		if err := node.Withdraw(ctx, k, in.Managers); err != nil {
+		if err := node.Withdraw(ctx, k, append([]swarm.Peer{{Addr: via}}, in.Managers...)); err != nil {
 			m.log.Warn("swarm still lists this node although joining failed; remove it with \"docker node rm\"", "node", rec.NodeID, "error", err)
 		}
-		return errors.Join(machine.ExplainPortInUse(err, otherControlPort), m.forget())
+		return errors.Join(err, m.forget())
 	}
 	m.start(n)
 	if err := n.Enter(ctx, in.Managers); err != nil {
+		for _, w := range addressWarnings(rec, in.From) {
+			err = fmt.Errorf("%w; %s", err, w)
+		}
 		return errors.Join(err, m.drop(n))
 	}
 	if err := rec.Save(m.cfg.Dir); err != nil {
@@ -98,7 +101,20 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 	}
 	m.cfg.Dataplane.WarnOfRoutes(in.Networks)
 	m.log.Info("joined swarm", "cluster", rec.ClusterID, "node", rec.NodeID, "address", rec.AdvertiseAddr)
+	m.warn(append(portWarnings(rec, n.Ports()), addressWarnings(rec, in.From)...))
 	return nil
+}
+
+// openJoined opens a node that the manager at via has accepted, unless it could not work in that swarm.
+func (m *Membership) openJoined(ctx context.Context, rec node.Record, k *certs.Keeper, via string) (*node.Node, error) {
+	if err := checkPorts(rec.DataAddr, rec.Ports(m.cfg.Ports)); err != nil {
+		return nil, err
+	}
+	if err := checkManagers(ctx, k, rec.Managers, via); err != nil {
+		return nil, err
+	}
+	n, err := node.Open(m.cfg.Config, rec, k, nil)
+	return n, machine.ExplainPortInUse(err, otherControlPort)
 }
 
 // explainPort adds the likely reason to err if the user gave the control port of Docker's swarm, beside which meshd has another one.
@@ -112,14 +128,15 @@ func (m *Membership) explainPort(managers []string, err error) error {
 	return err
 }
 
-// joinAny sends the request to join to each manager until one accepts it. It returns the last error if none does.
-func joinAny(ctx context.Context, addrs []string, defaultPort uint16, token certs.Token, c admission.Candidate) (admission.Joined, error) {
+// joinAny sends the request to join to each manager until one accepts it, and returns that manager's address. It returns the last error
+// if none does.
+func joinAny(ctx context.Context, addrs []string, defaultPort uint16, token certs.Token, c admission.Candidate) (admission.Joined, string, error) {
 	var joined admission.Joined
 	err := errors.New("no manager address given")
 	for _, addr := range addrs {
 		host, port, serr := machine.SplitPort(addr, defaultPort)
 		if serr != nil {
-			return joined, serr
+			return joined, "", serr
 		}
 		ip, perr := netip.ParseAddr(host)
 		target := addr
@@ -127,8 +144,8 @@ func joinAny(ctx context.Context, addrs []string, defaultPort uint16, token cert
 			target = netip.AddrPortFrom(ip, port).String()
 		}
 		if joined, err = admission.Join(ctx, target, token, c); err == nil {
-			return joined, nil
+			return joined, target, nil
 		}
 	}
-	return joined, err
+	return joined, "", err
 }

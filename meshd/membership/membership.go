@@ -21,6 +21,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"sync"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -28,6 +29,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/node"
+	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -68,6 +70,9 @@ type Membership struct {
 	// failure is the reason why the membership on disk could not be resumed. It is certs.ErrLocked
 	// if the unlock key is needed.
 	failure error
+	// warnings are those of the request that made this node a member. Status has them until warnUntil, for the client of that request.
+	warnings  []string
+	warnUntil time.Time
 }
 
 // New returns a Membership whose nodes end with ctx. Nothing runs before Resume.
@@ -97,7 +102,37 @@ func (m *Membership) Node() *node.Node {
 func (m *Membership) setNode(n *node.Node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.node = n
+	m.node, m.warnings = n, nil
+}
+
+// warnFor is how long Status has the warnings of a request to create or join a swarm.
+const warnFor = time.Minute
+
+// warn logs such warnings, and adds them to Status.
+func (m *Membership) warn(warnings []string) {
+	for _, w := range warnings {
+		m.log.Warn("check this node's configuration", "reason", w)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.warnings, m.warnUntil = warnings, time.Now().Add(warnFor)
+}
+
+func (m *Membership) recentWarnings() []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Now().After(m.warnUntil) {
+		return nil
+	}
+	return m.warnings
+}
+
+// Ports returns the ports that this node uses, or outside of a swarm those of its configuration.
+func (m *Membership) Ports() ports.Ports {
+	if n := m.Node(); n != nil {
+		return n.Ports()
+	}
+	return m.cfg.Ports
 }
 
 func (m *Membership) setFailure(err error) {
@@ -137,7 +172,9 @@ func (m *Membership) Status() api.Status {
 	n, failure := m.state()
 	switch {
 	case n != nil:
-		return status(n)
+		s := status(n)
+		s.Warnings = m.recentWarnings()
+		return s
 	case errors.Is(failure, certs.ErrLocked):
 		return api.Status{State: swarm.LocalNodeStateLocked}
 	case failure != nil:

@@ -1,13 +1,18 @@
 package membership
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"net/netip"
 
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/node"
+	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/overlay/gossip"
 )
@@ -22,9 +27,54 @@ const (
 	OtherGossipPort = "start meshd with another --gossip-port on all nodes"
 )
 
-// checkGossipPort returns an error if gossip cannot listen at addr.
-func (m *Membership) checkGossipPort(addr netip.Addr) error {
-	return machine.ExplainPortInUse(gossip.TryPort(netip.AddrPortFrom(addr, m.cfg.Ports.Gossip)), OtherGossipPort)
+// gossipInUse returns an error if gossip cannot listen at addr.
+func gossipInUse(addr netip.Addr, port uint16) error {
+	return machine.ExplainPortInUse(gossip.TryPort(netip.AddrPortFrom(addr, port)), OtherGossipPort)
+}
+
+// checkPorts returns an error if the node at addr cannot have a port that every swarm needs.
+func checkPorts(addr netip.Addr, p ports.Ports) error {
+	return cmp.Or(gossipInUse(addr, p.Gossip), machine.DataPathInUse(p.DataPath))
+}
+
+// choosePorts returns the ports of a new swarm whose first node is at addr. It replaces default ports that are in use, with a warning
+// for each, since firewalls may be open for the defaults only.
+func choosePorts(addr netip.Addr, p ports.Ports) (_ ports.Ports, warnings []string) {
+	const step, attempts = 10, 20
+	for _, c := range []struct {
+		purpose string
+		port    *uint16
+		given   bool
+		inUse   func(uint16) error
+	}{
+		{"port %d for gossip", &p.Gossip, p.Given.Gossip, func(port uint16) error { return gossipInUse(addr, port) }},
+		{"UDP port %d for overlay networks", &p.DataPath, p.Given.DataPath, machine.DataPathInUse},
+		{"UDP port %d and the next one for encrypted networks", &p.WireGuard, p.Given.WireGuard, machine.WireGuardInUse},
+	} {
+		var taken *machine.PortInUseError
+		if c.given || !errors.As(c.inUse(*c.port), &taken) {
+			continue
+		}
+		for i := range uint16(attempts) {
+			if port := *c.port + (i+1)*step; c.inUse(port) == nil {
+				*c.port = port
+				warnings = append(warnings, fmt.Sprintf("%s, so this swarm uses "+c.purpose+"; open it in firewalls between the nodes", taken.Fact(), port))
+				break
+			}
+		}
+	}
+	return p, warnings
+}
+
+// portWarnings returns what the user should know about the ports p of a new node.
+func portWarnings(rec node.Record, p ports.Ports) (out []string) {
+	if err := machine.WireGuardInUse(p.WireGuard); err != nil {
+		out = append(out, fmt.Sprintf("encrypted networks will not work on this node: %v", err))
+	}
+	if rec.GossipPort != 0 && rec.GossipPort != p.Gossip {
+		out = append(out, fmt.Sprintf("this node has --gossip-port %d, but the swarm was created with %d; it must be the same on all nodes", p.Gossip, rec.GossipPort))
+	}
+	return out
 }
 
 // checkEngine returns an error if the engine is in a Docker swarm, since both would use the same ports.

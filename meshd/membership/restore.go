@@ -59,11 +59,6 @@ func (m *Membership) Restore(ctx context.Context, state *store.Store, r api.Rest
 	if err := m.checkEngine(ctx); err != nil {
 		return api.Restored{}, err
 	}
-	if old == nil {
-		if err := m.checkGossipPort(rec.DataAddr); err != nil {
-			return api.Restored{}, err
-		}
-	}
 	managers := controlAddrs(state, before.id)
 	found, err := admission.Restore(ctx, admission.RestoreConfig{
 		Store: state, Newer: before.index, KeyPEM: before.keyPEM, CSRPEM: before.csrPEM,
@@ -73,6 +68,12 @@ func (m *Membership) Restore(ctx context.Context, state *store.Store, r api.Rest
 		return api.Restored{}, err
 	}
 	rec.NodeID, rec.ClusterID, rec.DataPathPort = found.NodeID, found.Cluster.ID, uint16(found.Cluster.DataPathPort)
+	rec.GossipPort, rec.WireGuardPort = found.Cluster.GossipPort, found.Cluster.WireGuardPort
+	if old == nil {
+		if err := checkPorts(rec.DataAddr, rec.Ports(m.cfg.Ports)); err != nil {
+			return api.Restored{}, err
+		}
+	}
 	rec.Managers = []swarm.Peer{{NodeID: rec.NodeID, Addr: rec.AdvertiseAddr.String()}}
 	unlock, err := certs.ParseUnlockKey(found.Cluster.UnlockKey)
 	if err == nil {

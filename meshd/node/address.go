@@ -58,6 +58,11 @@ func Addresses(control uint16, listen, advertise, data string) (Record, error) {
 	return rec.withDevices(ifs), nil
 }
 
+// Foreign returns the advertised addresses that this machine does not have. They are behind address translation, or mistyped.
+func (rec Record) Foreign() []netip.Addr {
+	return slices.DeleteFunc(slices.Compact([]netip.Addr{rec.AdvertiseAddr.Addr(), rec.DataAddr}), machine.Has)
+}
+
 // withDevices returns the record with the interfaces that have the node's addresses. An address behind address translation is on none of
 // them, and Moved never changes it.
 func (rec Record) withDevices(ifs []machine.Interface) Record {

@@ -126,6 +126,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	if err := os.MkdirAll(cfg.Dir.Agent(), 0o700); err != nil {
 		return nil, fmt.Errorf("create the agent's directory: %w", err)
 	}
+	cfg.Ports = rec.Ports(cfg.Ports)
 	n := &Node{
 		Keeper: k, Client: rpc.NewClient(k), cfg: cfg, log: cfg.Logger, record: rec, done: make(chan struct{}),
 		role: make(chan swarm.NodeRole, 1), trust: make(chan protocol.Trust, 1),
@@ -149,6 +150,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 }
 
 func (n *Node) openManager(vault *certs.Vault) (err error) {
+	n.Client.Over(ownPort{rpc.TCP(), n.record})
 	if n.Vault = vault; vault == nil {
 		if n.Vault, err = newVault(n.cfg.Dir.Raft(), n.Keeper); err != nil {
 			return err
@@ -164,7 +166,7 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 
 // Start runs the node in the background until Stop is called, ctx ends or a part fails. It then calls ended with the reason.
 func (n *Node) Start(ctx context.Context, ended func(error)) {
-	n.cfg.Dataplane.Join(dataplane.Identity{NodeID: n.record.NodeID, Addr: n.record.DataAddr, Port: n.record.DataPathPort})
+	n.cfg.Dataplane.Join(dataplane.Identity{NodeID: n.record.NodeID, Addr: n.record.DataAddr, Port: n.record.DataPathPort, WireGuardPort: n.cfg.Ports.WireGuard})
 	told, _ := n.cfg.Keys()
 	ctx, n.stop = context.WithCancel(ctx)
 	go func() {
@@ -228,6 +230,9 @@ func (n *Node) Record() Record {
 	defer n.mu.Unlock()
 	return n.record
 }
+
+// Ports returns the ports that the node uses.
+func (n *Node) Ports() ports.Ports { return n.cfg.Ports }
 
 // learn passes a new view to the parts that need it.
 func (n *Node) learn(v agent.View) {

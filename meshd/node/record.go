@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -41,6 +40,9 @@ type Record struct {
 	// DataAddr and DataPathPort are the address that peers send overlay traffic to.
 	DataAddr     netip.Addr
 	DataPathPort uint16
+	// GossipPort and WireGuardPort are those of the swarm, or zero if it stores none. Ports returns those in use.
+	GossipPort    uint16 `json:",omitempty"`
+	WireGuardPort uint16 `json:",omitempty"`
 	// AdvertiseDevice and DataDevice are the interfaces that last had these addresses. They are empty if no interface of this machine
 	// had them. See Moved.
 	AdvertiseDevice string `json:",omitempty"`
@@ -49,13 +51,12 @@ type Record struct {
 	Managers []swarm.Peer
 }
 
-// Ports returns the node's ports. p has those that the record does not contain.
+// Ports returns the ports that the node uses. p has those of its configuration.
 func (rec Record) Ports(p ports.Ports) ports.Ports {
 	if l, err := netip.ParseAddrPort(rec.ListenAddr); err == nil {
 		p.Control = l.Port()
 	}
-	p.DataPath = cmp.Or(rec.DataPathPort, p.DataPath)
-	return p
+	return p.InSwarm(rec.GossipPort, rec.DataPathPort, rec.WireGuardPort)
 }
 
 // Load returns the record in d, or nil if the node is not in a cluster.

@@ -27,6 +27,8 @@ type Input struct {
 	SelfAddr netip.Addr
 	// DataPathPort is the UDP port of the cluster's tunnels.
 	DataPathPort uint16
+	// WireGuardPort is the first of this node's two UDP ports for encrypted networks.
+	WireGuardPort uint16
 	// KeyEpoch is the epoch of the nodes' WireGuard keys.
 	KeyEpoch uint64
 	Nodes    []protocol.Node
@@ -124,7 +126,7 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 // containers, and send under their addresses. Managers accept the address of a node that is down, since the machine may
 // have been reinstalled. If both are down, it is unknown which of them has the address.
 func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) overlay.State {
-	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, ResolverPort: resolverPort, KeyEpoch: in.KeyEpoch}
+	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, WireGuardPort: in.WireGuardPort, ResolverPort: resolverPort, KeyEpoch: in.KeyEpoch}
 	for _, n := range in.Nodes {
 		if n.ID != in.Self && n.DataAddr.IsValid() && !nodes[n.ID].replaced {
 			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: n.Down})

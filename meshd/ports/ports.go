@@ -4,6 +4,7 @@
 package ports
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/meshd/meshd/overlay/gossip"
@@ -16,6 +17,24 @@ type Ports struct {
 	DataPath uint16 // UDP, of VXLAN
 	// WireGuard is a UDP port. Nodes also use the next one.
 	WireGuard uint16
+	// Given tells the ports that the user set from the defaults.
+	Given Given
+}
+
+// Given says which ports the user set. meshd never chooses others in their place.
+type Given struct{ Gossip, DataPath, WireGuard bool }
+
+// InSwarm returns the ports of a node in a swarm with these ports. Zero stands for a port that the swarm does not store, as in swarms
+// of earlier versions. Given ports for gossip and WireGuard have precedence, since they are the way to change those of a swarm.
+func (p Ports) InSwarm(gossip, dataPath, wireGuard uint16) Ports {
+	p.DataPath = cmp.Or(dataPath, p.DataPath)
+	if !p.Given.Gossip {
+		p.Gossip = cmp.Or(gossip, p.Gossip)
+	}
+	if !p.Given.WireGuard {
+		p.WireGuard = cmp.Or(wireGuard, p.WireGuard)
+	}
+	return p
 }
 
 // Default returns the ports of a node. They are those of Docker Swarm, and WireGuard's own.

@@ -52,7 +52,7 @@ func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Conne
 
 // try connects to the ports of one peer.
 func (e *Examiner) try(ctx context.Context, n *node.Node, w *doctor.Connection) {
-	gossip := netip.AddrPortFrom(w.Addr, e.cfg.Ports.Gossip)
+	gossip := netip.AddrPortFrom(w.Addr, n.Ports().Gossip)
 	var group errgroup.Group
 	group.Go(func() error {
 		w.GossipTCP = errorText(dial(ctx, gossip.String()))

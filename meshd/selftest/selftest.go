@@ -40,7 +40,7 @@ type Config struct {
 	StateDir string
 	// Engine is the path of the Docker Engine's unix socket.
 	Engine string
-	// Ports are this node's ports outside of a swarm. The gossip port is the same in a swarm.
+	// Ports are this node's ports outside of a swarm.
 	Ports ports.Ports
 	// BesideSwarm is set if the engine may be in a Docker swarm.
 	BesideSwarm bool
@@ -95,6 +95,8 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		if err := n.Liveness.Err(); err != nil {
 			r.Findings = append(r.Findings, doctor.Finding{Check: "gossip", Level: doctor.Problem, Says: machine.ExplainPortInUse(err, membership.OtherGossipPort).Error(), Advice: "without gossip, only managers detect dead nodes, which takes longer"})
 		}
+		encrypts := slices.ContainsFunc(e.cfg.Dataplane.View().Networks, func(n protocol.Network) bool { return n.Encrypted })
+		r.Findings = slices.Concat(r.Findings, doctor.OwnPorts(n.Ports(), encrypts), doctor.Advertised(n.Record().Foreign(), r.Ways))
 		r.Findings = append(r.Findings, doctor.Encryption(e.silentPeers(r.Time))...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))
 	}

@@ -80,6 +80,7 @@ func (f Flags) Ports() ports.Ports {
 			*port = uint16(n)
 		}
 	}
+	p.Given = ports.Given{Gossip: f.value("gossip-port") != "", DataPath: f.value("data-path-port") != "", WireGuard: f.value("wireguard-port") != ""}
 	return p
 }
 

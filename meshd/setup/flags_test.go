@@ -16,8 +16,8 @@ func TestFlags(t *testing.T) {
 		`MESHD_FLAGS="-beside-swarm=true"`:           ports.BesideSwarm(),
 		`MESHD_FLAGS="--beside-swarm=false"`:         ports.Default(),
 		"MESHD_FLAGS=--beside-swarm\nMESHD_FLAGS=\n": ports.Default(),
-		`MESHD_FLAGS='--gossip-port 7000 --beside-swarm --wireguard-port=51900'`:   {Control: 2378, Gossip: 7000, DataPath: 4788, WireGuard: 51900},
-		`MESHD_FLAGS="--log-level DEBUG --data-path-port 5000 --publish-on eth1" `: {Control: 2377, Gossip: 7946, DataPath: 5000, WireGuard: 51820},
+		`MESHD_FLAGS='--gossip-port 7000 --beside-swarm --wireguard-port=51900'`:   {Control: 2378, Gossip: 7000, DataPath: 4788, WireGuard: 51900, Given: ports.Given{Gossip: true, WireGuard: true}},
+		`MESHD_FLAGS="--log-level DEBUG --data-path-port 5000 --publish-on eth1" `: {Control: 2377, Gossip: 7946, DataPath: 5000, WireGuard: 51820, Given: ports.Given{DataPath: true}},
 	} {
 		if got := parseFlags([]byte(text)).Ports(); got != want {
 			t.Errorf("%s: ports %+v, want %+v", text, got, want)

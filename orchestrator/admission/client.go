@@ -37,6 +37,10 @@ type Joined struct {
 	RootPEM      []byte
 	Managers     []swarm.Peer
 	DataPathPort uint16
+	// GossipPort and WireGuardPort are those of store.Cluster.
+	GossipPort, WireGuardPort uint16
+	// From is the IPv4 address that the manager saw the request come from, or zero if it does not say.
+	From netip.Addr
 	// Networks contains the names and subnets of all networks. The machine should have no other
 	// routes to these subnets.
 	Networks []protocol.Network
@@ -81,6 +85,10 @@ type joinReply struct {
 	Managers     []swarm.Peer
 	DataPathPort uint16
 	Networks     []protocol.Network
+
+	GossipPort    uint16     `json:",omitempty"`
+	WireGuardPort uint16     `json:",omitempty"`
+	From          netip.Addr `json:",omitzero"`
 }
 
 type raftJoinRequest struct{ Addr string }
@@ -120,7 +128,7 @@ func Join(ctx context.Context, addr string, token certs.Token, c Candidate) (Joi
 	}
 	return Joined{
 		NodeID: r.NodeID, ClusterID: r.ClusterID, KeyPEM: key, CertPEM: r.CertPEM, RootPEM: r.RootPEM,
-		Managers: r.Managers, DataPathPort: r.DataPathPort, Networks: r.Networks,
+		Managers: r.Managers, DataPathPort: r.DataPathPort, GossipPort: r.GossipPort, WireGuardPort: r.WireGuardPort, From: r.From, Networks: r.Networks,
 	}, nil
 }
 

@@ -52,6 +52,8 @@ type InitConfig struct {
 	DataAddr netip.Addr
 	// DataPathPort is the UDP port for VXLAN.
 	DataPathPort uint16
+	// GossipPort and WireGuardPort are those of store.Cluster.
+	GossipPort, WireGuardPort uint16
 	// MeshSubnet is the subnet of the routing mesh. Its first address is the gateway. The default
 	// is 10.255.0.0/16.
 	MeshSubnet netip.Prefix
@@ -168,7 +170,7 @@ func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, er
 	c.GossipKeys = []store.GossipKey{newGossipKey(time.Now(), true)}
 	c.TLSInfo = tlsInfo(ca)
 	c.DefaultAddrPool, c.SubnetSize = addrPool(f.Request)
-	c.DataPathPort = uint32(f.DataPathPort)
+	c.DataPathPort, c.GossipPort, c.WireGuardPort = uint32(f.DataPathPort), f.GossipPort, f.WireGuardPort
 	if c.DataPathPort == 0 {
 		c.DataPathPort = defaultDataPathPort
 	}

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"net/netip"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -55,9 +56,11 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 		return nil, err
 	}
 	s.cfg.Logger.Info("node joined", "node", id, "role", role, "hostname", in.Description.Hostname, "address", in.Addr)
+	from, _ := netip.ParseAddr(rpc.Source(ctx)) // of IPv6 addresses it has only the prefix
 	return joinReply{
 		NodeID: id, ClusterID: c.ID, CertPEM: cert, RootPEM: c.RootCert,
-		Managers: s.managers(), DataPathPort: uint16(c.DataPathPort), Networks: s.networksFor(ctx),
+		Managers: s.managers(), DataPathPort: uint16(c.DataPathPort), GossipPort: c.GossipPort, WireGuardPort: c.WireGuardPort,
+		From: from, Networks: s.networksFor(ctx),
 	}, nil
 }
 

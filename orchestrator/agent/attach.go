@@ -134,7 +134,7 @@ func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan At
 			err = a.cfg.Dataplane.Ready(ctx, to.ID, revision)
 		}
 		if err != nil {
-			return plan, rpc.Errorf(errdefs.ErrUnavailable, "network %s was not ready on this node within %v", to.Name, a.cfg.ReadyTimeout)
+			return plan, rpc.Errorf(errdefs.ErrUnavailable, "%s", a.notReady(to.Name, err))
 		}
 		n, _, _ := a.cluster.network(to.ID)
 		if n.Ingress {

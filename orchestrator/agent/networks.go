@@ -49,13 +49,22 @@ func (a *Agent) awaitDataplane(ctx context.Context, t protocol.Assignment) error
 			err = a.cfg.Dataplane.Ready(limit, att.Network.ID, revision)
 		}
 		if err != nil && ctx.Err() == nil && errors.Is(limit.Err(), context.DeadlineExceeded) {
-			return fmt.Errorf("network %s was not ready on this node within %v", att.Network.Spec.Name, a.cfg.ReadyTimeout)
+			return errors.New(a.notReady(att.Network.Spec.Name, err))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// notReady returns the message for a network that the data plane did not hold in time. err is the result of waiting for it.
+func (a *Agent) notReady(network string, err error) string {
+	text := fmt.Sprintf("network %s was not ready on this node within %v", network, a.cfg.ReadyTimeout)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return text
+	}
+	return text + ": " + err.Error()
 }
 
 // revisionWith returns the revision of a network that contains the endpoint of a task. If the

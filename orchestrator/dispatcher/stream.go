@@ -53,10 +53,14 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)
 
+	from := remoteAddr(r)
+	if node == d.cfg.NodeID && from.IsLoopback() { // a manager behind NAT cannot connect to itself from its address
+		from = req.DataAddr
+	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.keepDescribed(ctx, report{node: node, description: &req, from: remoteAddr(r)})
+		d.keepDescribed(ctx, report{node: node, description: &req, from: from})
 	}()
 	err = d.stream(ctx, s, func(m *protocol.Message) (err error) {
 		if beat := d.heartbeat.Load(); m == beat.message {

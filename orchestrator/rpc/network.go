@@ -19,6 +19,9 @@ type Network interface {
 // time. Raft connections and tunnels have no pings and depend on it.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 
+// TCP returns the Network that clients and servers use by default.
+func TCP() Network { return tcp{} }
+
 type tcp struct{}
 
 // Listen implements Network.

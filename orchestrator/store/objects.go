@@ -77,6 +77,10 @@ type Cluster struct {
 	KeyEpoch      uint64        `json:",omitempty"`
 	KeyEpochSince time.Time     `json:",omitzero"`
 	KeyLife       time.Duration `json:",omitempty"`
+	// GossipPort and WireGuardPort are the ports of all nodes, beside DataPathPort. They are zero in clusters of earlier versions, where
+	// each node's configuration has them.
+	GossipPort    uint16 `json:",omitempty"`
+	WireGuardPort uint16 `json:",omitempty"`
 	// PinsVolumes is the default of label.Volume. It is not set in clusters of earlier versions until they switch.
 	PinsVolumes bool `json:",omitempty"`
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.

@@ -57,6 +57,20 @@ func (c *Client) Put(want Device) (map[Key]Status, error) {
 	return statuses(have), nil
 }
 
+// PortOf returns the UDP port of a device, or zero if it cannot be read.
+func PortOf(name string) uint16 {
+	c, err := Open()
+	if err != nil {
+		return 0
+	}
+	defer c.Close()
+	have, err := c.read(name)
+	if err != nil {
+		return 0
+	}
+	return uint16(have.ListenPort)
+}
+
 // Status returns the state of a device's peers.
 func (c *Client) Status(name string) (map[Key]Status, error) {
 	have, err := c.read(name)

@@ -1,6 +1,7 @@
 package wireguard
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,6 +30,8 @@ type privateKey struct {
 	Private string
 	// Since is the time when the key was created.
 	Since time.Time
+	// Port is the keyring's port, so that a restarted node announces the ports that its devices have. Earlier versions store none.
+	Port uint16 `json:",omitempty"`
 }
 
 func (k privateKey) parse() (wgtypes.Key, error) { return wgtypes.ParseKey(k.Private) }
@@ -64,6 +67,7 @@ func OpenKeyring(path string, port uint16) (*Keyring, error) {
 		if err == nil {
 			_, err = k.parse()
 		}
+		r.port = cmp.Or(k.Port, r.port)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("this node's WireGuard keys in %s (delete the file to create new ones): %w", path, err)
@@ -89,6 +93,13 @@ func (r *Keyring) Follow(epoch uint64, now time.Time) (changed bool, err error) 
 		keys = append(keys, r.keys[0])
 	}
 	return true, r.keep(keys)
+}
+
+// Move sets the port of even epochs, and reports whether it has changed. The next call of Follow stores it.
+func (r *Keyring) Move(port uint16) (changed bool) {
+	changed, r.port = r.port != port, port
+	r.unsaved = r.unsaved || changed
+	return changed
 }
 
 // Retire deletes all keys except the newest.
@@ -118,6 +129,9 @@ func (r *Keyring) keep(keys []privateKey) error {
 func (r *Keyring) save() error {
 	if !r.unsaved {
 		return nil
+	}
+	for i := range r.keys {
+		r.keys[i].Port = r.port
 	}
 	data, err := json.MarshalIndent(r.keys, "", "  ")
 	if err == nil && r.path != "" {

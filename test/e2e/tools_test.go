@@ -61,7 +61,9 @@ func testTakenPorts(t *testing.T, c *cluster, node, token, manager string) {
 	for port, want := range map[int]string{7946: "port 7946/tcp is in use on this machine by sample", 2377: "port 2377/tcp is in use on this machine by sample"} {
 		free := c.occupy(node, port)
 		c.refused(c.docker(node, "swarm", "join", "--token", token, manager), want)
-		c.refused(c.docker(node, "swarm", "init", "--advertise-addr", c.address(node)), want)
+		if port == 2377 { // a new swarm chooses another gossip port
+			c.refused(c.docker(node, "swarm", "init", "--advertise-addr", c.address(node)), want)
+		}
 		free()
 	}
 	if out := c.mustDocker("node1", "node", "ls", "--format", "{{.Hostname}}"); out != "node1" {

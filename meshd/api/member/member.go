@@ -32,6 +32,8 @@ type Status struct {
 	Managers []swarm.Peer
 	// Error is the reason if State is "error", or a problem of an active node.
 	Error string
+	// Warnings are about a node that has just created or joined a swarm.
+	Warnings []string
 }
 
 // Node is this machine's membership of a swarm.

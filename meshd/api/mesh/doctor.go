@@ -65,11 +65,11 @@ func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request) error {
 // container, or only some.
 func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll bool) doctor.Reports {
 	var (
-		nodes        []*store.Node
-		dataPathPort uint16
+		nodes                    []*store.Node
+		dataPathPort, gossipPort uint16
 	)
 	c.Store().View(func(v *store.View) {
-		nodes = slices.Clone(v.Nodes())
+		nodes, gossipPort = slices.Clone(v.Nodes()), h.Ports.In(v).Gossip
 		if cluster := v.Cluster(); cluster != nil {
 			dataPathPort = uint16(cluster.DataPathPort)
 		}
@@ -79,7 +79,7 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	go func() { containerTrials <- tryNodes(ctx, c, nodes, h.Node.Status().NodeID, tryAll) }()
 	reports, skews := examineNodes(ctx, c, nodes)
 	evaluate := func() []doctor.Finding {
-		return doctor.Judge(reports, cmp.Or(dataPathPort, ports.Default().DataPath), h.GossipPort)
+		return doctor.Judge(reports, cmp.Or(dataPathPort, ports.Default().DataPath), gossipPort)
 	}
 	connections := evaluate()
 	for range maxExaminations - 1 {

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/dashboard"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
@@ -47,7 +48,7 @@ type Config struct {
 	HTTPStatus func(context.Context, *url.URL) (web.Status, error)
 	// VolumeSizes returns the sizes of this node's volumes in bytes.
 	VolumeSizes func(context.Context) (map[string]uint64, error)
-	GossipPort  uint16
+	Ports       spec.NodePorts
 	// Version is meshd's own version.
 	Version string
 }

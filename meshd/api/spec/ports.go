@@ -110,11 +110,25 @@ func checkTaskPorts(v *store.View, requested map[hostPort][]publishedPort, selfI
 	return nil
 }
 
-// NodePorts are the ports for connections between nodes that are set in each node's configuration.
+// NodePorts are the ports for connections between nodes in this node's configuration. The swarm may have others.
 type NodePorts struct {
 	Gossip uint16
 	// WireGuard is the first of the two ports for encrypted networks, or zero if they are not reserved.
 	WireGuard uint16
+	// GossipGiven and WireGuardGiven say that the user set the port, so that it has precedence over the swarm's.
+	GossipGiven, WireGuardGiven bool
+}
+
+// In returns the ports that this node uses in the swarm.
+func (p NodePorts) In(v *store.View) NodePorts {
+	c := v.Cluster()
+	if c != nil && !p.GossipGiven {
+		p.Gossip = cmp.Or(c.GossipPort, p.Gossip)
+	}
+	if c != nil && !p.WireGuardGiven {
+		p.WireGuard = cmp.Or(c.WireGuardPort, p.WireGuard)
+	}
+	return p
 }
 
 // CheckNodePorts returns an error if a service publishes a port that the swarm uses between its nodes. The routing mesh
@@ -125,6 +139,7 @@ func CheckNodePorts(v *store.View, spec, before *swarm.ServiceSpec, ports NodePo
 	if len(requested) == 0 {
 		return nil
 	}
+	ports = ports.In(v)
 	reserved := reservedPorts(v, uint32(ports.Gossip))
 	if slices.ContainsFunc(v.Networks(), (*store.Network).Encrypted) {
 		for _, p := range ports.encryption() {
@@ -157,7 +172,7 @@ func CheckEncryption(v *store.View, n *store.Network, ports NodePorts) error {
 	}
 	for _, s := range v.Services() {
 		for _, p := range s.PossiblePorts() {
-			if slices.Contains(ports.encryption(), publishedPortOf(p).hostPort) {
+			if slices.Contains(ports.In(v).encryption(), publishedPortOf(p).hostPort) {
 				return fault.Invalid("encrypted networks need port '%d/%s', which service '%s' publishes; publish another one, "+
 					"or start meshd with another --wireguard-port on all nodes", p.PublishedPort, p.Protocol, s.Spec.Name)
 			}

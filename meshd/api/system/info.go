@@ -126,7 +126,7 @@ func (h *Handlers) swarmInfo(ctx context.Context) swarm.Info {
 	c, manager := h.Node.Manager() // waits for a node that has just started
 	st := h.Node.Status()
 	out := swarm.Info{
-		NodeID: st.NodeID, NodeAddr: st.NodeAddr, Error: st.Error,
+		NodeID: st.NodeID, NodeAddr: st.NodeAddr, Error: st.Error, Warnings: slices.Clone(st.Warnings),
 		LocalNodeState: cmp.Or(st.State, swarm.LocalNodeStateInactive),
 		RemoteManagers: slices.Clone(st.Managers),
 	}

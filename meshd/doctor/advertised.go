@@ -1,0 +1,24 @@
+package doctor
+
+import (
+	"net/netip"
+	"slices"
+)
+
+// Advertised reports the addresses that a node advertises although its machine does not have them. Only its connections with other nodes
+// tell NAT from a mistake.
+func Advertised(foreign []netip.Addr, ways []Connection) (out []Finding) {
+	const advice = "unless NAT forwards it to this machine, correct --advertise-addr or --data-path-addr: leave the swarm and join again, " +
+		"or on its only manager run docker swarm init --force-new-cluster --advertise-addr ADDRESS"
+	for _, a := range foreign {
+		f := problem("address", advice, "this node advertises %s, which is not an address of this machine, and no tunnel packet of another node arrives", a)
+		switch {
+		case slices.ContainsFunc(ways, func(w Connection) bool { return w.Arrived.Small || w.Arrived.Full }):
+			f = passed("address", "this node advertises %s, which is not an address of this machine; packets of other nodes arrive, as they do behind NAT", a)
+		case len(ways) == 0:
+			f.Level, f.Says = Unseen, "this node advertises "+a.String()+", which is not an address of this machine, and there is no other node to test it"
+		}
+		out = append(out, f)
+	}
+	return out
+}
