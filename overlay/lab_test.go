@@ -112,6 +112,7 @@ type response struct {
 	Drops       map[string]uint64
 	Repairs     map[string]uint64
 	Keys        []wireguard.PublicKey
+	Arrived     map[netip.Addr]Arrival
 	Err         string
 }
 
@@ -168,6 +169,8 @@ func handle(o *Overlay, q request) (r response) {
 		r.Keys, _ = o.Keys()
 	case "repairs":
 		r.Repairs = o.Repairs()
+	case "reach", "reach encrypted":
+		r.Arrived, err = reach(o, q.Op)
 	default:
 		err = fmt.Errorf("unknown op %s", q.Op)
 	}

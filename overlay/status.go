@@ -1,15 +1,11 @@
 package overlay
 
 import (
-	"context"
-	"errors"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -159,23 +155,4 @@ func (o *Overlay) EncryptedPeers() []EncryptedPeer {
 		out = append(out, e)
 	}
 	return out
-}
-
-// Arrival says which packets arrived from a peer through the tunnel's UDP port.
-type Arrival = probe.Arrival
-
-// Reach sends tunnel packets to all peers, and returns when ctx ends what arrived from which peer. The peers must do the
-// same at the same time. It tests only the path between the nodes, whatever their networks' state.
-func (o *Overlay) Reach(ctx context.Context) (map[netip.Addr]Arrival, error) {
-	o.mu.Lock()
-	s := o.desired()
-	o.mu.Unlock()
-	if !s.Local.IsValid() {
-		return nil, errors.New("this node is not part of a swarm")
-	}
-	peers := make([]netip.Addr, 0, len(s.Peers))
-	for _, p := range s.Peers {
-		peers = append(peers, p.Addr)
-	}
-	return probe.Tunnel(ctx, link.VXLANName, s.Local, s.VXLANPort, peers)
 }

@@ -3,32 +3,46 @@ package link
 import (
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
 
-// Listener receives frames of one EtherType as they arrive on a device, before any program or packet filter
-// sees them.
-type Listener struct{ fd int }
+// PacketFilter selects the packets that a PacketSocket receives.
+type PacketFilter struct {
+	// Ifindex is the device, or zero for all.
+	Ifindex int
+	// Protocol is an EtherType. Such packets are received after the programs on the device have passed them, and before the
+	// packet filter sees them. With unix.ETH_P_ALL, packets are received before the programs, and outgoing ones too.
+	Protocol uint16
+	// Word has to be at Offset, which counts from the end of the link's header.
+	Offset, Word uint32
+}
 
-// Listen opens a Listener. It requires CAP_NET_RAW.
-func Listen(device string, etherType uint16) (*Listener, error) {
-	it, err := net.InterfaceByName(device)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", device, err)
-	}
-	// Protocol 0 receives nothing until the filter is attached.
-	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+// PacketSocket sends or receives packets on devices, past routes and the packet filter. It requires CAP_NET_RAW.
+type PacketSocket struct{ fd int }
+
+// OpenSender opens a PacketSocket that receives nothing.
+func OpenSender() (*PacketSocket, error) { return openPacketSocket(unix.SOCK_RAW) }
+
+func openPacketSocket(kind int) (*PacketSocket, error) {
+	fd, err := unix.Socket(unix.AF_PACKET, kind|unix.SOCK_CLOEXEC, 0) // protocol 0 receives nothing
 	if err != nil {
 		return nil, fmt.Errorf("packet socket: %w", err)
 	}
-	const atType = 12 // behind both MAC addresses
+	return &PacketSocket{fd}, nil
+}
+
+// Listen opens a PacketSocket that receives packets without the link's header.
+func Listen(f PacketFilter) (*PacketSocket, error) {
+	s, err := openPacketSocket(unix.SOCK_DGRAM)
+	if err != nil {
+		return nil, err
+	}
 	program, err := bpf.Assemble([]bpf.Instruction{
-		bpf.LoadAbsolute{Off: atType, Size: 2},
-		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(etherType), SkipFalse: 1},
+		bpf.LoadAbsolute{Off: f.Offset, Size: 4},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: f.Word, SkipFalse: 1},
 		bpf.RetConstant{Val: 1 << 16},
 		bpf.RetConstant{},
 	})
@@ -37,23 +51,27 @@ func Listen(device string, etherType uint16) (*Listener, error) {
 		for i, in := range program {
 			filter[i] = unix.SockFilter{Code: in.Op, Jt: in.Jt, Jf: in.Jf, K: in.K}
 		}
-		err = unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
+		err = unix.SetsockoptSockFprog(s.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
 	}
 	if err == nil {
-		// A socket for a single protocol would run after the programs on the device.
-		err = unix.Bind(fd, &unix.SockaddrLinklayer{Protocol: networkOrder(unix.ETH_P_ALL), Ifindex: it.Index})
+		err = unix.Bind(s.fd, &unix.SockaddrLinklayer{Protocol: networkOrder(f.Protocol), Ifindex: f.Ifindex})
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("listen on %s: %w", device, err), unix.Close(fd))
+		return nil, errors.Join(fmt.Errorf("listen on device %d: %w", f.Ifindex, err), s.Close())
 	}
-	return &Listener{fd}, nil
+	return s, nil
 }
 
 func networkOrder(v uint16) uint16 { return v<<8 | v>>8 }
 
-// Next waits for a frame, writes it to buf and returns its length, or 0 if none arrived in time.
-func (l *Listener) Next(buf []byte, wait time.Duration) (int, error) {
-	fds := []unix.PollFd{{Fd: int32(l.fd), Events: unix.POLLIN}}
+// Send sends a packet of an EtherType, which begins with the link's header if the device has one. It does not block.
+func (s *PacketSocket) Send(ifindex int, protocol uint16, packet []byte) error {
+	return unix.Sendto(s.fd, packet, unix.MSG_DONTWAIT, &unix.SockaddrLinklayer{Protocol: networkOrder(protocol), Ifindex: ifindex})
+}
+
+// Next waits for a packet, writes it to buf and returns its length, or 0 if none arrived in time.
+func (s *PacketSocket) Next(buf []byte, wait time.Duration) (int, error) {
+	fds := []unix.PollFd{{Fd: int32(s.fd), Events: unix.POLLIN}}
 	n, err := unix.Poll(fds, int(max(0, wait.Milliseconds())))
 	if n <= 0 || err != nil {
 		if errors.Is(err, unix.EINTR) {
@@ -61,7 +79,7 @@ func (l *Listener) Next(buf []byte, wait time.Duration) (int, error) {
 		}
 		return 0, err
 	}
-	n, _, err = unix.Recvfrom(l.fd, buf, unix.MSG_DONTWAIT)
+	n, _, err = unix.Recvfrom(s.fd, buf, unix.MSG_DONTWAIT)
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.ENETDOWN) { // the device is being replaced
 		return 0, nil
 	}
@@ -69,4 +87,4 @@ func (l *Listener) Next(buf []byte, wait time.Duration) (int, error) {
 }
 
 // Close closes the socket.
-func (l *Listener) Close() error { return unix.Close(l.fd) }
+func (s *PacketSocket) Close() error { return unix.Close(s.fd) }

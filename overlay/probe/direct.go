@@ -62,18 +62,23 @@ func (d Direct) Frame(mac datapath.MAC) []byte {
 	const ttl = 1 // a router that is not one of our nodes must not forward it
 	ip := []byte{0x45, 0, 0, byte(header + datagram), 0, 0, 0, 0, ttl, 17, 0, 0}
 	ip = append(append(ip, d.From.AsSlice()...), d.To.AsSlice()...)
-	var sum uint32
-	for i := 0; i < len(ip); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(ip[i:]))
-	}
-	sum = sum&0xffff + sum>>16
-	binary.BigEndian.PutUint16(ip[10:], ^uint16(sum&0xffff+sum>>16))
+	binary.BigEndian.PutUint16(ip[10:], checksum(ip))
 	frame := append(append(append([]byte{}, mac[:]...), d.SourceMAC[:]...), 0x08, 0x00)
 	frame = append(frame, ip...)
 	frame = binary.BigEndian.AppendUint16(frame, answerPort)
 	frame = binary.BigEndian.AppendUint16(frame, requestPort)
 	frame = append(frame, 0, byte(datagram), 0, 0)
 	return append(append(frame, local[:]...), peer[:]...)
+}
+
+// checksum returns the checksum of an IPv4 header (RFC 1071).
+func checksum(header []byte) uint16 {
+	var sum uint32
+	for i := 0; i < len(header); i += 2 {
+		sum += uint32(binary.BigEndian.Uint16(header[i:]))
+	}
+	sum = sum&0xffff + sum>>16
+	return ^uint16(sum&0xffff + sum>>16)
 }
 
 // Health tells from the answers so far whether direct frames arrive at a peer. The zero value is a peer that was never probed.

@@ -5,23 +5,34 @@ import (
 	"testing"
 )
 
-func TestPacketRoundTrip(t *testing.T) {
-	for from, payload := range map[string]int{"192.0.2.1": 1500 - 28, "2001:db8::1": 1500 - 48} {
-		local := netip.MustParseAddr(from)
+func TestFrameRoundTrip(t *testing.T) {
+	for addr, length := range map[string]int{"192.0.2.1": 1500 - 36, "2001:db8::1": 1500 - 56} {
+		local := netip.MustParseAddr(addr)
 		for _, full := range []bool{false, true} {
-			p := packet(local, 1500, full)
-			got, size, isFull, ok := parseFrame(p[vxlanHeader:])
-			if !ok || got != local || size != 1500 || isFull != full {
-				t.Errorf("%s %v: %v %d %v %v", from, full, got, size, isFull, ok)
+			want := message{local, 1500, full, local.Next()}
+			frame := tunnelFrame(want)
+			if got, ok := parseMessage(frame[etherHeader:]); !ok || got != want {
+				t.Errorf("got %+v, want %+v", got, want)
 			}
-			if full && len(p) != payload {
-				t.Errorf("%s: a full packet carries %d bytes, want %d", from, len(p), payload)
+			if full && len(frame) != length {
+				t.Errorf("%s: a full frame has %d bytes, want %d", addr, len(frame), length)
 			}
 		}
 	}
-	for _, bad := range [][]byte{nil, make([]byte, 14), make([]byte, 60), append(make([]byte, etherHeader), magic...)} {
-		if _, _, _, ok := parseFrame(bad); ok {
+	for _, bad := range []string{"", string(make([]byte, 60)), magic} {
+		if _, ok := parseMessage([]byte(bad)); ok {
 			t.Errorf("%q was accepted", bad)
+		}
+	}
+}
+
+// Earlier versions do not name the receiver, and fill their frames with zeros.
+func TestMessagesOfEarlierVersions(t *testing.T) {
+	const data = "meshd reaches \x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\xff\xff\xc0\x00\x02\x01\x00\x00\x05\xdc\x01"
+	want := message{from: netip.MustParseAddr("192.0.2.1"), size: 1500, full: true}
+	for _, zeros := range []int{11, 1400} {
+		if got, ok := parseMessage(append([]byte(data), make([]byte, zeros)...)); !ok || got != want {
+			t.Errorf("%d zeros: got %+v, want %+v", zeros, got, want)
 		}
 	}
 }

@@ -159,11 +159,26 @@ int from_underlay(struct __sk_buff *skb)
 	return TCX_NEXT;
 }
 
+/* Offset of the receiving node's address in such a frame. */
+#define PROBE_TO 49
+
+/* send_probe tunnels a frame of ETH_P_PROBE, which meshd sends on lo so that it takes the path of containers' packets. */
+static __always_inline int send_probe(struct __sk_buff *skb)
+{
+	struct mesh_addr node;
+
+	if (bpf_skb_load_bytes(skb, PROBE_TO, &node, sizeof(node)))
+		return TCX_NEXT;
+	return tunnel(skb, 0, &node);
+}
+
 SEC("tc")
 int from_local(struct __sk_buff *skb)
 {
 	struct mesh_addr none = {};
 
+	if (skb->protocol == bpf_htons(ETH_P_PROBE))
+		return send_probe(skb);
 	if (not_ours(skb))
 		return TCX_NEXT;
 	mark(skb, 0, &none);

@@ -5,6 +5,9 @@
 
 #include "send.h"
 
+/* The EtherType of the frames with which meshd tests the tunnel (overlay/probe/tunnel.go). It receives those that from_tunnel accepts. */
+#define ETH_P_PROBE 0x88b5
+
 static __always_inline int forward_to(struct __sk_buff *skb, const struct packet *p)
 {
 	__u32 vni = MESH_CB_VNI(skb->cb[0]), verdict = MESH_CB_VERDICT(skb->cb[0]);
@@ -68,8 +71,10 @@ int from_tunnel(struct __sk_buff *skb)
 		return drop(DROP_NOT_ENCRYPTED);
 	if (!bpf_map_lookup_elem(&mesh_peers, &from))
 		return drop(DROP_UNKNOWN_PEER);
-	if (skb->vlan_present || parse(skb, &p)) /* a tag would go on to the node's own link, with answers to clients */
+	if (skb->vlan_present) /* a tag would go on to the node's own link, with answers to clients */
 		return drop(DROP_NOT_IP);
+	if (parse(skb, &p))
+		return skb->protocol == bpf_htons(ETH_P_PROBE) ? TC_ACT_OK : drop(DROP_NOT_IP);
 	clamp_mss(skb, p.v6);
 	mark(skb, vni, &from);
 	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
