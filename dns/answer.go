@@ -18,7 +18,7 @@ const (
 	drop outcome = iota
 	// send means that the answer is complete.
 	send
-	// forward means that the query goes to the client's upstreams.
+	// forward means that the query goes to the client's upstreams, or to its next resolver.
 	forward
 )
 
@@ -51,7 +51,7 @@ func (t *tables) answer(q *query, out, packet []byte, from netip.Addr, tcp bool)
 		}
 	}
 	if c.decline {
-		return q.errorReply(out, mdns.RcodeRefused), c, send
+		return nil, c, forward
 	}
 	if c.isolated {
 		return q.errorReply(out, mdns.RcodeServerFailure), c, send

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -102,26 +103,34 @@ func (f *forwarder) exchangeOne(ctx context.Context, m *mdns.Msg, upstream netip
 }
 
 func (f *forwarder) exchangeOver(ctx context.Context, network string, m *mdns.Msg, upstream netip.AddrPort, timeout time.Duration, client netip.Addr) (*mdns.Msg, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	c := mdns.Client{Net: network, Timeout: timeout, UDPSize: 4096}
-	conn, err := c.DialContext(ctx, upstream.String())
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { conn.Close() }) // the library only observes deadlines
-	defer stop()
-	packet, err := roundTrip(conn, m, time.Now().Add(timeout))
-	var answer *mdns.Msg
-	if err == nil {
-		answer, err = f.unpack(packet, client)
-	}
+	answer, err := f.exchangeOn(ctx, m, timeout, client, func(ctx context.Context) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, upstream.String())
+	})
 	if err != nil {
 		return nil, fmt.Errorf("query %s over %s: %w", upstream, network, err)
 	}
+	return answer, nil
+}
+
+// exchangeOn sends a client's query on a new connection and returns the answer.
+func (f *forwarder) exchangeOn(ctx context.Context, m *mdns.Msg, timeout time.Duration, client netip.Addr, dial func(context.Context) (net.Conn, error)) (*mdns.Msg, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	conn, err := dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer closeOnDone(ctx, conn)() // the library only observes deadlines
+	packet, err := roundTrip(&mdns.Conn{Conn: conn, UDPSize: 4096}, m, time.Now().Add(timeout))
+	if err != nil {
+		return nil, err
+	}
+	answer, err := f.unpack(packet, client)
+	if err != nil {
+		return nil, err
+	}
 	if len(answer.Question) != 1 || answer.Question[0].Qtype != m.Question[0].Qtype || !sameName(answer, m) {
-		return nil, errors.New(upstream.String() + ": the answer is for another question")
+		return nil, errors.New("the answer is for another question")
 	}
 	return answer, nil
 }

@@ -28,6 +28,10 @@ type forwarder struct {
 	// self returns the addresses of this resolver.
 	self func() []netip.AddrPort
 
+	next atomic.Pointer[DialFunc]
+	// atNext has a key for each query that waits for a next resolver.
+	atNext sync.Map
+
 	// rotation counts the queries with the option rotate.
 	rotation    atomic.Uint64
 	cache       *cache
@@ -52,7 +56,16 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 	if err != nil {
 		return nil
 	}
-	answer, stale, err := f.resolve(ctx, request{asked, clientIP, c.upstreams, c.options})
+	var answer *mdns.Msg
+	stale := false
+	switch {
+	case c.decline && !f.returned(asked, clientIP):
+		answer, err = f.askNext(ctx, asked, clientIP)
+	case c.isolated:
+		err = errIsolated
+	default:
+		answer, stale, err = f.resolve(ctx, request{asked, clientIP, c.upstreams, c.options})
+	}
 	if err != nil {
 		f.log.Debug("cannot resolve", "name", asked.Question[0].Name, "error", err)
 		answer = new(mdns.Msg).SetRcode(asked, mdns.RcodeServerFailure)
@@ -139,14 +152,7 @@ func (f *forwarder) resolve(ctx context.Context, r request) (_ *mdns.Msg, stale 
 // once.
 func (f *forwarder) fetch(ctx context.Context, k cacheKey, r request) (*mdns.Msg, error) {
 	v, err, _ := f.flight.Do(fmt.Sprint(k), func() (any, error) {
-		m := new(mdns.Msg)
-		m.SetQuestion(r.msg.Question[0].Name, k.qtype)
-		m.CheckingDisabled = k.cd
-		if r.msg.IsEdns0() != nil {
-			// EDNS options apply to one hop only (RFC 6891, 6.1.1).
-			m.SetEdns0(ednsSize, k.do)
-		}
-		answer, err := f.exchange(ctx, m, r)
+		answer, err := f.exchange(ctx, upstreamQuery(r.msg), r)
 		if err != nil {
 			f.cache.putFailure(k, r.client, f.now())
 			return nil, err
@@ -158,4 +164,14 @@ func (f *forwarder) fetch(ctx context.Context, k cacheKey, r request) (*mdns.Msg
 		return nil, err
 	}
 	return v.(*mdns.Msg).Copy(), nil
+}
+
+// upstreamQuery returns the query that asks another server for the answer to a client's.
+func upstreamQuery(asked *mdns.Msg) *mdns.Msg {
+	m := new(mdns.Msg).SetQuestion(asked.Question[0].Name, asked.Question[0].Qtype)
+	m.CheckingDisabled = asked.CheckingDisabled
+	if opt := asked.IsEdns0(); opt != nil {
+		m.SetEdns0(ednsSize, opt.Do()) // EDNS options apply to one hop only (RFC 6891, 6.1.1)
+	}
+	return m
 }

@@ -37,8 +37,8 @@ type Client struct {
 	Names map[string][]netip.Addr
 	// Upstreams replaces State.Upstreams if it is not empty.
 	Upstreams []netip.AddrPort
-	// Decline refuses names that are in no zone. The client then queries its next resolver, which
-	// knows other names.
+	// Decline leaves names that are in no zone to the client's next resolver, which knows other
+	// names. The server asks that one if it can (Server.SetNext), and refuses the query otherwise.
 	Decline bool
 	// Isolated answers names that are in no zone with SERVFAIL. No upstream is queried, because a
 	// query could carry data out of the network. Decline takes precedence.

@@ -290,20 +290,6 @@ func TestTruncation(t *testing.T) {
 	}
 }
 
-// Names that are in no zone are refused, with or without upstreams.
-func TestDecline(t *testing.T) {
-	s := sample(netip.MustParseAddrPort("192.0.2.53:53"))
-	c := s.Clients[netip.MustParseAddr("127.0.0.1")]
-	c.Decline = true
-	s.Clients[netip.MustParseAddr("127.0.0.1")] = c
-	tab := compile(s, 5*time.Second)
-	for name, want := range map[string]int{"web.": mdns.RcodeSuccess, "me.": mdns.RcodeSuccess, "idle.": mdns.RcodeSuccess, "nobody.": mdns.RcodeRefused, "example.org.": mdns.RcodeRefused} {
-		if r, what := ask(t, tab, "127.0.0.1", name, mdns.TypeA); what != send || r.Rcode != want {
-			t.Errorf("%s: %v, want %s", name, r, mdns.RcodeToString[want])
-		}
-	}
-}
-
 // TestIsolated checks that queries of isolated clients are not forwarded.
 func TestIsolated(t *testing.T) {
 	s := sample(netip.MustParseAddrPort("192.0.2.53:53"))

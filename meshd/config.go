@@ -153,7 +153,7 @@ func (c Config) ports() ports.Ports {
 }
 
 func (c Config) keyFile() string      { return filepath.Join(c.StateDir, "wireguard.json") }
-func (c Config) resolvConf() string   { return filepath.Join(c.StateDir, "resolv.conf") }
+func (c Config) taskFilesDir() string { return filepath.Join(c.StateDir, "tasks") }
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use

@@ -95,7 +95,9 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.balancer.Run(ctx) })
 	g.Go(func() error { return d.edge.Run(ctx) })
 	g.Go(func() error { return d.data.Run(ctx) })
-	g.Go(func() error { return machine.Watch(ctx, machine.ResolvConf, d.machineChanged, d.log) })
+	g.Go(func() error {
+		return machine.Watch(ctx, d.machineChanged, d.log, machine.ResolvConf, machine.EnginePID)
+	})
 	for _, l := range append(listeners, hosts...) {
 		g.Go(func() error { return d.api.Serve(ctx, l) })
 	}
@@ -125,7 +127,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, ResolvConf: cfg.resolvConf(), MemoryDir: cfg.tasksDir(),
+	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
 		AllowPrivileged: cfg.AllowPrivileged, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open the engine's client: %w", err)
@@ -189,19 +191,12 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)
 	}
+	d.resolver.SetNext(d.driver.DialEngineResolver)
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
-	// Containers mount this file. They may be created before the resolver's address is known.
-	conf, err := os.OpenFile(cfg.resolvConf(), os.O_CREATE|os.O_RDWR, 0o644)
-	if err != nil {
-		return path, fmt.Errorf("create the tasks' resolv.conf: %w", err)
-	}
-	if err := conf.Close(); err != nil {
-		return path, err
-	}
 	d.data = dataplane.New(dataplane.Config{
 		Overlay: d.overlay, Balancer: d.balancer, Resolver: d.resolver,
-		Web:        d.openWeb(cfg),
-		ResolvConf: cfg.resolvConf(), PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
+		Web:       d.openWeb(cfg),
+		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
 	})
 	return path, nil
 }
@@ -221,7 +216,7 @@ func (d *Daemon) newAPI(cfg Config) (*api.Server, error) {
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},
-		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard, ResolvConf: cfg.resolvConf(),
+		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
 		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP,
 	}), nil
 }

@@ -49,9 +49,6 @@ type Config struct {
 	// Audit is the audit log. It gets a line for each request that may change something or returns a
 	// secret. If it is nil, there is no audit log.
 	Audit io.Writer
-	// ResolvConf is the file that containers on networks of the swarm get as /etc/resolv.conf. If it is
-	// empty, the engine's resolver forwards their queries to meshd's.
-	ResolvConf string
 	// AnyOrigin accepts requests of all web pages over TCP.
 	AnyOrigin bool
 	// Trusts returns an error if the certificates of a TLS client are not trusted at the moment. It is called for every
@@ -105,7 +102,7 @@ func New(c Config) *Server {
 	if c.Audit != nil {
 		s.audit = audit.New(c.Audit, c.Logger)
 	}
-	ch := containers.New(containers.Config{Node: c.Node, Engine: e, ResolvConf: c.ResolvConf, Log: c.Logger})
+	ch := containers.New(containers.Config{Node: c.Node, Engine: e, Log: c.Logger})
 	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
 	s.routes = slices.Concat(
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),

@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +27,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/attach/mounted"
 )
 
 // Config configures a Dataplane.
@@ -44,8 +42,6 @@ type Config struct {
 	Resolver interface{ Set(dns.State) }
 	// Web is the node's HTTP proxy. It is optional.
 	Web *Web
-	// ResolvConf is the path of the tasks' resolv.conf.
-	ResolvConf string
 	// PublishOn is passed to plan.Input.
 	PublishOn string
 	// BesideSwarm lets tasks publish ports that the engine has for a Docker swarm.
@@ -66,15 +62,9 @@ type Dataplane struct {
 	// machine is the last result of machineConfig. Only Run uses it.
 	machine        *machineState
 	machineChanged atomic.Bool
-	// search returns the machine's search domains.
-	search func() []string
-	ports  hostPorts
-	routes hostRoutes
-	wake   chan struct{}
-	// resolvConf is the current content of cfg.ResolvConf. Only Run uses it.
-	resolvConf string
-	// guard is for cfg.ResolvConf, which all tasks have mounted.
-	guard mounted.Guard
+	ports          hostPorts
+	routes         hostRoutes
+	wake           chan struct{}
 	// compiler is used by Run only.
 	compiler plan.Compiler
 
@@ -97,12 +87,12 @@ type Dataplane struct {
 func New(cfg Config) *Dataplane {
 	return &Dataplane{
 		cfg: cfg, log: cfg.Logger,
-		machineConfig: machineConfig, search: func() []string { return dns.SystemSearch(machine.ResolvConf) },
-		ports:   hostPorts{sockets: observe.Sockets, besideSwarm: cfg.BesideSwarm, log: cfg.Logger},
-		routes:  hostRoutes{routes: machine.Routes, log: cfg.Logger},
-		wake:    make(chan struct{}, 1),
-		held:    map[string]uint64{},
-		changed: make(chan struct{}),
+		machineConfig: machineConfig,
+		ports:         hostPorts{sockets: observe.Sockets, besideSwarm: cfg.BesideSwarm, log: cfg.Logger},
+		routes:        hostRoutes{routes: machine.Routes, log: cfg.Logger},
+		wake:          make(chan struct{}, 1),
+		held:          map[string]uint64{},
+		changed:       make(chan struct{}),
 	}
 }
 
@@ -218,8 +208,6 @@ const (
 
 // Run applies views until ctx ends.
 func (d *Dataplane) Run(ctx context.Context) error {
-	d.guard.Open(d.cfg.ResolvConf) // tasks may run already
-	defer d.guard.Close()
 	retry := firstRetry
 	timer := time.NewTimer(checkPeriod)
 	defer timer.Stop()
@@ -268,9 +256,6 @@ func (d *Dataplane) apply() error {
 		errs = append(errs, err)
 	}
 	d.cfg.Resolver.Set(out.DNS)
-	if err := d.writeResolvConf(out.DNS.Listen); err != nil {
-		errs = append(errs, err)
-	}
 	err := errors.Join(errs...)
 	failed, confined := failedNetworks(err)
 	if !confined {
@@ -316,34 +301,6 @@ func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.
 		Nodes: view.Nodes, Dead: d.Masked(), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 	}
-}
-
-// writeResolvConf writes the tasks' resolv.conf with the node's resolver and the machine's search domains. With ndots:0, a task tries a
-// name as it is first. The file is written in place, since containers mount it and would not see a new file. It lists only one server,
-// though the resolver also listens on an IPv6 address, because some C libraries query all servers at once.
-func (d *Dataplane) writeResolvConf(resolvers []netip.AddrPort) error {
-	var b strings.Builder
-	if len(resolvers) > 0 {
-		fmt.Fprintf(&b, "nameserver %s\n", resolvers[0].Addr())
-	}
-	if search := d.search(); len(search) > 0 {
-		fmt.Fprintf(&b, "search %s\n", strings.Join(search, " "))
-	}
-	b.WriteString("options ndots:0\n")
-	if b.String() == d.resolvConf || len(resolvers) == 0 {
-		return nil
-	}
-	err := mounted.Write(d.cfg.ResolvConf, []byte(b.String()), 0o644)
-	d.guard.Open(d.cfg.ResolvConf)
-	if errors.Is(err, mounted.ErrLeased) { // the next apply tries again; a container must not keep this node from acknowledging changes
-		d.log.Warn("a container keeps the resolv.conf of all tasks from being written for some time", "error", err)
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("write resolv.conf of tasks: %w", err)
-	}
-	d.resolvConf = b.String()
-	return nil
 }
 
 // hold records the revisions of a view as held by the kernel. Networks that failed keep their previous revision.

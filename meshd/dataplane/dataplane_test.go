@@ -6,15 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
@@ -66,12 +62,11 @@ func startDataplane(t *testing.T) (*Dataplane, *fakeOverlay) {
 	o := &fakeOverlay{}
 	d := New(Config{
 		Overlay: o, Balancer: &ipvstest.Fake{}, Resolver: fakeDNS{},
-		ResolvConf: filepath.Join(t.TempDir(), "resolv.conf"), Logger: slog.New(slog.DiscardHandler),
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	d.machineConfig = func() ([]plan.Interface, []netip.AddrPort, dns.UpstreamOptions) {
 		return nil, nil, dns.UpstreamOptions{}
 	}
-	d.search = func() []string { return []string{"a.test", "b.test"} }
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- d.Run(ctx) }()
@@ -238,58 +233,6 @@ func TestLeavingEmptiesTheDataPlane(t *testing.T) {
 		case <-changed:
 		case <-time.After(10 * time.Millisecond):
 		}
-	}
-}
-
-func TestResolvConfNamesTheGateway(t *testing.T) {
-	d, _ := startDataplane(t)
-	d.Join(Identity{NodeID: "a"})
-	d.Update(view(1))
-	if err := ready(t, d, 1); err != nil {
-		t.Fatal(err)
-	}
-	data, err := os.ReadFile(d.cfg.ResolvConf)
-	if err != nil || !strings.Contains(string(data), "nameserver 10.255.0.1\n") {
-		t.Errorf("resolv.conf = %q, %v", data, err)
-	}
-	if !strings.HasSuffix(string(data), "\nsearch a.test b.test\noptions ndots:0\n") {
-		t.Errorf("resolv.conf = %q, want the machine's search list", data)
-	}
-}
-
-// Containers bind-mount the file. If it were truncated while the disk is full, there would be no space to rewrite it.
-func TestResolvConfIsNeverEmpty(t *testing.T) {
-	d := New(Config{ResolvConf: filepath.Join(t.TempDir(), "resolv.conf"), Logger: slog.New(slog.DiscardHandler)})
-	resolvers := []netip.AddrPort{netip.MustParseAddrPort("10.255.0.1:53")}
-	d.search = func() []string { return []string{"a.test", "b.test"} }
-	if err := d.writeResolvConf(resolvers); err != nil {
-		t.Fatal(err)
-	}
-	past := time.Now().Add(-time.Hour)
-	if err := os.Chtimes(d.cfg.ResolvConf, past, past); err != nil {
-		t.Fatal(err)
-	}
-	d.resolvConf = "" // as after a restart
-	if err := d.writeResolvConf(resolvers); err != nil {
-		t.Fatal(err)
-	}
-	if info, err := os.Stat(d.cfg.ResolvConf); err != nil || !info.ModTime().Equal(past) {
-		t.Errorf("the same content was written again: %v", err)
-	}
-	d.search = func() []string { return nil }
-	if err := d.writeResolvConf(resolvers); err != nil {
-		t.Fatal(err)
-	}
-	if data, err := os.ReadFile(d.cfg.ResolvConf); err != nil || string(data) != "nameserver 10.255.0.1\noptions ndots:0\n" {
-		t.Errorf("a shorter one: %q, %v", data, err)
-	}
-	f, err := os.Open(d.cfg.ResolvConf)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	if _, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_WRLCK); err == nil {
-		t.Error("a task can take a lease on the file, for which all others would wait")
 	}
 }
 

@@ -41,5 +41,5 @@ func machineConfig() ([]plan.Interface, []netip.AddrPort, dns.UpstreamOptions) {
 			out = append(out, plan.Interface(i))
 		}
 	}
-	return out, dns.SystemUpstreams(machine.ResolvConf), dns.SystemUpstreamOptions(machine.ResolvConf)
+	return out, machine.NameServers(), dns.SystemUpstreamOptions(machine.ResolvConf)
 }

@@ -13,9 +13,6 @@ import (
 	"github.com/meshd/meshd/overlay/tick"
 )
 
-// ResolvConf is the file that lists the machine's resolvers.
-const ResolvConf = "/etc/resolv.conf"
-
 const (
 	// statPeriod is how often a file is checked. Polling also notices when the file, or a link on its path, is replaced.
 	statPeriod = 3 * time.Second
@@ -23,8 +20,8 @@ const (
 	watchRetry = 500 * time.Millisecond
 )
 
-// Watch calls changed when the machine's addresses or the file resolvConf may have changed. It returns nil when ctx ends.
-func Watch(ctx context.Context, resolvConf string, changed func(), log *slog.Logger) error {
+// Watch calls changed when the machine's addresses or one of the files may have changed. It returns nil when ctx ends.
+func Watch(ctx context.Context, changed func(), log *slog.Logger, files ...string) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		for ctx.Err() == nil {
@@ -35,15 +32,17 @@ func Watch(ctx context.Context, resolvConf string, changed func(), log *slog.Log
 		}
 		return nil
 	})
-	g.Go(func() error {
-		before := stateOf(resolvConf)
-		return tick.Every(ctx, statPeriod, func() {
-			if now := stateOf(resolvConf); now != before {
-				before = now
-				changed()
-			}
+	for _, file := range files {
+		g.Go(func() error {
+			before := stateOf(file)
+			return tick.Every(ctx, statPeriod, func() {
+				if now := stateOf(file); now != before {
+					before = now
+					changed()
+				}
+			})
 		})
-	})
+	}
 	return g.Wait()
 }
 

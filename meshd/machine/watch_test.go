@@ -23,7 +23,7 @@ func TestWatchResolvConf(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		done <- Watch(ctx, path, func() { changed <- struct{}{} }, slog.New(slog.DiscardHandler))
+		done <- Watch(ctx, func() { changed <- struct{}{} }, slog.New(slog.DiscardHandler), path)
 	}()
 	t.Cleanup(func() {
 		cancel()

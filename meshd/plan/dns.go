@@ -43,7 +43,7 @@ func assembleDNS(in Input, nodes map[string]node, parts map[string]*part) dns.St
 	}
 	for _, a := range in.Tasks {
 		addClient(s.Clients, a, ingress, dns.Client{
-			Own: ownZones(s.Zones, a, nodes, parts), Decline: a.Beside, Isolated: isolated(a, in.Networks),
+			Own: ownZones(s.Zones, a, nodes, parts), Decline: a.Beside || asksInside(a, s.Ours), Isolated: isolated(a, in.Networks),
 		})
 	}
 	return s
@@ -107,6 +107,15 @@ func addClient(clients map[netip.Addr]dns.Client, a protocol.Assignment, ingress
 	for _, addr := range from {
 		clients[addr] = c
 	}
+}
+
+// asksInside reports whether a task has a name server that only its container can reach: on loopback, or on a network of the cluster. The
+// engine's DNS server queries it from there.
+func asksInside(a protocol.Assignment, ours []netip.Prefix) bool {
+	spec := a.Task.Spec.ContainerSpec
+	return spec != nil && slices.ContainsFunc(nameservers(spec.DNSConfig), func(server netip.AddrPort) bool {
+		return server.Addr().IsLoopback() || slices.ContainsFunc(ours, func(p netip.Prefix) bool { return p.Contains(server.Addr()) })
+	})
 }
 
 // maxNameservers is the number of a task's name servers that are used. Docker uses three. Each cached answer is

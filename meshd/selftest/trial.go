@@ -18,7 +18,6 @@ import (
 	"github.com/containerd/errdefs"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/machine"
@@ -109,7 +108,7 @@ func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
 func (e *Examiner) runTests(n *node.Node, helper *runner.Helper, spec runner.HelperSpec, word string) (t doctor.Trial, err error) {
 	ctx, cancel := context.WithTimeout(e.ctx, testTime)
 	defer cancel()
-	t.Servers = dns.SystemUpstreams(machine.ResolvConf)
+	t.Servers = machine.NameServers()
 	t.Beyond = externalHosts(t.Servers, spec.Network.Addrs)
 	what := doctor.ContainerTests{Own: spec.Name, Beyond: t.Beyond, Time: tryTime, Word: word}
 	if len(t.Servers) > 0 {

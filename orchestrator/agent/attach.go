@@ -23,7 +23,8 @@ import (
 // AttachmentPlan holds what a container needs to join its networks.
 type AttachmentPlan struct {
 	protocol.AttachReply
-	// Resolvers are the DNS servers for the names of the networks.
+	// Resolvers are the addresses of the node's DNS server if all requested networks are internal. The engine's DNS server must then
+	// forward to it, because some versions forward queries from the host, so that they would carry data out.
 	Resolvers []netip.Addr
 	// Done must be called once the engine has connected the container, or has failed to.
 	Done func()
@@ -141,6 +142,8 @@ func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan At
 			for _, s := range n.Subnets {
 				plan.Resolvers = append(plan.Resolvers, s.Gateway)
 			}
+		} else if !n.Internal {
+			plan.Resolvers = nil // the mesh network comes first
 		}
 		if err := a.cfg.Dataplane.Overlap(n); err != nil {
 			return plan, err

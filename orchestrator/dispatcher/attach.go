@@ -133,6 +133,7 @@ func requestedAttachment(v *store.View, node string, req protocol.AttachRequest)
 	if req.ContainerID != "" {
 		after.Name, after.Spec.NetworkAttachmentSpec = cleanName(req.Name), &swarm.NetworkAttachmentSpec{ContainerID: validContainerID(req.ContainerID)}
 	}
+	after.Beside = after.Beside || req.Beside
 	wanted := slices.Clone(after.Wanted)
 	for _, to := range req.Networks {
 		n, err := findAttachable(v, to)

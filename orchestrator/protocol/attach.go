@@ -13,8 +13,6 @@ import (
 // update theirs to match. So nothing has to be undone if a step fails.
 
 // AttachRequest requests addresses for a container on the sender.
-
-// AttachRequest asks for addresses for a container of the sender's.
 type AttachRequest struct {
 	// TaskID is the ID of the container's attachment, or empty if it has none yet.
 	TaskID string `json:",omitempty"`
@@ -24,6 +22,8 @@ type AttachRequest struct {
 	Networks    []AttachTo
 	// Local says that the sender can create networks itself (Network.Local).
 	Local bool `json:",omitempty"`
+	// Beside is as in Attached. The container needs it before its node can report it.
+	Beside bool `json:",omitempty"`
 }
 
 // AttachTo is a network to which a container is to be attached.
@@ -75,8 +75,8 @@ type Attached struct {
 	// Running says that the container runs. While it is stopped, it keeps its addresses.
 	Running  bool
 	Networks []AttachedTo
-	// Beside says that the container is also on networks of the engine, and that it asks the
-	// engine's DNS server, which knows the names there, after ours.
+	// Beside says that the engine's DNS server resolves all names that are not the cluster's. That is
+	// so if the container is also on networks of the engine, or has name servers of its own.
 	Beside bool `json:",omitempty"`
 	// WayOut says that one of these networks has a gateway for the container.
 	WayOut bool `json:",omitempty"`

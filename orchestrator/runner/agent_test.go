@@ -90,7 +90,7 @@ func (f *fixture) startRaw(t *testing.T, n int) time.Duration {
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
-			p, err := makePlan(testTask(fmt.Sprintf("raw%d", i)), "")
+			p, err := makePlan(testTask(fmt.Sprintf("raw%d", i)))
 			if err != nil {
 				t.Error(err)
 				return

@@ -59,9 +59,6 @@ func (r *Runner) Attached(ctx context.Context) ([]protocol.Attached, <-chan stru
 		}
 		if a, ok := attachedContainer(res.Container, ids); ok {
 			out = append(out, a)
-			if err := r.setResolver(res.Container, ids); err != nil {
-				r.log.Warn("cannot set resolver of attached container", "container", a.Name, "error", err)
-			}
 		}
 	}
 	if ignored := limitPorts(out); len(ignored) > 0 {
@@ -128,7 +125,7 @@ func attachedContainer(c container.InspectResponse, networks map[string]string) 
 	if c.NetworkSettings == nil {
 		return out, false
 	}
-	out.Beside = onNamedNetwork(c, networks) && !hasOwnResolver(c)
+	out.Beside = onNamedNetwork(c, networks) || c.HostConfig != nil && len(c.HostConfig.DNS) > 0
 	for name, e := range c.NetworkSettings.Networks {
 		id := networks[name]
 		out.WayOut = out.WayOut || id == "" && e != nil && (e.Gateway.IsValid() || e.IPv6Gateway.IsValid())

@@ -113,13 +113,3 @@ func TestIsTaskEvent(t *testing.T) {
 		}
 	}
 }
-
-func TestWithEngineResolver(t *testing.T) {
-	const conf = "nameserver 10.255.0.1\nsearch example.org\noptions ndots:0\n"
-	if got := withEngineResolver(conf, false); got != conf {
-		t.Errorf("alone: %q", got)
-	}
-	if got := withEngineResolver(conf, true); got != "nameserver 10.255.0.1\nnameserver 127.0.0.11\nsearch example.org\noptions ndots:0\n" {
-		t.Errorf("beside: %q", got)
-	}
-}

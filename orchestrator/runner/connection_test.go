@@ -48,7 +48,7 @@ func TestEngineVersionChange(t *testing.T) {
 	t.Cleanup(func() { _ = s.Close() })
 	first := "1.41"
 	apiVersion.Store(&first)
-	r, err := New(Config{Socket: socket, ResolvConf: filepath.Join(t.TempDir(), "resolv.conf")})
+	r, err := New(Config{Socket: socket, TaskDir: filepath.Join(t.TempDir(), "tasks")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -102,11 +102,6 @@ func meshTask(id string, addrs map[string]protocol.Network, order ...string) age
 func (f *fixture) testAttach(t *testing.T, d *stubDriver) {
 	ing := stubNetwork("ingressid", "ingress", 4096, "10.255.0.0/16", true)
 	ov := stubNetwork("ovid", "ov", 4097, "10.0.1.0/24", false)
-	resolv := filepath.Join(f.engine.dir, "resolv.conf")
-	if err := os.WriteFile(resolv, []byte("nameserver 10.255.0.1\noptions ndots:0\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	f.cfg.ResolvConf = resolv
 	task := meshTask("mesh1", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": ov}, "10.255.0.9/16", "10.0.1.9/24")
 	task.Task.Spec.ContainerSpec.DNSConfig = &swarm.DNSConfig{Search: []string{"a.example"}}
 	id := f.run(t, task)
@@ -118,8 +113,8 @@ func (f *fixture) testAttach(t *testing.T, d *stubDriver) {
 	if len(nets) != 2 || nets["ingress"].IPAddress.String() != "10.255.0.9" || nets["ov"].IPAddress.String() != "10.0.1.9" {
 		t.Errorf("networks %+v", nets)
 	}
-	if got := res.Container.HostConfig.Mounts; len(got) != 1 || got[0].Target != "/etc/resolv.conf" || !got[0].ReadOnly || got[0].Source == resolv {
-		t.Errorf("mounts %+v", got)
+	if got, err := os.ReadFile(res.Container.ResolvConfPath); !strings.Contains(string(got), "search a.example\n") || len(res.Container.Mounts) != 0 {
+		t.Errorf("resolv.conf %q, %v, mounts %+v; want the engine's file with the task's search list", got, err, res.Container.Mounts)
 	}
 	for _, e := range d.seen("CreateEndpoint") {
 		if o, _ := e["Options"].(map[string]any); o[netopt.Task] != "mesh1" {

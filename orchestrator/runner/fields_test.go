@@ -93,7 +93,7 @@ func change(path string, v reflect.Value) {
 
 // effect returns everything that a task's template results in on the node.
 func effect(t agent.Task) string {
-	p, err := makePlan(t, "")
+	p, err := makePlan(t)
 	files, ferr := filesOf(t)
 	out, jerr := json.Marshal(p)
 	return fmt.Sprintf("%s %v %+v %v %v", out, err, files, ferr, jerr)
@@ -187,7 +187,7 @@ func TestResourceEnv(t *testing.T) {
 	}
 	task.Task.GenericResources = []swarm.GenericResource{named("u1"), named("u2"),
 		{DiscreteResourceSpec: &swarm.DiscreteGenericResource{Kind: "ssd", Value: 3}}}
-	p, err := makePlan(task, "")
+	p, err := makePlan(task)
 	if want := []string{"A=b", "DOCKER_RESOURCE_GPU=u1,u2", "DOCKER_RESOURCE_SSD=3"}; err != nil || !slices.Equal(p.Create.Config.Env, want) {
 		t.Errorf("%v %v, want %v", p.Create.Config.Env, err, want)
 	}
@@ -196,7 +196,7 @@ func TestResourceEnv(t *testing.T) {
 func TestPrivilegedTasksNeedPermission(t *testing.T) {
 	task := testTask("t")
 	task.Task.Spec.ContainerSpec.Labels = map[string]string{"mesh.devices": "/dev/fuse", "mesh.privileged": "true"}
-	p, err := makePlan(task, "")
+	p, err := makePlan(task)
 	if err != nil || !p.Create.HostConfig.Privileged || len(p.Create.HostConfig.Devices) != 1 || p.Create.HostConfig.Devices[0].CgroupPermissions != "rwm" {
 		t.Errorf("%+v %v", p.Create.HostConfig, err)
 	}

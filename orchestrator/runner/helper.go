@@ -145,9 +145,6 @@ func (r *Runner) helperOptions(s HelperSpec) (o client.ContainerCreateOptions, e
 	}
 	const program = "/program"
 	mounts := []mount.Mount{{Type: mount.TypeBind, Source: s.Program, Target: program, ReadOnly: true}}
-	if r.cfg.ResolvConf != "" {
-		mounts = append(mounts, mount.Mount{Type: mount.TypeBind, Source: r.cfg.ResolvConf, Target: "/etc/resolv.conf", ReadOnly: true})
-	}
 	o.Name = s.Name
 	o.Config = &container.Config{
 		Image: s.Name, Entrypoint: append([]string{program}, s.Args...), Labels: map[string]string{labelHelper: s.Name},

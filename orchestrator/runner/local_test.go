@@ -43,7 +43,7 @@ func TestPlanLocalNetworks(t *testing.T) {
 	lan, br := localNetwork("lan", ""), localNetwork("br", "")
 	task := localTask("t", lan, br)
 	task.Endpoint = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80, PublishedPort: 8080, Protocol: "tcp", PublishMode: "host"}}}
-	p, err := makePlan(task, "/run/resolv.conf")
+	p, err := makePlan(task)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,18 +61,18 @@ func TestPlanLocalNetworks(t *testing.T) {
 	ing, ov := stubNetwork("i", "ingress", 4096, "10.255.0.0/16", true), stubNetwork("o", "ov", 4097, "10.0.1.0/24", false)
 	both := meshTask("t", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": ov}, "10.255.0.9/16", "10.0.1.9/24")
 	both.Local, both.WayOut = []protocol.Network{lan}, true
-	if p, err = makePlan(both, ""); err != nil {
+	if p, err = makePlan(both); err != nil {
 		t.Fatal(err)
 	}
 	if len(p.Connect) != 2 || p.Create.HostConfig.NetworkMode != "ov" || p.Connect[0].Network != "lan" || !p.Connect[1].Mesh || p.Connect[1].Settings.DriverOpts[netopt.NoGateway] == "" {
 		t.Errorf("beside an overlay network: %+v, %+v", p.Create.HostConfig, p.Connect)
 	}
 	both.Task.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: "o"}, {Target: "untold"}}
-	if _, err := makePlan(both, ""); err == nil || !strings.Contains(err.Error(), "network untold") {
+	if _, err := makePlan(both); err == nil || !strings.Contains(err.Error(), "network untold") {
 		t.Errorf("a network that the managers have not sent: %v", err)
 	}
 	task.Task.Spec.Networks = append(task.Task.Spec.Networks, swarm.NetworkAttachmentConfig{Target: "host"})
-	if _, err := makePlan(task, ""); err == nil || !strings.Contains(err.Error(), "cannot be used together") {
+	if _, err := makePlan(task); err == nil || !strings.Contains(err.Error(), "cannot be used together") {
 		t.Errorf("beside the host's network: %v", err)
 	}
 }

@@ -8,17 +8,14 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/network"
-	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/overlay/attach/mounted"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -38,11 +35,7 @@ func (r *Runner) Prepare(ctx context.Context, t agent.Task) (string, error) {
 }
 
 func (r *Runner) prepare(ctx context.Context, t agent.Task) (string, error) {
-	resolv, err := r.resolvFile(t)
-	if err != nil {
-		return "", err
-	}
-	p, err := makePlan(t, resolv)
+	p, err := makePlan(t)
 	if err != nil {
 		return "", err
 	}
@@ -213,62 +206,4 @@ func (r *Runner) adoptExisting(ctx context.Context, o client.ContainerCreateOpti
 	}
 	_, err = r.engine().ContainerRemove(ctx, c.Container.ID, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
 	return "", false, convertError(err)
-}
-
-// resolvFile returns the file that is mounted as the task's /etc/resolv.conf. The node's DNS
-// server forwards queries to the task's own DNS servers, so that service names work as well. A
-// task only needs its own file for its search list and options, and for the engine's DNS
-// server, which knows the names on node-local networks.
-func (r *Runner) resolvFile(t agent.Task) (string, error) {
-	if t.Task.Spec.ContainerSpec == nil || r.cfg.ResolvConf == "" || len(t.Attachments) == 0 {
-		return r.cfg.ResolvConf, nil
-	}
-	d := t.Task.Spec.ContainerSpec.DNSConfig
-	if d == nil {
-		d = &swarm.DNSConfig{}
-	}
-	if len(d.Search)+len(d.Options)+len(t.Local) == 0 {
-		return r.cfg.ResolvConf, nil
-	}
-	base, err := os.ReadFile(r.cfg.ResolvConf)
-	if err != nil {
-		return "", fmt.Errorf("resolv.conf of the node: %w", err)
-	}
-	if err := os.MkdirAll(r.cfg.TaskDir, 0o755); err != nil {
-		return "", fmt.Errorf("files of tasks: %w", err)
-	}
-	path := r.resolvPath(t.Task.ID)
-	if err := mounted.Write(path, []byte(resolvConf(withEngineResolver(string(base), len(t.Local) > 0), d.Search, d.Options)), 0o644); err != nil {
-		return "", fmt.Errorf("resolv.conf of the task: %w", err)
-	}
-	return path, nil
-}
-
-// resolvConf replaces the search list and the options of a resolv.conf(5) if the task sets
-// them.
-func resolvConf(base string, search, options []string) string {
-	search, options = words(search), words(options)
-	var out []string
-	for l := range strings.Lines(base) {
-		l = strings.TrimSpace(l)
-		key, _, _ := strings.Cut(l, " ")
-		if (key == "search" || key == "domain") && len(search) > 0 || key == "options" && len(options) > 0 {
-			continue
-		}
-		out = append(out, l)
-	}
-	if len(search) > 0 {
-		out = append(out, "search "+strings.Join(search, " "))
-	}
-	if len(options) > 0 {
-		if !slices.ContainsFunc(options, func(o string) bool { return strings.HasPrefix(o, "ndots:") }) {
-			options = append([]string{"ndots:0"}, options...)
-		}
-		out = append(out, "options "+strings.Join(options, " "))
-	}
-	return strings.Join(out, "\n") + "\n"
-}
-
-func (r *Runner) resolvPath(taskID string) string {
-	return filepath.Join(r.cfg.TaskDir, taskID+".resolv.conf")
 }

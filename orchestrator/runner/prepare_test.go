@@ -67,7 +67,7 @@ func TestFailedPrepareLeavesNoFiles(t *testing.T) {
 			if tt.setup != nil {
 				tt.setup(t, r, &task)
 			}
-			if err := os.WriteFile(r.resolvPath("t1"), nil, 0o600); err != nil {
+			if err := os.WriteFile(r.hostsLink("t1"), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
 			id, err := r.Prepare(t.Context(), task)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -31,11 +30,8 @@ type Config struct {
 	// API is the path of meshd's own socket, which tasks get instead of the engine's. If it is
 	// empty, they get the engine's.
 	API string
-	// ResolvConf is the file that tasks get as /etc/resolv.conf. The engine must have access to
-	// it. Tasks with their own DNS options get a modified copy.
-	ResolvConf string
 	// TaskDir is the directory for files of individual tasks. The engine must have access to
-	// it. The default is "tasks" beside ResolvConf.
+	// it.
 	TaskDir string
 	// MemoryDir is the directory for secrets and configs. The engine must have access to it. If
 	// it is not in memory, a tmpfs is mounted there. The default is TaskDir with the suffix
@@ -108,9 +104,6 @@ func New(cfg Config) (*Runner, error) {
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	if cfg.TaskDir == "" {
-		cfg.TaskDir = filepath.Join(filepath.Dir(cfg.ResolvConf), "tasks")
 	}
 	if cfg.MemoryDir == "" {
 		cfg.MemoryDir = cfg.TaskDir + "-memory"

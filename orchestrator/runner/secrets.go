@@ -184,7 +184,7 @@ func (r *Runner) removeFiles(taskID string) error {
 	if !ok {
 		return nil
 	}
-	for _, file := range []string{r.resolvPath(taskID), r.hostsLink(taskID)} {
+	for _, file := range []string{r.hostsLink(taskID), filepath.Join(r.cfg.TaskDir, taskID+".resolv.conf")} { // earlier versions wrote the latter
 		if err := os.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("files of task %s: %w", taskID, err)
 		}

@@ -27,9 +27,8 @@ type plan struct {
 	Connect []connection
 }
 
-// makePlan returns the plan for a task's container. resolvConf is the path on the host of the
-// container's /etc/resolv.conf. If it is empty, the engine provides the file.
-func makePlan(t agent.Task, resolvConf string) (plan, error) {
+// makePlan returns the plan for a task's container.
+func makePlan(t agent.Task) (plan, error) {
 	if t.Task.Spec.ContainerSpec == nil {
 		return plan{}, errors.New("the task has no container spec")
 	}
@@ -48,12 +47,6 @@ func makePlan(t agent.Task, resolvConf string) (plan, error) {
 	}}
 	if err := p.network(t); err != nil {
 		return plan{}, err
-	}
-	ownFile := slices.ContainsFunc(spec.Mounts, func(m mount.Mount) bool { return m.Target == "/etc/resolv.conf" })
-	if resolvConf != "" && len(t.Attachments) > 0 && !ownFile {
-		host.Mounts = append(slices.Clone(host.Mounts), mount.Mount{
-			Type: mount.TypeBind, Source: resolvConf, Target: "/etc/resolv.conf", ReadOnly: true,
-		})
 	}
 	return p, nil
 }
@@ -108,10 +101,10 @@ func hostConfig(t agent.Task, s swarm.ContainerSpec) (*container.HostConfig, err
 	if d := t.Task.Spec.LogDriver; d != nil {
 		h.LogConfig = container.LogConfig{Type: d.Name, Config: d.Options}
 	}
-	if d := s.DNSConfig; d != nil && len(t.Attachments) == 0 {
+	if d := s.DNSConfig; d != nil {
 		h.DNS, h.DNSSearch, h.DNSOptions = d.Nameservers, d.Search, d.Options
 	}
-	if onlyInternal(t) {
+	if len(h.DNS) == 0 && onlyInternal(t) {
 		h.DNS = gateways(t.Attachments[0].Network)
 	}
 	power, err := placement.PowerOf(&s)

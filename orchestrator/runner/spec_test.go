@@ -20,7 +20,7 @@ func TestPlanNetworks(t *testing.T) {
 	ing, ov := stubNetwork("i", "ingress", 4096, "10.255.0.0/16", true), stubNetwork("o", "ov", 4097, "10.0.1.0/24", false)
 	task := meshTask("t", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": ov}, "10.255.0.9/16", "10.0.1.9/24")
 	task.Endpoint = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80, PublishedPort: 8080, Protocol: "tcp", PublishMode: "ingress"}}}
-	p, err := makePlan(task, "/run/resolv.conf")
+	p, err := makePlan(task)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,13 +35,6 @@ func TestPlanNetworks(t *testing.T) {
 	if len(p.Connect) != 1 || p.Connect[0].Network != "ingress" || !p.Connect[0].Mesh || p.Connect[0].Settings.DriverOpts[netopt.Interface] != netopt.MeshInterface ||
 		p.Connect[0].Settings.IPAMConfig.IPv4Address != netip.MustParseAddr("10.255.0.9") || p.Connect[0].Settings.DriverOpts[netopt.Task] != "t" {
 		t.Errorf("mesh network: %+v", p.Connect)
-	}
-	if m := p.Create.HostConfig.Mounts; len(m) != 1 || m[0].Source != "/run/resolv.conf" {
-		t.Errorf("mounts %+v", m)
-	}
-	task.Task.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: "/x", Target: "/etc/resolv.conf"}}
-	if p, err = makePlan(task, "/run/resolv.conf"); err != nil || len(p.Create.HostConfig.Mounts) != 1 || p.Create.HostConfig.Mounts[0].Source != "/x" {
-		t.Errorf("the task's own resolv.conf: %+v %v", p.Create.HostConfig.Mounts, err)
 	}
 }
 
@@ -63,7 +56,7 @@ func TestNoForwardingFromInternalNetworks(t *testing.T) {
 	} {
 		task := meshTask("t", all, append([]string{"10.255.0.9/16"}, c.on...)...)
 		task.WayOut = c.wayOut
-		p, err := makePlan(task, "/run/resolv.conf")
+		p, err := makePlan(task)
 		if err != nil || !slices.Equal(p.Create.HostConfig.DNS, c.want) {
 			t.Errorf("%s: DNS servers %v, want %v; %v", name, p.Create.HostConfig.DNS, c.want, err)
 		}
@@ -82,7 +75,7 @@ func TestInterfaceNames(t *testing.T) {
 		{[]string{"10.255.0.9/16", "10.0.2.9/24", "10.0.1.9/24"}, "b:eth a:eth1 ingress:mesh"},
 	} {
 		task := meshTask("t", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": a, "10.0.2.9/24": b}, tt.addrs...)
-		p, err := makePlan(task, "")
+		p, err := makePlan(task)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -143,7 +136,7 @@ func TestPlanErrors(t *testing.T) {
 	} {
 		task := testTask("t")
 		tt.change(&task)
-		if _, err := makePlan(task, ""); err == nil || !strings.Contains(err.Error(), tt.want) {
+		if _, err := makePlan(task); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v, want %q", name, err, tt.want)
 		}
 	}
@@ -154,7 +147,7 @@ func TestPublishOnBridge(t *testing.T) {
 	task.Task.Spec.Networks[0].Target = "bridge"
 	task.Endpoint = &swarm.EndpointSpec{Ports: []swarm.PortConfig{
 		{TargetPort: 80, PublishedPort: 8080, Protocol: "tcp", PublishMode: "host"}, {TargetPort: 81, Protocol: "tcp", PublishMode: "ingress"}}}
-	p, err := makePlan(task, "")
+	p, err := makePlan(task)
 	if err != nil || len(p.Create.HostConfig.PortBindings) != 1 || p.Create.HostConfig.NetworkMode != "bridge" {
 		t.Fatalf("%+v %v", p.Create.HostConfig, err)
 	}
@@ -209,7 +202,7 @@ func TestControlCharactersInStoredSpec(t *testing.T) {
 	task.Service.Labels = map[string]string{"a": "x\n10.0.0.9 registry"}
 	spec := task.Task.Spec.ContainerSpec
 	spec.DNSConfig = &swarm.DNSConfig{Search: []string{"a\nnameserver 10.0.0.9"}, Options: []string{"ndots:1\nb"}}
-	p, err := makePlan(task, "")
+	p, err := makePlan(task)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,26 +211,8 @@ func TestControlCharactersInStoredSpec(t *testing.T) {
 	}
 	for _, name := range []string{"x\n10.0.0.9 registry", "{{.Service.Labels.a}}"} {
 		spec.Hostname = name
-		if _, err := makePlan(task, ""); err == nil || !strings.Contains(err.Error(), "has a line break") {
+		if _, err := makePlan(task); err == nil || !strings.Contains(err.Error(), "has a line break") {
 			t.Errorf("host name %q: %v", name, err)
-		}
-	}
-}
-
-func TestResolvConf(t *testing.T) {
-	const base = "nameserver 10.255.0.1\noptions ndots:0\n"
-	for _, tt := range []struct {
-		search, options []string
-		want            string
-	}{
-		{nil, nil, base},
-		{[]string{"a.b", "c.d"}, nil, base + "search a.b c.d\n"},
-		{[]string{"a.b\nnameserver 10.0.0.9"}, []string{"ndots:1\r\nsearch x", "\x00"}, "nameserver 10.255.0.1\nsearch a.b nameserver 10.0.0.9\noptions ndots:1 search x\n"},
-		{nil, []string{"ndots:2"}, "nameserver 10.255.0.1\noptions ndots:2\n"},
-		{nil, []string{"timeout:1"}, "nameserver 10.255.0.1\noptions ndots:0 timeout:1\n"},
-	} {
-		if got := resolvConf(base, tt.search, tt.options); got != tt.want {
-			t.Errorf("got %q, want %q", got, tt.want)
 		}
 	}
 }

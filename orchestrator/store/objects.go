@@ -200,7 +200,7 @@ type Task struct {
 	SpecVersion uint64
 	// Wanted are the addresses that an attachment requests.
 	Wanted []netip.Addr `json:",omitempty"`
-	// Beside is set if the container of an attachment is also on networks of its engine.
+	// Beside is set if the container of an attachment needs the DNS server of its engine.
 	Beside bool `json:",omitempty"`
 	// WayOut is set if one of these networks provides a gateway for the container.
 	WayOut bool `json:",omitempty"`

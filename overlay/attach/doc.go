@@ -6,7 +6,7 @@
 //
 // CreateEndpoint has the container's address. Join must return the name of an interface in the node's
 // namespace. The engine moves it into the container, renames it, and sets address, MAC and default route. The
-// container's namespace does not exist yet at Join.
+// container's namespace may not exist yet at Join.
 //
 // The engine does not say the following, or says it only once:
 //   - which network of the cluster a network is: options mesh.network, mesh.vni and

@@ -11,8 +11,10 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/meshd/meshd/overlay"
@@ -25,6 +27,8 @@ type Attacher interface {
 	Attach(overlay.Attachment) (peerName string, err error)
 	// Detach removes the interface. An unknown ID is no error.
 	Detach(id string) error
+	// Namespace opens the network namespace of the container with an address on a network. It returns nil if there is none.
+	Namespace(vni uint32, addr netip.Addr) (*os.File, error)
 }
 
 // Config configures a Driver.
@@ -50,6 +54,9 @@ type Driver struct {
 	cfg      Config
 	store    *store
 	listener net.Listener
+	// waiting counts the goroutines that wait for a container's network namespace. They end when stopped is closed.
+	waiting sync.WaitGroup
+	stopped chan struct{}
 }
 
 // New opens the socket. It should be called early, since the engine waits 15 s per call for a missing driver.
@@ -72,13 +79,17 @@ func New(cfg Config) (*Driver, error) {
 	if err != nil {
 		return nil, fmt.Errorf("network driver: %w", err)
 	}
-	return &Driver{cfg: cfg, store: s, listener: l}, nil
+	return &Driver{cfg: cfg, store: s, listener: l, stopped: make(chan struct{})}, nil
 }
 
 // Run serves the engine until ctx ends, and removes the socket, since the engine waits long for a socket that
 // does not answer.
 func (d *Driver) Run(ctx context.Context) error {
 	server := &http.Server{Handler: d.Handler(), ReadHeaderTimeout: 10 * time.Second}
+	defer d.waiting.Wait()
+	defer close(d.stopped)
+	joined := d.store.endpoints(func(e endpoint) bool { return e.Mesh })
+	d.waiting.Go(func() { d.redirectRunning(joined) })
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(d.listener) }()
 	select {
@@ -204,6 +215,13 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if a.Mesh {
+		a.Sandbox = r.SandboxKey
+		d.store.note(a)
+		if err := d.redirectQueries(a); err != nil {
+			return nil, err
+		}
+	}
 	out := joinResponse{
 		InterfaceName: interfaceName{SrcName: peer, DstPrefix: cmp.Or(a.Interface, defaultInterface)},
 		StaticRoutes:  n.routes(a.Addrs),
@@ -224,7 +242,11 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 }
 
 func (d *Driver) leave(r endpointRequest) (any, error) {
-	return struct{}{}, d.cfg.Overlay.Detach(r.EndpointID)
+	var err error
+	if e, ok := d.store.endpoint(r.EndpointID); ok && e.Mesh {
+		err = d.restoreQueries(e)
+	}
+	return struct{}{}, errors.Join(err, d.cfg.Overlay.Detach(r.EndpointID))
 }
 
 func (d *Driver) deleteEndpoint(r endpointRequest) (any, error) {

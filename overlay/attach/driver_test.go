@@ -46,6 +46,8 @@ func (f *fakeOverlay) Detach(id string) error {
 	return f.err
 }
 
+func (*fakeOverlay) Namespace(uint32, netip.Addr) (*os.File, error) { return nil, nil }
+
 func (f *fakeOverlay) all() map[string]overlay.Attachment {
 	f.mu.Lock()
 	defer f.mu.Unlock()

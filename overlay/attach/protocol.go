@@ -39,6 +39,7 @@ type (
 		NetworkID  string
 		EndpointID string
 		Interface  *endpointInterface
+		SandboxKey string
 		Options    map[string]json.RawMessage
 	}
 	endpointInterface struct {
@@ -206,4 +207,6 @@ type endpoint struct {
 	Interface string `json:",omitempty"`
 	// Hosts is the path of the container's hosts file, from which the interface's addresses are removed.
 	Hosts string `json:",omitempty"`
+	// Sandbox is the path of the container's network namespace, or empty if it is not known.
+	Sandbox string `json:",omitempty"`
 }

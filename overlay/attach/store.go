@@ -101,6 +101,37 @@ func (s *store) endpoint(id string) (endpoint, bool) {
 	return e, ok
 }
 
+// note replaces an endpoint without waiting for the disk. The file gets it with the next change.
+func (s *store) note(e endpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.saved.Endpoints[e.ID] = e
+}
+
+// endpoints returns the endpoints that match. After a crash of the engine, some belong to containers that have ended.
+func (s *store) endpoints(match func(endpoint) bool) (out []endpoint) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range s.saved.Endpoints {
+		if match(e) {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// gateways returns the gateways of the cluster's network with an ID.
+func (s *store) gateways(id string) []netip.Addr {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, n := range s.saved.Networks {
+		if n.NetworkID == id {
+			return n.Gateways
+		}
+	}
+	return nil
+}
+
 // otherAddrs returns the addresses that the endpoint's task has on other networks: on the one with eth0, if
 // known, and on the others.
 func (s *store) otherAddrs(e endpoint) (first, others []netip.Prefix) {

@@ -15,8 +15,8 @@ import (
 const Table = "meshd"
 
 // change runs do and commits its changes in one transaction. what names them in errors.
-func change(what string, do func(*nftables.Conn) error) error {
-	c, err := nftables.New()
+func change(what string, do func(*nftables.Conn) error, options ...nftables.ConnOption) error {
+	c, err := nftables.New(options...)
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}

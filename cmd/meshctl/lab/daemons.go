@@ -149,10 +149,10 @@ func engineCommand(r record, node string) ([]string, error) {
 		"--pidfile", "/run/docker.pid",
 		"--cgroup-parent", cgroupParent(lab, node),
 		"--exec-opt", "native.cgroupdriver=cgroupfs",
+		"--dns", "0.0.0.0", // no server; without any in resolv.conf, the engine would use public ones
 	}
 	for _, subnet := range r.addresses(hubHost) {
-		command = append(command, "--insecure-registry", subnet.Masked().String(), // allows a registry on the lab's bridge
-			"--dns", subnet.Addr().String()) // nobody answers there; without servers in resolv.conf, the engine would use public ones
+		command = append(command, "--insecure-registry", subnet.Masked().String()) // allows a registry on the lab's bridge
 	}
 	if !r.EngineSwarm {
 		command = append(command, "--live-restore")

@@ -47,7 +47,7 @@ func New(t testing.TB, change ...func(*api.Config)) *Rig {
 	c := api.Config{
 		Node: r.Node, Engine: "unix://" + r.Engine.Socket, Version: "0.1.0", Logger: slog.New(slog.DiscardHandler),
 		HostRoutes: func() ([]overlay.HostRoute, error) { return r.Hosts, nil },
-		Observer:   fakeObserver{}, GossipPort: 7946, WireGuardPort: 51820, ResolvConf: "/run/resolv.conf",
+		Observer:   fakeObserver{}, GossipPort: 7946, WireGuardPort: 51820,
 	}
 	for _, f := range change {
 		f(&c)

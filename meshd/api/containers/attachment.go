@@ -18,8 +18,8 @@ import (
 )
 
 // Containers that are not tasks can also be on networks of the swarm. These networks exist in the engine, too, and
-// the handlers rewrite the requests to it. The container gets the addresses that the managers allocate, the ingress
-// network for its default route, and meshd's resolver. After that, the node reports to the managers which of these
+// the handlers rewrite the requests to it. The container gets the addresses that the managers allocate, and the ingress
+// network for its default route and its DNS queries. After that, the node reports to the managers which of these
 // containers the engine has (agent.Attach).
 
 // attachTimeout limits the time for the engine to create and connect one container. These requests go on after the

@@ -29,13 +29,13 @@ func TestCreateOnSwarmNetwork(t *testing.T) {
 		"network mode only": {
 			body: `{"Image":"i","HostConfig":{"NetworkMode":"att","Memory":1234567890}}`, plan: []string{"att"},
 			want: []string{"POST /containers/create", "POST /networks/ingress/connect",
-				`{"HostConfig":{"Dns":["10.255.0.1"],"Memory":1234567890,"Mounts":[{"ReadOnly":true,"Source":"/run/resolv.conf","Target":"/etc/resolv.conf","Type":"bind"}],"NetworkMode":"att"},"Image":"i",` +
+				`{"HostConfig":{"Memory":1234567890,"NetworkMode":"att"},"Image":"i",` +
 					`"NetworkingConfig":{"EndpointsConfig":{"att":{"DriverOpts":{"mesh.task":"task1"},"IPAMConfig":{"IPv4Address":"10.254.0.9"}}}}}`, mesh},
 		},
 		"endpoint settings and own resolver": {
 			body: `{"HostConfig":{"NetworkMode":"attid","Dns":["192.0.2.9"]},"NetworkingConfig":{"EndpointsConfig":{"attid":{"Aliases":["a"],"DriverOpts":null,"MacAddress":"02:42:00:00:00:01"}}}}`, plan: []string{"att"},
 			want: []string{"POST /containers/create", "POST /networks/ingress/connect",
-				`{"HostConfig":{"Dns":["10.255.0.1","192.0.2.9"],"NetworkMode":"att"},` +
+				`{"HostConfig":{"Dns":["192.0.2.9"],"NetworkMode":"att"},` +
 					`"NetworkingConfig":{"EndpointsConfig":{"att":{"Aliases":["a"],"DriverOpts":{"mesh.task":"task1"},"IPAMConfig":{"IPv4Address":"10.254.0.9"},"MacAddress":"02:42:00:00:00:01"}}}}`, mesh},
 		},
 		"engine's network as mode": {
@@ -53,7 +53,7 @@ func TestCreateOnSwarmNetwork(t *testing.T) {
 		"two networks without mode": {
 			body: `{"NetworkingConfig":{"EndpointsConfig":{"att":{},"btt":{}}}}`, plan: []string{"att", "btt"},
 			want: []string{"POST /containers/create", "POST /networks/btt/connect", "POST /networks/ingress/connect",
-				`{"HostConfig":{"Dns":["10.255.0.1"],"Mounts":[{"ReadOnly":true,"Source":"/run/resolv.conf","Target":"/etc/resolv.conf","Type":"bind"}],"NetworkMode":""},` +
+				`{"HostConfig":{"NetworkMode":""},` +
 					`"NetworkingConfig":{"EndpointsConfig":{"att":{"DriverOpts":{"mesh.task":"task1"},"IPAMConfig":{"IPv4Address":"10.254.0.9"}}}}}`,
 				`{"Container":"newid","EndpointConfig":{"DriverOpts":{"mesh.task":"task1"},"IPAMConfig":{"IPv4Address":"10.253.0.9"}}}`, mesh},
 		},

@@ -55,10 +55,8 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if len(names) == 0 && (!older || len(c.endpoints) < 2) {
 		return h.Engine.Forward(w, wire.WithBody(r, body))
 	}
-	if len(names) > 0 {
-		if err := c.setResolver(h.ResolvConf, plan.Resolvers, len(c.networks()) > len(names)); err != nil {
-			return err
-		}
+	if len(plan.Resolvers) > 0 && len(c.dns) == 0 && len(c.allNetworks()) == len(names) {
+		c.host.Set("Dns", plan.Resolvers[:1])
 	}
 	later := c.rewrite(names, plan)
 	return h.createAndConnect(w, r, c, later)
@@ -127,6 +125,7 @@ func (h *Handlers) attachNetworks(ctx context.Context, c *createRequest) (names 
 	if len(names) == 0 {
 		return nil, plan, nil
 	}
+	req.Beside = len(c.dns) > 0 || len(names) < len(c.networks())
 	allocated, err := h.attach(ctx, req)
 	if errdefs.IsNotFound(err) && !h.anyInEngine(ctx, names) {
 		return nil, plan, nil // the network does not exist, and the engine returns an error

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 
-	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -20,6 +18,7 @@ import (
 // createRequest is a request to create a container.
 type createRequest struct {
 	spec, host, networking wire.Object            // the body, HostConfig and NetworkingConfig
+	dns                    []string               // HostConfig.Dns
 	mode                   string                 // HostConfig.NetworkMode
 	endpoints              map[string]wire.Object // NetworkingConfig.EndpointsConfig
 }
@@ -32,7 +31,7 @@ func readCreateRequest(body []byte) (c createRequest, err error) {
 		return c, err
 	}
 	c.host, c.networking = wire.OrEmpty(c.host), wire.OrEmpty(c.networking)
-	return c, cmp.Or(c.host.Field("NetworkMode", &c.mode), c.networking.Field("EndpointsConfig", &c.endpoints))
+	return c, cmp.Or(c.host.Field("NetworkMode", &c.mode), c.host.Field("Dns", &c.dns), c.networking.Field("EndpointsConfig", &c.endpoints))
 }
 
 // networks returns the names of the networks in the request, without the engine's predefined ones. That of the network
@@ -79,44 +78,6 @@ func (c createRequest) allNetworks() []string {
 		return names
 	}
 	return append([]string{c.mode}, slices.DeleteFunc(names, func(n string) bool { return n == c.mode })...)
-}
-
-// setResolver configures meshd's resolver for the container. As for tasks, it mounts file as /etc/resolv.conf. The
-// engine's resolver, which a container can still ask, forwards to meshd's. It would otherwise forward queries from
-// internal networks to the host's. If the request has DNS settings, the container uses the engine's resolver. If the container is also on networks
-// of the engine (local), package runner changes its resolv.conf after the start. A request that mounts its own
-// resolv.conf stays unchanged.
-func (c *createRequest) setResolver(file string, resolvers []netip.Addr, local bool) error {
-	const path = "/etc/resolv.conf"
-	var mounts []wire.Object
-	var binds, dns, search, options []string
-	if err := cmp.Or(c.host.Field("Mounts", &mounts), c.host.Field("Binds", &binds), c.host.Field("Dns", &dns),
-		c.host.Field("DnsSearch", &search), c.host.Field("DnsOptions", &options)); err != nil {
-		return err
-	}
-	own := slices.ContainsFunc(binds, func(b string) bool { return strings.Contains(b, ":"+path) })
-	for _, m := range mounts {
-		var target string
-		if err := m.Field("Target", &target); err != nil {
-			return err
-		}
-		own = own || target == path
-	}
-	switch {
-	case own || len(resolvers) == 0:
-	case local && len(dns)+len(search)+len(options) == 0:
-	case file == "" || len(dns)+len(search)+len(options) > 0:
-		c.host.Set("Dns", append([]string{resolvers[0].String()}, dns...))
-	default:
-		m := wire.Object{}
-		m.Set("Type", mount.TypeBind)
-		m.Set("Source", file)
-		m.Set("Target", path)
-		m.Set("ReadOnly", true)
-		c.host.Set("Mounts", append(mounts, m))
-		c.host.Set("Dns", []string{resolvers[0].String()})
-	}
-	return nil
 }
 
 func (c createRequest) encode() []byte {

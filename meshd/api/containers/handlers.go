@@ -23,10 +23,7 @@ type Handlers struct {
 type Config struct {
 	Node   member.Node
 	Engine *engine.Engine
-	// ResolvConf is the file that containers on networks of the swarm get as /etc/resolv.conf. If it is
-	// empty, the engine's resolver forwards their queries to meshd's.
-	ResolvConf string
-	Log        *slog.Logger
+	Log    *slog.Logger
 }
 
 // New returns the handlers.

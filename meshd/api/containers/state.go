@@ -19,6 +19,7 @@ type containerState struct {
 	ID         string
 	HostConfig struct {
 		NetworkMode  string
+		DNS          []string
 		PortBindings map[string][]binding
 	}
 
@@ -39,7 +40,11 @@ func (c containerState) task() string {
 
 // attachRequest returns a request for addresses on the ingress network only.
 func (c containerState) attachRequest() protocol.AttachRequest {
-	return protocol.AttachRequest{TaskID: c.task(), ContainerID: c.ID, Name: strings.TrimPrefix(c.Name, "/")}
+	req := protocol.AttachRequest{TaskID: c.task(), ContainerID: c.ID, Name: strings.TrimPrefix(c.Name, "/"), Beside: len(c.HostConfig.DNS) > 0}
+	for name, e := range c.NetworkSettings.Networks {
+		req.Beside = req.Beside || e.DriverOpts[netopt.Task] == "" && name != network.NetworkBridge
+	}
+	return req
 }
 
 // checkConnect returns an error if the container cannot be connected to another network. Except for tasks, the error

@@ -1,4 +1,4 @@
-// Package mounted replaces the content of files that containers have mounted, such as /etc/resolv.conf. A container has mounted the inode, so
+// Package mounted replaces the content of files that containers have mounted, such as /etc/hosts. A container has mounted the inode, so
 // another file in its place would not reach it.
 //
 // This package is internal to meshd. Other modules should not import it.
@@ -20,7 +20,7 @@ import (
 // as large as it likes.
 const maxFormer = 1 << 20
 
-// ErrLeased means that a container has a lease on the file, see Guard. Waiting would not help, since the container could take another lease at
+// ErrLeased means that a container has a lease on the file (F_SETLEASE of fcntl(2)). Waiting would not help, since the container could take another lease at
 // once.
 var ErrLeased error = unix.EAGAIN
 

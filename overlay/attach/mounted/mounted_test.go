@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -117,27 +116,8 @@ func TestGuardPreventsLeases(t *testing.T) {
 	if _, err := Read(path, 100); !errors.Is(err, ErrLeased) {
 		t.Errorf("read during a lease: %v", err)
 	}
-	var g Guard
-	defer g.Close()
-	g.Open(path) // does not wait
 	release()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
-		release, err := lease()
-		release()
-		if err != nil {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatal("there still are leases")
-		}
-	}
 	if text, err := Read(path, 100); err != nil || string(text) != "nameserver 10.255.0.1\n" {
 		t.Errorf("read: %q, %v", text, err)
-	}
-	g.Close()
-	if release, err := lease(); err != nil {
-		t.Errorf("after Close: %v", err)
-	} else {
-		release()
 	}
 }

@@ -71,13 +71,9 @@ func inContainers(ctx context.Context, o options) (err error) {
 	if err := queries(asked, []string{"web"}); err != nil {
 		return err
 	}
-	gateway, err := engine("network", "inspect", "--format", "{{(index .IPAM.Config 0).Gateway}}", "ingress")
-	if err != nil {
-		return err
-	}
 	var contenders []*contender
-	for _, c := range []struct{ name, container, server, daemon string }{
-		{"meshd", task, gateway, "meshd"}, {"Docker's embedded resolver", "web", "127.0.0.11", "dockerd"},
+	for _, c := range []struct{ name, container, daemon string }{
+		{"meshd", task, "meshd"}, {"Docker's embedded resolver", "web", "dockerd"},
 	} {
 		daemons, err := l.Processes(node, c.daemon)
 		if err != nil {
@@ -97,7 +93,7 @@ func inContainers(ctx context.Context, o options) (err error) {
 		}
 		contenders = append(contenders, &contender{name: c.name, pid: resolver, ask: ask, dnsperf: func(args ...string) ([]byte, error) {
 			var out bytes.Buffer
-			cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=/proc/" + pid + "/ns/net", o.dnsperf, "-s", c.server}, args...)...)
+			cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--net=/proc/" + pid + "/ns/net", o.dnsperf, "-s", "127.0.0.11"}, args...)...)
 			cmd.Stdout, cmd.Stderr = &out, &out
 			err := l.Exec(node, cmd)
 			return out.Bytes(), err

@@ -320,7 +320,7 @@ func RunningTask(s *store.Service, slot int) *store.Task {
 
 // PlanFor returns an attachment with an address on the ingress network and one on each of networks.
 func PlanFor(networks ...string) agent.AttachmentPlan {
-	p := agent.AttachmentPlan{Done: func() {}, Resolvers: []netip.Addr{netip.MustParseAddr("10.255.0.1")}}
+	p := agent.AttachmentPlan{Done: func() {}}
 	p.TaskID = "task1"
 	for i, name := range append([]string{"ingress"}, networks...) {
 		addr := netip.AddrFrom4([4]byte{10, byte(255 - i), 0, 9})

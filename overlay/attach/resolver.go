@@ -1,0 +1,162 @@
+package attach
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/nft"
+)
+
+// The engine writes each container's /etc/resolv.conf and names its own DNS server there. While a container is on the mesh network, rules
+// in its network namespace send these queries to the node's resolver.
+
+const (
+	// sandboxPoll is how often the driver looks for a container's network namespace. Engines before version 28 create it after Join, and call
+	// the driver no more. From then until the container's process starts, they run more than a dozen programs.
+	sandboxPoll = 2 * time.Millisecond
+	// sandboxTimeout limits the wait, because an engine that crashes does not delete its endpoints.
+	sandboxTimeout = 10 * time.Minute
+	// resumePoll and resumeAttempts are the same for the endpoints of an earlier driver. After a reboot, none of them has a container.
+	resumePoll, resumeAttempts = 250 * time.Millisecond, 40
+)
+
+// errNoNamespace means that a container has not started yet, or has ended.
+var errNoNamespace = errors.New("the container has no network namespace")
+
+// redirectQueries redirects the queries of a container that joins the mesh network, now or as soon as it has a network namespace.
+func (d *Driver) redirectQueries(e endpoint) error {
+	if err := d.redirect(e); !errors.Is(err, errNoNamespace) {
+		return err
+	}
+	d.waiting.Go(func() {
+		err := errNoNamespace
+		for began := time.Now(); errors.Is(err, errNoNamespace) && time.Since(began) < sandboxTimeout; err = d.redirect(e) {
+			if _, exists := d.store.endpoint(e.ID); !exists || !d.pause(sandboxPoll) {
+				return
+			}
+		}
+		d.logRedirect(e, err)
+	})
+	return nil
+}
+
+// redirectRunning redirects the queries of containers that joined under an earlier driver, which may have ended before they started, or
+// be of an earlier version.
+func (d *Driver) redirectRunning(left []endpoint) {
+	for range resumeAttempts {
+		left = slices.DeleteFunc(left, func(e endpoint) bool {
+			err := errNoNamespace
+			if _, exists := d.store.endpoint(e.ID); exists && d.pause(0) {
+				err = d.redirect(e)
+			}
+			if errors.Is(err, errNoNamespace) {
+				return false
+			}
+			d.logRedirect(e, err)
+			return true
+		})
+		if len(left) == 0 || !d.pause(resumePoll) {
+			return
+		}
+	}
+}
+
+// pause waits for some time, and reports whether the driver still runs.
+func (d *Driver) pause(duration time.Duration) bool {
+	select {
+	case <-d.stopped:
+		return false
+	case <-time.After(duration):
+		return true
+	}
+}
+
+func (d *Driver) logRedirect(e endpoint, err error) {
+	if err != nil {
+		d.cfg.Logger.Error("container cannot resolve the cluster's names", "task", e.TaskID, "error", err)
+	}
+}
+
+func (d *Driver) redirect(e endpoint) error {
+	ns, err := d.namespace(e)
+	if err != nil {
+		return err
+	}
+	defer ns.Close()
+	for _, gateway := range d.store.gateways(e.NetworkID) {
+		if gateway.Is4() {
+			return nft.RedirectQueries(ns, e.Addrs[0].Addr(), gateway)
+		}
+	}
+	return errors.New("the mesh network has no IPv4 gateway")
+}
+
+// restoreQueries gives the queries of a container that leaves the mesh network back to the engine.
+func (d *Driver) restoreQueries(e endpoint) error {
+	ns, err := d.namespace(e)
+	if errors.Is(err, errNoNamespace) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer ns.Close()
+	return nft.RestoreQueries(ns)
+}
+
+// DialEngineResolver connects to the engine's DNS server in the container that has an address on the mesh network. network is "udp" or "tcp".
+func (d *Driver) DialEngineResolver(ctx context.Context, container netip.Addr, network string) (net.Conn, error) {
+	from := netip.AddrPortFrom(nft.EngineResolver, 0) // not redirected
+	dialer := net.Dialer{LocalAddr: net.UDPAddrFromAddrPort(from)}
+	if network == "tcp" {
+		dialer.LocalAddr = net.TCPAddrFromAddrPort(from)
+	}
+	for _, e := range d.store.endpoints(func(e endpoint) bool {
+		return e.Mesh && slices.ContainsFunc(e.Addrs, func(p netip.Prefix) bool { return p.Addr() == container })
+	}) {
+		ns, err := d.namespace(e)
+		if errors.Is(err, errNoNamespace) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		conn, err := link.Dial(ctx, ns, dialer, network, netip.AddrPortFrom(nft.EngineResolver, 53))
+		_ = ns.Close()
+		return conn, err
+	}
+	return nil, errNoNamespace
+}
+
+// namespace opens the network namespace of an endpoint's container, or returns errNoNamespace.
+func (d *Driver) namespace(e endpoint) (*os.File, error) {
+	if e.Sandbox == "" {
+		ns, err := d.cfg.Overlay.Namespace(e.VNI, e.Addrs[0].Addr())
+		if ns == nil && err == nil {
+			err = errNoNamespace
+		}
+		return ns, err
+	}
+	ns, err := os.Open(e.Sandbox)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errNoNamespace
+	}
+	if err != nil {
+		return nil, err
+	}
+	var stat unix.Statfs_t
+	if unix.Fstatfs(int(ns.Fd()), &stat) != nil || stat.Type != unix.NSFS_MAGIC { // the engine creates an empty file first
+		_ = ns.Close()
+		return nil, errNoNamespace
+	}
+	return ns, nil
+}

@@ -1,0 +1,36 @@
+package link
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"runtime"
+
+	"github.com/vishvananda/netns"
+)
+
+// Dial connects to an address in the network namespace ns.
+func Dial(ctx context.Context, ns *os.File, dialer net.Dialer, network string, to netip.AddrPort) (conn net.Conn, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		runtime.LockOSThread()
+		var own netns.NsHandle
+		if own, err = netns.Get(); err != nil {
+			return
+		}
+		defer own.Close()
+		if err = netns.Set(netns.NsHandle(ns.Fd())); err != nil {
+			err = fmt.Errorf("enter network namespace: %w", err)
+			return
+		}
+		conn, err = dialer.DialContext(ctx, network, to.String())
+		if netns.Set(own) == nil { // otherwise the thread ends with this goroutine
+			runtime.UnlockOSThread()
+		}
+	}()
+	<-done
+	return conn, err
+}
