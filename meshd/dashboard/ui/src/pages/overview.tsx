@@ -66,12 +66,15 @@ function ProblemList({ problems }: { problems: Problem[] }) {
 
 function Summary() {
   const ready = nodes.value.filter(n => n.state === "ready").length
-  const { managers = 0, managersReachable = 0, version = "" } = cluster.value ?? {}
+  const { managers = 0, managersReachable = 0, leader, version = "" } = cluster.value ?? {}
+  // Only a leader keeps the states of nodes up to date.
+  const states = leader
+    ? `${number(ready)} of ${count(nodes.value.length, "node")} ready · ${managersReachable} of ${count(managers, "manager")} reachable`
+    : `${count(nodes.value.length, "node")} · ${count(managers, "manager")} without a leader`
   const tasks = services.value.reduce((sum, s) => sum + (s.running ?? 0), 0)
   return (
     <>
-      {number(ready)} of {count(nodes.value.length, "node")} ready · {managersReachable} of {count(managers, "manager")}{" "}
-      reachable · {count(tasks, "task")} running · meshd {version}
+      {states} · {count(tasks, "task")} running · meshd {version}
     </>
   )
 }
