@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/setup"
+	"github.com/meshd/meshd/meshd/sockets"
 )
 
 // engineSocket is the default socket of the local engine. It is used if meshd does not answer.
@@ -30,10 +31,10 @@ func doctorCommand(dockerCLI command.Cli) *cobra.Command {
 		Use:   "doctor [OPTIONS]",
 		Short: "Check this machine and the cluster, and suggest a solution for each problem",
 		Long: "Check this machine and the cluster, and suggest a solution for each problem.\n\n" +
-			"On a manager, all nodes run the checks. They also test the connections between each other: control, gossip and tunnel,\n" +
-			"with small and full-size packets. Nodes of a swarm start a container for a few seconds. It resolves names, connects to\n" +
-			"a machine outside, and accepts a connection through a published port. A worker, and a machine without a swarm or\n" +
-			"meshd, only checks itself. The exit status is 1 if there is a problem.",
+			"On a manager, all nodes run the checks. They also test the connections between each other: control, gossip, and the\n" +
+			"tunnel and WireGuard with small and full-size packets. Nodes of a swarm start a container for a few seconds. It resolves\n" +
+			"names, connects to a machine outside, and accepts connections through a published port. A worker, and a machine without\n" +
+			"a swarm or meshd, only checks itself. The exit status is 1 if there is a problem.",
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return runDoctor(cmd.Context(), dockerCLI, format, all, everywhere)
@@ -68,16 +69,23 @@ func runDoctor(ctx context.Context, dockerCLI command.Cli, format string, all, e
 	} else {
 		printReports(dockerCLI.Out(), found, all)
 	}
-	if n := problems(found); n > 0 {
+	switch n := problems(found); n {
+	case 0:
+		return nil
+	case 1:
+		return cli.StatusError{StatusCode: 1, Status: "1 problem"}
+	default:
 		return cli.StatusError{StatusCode: 1, Status: fmt.Sprintf("%d problems", n)}
 	}
-	return nil
 }
 
 // examineLocally runs the checks that do not need meshd.
 func examineLocally(ctx context.Context, why error) doctor.Reports {
 	name, _ := os.Hostname()
 	meshd := doctor.Finding{Check: "meshd", Level: doctor.Problem, Says: why.Error(), Advice: "start it: systemctl start meshd; its log: journalctl -u meshd"}
+	if _, reason, failed := strings.Cut(why.Error(), sockets.Failed); failed {
+		meshd.Says, meshd.Advice = "it has failed: "+reason, "remove the cause; systemd keeps starting meshd, with the flags in /etc/default/meshd"
+	}
 	if errors.Is(why, fs.ErrPermission) {
 		meshd.Level, meshd.Advice = doctor.Unseen, "run it as root on this machine: the socket is root's"
 	}

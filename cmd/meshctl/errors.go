@@ -42,6 +42,9 @@ func plainErrorText(err error) string {
 	if errors.As(err, &exit) && exit.ExitCode() > 0 {
 		return ""
 	}
+	if failed := (unitError{}); errors.As(err, &failed) {
+		return failed.Error()
+	}
 	var dial *net.OpError
 	unreached := client.IsErrConnectionFailed(err) || errors.As(err, &dial) && dial.Op == "dial"
 	// Docker's client only keeps the text of the cause.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
@@ -70,7 +71,15 @@ func (t topLevel) Initialize() error {
 	if !chosen {
 		t.opts.Hosts = []string{defaultHost}
 	}
-	return t.TopLevelCommand.Initialize()
+	host := os.Getenv(client.EnvOverrideHost)
+	if len(t.opts.Hosts) > 0 {
+		host = t.opts.Hosts[0]
+	}
+	if host != defaultHost || t.opts.Context != "" {
+		return t.TopLevelCommand.Initialize()
+	}
+	watch := newUnitWatch(strings.TrimPrefix(defaultHost, "unix://"))
+	return t.TopLevelCommand.Initialize(command.WithAPIClientOptions(client.WithDialContext(watch.dial)))
 }
 
 func newTopLevel(dockerCLI *command.DockerCli) topLevel {

@@ -42,12 +42,14 @@ func main() {
 
 // run returns the exit status.
 func run(args []string, out, errs io.Writer) int {
+	refuse := sockets.Standby()
 	cfg, err := parse(args, out)
 	if errors.Is(err, errHelpOrVersion) {
 		return 0
 	}
 	if err != nil {
 		fmt.Fprintf(errs, "meshd: %v (meshd --help lists all flags)\n", err)
+		refuse(err)
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM, unix.SIGINT)
@@ -61,6 +63,9 @@ func run(args []string, out, errs io.Writer) int {
 		fmt.Fprintln(errs, "meshd: run it as root:", first)
 	default:
 		cfg.Logger.Error("meshd ends", "error", err)
+	}
+	if ctx.Err() == nil { // otherwise the clients wait for a restart
+		refuse(err)
 	}
 	return 1
 }

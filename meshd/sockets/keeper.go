@@ -219,7 +219,7 @@ func (k keeper) await() (*net.UnixConn, error) {
 	if err := k.control.SetDeadline(time.Now().Add(k.abandoned)); err != nil {
 		return nil, err
 	}
-	srv := http.Server{Handler: http.HandlerFunc(refuse), ReadHeaderTimeout: k.restart}
+	srv := http.Server{Handler: refusal("meshd is not running on this machine; start it, for example with systemctl start meshd"), ReadHeaderTimeout: k.restart}
 	srv.SetKeepAlivesEnabled(false) // the client's next request may be for a daemon
 	refused := make(chan struct{})
 	go func() {
@@ -250,13 +250,6 @@ func (t deadlineListener) Accept() (net.Conn, error) {
 
 // Close implements net.Listener.
 func (deadlineListener) Close() error { return nil }
-
-// refuse sends an error in the format of the Docker API.
-func refuse(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = io.WriteString(w, `{"message":"meshd is not running on this machine; start it, for example with systemctl start meshd"}`+"\n")
-}
 
 // pass sends the API's socket to a daemon.
 func (k keeper) pass(daemon *net.UnixConn, word byte) error {

@@ -10,7 +10,7 @@
 //   - Otherwise a separate process, the keeper (keeper.go). It would not be needed if containers mounted the whole directory, but
 //     programs expect the file /var/run/docker.sock.
 //
-// Clients that connect while the daemon starts wait in the listen backlog.
+// Clients that connect while the daemon starts wait in the listen backlog. If the start fails, they get the reason (refusal.go).
 package sockets
 
 import (
