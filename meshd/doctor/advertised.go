@@ -6,14 +6,14 @@ import (
 )
 
 // Advertised reports the addresses that a node advertises although its machine does not have them. Only its connections with other nodes
-// tell NAT from a mistake.
+// tell NAT from a mistake. A worker that examines itself gets no tunnel packets, but answers to its gossip also go to that address.
 func Advertised(foreign []netip.Addr, ways []Connection) (out []Finding) {
 	const advice = "unless NAT forwards it to this machine, correct --advertise-addr or --data-path-addr: leave the swarm and join again, " +
 		"or on its only manager run docker swarm init --force-new-cluster --advertise-addr ADDRESS"
 	for _, a := range foreign {
-		f := problem("address", advice, "this node advertises %s, which is not an address of this machine, and no tunnel packet of another node arrives", a)
+		f := problem("address", advice, "this node advertises %s, which is not an address of this machine, and no packet of another node arrives", a)
 		switch {
-		case slices.ContainsFunc(ways, func(w Connection) bool { return w.Arrived.Small || w.Arrived.Full }):
+		case slices.ContainsFunc(ways, func(w Connection) bool { return w.Arrived.Source.IsValid() || w.GossipUDP == "" }):
 			f = passed("address", "this node advertises %s, which is not an address of this machine; packets of other nodes arrive, as they do behind NAT", a)
 		case len(ways) == 0:
 			f.Level, f.Says = Unseen, "this node advertises "+a.String()+", which is not an address of this machine, and there is no other node to test it"

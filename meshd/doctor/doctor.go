@@ -9,7 +9,10 @@ package doctor
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"os"
+	"strings"
 	"time"
 
 	"github.com/meshd/meshd/overlay"
@@ -43,8 +46,27 @@ func problem(check, advice, says string, args ...any) Finding {
 	return Finding{Check: check, Level: Problem, Says: fmt.Sprintf(says, args...), Advice: advice}
 }
 
-func unseen(check string, why any) Finding {
-	return Finding{Check: check, Level: Unseen, Says: fmt.Sprint(why), Advice: "run it as root on this machine"}
+// unseen returns the finding for a check that failed itself.
+func unseen(check string, why error) Finding {
+	f := Finding{Check: check, Level: Unseen, Says: why.Error()}
+	switch {
+	case !errors.Is(why, os.ErrPermission):
+	case os.Geteuid() != 0:
+		f.Advice = "run it as root on this machine"
+	default:
+		f.Advice = "it is denied even to root: by the settings of the unit (systemctl cat meshd), a security module or a container around meshd"
+	}
+	return f
+}
+
+// some returns the first few of many names.
+func some(names []string) string {
+	const named = 5
+	out := strings.Join(names[:min(len(names), named)], ", ")
+	if more := len(names) - named; more > 0 {
+		out += fmt.Sprintf(" and %d more", more)
+	}
+	return out
 }
 
 // Report contains the findings of one node.
@@ -55,6 +77,10 @@ type Report struct {
 	Time     time.Time
 	Findings []Finding
 	Ways     []Connection
+	// GossipPort is the port that Ways were tested with.
+	GossipPort uint16 `json:",omitempty"`
+	// RealPath says that Ways were tested on the path of containers' packets. Earlier versions only test that the tunnel's port is open.
+	RealPath bool `json:",omitempty"`
 	// Open is the number of working connections that Trim removed, and Shut the number of others that it removed.
 	Open, Shut int `json:",omitempty"`
 	// Error is the reason why the node sent no report. All other fields are empty then.
@@ -119,16 +145,29 @@ func Root(expires, now time.Time) Finding {
 	return passed("root CA", "it is valid until %s", expires.Format(time.DateOnly))
 }
 
-// Encryption reports the nodes without a WireGuard session. all is the number of nodes that need one because they are in
-// encrypted networks.
-func Encryption(silent []string, all int) []Finding {
-	var out []Finding
-	for _, name := range silent {
-		out = append(out, problem("encryption", "open the UDP ports 51820 and 51821 (meshd --wireguard-port) between them; packets of encrypted networks are dropped until then",
-			"no WireGuard session with %s", name))
+// Session is the WireGuard session with another node.
+type Session struct {
+	// Name is the other node's.
+	Name string
+	overlay.EncryptedPeer
+}
+
+// Encryption reports the sessions that do not work.
+func Encryption(sessions []Session, now time.Time) (out []Finding) {
+	const check = "encryption"
+	for _, s := range sessions {
+		switch {
+		case !s.Unreached(now):
+		case !s.Keyed:
+			out = append(out, problem(check, "see the other findings and journalctl -u meshd on both nodes",
+				"no WireGuard session with %s: this node has no WireGuard device, or has not received that node's key", s.Name))
+		default:
+			out = append(out, problem(check, fmt.Sprintf("solve problems with the address or the ports of both nodes first; if there are none, open UDP port %d between them, and the other of WireGuard's two ports", s.Endpoint.Port()),
+				"no WireGuard session with %s: handshakes with %s get no answer", s.Name, s.Endpoint))
+		}
 	}
-	if all > 0 && len(out) == 0 {
-		out = append(out, passed("encryption", "WireGuard sessions with all %d nodes in encrypted networks", all))
+	if len(sessions) > 0 && len(out) == 0 {
+		out = append(out, passed(check, "WireGuard sessions with all %d nodes in encrypted networks", len(sessions)))
 	}
 	return out
 }
@@ -137,7 +176,10 @@ func Encryption(silent []string, all int) []Finding {
 func Quorum(managers, reachable int, leader bool) Finding {
 	need := managers/2 + 1
 	switch {
-	case !leader || reachable < need:
+	case !leader && reachable >= need:
+		return problem("quorum", "if that lasts, see journalctl -u meshd on the managers, and check that all of them reach each other and have free disk space",
+			"%d of %d managers are reachable, but no leader answers: nothing can be changed", reachable, managers)
+	case !leader:
 		return problem("quorum", "bring managers back; if they are lost for good: meshctl swarm init --force-new-cluster on one of those left",
 			"%d of %d managers are reachable, %d are needed: nothing can be changed", reachable, managers, need)
 	case reachable < managers:
@@ -148,6 +190,9 @@ func Quorum(managers, reachable int, leader bool) Finding {
 	}
 	return passed("quorum", "all %d managers are reachable; %d may fail", managers, managers-need)
 }
+
+// Inactive reports why a node that has joined a swarm does not take part in it.
+func Inactive(why, advice string) Finding { return problem("swarm", advice, "%s", why) }
 
 // Conflict reports a node that has the name, the address or a key of another node.
 func Conflict(hostname, message string) Finding {

@@ -6,8 +6,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -29,8 +31,8 @@ func level(findings []Finding, check string) (Level, string) {
 func two() []Report {
 	open := overlay.Arrival{Small: true, Full: true, Size: 1500}
 	return []Report{
-		{Node: "a", Hostname: "one", Ways: []Connection{{Peer: "b", Addr: netip.MustParseAddr("192.0.2.2"), Arrived: open}}},
-		{Node: "b", Hostname: "two", Ways: []Connection{{Peer: "a", Addr: netip.MustParseAddr("192.0.2.1"), Arrived: open}}},
+		{Node: "a", Hostname: "one", RealPath: true, Ways: []Connection{{Peer: "b", Addr: netip.MustParseAddr("192.0.2.2"), Arrived: open}}},
+		{Node: "b", Hostname: "two", RealPath: true, Ways: []Connection{{Peer: "a", Addr: netip.MustParseAddr("192.0.2.1"), Arrived: open}}},
 	}
 }
 
@@ -45,6 +47,22 @@ func TestJudge(t *testing.T) {
 		{"gossip", "gossip", "one -> two: UDP: late", func(r []Report) { r[0].Ways[0].GossipUDP = "late" }},
 		{"gossip's streams", "gossip", "one -> two: TCP: shut", func(r []Report) { r[0].Ways[0].GossipTCP = "shut" }},
 		{"control", "control", "two -> one: shut", func(r []Report) { r[1].Ways[0].Control = "shut" }},
+		{"another source", "overlay", "two -> one: tunnel packets come from 192.0.2.9 instead of 192.0.2.2, and are dropped as those of an unknown sender", func(r []Report) {
+			r[0].Ways[0].Arrived = overlay.Arrival{Source: netip.MustParseAddr("192.0.2.9")}
+		}},
+		{"the machine's firewall", "overlay", "two -> one: tunnel packets reach the machine, but are dropped there", func(r []Report) {
+			r[0].Ways[0].Arrived = overlay.Arrival{Source: r[0].Ways[0].Addr}
+		}},
+		{"wrong address", "address", "one -> two: no port answers at 192.0.2.2; TCP: late", func(r []Report) {
+			r[0].Ways[0].GossipTCP, r[0].Ways[0].GossipUDP, r[1].Ways[0].GossipUDP, r[1].Ways[0].Arrived = "late", "late", "late", overlay.Arrival{}
+		}},
+		{"WireGuard", "encryption", "two -> one: there is a WireGuard session, but no packet arrives through it", func(r []Report) {
+			r[0].Ways[0].Encrypted, r[1].Ways[0].Encrypted = &overlay.Arrival{}, &overlay.Arrival{Full: true}
+		}},
+		{"WireGuard's MTU", "MTU", "two -> one: through WireGuard, small packets arrive, those of 1440 bytes do not", func(r []Report) {
+			r[0].Ways[0].Encrypted, r[1].Ways[0].Encrypted = &overlay.Arrival{Small: true, Size: 1440}, &overlay.Arrival{Full: true}
+		}},
+		{"a peer that sends nothing through WireGuard", "", "", func(r []Report) { r[0].Ways[0].Encrypted = &overlay.Arrival{} }},
 		{"a node without a report", "", "", func(r []Report) { r[1] = Report{Node: "b", Error: "down"}; r[0].Ways[0].Arrived = overlay.Arrival{} }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -64,6 +82,21 @@ func TestJudge(t *testing.T) {
 	}
 }
 
+func TestEarlierVersionsAreNamed(t *testing.T) {
+	reports := two()
+	reports[1].RealPath = false
+	if l, says := level(Judge(reports, 4789, 7946), "overlay"); l != Unseen || !strings.HasSuffix(says, ": two") {
+		t.Errorf("%s: %s", l, says)
+	}
+}
+
+func TestJudgeWorker(t *testing.T) {
+	r := Report{Hostname: "two", Ways: []Connection{{Peer: "a", Hostname: "one", Control: "shut"}}}
+	if found := JudgeWorker(r); len(found) != 2 || found[0].Says != "two -> one: shut" || found[1].Level != Unseen {
+		t.Errorf("found %+v", found)
+	}
+}
+
 // A connection counts as working if it worked in at least one of several examinations.
 func TestLaterExaminationsImproveReports(t *testing.T) {
 	first, later := two(), two()
@@ -79,7 +112,7 @@ func TestLaterExaminationsImproveReports(t *testing.T) {
 // Judge returns the same for trimmed reports as for whole ones.
 func TestTrimmedReports(t *testing.T) {
 	whole := func(shut int) []Report {
-		r := Report{Node: "n0", Hostname: "n0"}
+		r := Report{Node: "n0", Hostname: "n0", RealPath: true}
 		all := []Report{r}
 		for i := range 300 {
 			id := fmt.Sprint("n", i+1)
@@ -88,7 +121,7 @@ func TestTrimmedReports(t *testing.T) {
 				w.GossipUDP = "late"
 			}
 			all[0].Ways = append(all[0].Ways, w)
-			all = append(all, Report{Node: id, Hostname: id})
+			all = append(all, Report{Node: id, Hostname: id, RealPath: true})
 		}
 		return all
 	}
@@ -211,14 +244,27 @@ func TestMachine(t *testing.T) {
 }
 
 func TestEncryption(t *testing.T) {
-	found := Encryption([]string{"node2", "node3"}, 3)
-	if len(found) != 2 || found[1].Level != Problem || found[1].Says != "no WireGuard session with node3" || found[1].Advice == "" {
-		t.Errorf("two of three have no session: %+v", found)
+	now := time.Now()
+	keyless, silent, well := Session{Name: "node2"}, Session{Name: "node3"}, Session{Name: "node4"}
+	silent.Keyed, silent.Endpoint = true, netip.MustParseAddrPort("192.0.2.3:51830")
+	well.Keyed, well.Handshake = true, now
+	found := Encryption([]Session{keyless, silent, well}, now)
+	if len(found) != 2 || strings.Contains(found[0].Advice, "open") || !strings.Contains(found[1].Advice, "open UDP port 51830") {
+		t.Errorf("only unanswered handshakes point to a closed port: %+v", found)
 	}
-	if l, says := level(Encryption(nil, 3), "encryption"); l != OK || !strings.Contains(says, "all 3 nodes") {
+	if l, says := level(Encryption([]Session{well}, now), "encryption"); l != OK {
 		t.Errorf("all have a session: %s %s", l, says)
 	}
-	if found := Encryption(nil, 0); len(found) != 0 {
+	if found := Encryption(nil, now); len(found) != 0 {
 		t.Errorf("no encrypted network: %+v", found)
+	}
+}
+
+func TestOnlyOthersAreToldToBeRoot(t *testing.T) {
+	if told := strings.HasPrefix(unseen("x", syscall.EPERM).Advice, "run it as root"); told == (os.Geteuid() == 0) {
+		t.Errorf("user %d: told to be root: %v", os.Geteuid(), told)
+	}
+	if f := unseen("x", syscall.EIO); f.Advice != "" {
+		t.Errorf("another error has the advice %q", f.Advice)
 	}
 }

@@ -82,7 +82,7 @@ func (t tries) serve(l net.Listener, in io.Reader, out io.Writer) error {
 	if err := json.NewDecoder(in).Decode(&what); err != nil {
 		return fmt.Errorf("read tests: %w", err)
 	}
-	go sendWord(l, what.Word)
+	go SendWord(l, what.Word)
 	if err := json.NewEncoder(out).Encode(t.all(what)); err != nil {
 		return err
 	}
@@ -90,8 +90,8 @@ func (t tries) serve(l net.Listener, in io.Reader, out io.Writer) error {
 	return err
 }
 
-// sendWord sends word to each client.
-func sendWord(l net.Listener, word string) {
+// SendWord sends word to each client.
+func SendWord(l net.Listener, word string) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {

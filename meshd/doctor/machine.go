@@ -80,7 +80,7 @@ func needs(check, module string, err error) Finding {
 	case err == nil:
 		return passed(check, "supported by the kernel")
 	case errors.Is(err, os.ErrPermission):
-		return unseen(check, "only root can check it")
+		return unseen(check, err)
 	}
 	return problem(check, "modprobe "+module+", or use a kernel that supports it", "the kernel refuses it: %v", err)
 }
@@ -94,7 +94,7 @@ func bpf() Finding {
 	case err == nil:
 		return passed("eBPF", "the kernel supports all program types, maps and helpers that are needed")
 	case errors.Is(err, os.ErrPermission):
-		return unseen("eBPF", "only root can check it")
+		return unseen("eBPF", err)
 	}
 	if overlay.CanForward() == nil {
 		f := passed("eBPF", "the kernel refuses it (%v); meshd works without it (--datapath=bridge, chosen automatically)", err)
@@ -113,7 +113,7 @@ func wireGuard() Finding {
 	inKernel, err := overlay.CanEncrypt()
 	switch {
 	case errors.Is(err, os.ErrPermission):
-		return unseen("WireGuard", "only root can check it")
+		return unseen("WireGuard", err)
 	case err != nil:
 		return problem("WireGuard", "modprobe wireguard, or modprobe tun for wireguard-go; only encrypted networks need it", "neither the kernel's WireGuard nor wireguard-go works: %v", err)
 	case !inKernel:
@@ -130,7 +130,7 @@ func conntrack() Finding {
 	most, merr := readNumber(at + "max")
 	switch {
 	case errors.Is(cerr, os.ErrNotExist):
-		f := unseen("conntrack", "the module is not loaded; the kernel loads it with the first rule that needs it")
+		f := unseen("conntrack", errors.New("the module is not loaded; the kernel loads it with the first rule that needs it"))
 		f.Advice = "modprobe nf_conntrack shows whether the kernel has it"
 		return f
 	case cerr != nil || merr != nil:

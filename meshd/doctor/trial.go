@@ -3,6 +3,7 @@ package doctor
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -23,8 +24,14 @@ type Trial struct {
 	Beyond  []netip.Addr
 	Reached netip.Addr
 	NoWay   bool
+	// Own are the container's addresses, with their networks' prefixes.
+	Own []netip.Prefix
 	// Published is the container's published address.
 	Published netip.AddrPort
+	// Foreign is true if this machine does not have that address.
+	Foreign bool
+	// Devices are the other devices on which the port is published.
+	Devices []DeviceCall
 	// Known is true if the managers have sent the container's name and port to the node.
 	Known bool
 	// Self is the reason why the machine itself cannot connect to Published. Calls are the results of other nodes.
@@ -42,6 +49,13 @@ type PortCall struct {
 	Error string
 }
 
+// DeviceCall is a PortCall to an address of another device. By is empty if no node reaches that address at all.
+type DeviceCall struct {
+	Device string
+	At     netip.AddrPort
+	PortCall
+}
+
 // Findings evaluates a trial.
 func (t Trial) Findings() []Finding {
 	if t.Engineless {
@@ -50,14 +64,14 @@ func (t Trial) Findings() []Finding {
 	if t.Error != "" {
 		return []Finding{problem("containers", "see journalctl -u meshd and journalctl -u docker", "cannot run a container to test names, the way out and published ports: %s", t.Error)}
 	}
-	return []Finding{t.names(), t.egress(), t.published()}
+	return append([]Finding{t.names(), t.egress(), t.published()}, t.devices()...)
 }
 
 func (t Trial) names() Finding {
 	const check = "names"
 	switch {
 	case t.Tried.Own != "":
-		return problem(check, fmt.Sprintf("allow packets from containers (interfaces mv*) to UDP and TCP port %d of this machine: %s. If no rule is the cause, see journalctl -u meshd", t.Resolver.Port(), ruleHint(t.Input)),
+		return problem(check, ruleAdvice(t.Input, fmt.Sprintf("packets from containers (interfaces mv*) to UDP and TCP port %d of this machine", t.Resolver.Port()), "see journalctl -u meshd"),
 			"a container does not get the cluster's names from this node's resolver at %s: %s", t.Resolver, t.Tried.Own)
 	case len(t.Servers) == 0:
 		return passed(check, "a container resolves the cluster's names; others were not tested, since /etc/resolv.conf has no name server")
@@ -78,8 +92,11 @@ func (t Trial) egress() Finding {
 		return passed(check, "not tested: this machine has neither an IPv4 default gateway nor a name server on another machine")
 	case t.Tried.Reached.IsValid():
 		return passed(check, "a container reaches %s", t.Tried.Reached)
+	case slices.ContainsFunc(t.Own, func(p netip.Prefix) bool { return p.Contains(t.Reached) }):
+		return problem(check, "create the network ingress anew, with a --subnet that none of your networks has",
+			"a container does not reach %s, which answers this machine: it lies in the subnet of the container's own address (%s)", t.Reached, list(t.Own))
 	case t.Reached.IsValid():
-		return problem(check, fmt.Sprintf("allow forwarding from and to containers (interfaces mv*): %s. If no rule is the cause, see meshctl net check", ruleHint(t.Forward)),
+		return problem(check, ruleAdvice(t.Forward, "forwarding from and to containers (interfaces mv*)", "see meshctl net check"),
 			"a container does not reach %s, which answers this machine: %s", t.Reached, t.Tried.Beyond)
 	case t.NoWay:
 		return problem(check, "correct this machine's routes: ip route; ip neigh", "neither this machine nor a container reaches %s: no route to host", list(t.Beyond))
@@ -109,23 +126,52 @@ func (t Trial) published() Finding {
 		return passed(check, "%s reaches a container at %s", strings.Join(reached, ", "), t.Published)
 	case len(failed) == 0 && t.Self == "":
 		return passed(check, "this machine reaches a container at its own address %s; no other node could test it", t.Published)
+	case len(failed) == 0 && t.Foreign:
+		return Finding{Check: check, Level: Unseen, Says: fmt.Sprintf("this machine does not have the address %s, and no other node could test it", t.Published.Addr())}
 	case len(failed) == 0:
-		return problem(check, "allow this machine to reach its own addresses: "+ruleHint(t.Input), "this machine does not reach a container at its own address %s: %s", t.Published, t.Self)
+		return problem(check, ruleAdvice(t.Input, "this machine to reach its own addresses", "see meshctl net check"), "this machine does not reach a container at its own address %s: %s", t.Published, t.Self)
 	}
 	says := fmt.Sprintf("a container is not reached at %s by %s", t.Published, strings.Join(failed, "; by "))
 	if t.Self == "" {
 		says += "; this machine itself reaches it there"
 	}
-	return problem(check, "allow new TCP connections to this machine, also in firewalls between the nodes: "+ruleHint(t.Input)+
-		". If only selected ports should be open, ignore this", "%s", says)
+	const selected = ". If only selected ports should be open, ignore this"
+	if t.Foreign {
+		return problem(check, "correct the advertised address, or let NAT forward the port"+selected, "%s; this machine does not have that address", says)
+	}
+	return problem(check, ruleAdvice(t.Input, "new TCP connections to this machine", "see meshctl net check, and the routes and firewalls between the nodes")+selected, "%s", says)
 }
 
-// ruleHint returns where to find the rules that refuse packets.
-func ruleHint(chains []string) string {
-	if len(chains) == 0 {
-		return "nft list ruleset and iptables-save show the rules that refuse packets"
+// devices evaluates the published port on the machine's other devices.
+func (t Trial) devices() (out []Finding) {
+	const check = "published ports"
+	var untested []string
+	for _, d := range t.Devices {
+		switch {
+		case d.By == "":
+			untested = append(untested, d.Device)
+		case d.Error == "":
+			out = append(out, passed(check, "%s reaches a container at %s, the address of %s", d.By, d.At, d.Device))
+		default:
+			out = append(out, problem(check, "see meshctl net check, and journalctl -u meshd",
+				"%s reaches this machine's own sockets on %s, but not a container at %s: %s", d.By, d.Device, d.At, d.Error))
+		}
 	}
-	return "rules that refuse packets are in " + strings.Join(chains, ", ")
+	if len(untested) > 0 {
+		out = append(out, Finding{
+			Check: check, Level: Unseen, Says: "not tested on " + some(untested) + ": no other node has connected to this machine there",
+			Advice: "if clients come that way, connect from one of them",
+		})
+	}
+	return out
+}
+
+// ruleAdvice returns the advice for packets that are lost. It names the firewall only if some of its chains refuse packets.
+func ruleAdvice(chains []string, allow, otherwise string) string {
+	if len(chains) == 0 {
+		return "no rule that refuses packets was found in this machine's firewall: " + otherwise
+	}
+	return fmt.Sprintf("allow %s: rules that refuse packets are in %s. If no rule is the cause, %s", allow, strings.Join(chains, ", "), otherwise)
 }
 
 func list[T fmt.Stringer](all []T) string {

@@ -38,6 +38,12 @@ func TestTrialFindings(t *testing.T) {
 		{"alone", "published ports", func(t *Trial) { t.Calls = nil }, OK, "no other node could test it", ""},
 		{"alone, and out of reach", "published ports", func(t *Trial) { t.Calls, t.Self = nil, "timeout" }, Problem, "this machine does not reach", "inet strict in"},
 		{"denied", "published ports", func(t *Trial) { t.Calls[0].Error = "timeout" }, Problem, "by two: timeout; this machine itself reaches it", "inet strict in"},
+		{"lost on the way", "published ports", func(t *Trial) { t.Calls[0].Error, t.Input = "timeout", nil }, Problem, "by two: timeout", "no rule that refuses packets was found"},
+		{"address of another machine", "published ports", func(t *Trial) { t.Calls[0].Error, t.Foreign = "timeout", true }, Problem, "does not have that address", "correct the advertised address"},
+		{"alone behind NAT", "published ports", func(t *Trial) { t.Calls, t.Self, t.Foreign = nil, "timeout", true }, Unseen, "no other node could test it", ""},
+		{"hidden by the mesh network", "way out", func(t *Trial) {
+			t.Tried.Reached, t.Own = netip.Addr{}, []netip.Prefix{netip.MustParsePrefix("192.0.2.7/24")}
+		}, Problem, "it lies in the subnet", "--subnet"},
 		{"told too late", "published ports", func(t *Trial) { t.Known, t.Calls = false, nil }, Problem, "port 20001 of a container was not published", "net check"},
 		{"published nowhere", "published ports", func(t *Trial) { t.Published, t.Calls = netip.AddrPort{}, nil }, OK, "not tested", ""},
 		{"no container", "containers", func(t *Trial) { *t = Trial{Error: "no space"} }, Problem, "no space", "journalctl -u docker"},
@@ -56,6 +62,15 @@ func TestTrialFindings(t *testing.T) {
 		}
 		if level, _ := level(found, c.check); level == "" {
 			t.Errorf("%s: nothing about %s in %+v", c.name, c.check, found)
+		}
+	}
+}
+
+func TestOtherDevices(t *testing.T) {
+	for want, call := range map[Level]PortCall{OK: {By: "two"}, Problem: {By: "two", Error: "refused"}, Unseen: {}} {
+		found := Trial{Devices: []DeviceCall{{Device: "wg0", PortCall: call}}}.devices()
+		if len(found) != 1 || found[0].Level != want || !strings.Contains(found[0].Says, "wg0") {
+			t.Errorf("%+v: found %+v, want %s", call, found, want)
 		}
 	}
 }

@@ -1,10 +1,5 @@
 package doctor
 
-import (
-	"fmt"
-	"strings"
-)
-
 // WaitingForVolume reports a task that cannot run on the node with its volume.
 func WaitingForVolume(task, reason, advice string) Finding {
 	return problem("volumes", advice, "task %s waits: %s", task, reason)
@@ -12,12 +7,7 @@ func WaitingForVolume(task, reason, advice string) Finding {
 
 // UnpinnedVolumes advises a swarm of an earlier version to keep the tasks of services with their volumes.
 func UnpinnedVolumes(services []string) Finding {
-	const named = 5
-	names := strings.Join(services[:min(len(services), named)], ", ")
-	if more := len(services) - named; more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
-	}
-	f := passed("volumes", "if their node is down or drained, tasks of %s start elsewhere with empty volumes", names)
+	f := passed("volumes", "if their node is down or drained, tasks of %s start elsewhere with empty volumes", some(services))
 	f.Advice = "let them wait for their data: meshctl swarm update --volumes pinned; give caches the label mesh.volume=anywhere first"
 	return f
 }

@@ -2,10 +2,11 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// A worker sends a request to a manager, which connects only to the worker's own address. A manager may use any node.
+// A worker sends a request to a manager, which connects to an address that the worker names as its own. A manager may use any node.
 package portcheck
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -27,6 +28,8 @@ import (
 const (
 	// Path is the path of requests to managers.
 	Path = "/v1/call"
+	// pathAt is that of requests with an address, which earlier versions would ignore.
+	pathAt = "/v1/call-at"
 	// NodePath is the path of requests from managers to nodes.
 	NodePath = "/mesh/net/call"
 	// callsPerSecond and callsBurst limit the requests of each node.
@@ -39,6 +42,8 @@ type request struct {
 	Port uint16
 	// Word is the token that the port is expected to send. It consists of wordLetters.
 	Word string
+	// Addr is the node's address for tunnels if it is unset.
+	Addr netip.Addr `json:",omitzero"`
 }
 
 // wordLetters are the characters allowed in a token. With others, a node could probe for the banners of well-known servers.
@@ -53,7 +58,14 @@ type reply struct {
 // is not nil if the manager could not try.
 func AskManager(ctx context.Context, c *rpc.Client, manager string, port uint16, word string) (failure string, err error) {
 	var r reply
-	err = c.Call(ctx, manager, Path, request{port, word}, &r)
+	err = c.Call(ctx, manager, Path, request{Port: port, Word: word}, &r)
+	return r.Error, err
+}
+
+// AskManagerAt is like AskManager for another address of this node.
+func AskManagerAt(ctx context.Context, c *rpc.Client, manager string, at netip.AddrPort, word string) (failure string, err error) {
+	var r reply
+	err = c.Call(ctx, manager, pathAt, request{at.Port(), word, at.Addr()}, &r)
 	return r.Error, err
 }
 
@@ -68,7 +80,9 @@ func AskNode(ctx context.Context, nodes http.RoundTripper, node string, at netip
 
 // Register adds the handler for requests of nodes to a manager's server.
 func Register(server *rpc.Server, s *store.Store) {
-	server.Handle(Path, managerHandler(s), certs.RoleManager, certs.RoleWorker)
+	h := managerHandler(s)
+	server.Handle(Path, h, certs.RoleManager, certs.RoleWorker)
+	server.Handle(pathAt, h, certs.RoleManager, certs.RoleWorker)
 }
 
 // managerHandler connects to a port of the node that sent the request.
@@ -84,11 +98,14 @@ func managerHandler(s *store.Store) http.HandlerFunc {
 		var addr netip.Addr
 		s.View(func(v *store.View) {
 			if n := v.Node(from); n != nil {
-				addr = n.DataAddr
+				addr = cmp.Or(req.Addr, n.DataAddr)
 			}
 		})
 		if err == nil && (!addr.IsValid() || req.Port == 0 || req.Word == "") {
 			err = rpc.Errorf(errdefs.ErrInvalidArgument, "a call needs a node with an address, a port and a word")
+		}
+		if err == nil && req.Addr.IsValid() && !req.Addr.IsGlobalUnicast() {
+			err = rpc.Errorf(errdefs.ErrInvalidArgument, "other machines cannot reach the node's address %s", addr)
 		}
 		if err == nil && strings.Trim(req.Word, wordLetters) != "" {
 			err = rpc.Errorf(errdefs.ErrInvalidArgument, "the word of a call may have only lower-case letters and digits")

@@ -47,13 +47,14 @@ func TestHandlers(t *testing.T) {
 		req      request
 		want     int
 	}{
-		{"worker", "127.0.0.2:999", request{at.Port(), "word"}, http.StatusOK},
-		{"worker", "192.0.2.1:999", request{at.Port(), "word"}, http.StatusBadRequest}, // a remote node that claims a loopback address
-		{"unspecified", "192.0.2.1:999", request{at.Port(), "word"}, http.StatusBadRequest},
-		{"unknown", "127.0.0.2:999", request{at.Port(), "word"}, http.StatusBadRequest},
-		{"worker", "127.0.0.2:999", request{0, "word"}, http.StatusBadRequest},
-		{"worker", "127.0.0.2:999", request{at.Port(), ""}, http.StatusBadRequest},
-		{"worker", "127.0.0.2:999", request{at.Port(), "SSH-2.0"}, http.StatusBadRequest},
+		{"worker", "127.0.0.2:999", request{Port: at.Port(), Word: "word"}, http.StatusOK},
+		{"worker", "192.0.2.1:999", request{Port: at.Port(), Word: "word"}, http.StatusBadRequest}, // a remote node that claims a loopback address
+		{"unspecified", "192.0.2.1:999", request{Port: at.Port(), Word: "word"}, http.StatusBadRequest},
+		{"worker", "127.0.0.2:999", request{at.Port(), "word", at.Addr()}, http.StatusBadRequest}, // a loopback address as that of another device
+		{"unknown", "127.0.0.2:999", request{Port: at.Port(), Word: "word"}, http.StatusBadRequest},
+		{"worker", "127.0.0.2:999", request{Port: 0, Word: "word"}, http.StatusBadRequest},
+		{"worker", "127.0.0.2:999", request{Port: at.Port(), Word: ""}, http.StatusBadRequest},
+		{"worker", "127.0.0.2:999", request{Port: at.Port(), Word: "SSH-2.0"}, http.StatusBadRequest},
 	} {
 		body, _ := json.Marshal(c.req)
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, Path, strings.NewReader(string(body)))
@@ -104,7 +105,7 @@ func TestPortsOfOthersStaySecret(t *testing.T) {
 	storetest.Create(t, s, p, worker)
 	answer := managerHandler(s)
 	ask := func(source string, at net.Addr) string {
-		body, _ := json.Marshal(request{at.(*net.TCPAddr).AddrPort().Port(), "word"})
+		body, _ := json.Marshal(request{Port: at.(*net.TCPAddr).AddrPort().Port(), Word: "word"})
 		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, Path, strings.NewReader(string(body)))
 		r.RemoteAddr = source
 		answer(w, r.WithContext(rpc.WithPeer(t.Context(), certs.Identity{NodeID: "worker"})))

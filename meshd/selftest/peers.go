@@ -23,18 +23,22 @@ func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Conne
 	ctx, cancel := context.WithTimeout(ctx, peerCheckTime)
 	defer cancel()
 	var (
-		conns   []doctor.Connection
-		arrived map[netip.Addr]overlay.Arrival
-		group   errgroup.Group
-		m       = n.Record()
+		conns              []doctor.Connection
+		arrived, encrypted map[netip.Addr]overlay.Arrival
+		group              errgroup.Group
+		m                  = n.Record()
 	)
 	for _, p := range e.cfg.Dataplane.View().Nodes {
 		if p.ID != m.NodeID {
-			conns = append(conns, doctor.Connection{Peer: p.ID, Addr: p.DataAddr})
+			conns = append(conns, doctor.Connection{Peer: p.ID, Addr: p.DataAddr, Hostname: p.Hostname})
 		}
 	}
 	group.Go(func() (err error) {
 		arrived, err = e.cfg.Overlay.Reach(ctx)
+		return err
+	})
+	group.Go(func() (err error) {
+		encrypted, err = e.cfg.Overlay.ReachEncrypted(ctx)
 		return err
 	})
 	for i := range conns {
@@ -46,6 +50,9 @@ func (e *Examiner) checkPeers(ctx context.Context, n *node.Node) ([]doctor.Conne
 	err := group.Wait()
 	for i := range conns {
 		conns[i].Arrived = arrived[conns[i].Addr]
+		if a, sent := encrypted[conns[i].Addr]; sent {
+			conns[i].Encrypted = &a
+		}
 	}
 	return conns, err
 }

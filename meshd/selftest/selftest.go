@@ -66,12 +66,17 @@ func New(ctx context.Context, cfg Config) *Examiner {
 
 // Examine implements api.Examiner.
 func (e *Examiner) Examine(ctx context.Context) doctor.Report {
-	var r doctor.Report
+	r := doctor.Report{RealPath: true}
 	r.Hostname, _ = os.Hostname()
 	n := e.cfg.Node()
 	c := doctor.Config{Engine: e.cfg.Engine, StateDir: e.cfg.StateDir, Ports: e.cfg.Ports, Free: n == nil, BesideSwarm: e.cfg.BesideSwarm}
 	if n != nil {
 		c.Ports = n.Record().Ports(c.Ports)
+	}
+	if n != nil {
+		if ended, _ := n.Ended(); ended { // its peers no longer know it
+			n = nil
+		}
 	}
 	var group errgroup.Group
 	group.Go(func() error {
@@ -79,7 +84,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		return nil
 	})
 	if n != nil {
-		r.Node = n.Record().NodeID
+		r.Node, r.GossipPort = n.Record().NodeID, n.Ports().Gossip
 		group.Go(func() error {
 			var err error
 			r.Ways, err = e.checkPeers(ctx, n)
@@ -97,25 +102,20 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		}
 		encrypts := slices.ContainsFunc(e.cfg.Dataplane.View().Networks, func(n protocol.Network) bool { return n.Encrypted })
 		r.Findings = slices.Concat(r.Findings, doctor.OwnPorts(n.Ports(), encrypts), doctor.Advertised(n.Record().Foreign(), r.Ways))
-		r.Findings = append(r.Findings, doctor.Encryption(e.silentPeers(r.Time))...)
+		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))
 	}
 	return r
 }
 
-// silentPeers returns the nodes without a working WireGuard session, and how many nodes should have one.
-func (e *Examiner) silentPeers(now time.Time) (silent []string, all int) {
-	nodes := e.cfg.Dataplane.View().Nodes
-	peers := e.cfg.Overlay.EncryptedPeers()
-	for _, p := range peers {
-		if !p.Unreached(now) {
-			continue
-		}
-		name := p.Addr.String()
-		if i := slices.IndexFunc(nodes, func(n protocol.Node) bool { return n.ID == p.ID }); i >= 0 {
-			name = cmp.Or(nodes[i].Hostname, name)
-		}
-		silent = append(silent, name)
+// sessions returns the WireGuard sessions that this node should have.
+func (e *Examiner) sessions() (out []doctor.Session) {
+	names := map[string]string{}
+	for _, n := range e.cfg.Dataplane.View().Nodes {
+		names[n.ID] = n.Hostname
 	}
-	return silent, len(peers)
+	for _, p := range e.cfg.Overlay.EncryptedPeers() {
+		out = append(out, doctor.Session{Name: cmp.Or(names[p.ID], p.Addr.String()), EncryptedPeer: p})
+	}
+	return out
 }

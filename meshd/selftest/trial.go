@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -109,6 +110,7 @@ func (e *Examiner) runTests(n *node.Node, helper *runner.Helper, spec runner.Hel
 	ctx, cancel := context.WithTimeout(e.ctx, testTime)
 	defer cancel()
 	t.Servers = machine.NameServers()
+	t.Own = spec.Network.Addrs
 	t.Beyond = externalHosts(t.Servers, spec.Network.Addrs)
 	what := doctor.ContainerTests{Own: spec.Name, Beyond: t.Beyond, Time: tryTime, Word: word}
 	if len(t.Servers) > 0 {
@@ -171,35 +173,34 @@ func tryMachine(ctx context.Context, t *doctor.Trial) {
 
 // tryPublished connects to the container's published port from this node and from another one.
 func (e *Examiner) tryPublished(ctx context.Context, n *node.Node, t *doctor.Trial, port uint16, word string) {
-	t.Published = netip.AddrPortFrom(n.Record().DataAddr, port)
+	own := n.Record().DataAddr
+	t.Published, t.Foreign = netip.AddrPortFrom(own, port), slices.Contains(n.Record().Foreign(), own)
 	if !t.Known {
 		return
 	}
+	callers := e.callers(n, word)
+	var only []netip.Addr
+	if e.cfg.PublishOn != "" {
+		if only = publishedAt(e.cfg.Dataplane.Snapshot(), port); len(only) == 0 {
+			t.Published = netip.AddrPort{}
+			return
+		}
+		if !slices.Contains(only, own) {
+			t.Published, t.Foreign, own = netip.AddrPortFrom(only[0], port), false, netip.Addr{}
+		}
+	}
+	t.Devices = otherDevices(port, only, own)
 	ctx, cancel := context.WithTimeout(ctx, tryTime)
 	defer cancel()
-	others := true
-	if e.cfg.PublishOn != "" {
-		at := publishedAt(e.cfg.Dataplane.Snapshot(), port)
-		others = slices.Contains(at, t.Published.Addr())
-		if !others {
-			t.Published = netip.AddrPort{}
-		}
-		if !others && len(at) > 0 {
-			t.Published = netip.AddrPortFrom(at[0], port)
-		}
+	var all sync.WaitGroup
+	all.Go(func() { t.Self = errorText(doctor.Call(ctx, t.Published, word)) })
+	if own.IsValid() {
+		all.Go(func() { t.Calls = e.checkFromPeer(ctx, callers, t.Published) })
 	}
-	if !t.Published.IsValid() {
-		return
+	if len(callers) > 0 {
+		e.checkDevices(ctx, callers[0], t.Devices, word)
 	}
-	var all errgroup.Group
-	all.Go(func() error {
-		t.Self = errorText(doctor.Call(ctx, t.Published, word))
-		return nil
-	})
-	if others {
-		t.Calls = e.checkFromPeer(ctx, n, t.Published, word)
-	}
-	_ = all.Wait() // always nil
+	all.Wait()
 }
 
 // awaitPort waits for a view with the task's published port, and reports whether there was one in time.

@@ -177,6 +177,9 @@ func (n *Node) Without(ctx context.Context, id string) (Rest, error) {
 	return r, err
 }
 
+// Probe asks all voters from this node, so it needs no leader.
+func (n *Node) Probe(ctx context.Context) Rest { return n.without(ctx, "") }
+
 func (n *Node) without(ctx context.Context, id string) Rest {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()

@@ -52,13 +52,18 @@ func (c *cluster) noProblems() {
 // testDoctor causes failures, and checks that the doctor reports them with the affected nodes.
 func testDoctor(t *testing.T, c *cluster) {
 	c.noProblems()
+	testOtherDevices(c)
 	for _, fault := range []struct {
 		port       string // the UDP port to close
 		harm, mend string // commands that cause and end another failure
 		want       []string
 	}{
-		{"4789", "kill -STOP $(cat /run/docker.pid)", "kill -CONT $(cat /run/docker.pid)",
-			[]string{"cluster: overlay: node1 -> node2: no tunnel packet arrives", "node2: engine: the Docker Engine at "}},
+		{"4789", `kill -STOP $(cat /run/docker.pid); nft 'add chain inet shut out { type filter hook postrouting priority 0; }; add rule inet shut out udp dport 4789 ip saddr set 198.19.0.9'`,
+			"kill -CONT $(cat /run/docker.pid)",
+			[]string{
+				"cluster: overlay: node1 -> node2: tunnel packets reach the machine, but are dropped there",
+				"cluster: overlay: node2 -> node1: tunnel packets come from 198.19.0.9 instead of ", "node2: engine: the Docker Engine at ",
+			}},
 		{"7946", "ip link set eth0 mtu 1400", "ip link set eth0 mtu 1500",
 			[]string{"cluster: gossip: node1 -> node2: UDP: ", "cluster: MTU: node1 -> node2: small packets arrive, those of 1500 bytes do not"}},
 	} {
@@ -77,6 +82,21 @@ func testDoctor(t *testing.T, c *cluster) {
 	testTrials(t, c)
 	// Without a daemon, the doctor examines the local machine.
 	c.refused(c.runEnv("doctor", []string{"DOCKER_HOST=unix:///nonexistent.sock"}, "meshctl", "doctor", "-a"), "kernel")
+}
+
+// testOtherDevices adds a second link between the nodes, on which the doctor has to test published ports too.
+func testOtherDevices(c *cluster) {
+	for i, node := range []string{"node1", "node2"} {
+		c.script(node, fmt.Sprintf("ip link add second link eth0 up type macvlan; ip addr add 198.19.1.%d/24 dev second", i+1))
+		defer c.script(node, "ip link delete second")
+	}
+	c.eventually("the doctor reaches containers on the second link", func() error {
+		r := c.meshctl("node1", "doctor", "--all")
+		if !strings.Contains(r.out, "node1 reaches a container at 198.19.1.2:") || !strings.Contains(r.out, "node2 reaches a container at 198.19.1.1:") {
+			return fmt.Errorf("doctor: %v", r)
+		}
+		return nil
+	})
 }
 
 // testTrials blocks packets of containers only, which the doctor can detect only from inside of a container.

@@ -69,6 +69,8 @@ type Control interface {
 	Leader() (nodeID, addr string)
 	// Without returns which managers would be left if the given one was removed.
 	Without(ctx context.Context, id string) (consensus.Rest, error)
+	// Probe returns which managers answer this one now. It needs no leader.
+	Probe(ctx context.Context) consensus.Rest
 	// Lags returns the nodes that have a session with this manager, and the networks whose
 	// latest revision these nodes have not acknowledged yet.
 	Lags(ctx context.Context) (nodes []string, lags []dispatcher.Lag, err error)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -50,7 +51,8 @@ func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request) error {
 	}
 	reports, err := shared.do(r.Context(), func(ctx context.Context) (doctor.Reports, error) {
 		if !manager {
-			return doctor.Reports{Reports: []doctor.Report{h.examineWithContainer(ctx)}, Cluster: h.workerFindings()}, nil
+			report := h.examineWithContainer(ctx)
+			return doctor.Reports{Reports: []doctor.Report{report}, Cluster: h.membershipFindings(report)}, nil
 		}
 		return h.examineCluster(ctx, c, all), nil
 	})
@@ -100,12 +102,19 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	return doctor.Reports{Reports: reports, Cluster: slices.Concat([]doctor.Finding{quorum(ctx, c, nodes), levelOf(c).Finding()}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), volumeFindings(c), connections, containers.summary())}
 }
 
-// workerFindings returns a finding that a worker has no information about the cluster, or nil outside of a swarm.
-func (h *Handlers) workerFindings() []doctor.Finding {
-	if h.Node.Status().State != swarm.LocalNodeStateActive {
-		return nil
+// membershipFindings returns what a node that is not a manager knows about its swarm, or nil if it is in none.
+func (h *Handlers) membershipFindings(own doctor.Report) []doctor.Finding {
+	switch st := h.Node.Status(); st.State {
+	case swarm.LocalNodeStateActive:
+		return doctor.JudgeWorker(own)
+	case swarm.LocalNodeStateLocked:
+		return []doctor.Finding{doctor.Inactive("this manager is locked", "docker swarm unlock")}
+	case swarm.LocalNodeStatePending:
+		return []doctor.Finding{doctor.Inactive("this node is still connecting to its swarm", "if that lasts, see journalctl -u meshd")}
+	case swarm.LocalNodeStateError:
+		return []doctor.Finding{doctor.Inactive(st.Error, "journalctl -u meshd has the details")}
 	}
-	return []doctor.Finding{{Check: "cluster", Level: doctor.Unseen, Says: "this node is not a manager and has no information about other nodes", Advice: "run the command on a manager"}}
+	return nil
 }
 
 // maxFullReports is the maximum number of nodes for which reports also contain working connections.
@@ -118,11 +127,10 @@ func examineNodes(ctx context.Context, c member.Control, nodes []*store.Node) ([
 	var g errgroup.Group
 	for i, n := range nodes {
 		g.Go(func() error {
-			var err error
-			if n.Status.State == swarm.NodeStateDown {
+			// Without a leader the stored state is stale, so nodes that are down are asked too.
+			err := getReport(ctx, c, n, "doctor", examineTimeout, &reports[i])
+			if err != nil && n.Status.State == swarm.NodeStateDown {
 				err = errDown
-			} else {
-				err = getReport(ctx, c, n, "doctor", examineTimeout, &reports[i])
 			}
 			if err != nil {
 				reports[i] = doctor.Report{Error: err.Error()}
@@ -139,18 +147,21 @@ func examineNodes(ctx context.Context, c member.Control, nodes []*store.Node) ([
 	return reports, skews
 }
 
+// quorum asks the managers, since only a leader keeps their stored state up to date.
 func quorum(ctx context.Context, c member.Control, nodes []*store.Node) doctor.Finding {
-	managers, reachable := 0, 0
+	voters := c.Probe(ctx)
+	leader, _ := c.Leader()
+	f := doctor.Quorum(voters.Voters, voters.Voters-len(voters.Silent), leader != "" && member.Barrier(ctx, c) == nil)
+	var silent []string
 	for _, n := range nodes {
-		if n.Spec.Role == swarm.NodeRoleManager {
-			managers++
-			if n.Status.State != swarm.NodeStateDown {
-				reachable++
-			}
+		if slices.Contains(voters.Silent, n.ID) {
+			silent = append(silent, n.Hostname())
 		}
 	}
-	leader, _ := c.Leader()
-	return doctor.Quorum(managers, reachable, leader != "" && member.Barrier(ctx, c) == nil)
+	if len(silent) > 0 {
+		f.Says += "; no answer from " + strings.Join(silent, ", ")
+	}
+	return f
 }
 
 // nodeLimitFindings returns a finding if the swarm has nearly as many nodes as it may have.

@@ -47,7 +47,7 @@ func (h *Handlers) examineWithContainer(ctx context.Context) doctor.Report {
 	container := make(chan []doctor.Finding, 1)
 	go func() {
 		var found []doctor.Finding
-		if h.TryContainer != nil && member.InSwarm(h.Node.Status().State) {
+		if h.TryContainer != nil && h.Node.Status().State == swarm.LocalNodeStateActive {
 			found, _ = h.TryContainer(ctx) // fails if the node has just left the swarm or the request has ended
 		}
 		container <- found

@@ -143,6 +143,12 @@ type Control struct {
 	WithoutErr error
 }
 
+// Probe implements member.Control.
+func (c *Control) Probe(ctx context.Context) consensus.Rest {
+	rest, _ := c.Without(ctx, "")
+	return rest
+}
+
 // Without implements member.Control.
 func (c *Control) Without(_ context.Context, id string) (consensus.Rest, error) {
 	rest := consensus.Rest{Silent: c.Silent}

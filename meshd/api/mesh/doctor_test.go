@@ -1,0 +1,40 @@
+package mesh
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Without a leader, the store still has all managers as ready.
+func TestQuorumAsksTheManagers(t *testing.T) {
+	_, c := membertest.New(t)
+	var nodes []*store.Node
+	for _, name := range []string{"two", "three"} {
+		nodes = append(nodes, membertest.SwarmNode(name+"id", name, swarm.NodeRoleManager, swarm.NodeStateReady))
+		c.Create(t, nodes[len(nodes)-1])
+	}
+	c.Silent, c.BarrierErr = []string{"twoid", "threeid"}, errDown
+	if f := quorum(t.Context(), c, nodes); f.Level != doctor.Problem || !strings.HasPrefix(f.Says, "1 of 3 managers") || !strings.HasSuffix(f.Says, "two, three") {
+		t.Errorf("one manager is left: %+v", f)
+	}
+	c.Silent = nil
+	if f := quorum(t.Context(), c, nodes); f.Level != doctor.Problem || strings.Contains(f.Advice, "--force-new-cluster") {
+		t.Errorf("all managers answer, but have no leader: %+v", f)
+	}
+}
+
+func TestNodesThatTakeNoPart(t *testing.T) {
+	for _, state := range []swarm.LocalNodeState{swarm.LocalNodeStateError, swarm.LocalNodeStateLocked, swarm.LocalNodeStatePending} {
+		node := new(membertest.Node)
+		node.SetState(state, nil)
+		if found := New(Config{Node: node}).membershipFindings(doctor.Report{}); len(found) != 1 || found[0].Level != doctor.Problem {
+			t.Errorf("%s: found %+v, want one problem", state, found)
+		}
+	}
+}
