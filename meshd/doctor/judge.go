@@ -117,7 +117,7 @@ func (p pair) ports() (out []Finding) {
 		add("gossip", fmt.Sprintf("open TCP port %d between them%s", p.gossipPort, samePorts), "TCP: %s", p.own.GossipTCP)
 	}
 	if p.own.GossipUDP != "" && !unreached(p.back, p.own) { // the answer goes to the node's advertised address
-		add("gossip", fmt.Sprintf("open UDP port %d between them%s", p.gossipPort, samePorts), "UDP: %s", p.own.GossipUDP)
+		add("gossip", fmt.Sprintf("check that %s advertises the right address, to which the answer goes; if so, open UDP port %d between them%s", p.node, p.gossipPort, samePorts), "UDP: %s", p.own.GossipUDP)
 	}
 	return out
 }
