@@ -1,10 +1,8 @@
 package overlay
 
 import (
-	"fmt"
 	"net"
 	"net/netip"
-	"strings"
 	"testing"
 	"time"
 
@@ -85,11 +83,7 @@ func TestWantDirect(t *testing.T) {
 // tunnelled returns how many packets a node has sent through its tunnel.
 func (n *node) tunnelled() (packets int) {
 	n.lab.t.Helper()
-	n.lab.within(n.ns, func() error {
-		out := n.lab.sh("sh", "-c", "grep mesh-vx0: /proc/thread-self/net/dev")
-		_, err := fmt.Sscanf(strings.Fields(out)[10], "%d", &packets)
-		return err
-	})
+	_, packets = n.lab.packets(n.ns, "mesh-vx0")
 	return packets
 }
 

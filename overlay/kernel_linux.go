@@ -92,12 +92,14 @@ func (k *linuxKernel) removePrograms() error {
 		return err
 	}
 	for index := range devices {
-		name, _, err := k.netlink.Filter(index)
-		if err == nil && name != "" {
-			err = k.netlink.DeleteFilter(index)
-		}
-		if err != nil {
-			return err
+		for _, side := range []link.Side{link.Ingress, link.Egress} {
+			name, _, err := k.netlink.Filter(index, side)
+			if err == nil && name != "" {
+				err = k.netlink.DeleteFilter(index, side)
+			}
+			if err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -309,7 +309,8 @@ func TestEmptyStateRemovesEverything(t *testing.T) {
 				var rules, filters string
 				l.within(n.ns, func() error {
 					rules = l.sh("nft", "list", "ruleset")
-					filters = l.sh("tc", "filter", "show", "dev", "eth0", "ingress") + l.sh("tc", "filter", "show", "dev", "lo", "ingress")
+					filters = l.sh("tc", "filter", "show", "dev", "eth0", "ingress") + l.sh("tc", "filter", "show", "dev", "lo", "ingress") +
+						l.sh("tc", "filter", "show", "dev", "eth0", "egress")
 					return nil
 				})
 				return l.ip(n.ns, "-o", "-d", "link") + l.ip(n.ns, "-o", "addr") + l.ip(n.ns, "route", "show", "table", "all") + l.ip(n.ns, "rule") + l.ip(n.ns, "neigh", "show", "nud", "permanent") +

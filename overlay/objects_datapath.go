@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/meshd/meshd/overlay/datapath"
+	"github.com/meshd/meshd/overlay/link"
 )
 
 // Objects of DriverEBPF: entries of its maps, and its programs. The comment after each kind gives the type of its values.
@@ -133,6 +134,13 @@ func (o hookObject) describe() (kind, name string) {
 	return "program", fmt.Sprintf("program %s on device %d", o.hook.Program, o.hook.Ifindex)
 }
 
+func (o hookObject) side() link.Side {
+	if o.hook.Program == datapath.Egress {
+		return link.Egress
+	}
+	return link.Ingress
+}
+
 // put attaches the program with tcx, or as a clsact filter on kernels without tcx.
 // The first attempt shows which of the two the kernel has.
 func (o hookObject) put(k *linuxKernel, _ any) error {
@@ -143,12 +151,12 @@ func (o hookObject) put(k *linuxKernel, _ any) error {
 		}
 		k.clsact = true
 	}
-	return k.netlink.PutFilter(o.hook.Ifindex, string(o.hook.Program), k.ebpf.FD(o.hook.Program))
+	return k.netlink.PutFilter(o.hook.Ifindex, o.side(), string(o.hook.Program), k.ebpf.FD(o.hook.Program))
 }
 
 func (o hookObject) remove(k *linuxKernel, _ any) error {
 	if k.clsact {
-		return k.netlink.DeleteFilter(o.hook.Ifindex)
+		return k.netlink.DeleteFilter(o.hook.Ifindex, o.side())
 	}
 	return k.ebpf.Detach(o.hook)
 }
@@ -216,17 +224,23 @@ func (k *linuxKernel) readHooks(current objects, ifindexes []int) error {
 		return err
 	}
 	for _, index := range ifindexes {
-		name, id, err := k.netlink.Filter(index)
-		if err != nil {
+		if err := errors.Join(k.readFilter(current, index, link.Ingress), k.readFilter(current, index, link.Egress)); err != nil {
 			return err
-		}
-		h := datapath.Hook{Program: datapath.Program(name), Ifindex: index}
-		// A filter of an earlier process counts as missing, so that it is replaced by ours.
-		if ours, err := k.ebpf.ID(h.Program); err != nil {
-			return err
-		} else if name != "" && ours == id {
-			current[hookObject{h}] = present{}
 		}
 	}
 	return nil
+}
+
+// readFilter reads which program is on a side of a device. A filter of an earlier process counts as missing, so that it is replaced by ours.
+func (k *linuxKernel) readFilter(current objects, index int, side link.Side) error {
+	name, id, err := k.netlink.Filter(index, side)
+	if err != nil || name == "" {
+		return err
+	}
+	h := datapath.Hook{Program: datapath.Program(name), Ifindex: index}
+	ours, err := k.ebpf.ID(h.Program)
+	if err == nil && ours == id {
+		current[hookObject{h}] = present{}
+	}
+	return err
 }

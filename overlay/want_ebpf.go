@@ -46,6 +46,7 @@ func wantPrograms(w objects, s State, host hostInfo) {
 	}
 	for _, index := range host.underlay {
 		w[hookObject{datapath.Hook{Program: datapath.Underlay, Ifindex: index}}] = present{}
+		w[hookObject{datapath.Hook{Program: datapath.Egress, Ifindex: index}}] = present{}
 	}
 	if host.loopback != 0 {
 		w[hookObject{datapath.Hook{Program: datapath.Local, Ifindex: host.loopback}}] = present{}
@@ -116,7 +117,12 @@ func directSwitches(host hostInfo) uint32 {
 }
 
 // wantOutput sends answers of published ports through the kernel's own output path, if the host has IPsec policies for them.
+// The tunnel's packets then take no shortcut either.
 func wantOutput(w objects, s State, host hostInfo) {
+	if host.ipsec && host.active {
+		switches, _ := w[switchesObject{}].(uint32)
+		w[switchesObject{}] = switches | datapath.SwitchIPsec
+	}
 	if !host.output {
 		return
 	}

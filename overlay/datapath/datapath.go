@@ -19,6 +19,8 @@ const (
 	Tunnel Program = "tunnel"
 	// Underlay runs on the node's own devices.
 	Underlay Program = "underlay"
+	// Egress runs on the node's own devices too, for the packets that they send.
+	Egress Program = "egress"
 	// Local runs on lo.
 	Local Program = "local"
 	// Decrypted runs on the WireGuard devices.
@@ -108,6 +110,8 @@ func (d *Datapath) program(p Program) *ebpf.Program {
 		return d.obj.FromTunnel
 	case Underlay:
 		return d.obj.FromUnderlay
+	case Egress:
+		return d.obj.ToUnderlay
 	case Decrypted:
 		return d.obj.FromCipher
 	default:

@@ -21,12 +21,16 @@ type Hook struct {
 	Ifindex int
 }
 
-// Attach attaches the program as the first one on the device's ingress, and pins the link.
+// Attach attaches the program as the first one on the device, and pins the link.
 func (d *Datapath) Attach(h Hook) error {
+	side := ebpf.AttachTCXIngress
+	if h.Program == Egress {
+		side = ebpf.AttachTCXEgress
+	}
 	l, err := link.AttachTCX(link.TCXOptions{
 		Interface: h.Ifindex,
 		Program:   d.program(h.Program),
-		Attach:    ebpf.AttachTCXIngress,
+		Attach:    side,
 		Anchor:    link.Head(),
 	})
 	if errors.Is(err, ebpf.ErrNotSupported) {

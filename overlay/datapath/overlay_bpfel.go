@@ -17,9 +17,11 @@ import (
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
 	overlayMapMeshAnswers       = "mesh_answers"
+	overlayMapMeshArrivals      = "mesh_arrivals"
 	overlayMapMeshBegun         = "mesh_begun"
 	overlayMapMeshCiphers       = "mesh_ciphers"
 	overlayMapMeshConfig        = "mesh_config"
+	overlayMapMeshDepartures    = "mesh_departures"
 	overlayMapMeshDirect        = "mesh_direct"
 	overlayMapMeshDropped       = "mesh_dropped"
 	overlayMapMeshEncrypted     = "mesh_encrypted"
@@ -46,6 +48,7 @@ const (
 	overlayProgFromLocal        = "from_local"
 	overlayProgFromTunnel       = "from_tunnel"
 	overlayProgFromUnderlay     = "from_underlay"
+	overlayProgToUnderlay       = "to_underlay"
 )
 
 // loadOverlay returns the embedded CollectionSpec for overlay.
@@ -99,33 +102,36 @@ type overlayProgramSpecs struct {
 	FromLocal        *ebpf.ProgramSpec `ebpf:"from_local"`
 	FromTunnel       *ebpf.ProgramSpec `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.ProgramSpec `ebpf:"from_underlay"`
+	ToUnderlay       *ebpf.ProgramSpec `ebpf:"to_underlay"`
 }
 
 // overlayMapSpecs contains maps before they are loaded into the kernel.
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type overlayMapSpecs struct {
-	MeshAnswers   *ebpf.MapSpec `ebpf:"mesh_answers"`
-	MeshBegun     *ebpf.MapSpec `ebpf:"mesh_begun"`
-	MeshCiphers   *ebpf.MapSpec `ebpf:"mesh_ciphers"`
-	MeshConfig    *ebpf.MapSpec `ebpf:"mesh_config"`
-	MeshDirect    *ebpf.MapSpec `ebpf:"mesh_direct"`
-	MeshDropped   *ebpf.MapSpec `ebpf:"mesh_dropped"`
-	MeshEncrypted *ebpf.MapSpec `ebpf:"mesh_encrypted"`
-	MeshEndpoints *ebpf.MapSpec `ebpf:"mesh_endpoints"`
-	MeshHooks     *ebpf.MapSpec `ebpf:"mesh_hooks"`
-	MeshIfaces    *ebpf.MapSpec `ebpf:"mesh_ifaces"`
-	MeshInside    *ebpf.MapSpec `ebpf:"mesh_inside"`
-	MeshKnown     *ebpf.MapSpec `ebpf:"mesh_known"`
-	MeshMtu       *ebpf.MapSpec `ebpf:"mesh_mtu"`
-	MeshOnlink    *ebpf.MapSpec `ebpf:"mesh_onlink"`
-	MeshPeers     *ebpf.MapSpec `ebpf:"mesh_peers"`
-	MeshQueries   *ebpf.MapSpec `ebpf:"mesh_queries"`
-	MeshSelf      *ebpf.MapSpec `ebpf:"mesh_self"`
-	MeshSenders   *ebpf.MapSpec `ebpf:"mesh_senders"`
-	MeshSubnets   *ebpf.MapSpec `ebpf:"mesh_subnets"`
-	MeshSwitches  *ebpf.MapSpec `ebpf:"mesh_switches"`
-	MeshWays      *ebpf.MapSpec `ebpf:"mesh_ways"`
+	MeshAnswers    *ebpf.MapSpec `ebpf:"mesh_answers"`
+	MeshArrivals   *ebpf.MapSpec `ebpf:"mesh_arrivals"`
+	MeshBegun      *ebpf.MapSpec `ebpf:"mesh_begun"`
+	MeshCiphers    *ebpf.MapSpec `ebpf:"mesh_ciphers"`
+	MeshConfig     *ebpf.MapSpec `ebpf:"mesh_config"`
+	MeshDepartures *ebpf.MapSpec `ebpf:"mesh_departures"`
+	MeshDirect     *ebpf.MapSpec `ebpf:"mesh_direct"`
+	MeshDropped    *ebpf.MapSpec `ebpf:"mesh_dropped"`
+	MeshEncrypted  *ebpf.MapSpec `ebpf:"mesh_encrypted"`
+	MeshEndpoints  *ebpf.MapSpec `ebpf:"mesh_endpoints"`
+	MeshHooks      *ebpf.MapSpec `ebpf:"mesh_hooks"`
+	MeshIfaces     *ebpf.MapSpec `ebpf:"mesh_ifaces"`
+	MeshInside     *ebpf.MapSpec `ebpf:"mesh_inside"`
+	MeshKnown      *ebpf.MapSpec `ebpf:"mesh_known"`
+	MeshMtu        *ebpf.MapSpec `ebpf:"mesh_mtu"`
+	MeshOnlink     *ebpf.MapSpec `ebpf:"mesh_onlink"`
+	MeshPeers      *ebpf.MapSpec `ebpf:"mesh_peers"`
+	MeshQueries    *ebpf.MapSpec `ebpf:"mesh_queries"`
+	MeshSelf       *ebpf.MapSpec `ebpf:"mesh_self"`
+	MeshSenders    *ebpf.MapSpec `ebpf:"mesh_senders"`
+	MeshSubnets    *ebpf.MapSpec `ebpf:"mesh_subnets"`
+	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
+	MeshWays       *ebpf.MapSpec `ebpf:"mesh_ways"`
 }
 
 // overlayVariableSpecs contains global variables before they are loaded into the kernel.
@@ -154,35 +160,39 @@ func (o *overlayObjects) Close() error {
 //
 // It can be passed to loadOverlayObjects or ebpf.CollectionSpec.LoadAndAssign.
 type overlayMaps struct {
-	MeshAnswers   *ebpf.Map `ebpf:"mesh_answers"`
-	MeshBegun     *ebpf.Map `ebpf:"mesh_begun"`
-	MeshCiphers   *ebpf.Map `ebpf:"mesh_ciphers"`
-	MeshConfig    *ebpf.Map `ebpf:"mesh_config"`
-	MeshDirect    *ebpf.Map `ebpf:"mesh_direct"`
-	MeshDropped   *ebpf.Map `ebpf:"mesh_dropped"`
-	MeshEncrypted *ebpf.Map `ebpf:"mesh_encrypted"`
-	MeshEndpoints *ebpf.Map `ebpf:"mesh_endpoints"`
-	MeshHooks     *ebpf.Map `ebpf:"mesh_hooks"`
-	MeshIfaces    *ebpf.Map `ebpf:"mesh_ifaces"`
-	MeshInside    *ebpf.Map `ebpf:"mesh_inside"`
-	MeshKnown     *ebpf.Map `ebpf:"mesh_known"`
-	MeshMtu       *ebpf.Map `ebpf:"mesh_mtu"`
-	MeshOnlink    *ebpf.Map `ebpf:"mesh_onlink"`
-	MeshPeers     *ebpf.Map `ebpf:"mesh_peers"`
-	MeshQueries   *ebpf.Map `ebpf:"mesh_queries"`
-	MeshSelf      *ebpf.Map `ebpf:"mesh_self"`
-	MeshSenders   *ebpf.Map `ebpf:"mesh_senders"`
-	MeshSubnets   *ebpf.Map `ebpf:"mesh_subnets"`
-	MeshSwitches  *ebpf.Map `ebpf:"mesh_switches"`
-	MeshWays      *ebpf.Map `ebpf:"mesh_ways"`
+	MeshAnswers    *ebpf.Map `ebpf:"mesh_answers"`
+	MeshArrivals   *ebpf.Map `ebpf:"mesh_arrivals"`
+	MeshBegun      *ebpf.Map `ebpf:"mesh_begun"`
+	MeshCiphers    *ebpf.Map `ebpf:"mesh_ciphers"`
+	MeshConfig     *ebpf.Map `ebpf:"mesh_config"`
+	MeshDepartures *ebpf.Map `ebpf:"mesh_departures"`
+	MeshDirect     *ebpf.Map `ebpf:"mesh_direct"`
+	MeshDropped    *ebpf.Map `ebpf:"mesh_dropped"`
+	MeshEncrypted  *ebpf.Map `ebpf:"mesh_encrypted"`
+	MeshEndpoints  *ebpf.Map `ebpf:"mesh_endpoints"`
+	MeshHooks      *ebpf.Map `ebpf:"mesh_hooks"`
+	MeshIfaces     *ebpf.Map `ebpf:"mesh_ifaces"`
+	MeshInside     *ebpf.Map `ebpf:"mesh_inside"`
+	MeshKnown      *ebpf.Map `ebpf:"mesh_known"`
+	MeshMtu        *ebpf.Map `ebpf:"mesh_mtu"`
+	MeshOnlink     *ebpf.Map `ebpf:"mesh_onlink"`
+	MeshPeers      *ebpf.Map `ebpf:"mesh_peers"`
+	MeshQueries    *ebpf.Map `ebpf:"mesh_queries"`
+	MeshSelf       *ebpf.Map `ebpf:"mesh_self"`
+	MeshSenders    *ebpf.Map `ebpf:"mesh_senders"`
+	MeshSubnets    *ebpf.Map `ebpf:"mesh_subnets"`
+	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
+	MeshWays       *ebpf.Map `ebpf:"mesh_ways"`
 }
 
 func (m *overlayMaps) Close() error {
 	return _OverlayClose(
 		m.MeshAnswers,
+		m.MeshArrivals,
 		m.MeshBegun,
 		m.MeshCiphers,
 		m.MeshConfig,
+		m.MeshDepartures,
 		m.MeshDirect,
 		m.MeshDropped,
 		m.MeshEncrypted,
@@ -222,6 +232,7 @@ type overlayPrograms struct {
 	FromLocal        *ebpf.Program `ebpf:"from_local"`
 	FromTunnel       *ebpf.Program `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.Program `ebpf:"from_underlay"`
+	ToUnderlay       *ebpf.Program `ebpf:"to_underlay"`
 }
 
 func (p *overlayPrograms) Close() error {
@@ -235,6 +246,7 @@ func (p *overlayPrograms) Close() error {
 		p.FromLocal,
 		p.FromTunnel,
 		p.FromUnderlay,
+		p.ToUnderlay,
 	)
 }
 

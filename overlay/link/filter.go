@@ -15,16 +15,25 @@ const (
 	filterPrefix   = "mesh-"
 )
 
-// PutFilter attaches a tc program to the device's ingress, or replaces the one that PutFilter attached before.
+// Side says whether a filter sees the packets that a device receives or those that it sends.
+type Side uint32
+
+// The sides of a device.
+const (
+	Ingress Side = netlink.HANDLE_MIN_INGRESS
+	Egress  Side = netlink.HANDLE_MIN_EGRESS
+)
+
+// PutFilter attaches a tc program to a side of the device, or replaces the one that PutFilter attached before.
 // The device keeps a reference to the program.
-func (c *Netlink) PutFilter(ifindex int, name string, fd int) error {
+func (c *Netlink) PutFilter(ifindex int, side Side, name string, fd int) error {
 	qdisc := &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: ifindex, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
 	}}
 	if err := c.h.QdiscAdd(qdisc); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("clsact on device %d: %w", ifindex, err)
 	}
-	f := filter(ifindex)
+	f := filter(ifindex, side)
 	f.Fd, f.Name, f.DirectAction = fd, filterPrefix+name, true
 	if err := c.h.FilterReplace(f); err != nil {
 		return fmt.Errorf("filter on device %d: %w", ifindex, err)
@@ -33,17 +42,17 @@ func (c *Netlink) PutFilter(ifindex int, name string, fd int) error {
 }
 
 // DeleteFilter detaches our program. The qdisc stays, since other programs may use it.
-func (c *Netlink) DeleteFilter(ifindex int) error {
-	if err := c.h.FilterDel(filter(ifindex)); err != nil && !missing(err) && !errors.Is(err, unix.EINVAL) {
+func (c *Netlink) DeleteFilter(ifindex int, side Side) error {
+	if err := c.h.FilterDel(filter(ifindex, side)); err != nil && !missing(err) && !errors.Is(err, unix.EINVAL) {
 		return fmt.Errorf("delete filter on device %d: %w", ifindex, err)
 	}
 	return nil
 }
 
-// Filter returns the name and the program ID of our filter on a device, or "" if there is none.
-func (c *Netlink) Filter(ifindex int) (name string, id uint32, err error) {
+// Filter returns the name and the program ID of our filter on a side of a device, or "" if there is none.
+func (c *Netlink) Filter(ifindex int, side Side) (name string, id uint32, err error) {
 	dev := &netlink.Dummy{LinkAttrs: netlink.LinkAttrs{Index: ifindex}}
-	filters, err := dump(func() ([]netlink.Filter, error) { return c.h.FilterList(dev, netlink.HANDLE_MIN_INGRESS) })
+	filters, err := dump(func() ([]netlink.Filter, error) { return c.h.FilterList(dev, uint32(side)) })
 	if err != nil {
 		if missing(err) || errors.Is(err, unix.EINVAL) {
 			return "", 0, nil // no such device, or no clsact on it
@@ -58,9 +67,9 @@ func (c *Netlink) Filter(ifindex int) (name string, id uint32, err error) {
 	return "", 0, nil
 }
 
-func filter(ifindex int) *netlink.BpfFilter {
+func filter(ifindex int, side Side) *netlink.BpfFilter {
 	return &netlink.BpfFilter{FilterAttrs: netlink.FilterAttrs{
-		LinkIndex: ifindex, Parent: netlink.HANDLE_MIN_INGRESS, Handle: filterHandle,
+		LinkIndex: ifindex, Parent: uint32(side), Handle: filterHandle,
 		Protocol: unix.ETH_P_ALL, Priority: filterPriority,
 	}}
 }

@@ -143,8 +143,10 @@ int from_underlay(struct __sk_buff *skb)
 {
 	struct mesh_addr none = {};
 
-	if (not_ours(skb) || is_vlan(skb))
+	if (is_vlan(skb))
 		return TCX_NEXT;
+	if (not_ours(skb))
+		return from_outer(skb);
 	if (switched(SWITCH_DIRECT)) {
 		int taken = skb->pkt_type == PACKET_HOST ? send_cached(skb) : -1;
 

@@ -53,32 +53,48 @@ static __always_inline int sender(struct __sk_buff *skb, struct mesh_addr *from,
 	return 0;
 }
 
-SEC("tc")
-int from_tunnel(struct __sk_buff *skb)
+/* from_node handles a packet that a node has tunnelled, without the tunnel's headers. */
+static __always_inline int from_node(struct __sk_buff *skb, __u32 vni, struct mesh_addr *from)
 {
-	struct mesh_addr from = {};
-	struct decision *d;
+	struct decision *d = skb->vlan_present ? NULL : known(skb);
 	struct packet p;
-	__u32 vni = 0;
 
-	if (sender(skb, &from, &vni))
-		return drop(DROP_UNKNOWN_PEER);
-	d = skb->vlan_present ? NULL : known(skb);
-	if (d && d->vni == vni && same_addr(&d->node, &from))
+	if (d && d->vni == vni && same_addr(&d->node, from))
 		return send_frame(skb, d);
 	skb = again(skb);
-	if (!in_order(skb, vni, &from))
+	if (!in_order(skb, vni, from))
 		return drop(DROP_NOT_ENCRYPTED);
-	if (!bpf_map_lookup_elem(&mesh_peers, &from))
+	if (!bpf_map_lookup_elem(&mesh_peers, from))
 		return drop(DROP_UNKNOWN_PEER);
 	if (skb->vlan_present) /* a tag would go on to the node's own link, with answers to clients */
 		return drop(DROP_NOT_IP);
 	if (parse(skb, &p))
 		return skb->protocol == bpf_htons(ETH_P_PROBE) ? TC_ACT_OK : drop(DROP_NOT_IP);
 	clamp_mss(skb, p.v6);
-	mark(skb, vni, &from);
+	mark(skb, vni, from);
 	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
 	return forward_to(skb, &p);
+}
+
+SEC("tc")
+int from_tunnel(struct __sk_buff *skb)
+{
+	struct mesh_addr from = {};
+	__u32 vni = 0;
+
+	if (sender(skb, &from, &vni))
+		return drop(DROP_UNKNOWN_PEER);
+	arrived(skb, &from, vni);
+	return from_node(skb, vni, &from);
+}
+
+/* from_outer takes a packet of the tunnel on the node's own device, or leaves it to the kernel. */
+static __always_inline int from_outer(struct __sk_buff *skb)
+{
+	__u64 found = unwrap(skb);
+	struct mesh_addr from = v4_mapped(found >> 32);
+
+	return found ? from_node(skb, (__u32)found, &from) : TCX_NEXT;
 }
 
 /*

@@ -201,6 +201,7 @@ struct {
 #define SWITCH_DIRECT 1 /* there may be entries in mesh_onlink */
 #define SWITCH_ANSWER 2 /* peers may send direct frames if they arrive: answer their probes */
 /* SWITCH_OUTPUT: see hook.h. */
+#define SWITCH_IPSEC 8 /* the host has IPsec policies, so the tunnel's packets take no shortcut */
 
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);

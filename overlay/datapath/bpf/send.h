@@ -7,6 +7,7 @@
 #include "cipher.h"
 #include "direct.h"
 #include "entered.h"
+#include "shortcut.h"
 #include "transport.h"
 
 /* tunnel sends the packet to another node. The outer packet may be fragmented: with DF set, packets that are too long would be lost silently. */
@@ -28,6 +29,10 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 	key.tunnel_id = vni;
 	key.tunnel_ttl = 64;
 	if (is_v4(node)) {
+		int sent = send_short(skb, vni, node->w[3]);
+
+		if (sent >= 0)
+			return sent;
 		key.remote_ipv4 = bpf_ntohl(node->w[3]);
 	} else {
 		__builtin_memcpy(key.remote_ipv6, node->w, 16);

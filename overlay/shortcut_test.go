@@ -1,0 +1,183 @@
+package overlay
+
+import (
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// packets returns how many packets a device in a namespace has received and sent.
+func (l *lab) packets(ns, device string) (received, sent int) {
+	l.t.Helper()
+	l.within(ns, func() error {
+		fields := strings.Fields(l.sh("grep", device+":", "/proc/thread-self/net/dev"))
+		_, err := fmt.Sscan(fields[2]+" "+fields[10], &received, &sent)
+		return err
+	})
+	return received, sent
+}
+
+// resent returns how many TCP segments a namespace has retransmitted.
+func (l *lab) resent(ns string) (segments int) {
+	l.t.Helper()
+	l.within(ns, func() (err error) {
+		names, values, _ := strings.Cut(l.sh("grep", "^Tcp:", "/proc/thread-self/net/snmp"), "\n")
+		segments, err = strconv.Atoi(strings.Fields(values)[slices.Index(strings.Fields(names), "RetransSegs")])
+		return err
+	})
+	return segments
+}
+
+// shortcuts runs traffic, and reports whether most packets that the container received and sent bypassed its node's VXLAN device.
+func (c *container) shortcuts(traffic func()) (in, out bool) {
+	c.lab.t.Helper()
+	count := func() (in, out int) {
+		received, sent := c.lab.packets(c.ns, "eth0")
+		unpacked, packed := c.lab.packets(c.node.ns, "mesh-vx0")
+		return received - 2*unpacked, sent - 2*packed
+	}
+	inBefore, outBefore := count()
+	traffic()
+	inAfter, outAfter := count()
+	return inAfter > inBefore, outAfter > outBefore
+}
+
+// pair returns two containers on two nodes that use the tunnel.
+func (l *lab) pair() (a, b *container) {
+	a = l.nodes[0].container().join(userNetwork(1), "10.0.1.2")
+	b = l.nodes[1].container().join(userNetwork(1), "10.0.1.3")
+	l.settle(a, b)
+	l.pings(a.ns, "10.0.1.3")
+	return a, b
+}
+
+// Busy connections bypass the VXLAN device. A node without eBPF checks their headers with the kernel's code, as earlier versions do.
+func TestShortcut(t *testing.T) {
+	parallel(t)
+	for name, env := range map[string][2][]string{"tcx": {}, "clsact to bridge": {{"OVERLAY_TEST_NOTCX=1"}, {onBridge}}} {
+		t.Run(name, func(t *testing.T) {
+			l := newLab(t, 1, env[0]...)
+			l.nodes = append(l.nodes, l.newNode(2, env[1]))
+			a, b := l.pair()
+			l.echo(b.ns)
+			c, err := dial(a.ns, "tcp", "10.0.1.3:7", patience)
+			l.check(err)
+			defer c.Close()
+			_, err = fmt.Fscanln(c, new(string))
+			l.check(err)
+			// TCP would hide the loss of packets, since it repeats them through the kernel.
+			talk := func(size int) (in, out, lossless bool) {
+				before := l.resent(a.ns) + l.resent(b.ns)
+				in, out = a.shortcuts(func() {
+					for range 50 {
+						l.check(exchange(c, size))
+					}
+				})
+				return in, out, l.resent(a.ns)+l.resent(b.ns) == before
+			}
+			for _, offloads := range []string{"on", "off"} { // when off, the kernel splits packets, and computes and verifies checksums
+				for _, n := range l.nodes {
+					l.sh("ip", "netns", "exec", n.ns, "ethtool", "-K", "eth0", "tx", offloads, "rx", offloads)
+				}
+				l.eventually("short packets take the shortcut with offloads "+offloads, func() bool {
+					in, out, lossless := talk(16)
+					return in && out && lossless
+				})
+				l.eventually("long packets are sent by the shortcut with offloads "+offloads, func() bool {
+					_, out, lossless := talk(20000)
+					return out && lossless
+				})
+			}
+			l.ip(a.node.ns, "xfrm", "policy", "add", "src", a.node.addr.String(), "dst", worldAddr, "dir", "out")
+			l.eventually("IPsec policies end the shortcut", func() bool {
+				in, out, _ := talk(16)
+				return !in && !out
+			})
+		})
+	}
+}
+
+// flood sends TCP segments of one connection until the test ends. Unlike a real connection, it does not pause if they are lost.
+func (l *lab) flood(ns, to string) {
+	l.t.Helper()
+	c, err := dial(ns, "ip4:tcp", to, patience)
+	l.check(err)
+	const reset = 4 // gets no answer
+	segment := []byte{0, 9, 0, 7, 12: 5 << 4, 13: reset, 19: 0}
+	var sending sync.WaitGroup
+	l.t.Cleanup(func() { _ = c.Close(); sending.Wait() })
+	sending.Go(func() {
+		for range time.Tick(time.Millisecond / 4) {
+			if _, err := c.Write(segment); err != nil {
+				return
+			}
+		}
+	})
+}
+
+// The shortcut does only what the nodes' packet filters allow.
+func TestShortcutObeysFirewall(t *testing.T) {
+	l := newLab(t, 2)
+	a, b := l.pair()
+	var segments receiver
+	l.within(b.ns, func() (err error) { segments.c, err = net.ListenPacket("ip4:tcp", ""); return err })
+	defer segments.c.Close()
+	l.flood(a.ns, "10.0.1.3")
+	takesShortcut := func() {
+		t.Helper()
+		some := func() {
+			for range 200 {
+				if !segments.arrives() {
+					return
+				}
+			}
+		}
+		l.eventually("the sender takes the shortcut", func() bool { _, out := a.shortcuts(some); return out })
+		l.eventually("the receiver takes the shortcut", func() bool { in, _ := b.shortcuts(some); return in })
+	}
+	deny := func(n *node, hook, match string) {
+		l.nft(n, fmt.Sprintf("add table ip wall; add chain ip wall c { type filter hook %s priority 0; }; add rule ip wall c %s udp dport %d drop",
+			hook, match, defaultVXLANPort))
+	}
+	for hook, n := range map[string]*node{"output": a.node, "input": b.node} {
+		takesShortcut()
+		deny(n, hook, "")
+		l.eventually("a rule in "+hook+" stops the packets", func() bool { return !segments.arrives() })
+		l.nft(n, "delete table ip wall")
+	}
+
+	// The tunnel is open on the private device only. A packet on the public one has the same addresses as those that pass.
+	public := l.namespace("public")
+	l.ip(b.node.ns, "link", "add", "eth1", "up", "type", "veth", "peer", "name", "eth0", "netns", public)
+	l.ip(b.node.ns, "addr", "add", "203.0.113.2/24", "dev", "eth1")
+	l.ip(public, "link", "set", "eth0", "up")
+	l.sh("ip", "netns", "exec", b.node.ns, "sh", "-c", "for d in all eth1; do echo 0 >/proc/sys/net/ipv4/conf/$d/rp_filter; done")
+	l.eventually("the public device has the program", func() bool { return len(b.node.hooks("underlay")) == 2 })
+	var device *net.Interface
+	l.within(b.node.ns, func() (err error) { device, err = net.InterfaceByName("eth1"); return err })
+	packet, source := outerPacket(a.node, b.node, tunnelled(4097, "10.0.1.2", "10.0.1.3")), l.mac(a.node.ns)
+	datagrams := l.receive(b.ns)
+	datagrams.comes(l, func() { l.inject(public, source, device.HardwareAddr, packet) })
+	deny(b.node, "input", "iifname eth1")
+	takesShortcut()
+	for range 100 {
+		l.inject(public, source, device.HardwareAddr, packet)
+	}
+	if datagrams.arrives() {
+		t.Error("a packet passed a device on which the tunnel's port is closed")
+	}
+}
+
+// outerPacket returns an IPv4 packet from one node to the tunnel's port of another.
+func outerPacket(from, to *node, payload []byte) []byte {
+	udp := slices.Concat([]byte{0, 9, defaultVXLANPort >> 8, defaultVXLANPort & 0xff, 0, byte(8 + len(payload)), 0, 0}, payload)
+	ip := slices.Concat([]byte{0x45, 0, 0, byte(20 + len(udp)), 0, 0, 0, 0, 64, 17, 0, 0}, from.addr.AsSlice(), to.addr.AsSlice())
+	sum := internetSum(ip)
+	ip[10], ip[11] = byte(sum>>8), byte(sum)
+	return append(ip, udp...)
+}
