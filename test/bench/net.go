@@ -128,6 +128,9 @@ func (b *netBench) run(ctx context.Context) (err error) {
 	if err := b.measure(ctx, ways, results); err != nil {
 		return err
 	}
+	if err := b.downloads(ctx, ways); err != nil {
+		return err
+	}
 	if b.services > 0 {
 		more, err := b.manyServices(ctx, ways)
 		if err != nil {
@@ -224,7 +227,7 @@ func (b *netBench) deploy(ctx context.Context) ([]way, error) {
 		{name: "published port, task on the entry node", node: lab.Client, target: at(b.address["node2"], published), against: []string{bareOutside, hostMode}},
 		{name: farPort, again: true, node: lab.Client, target: at(b.address["node1"], published), against: []string{bareOutside, hostMode}, goal: 0.85},
 		{
-			name: "published port, task on another node, mesh.ingress=dsr", node: lab.Client, target: at(b.address["node1"], returning),
+			name: farReturn, node: lab.Client, target: at(b.address["node1"], returning),
 			against: []string{bareOutside, farPort},
 		},
 	}, nil
@@ -240,6 +243,7 @@ const (
 	bareOutside = "outside to node, bare"
 	hostMode    = "published in mode host"
 	farPort     = "published port, task on another node"
+	farReturn   = farPort + ", mesh.ingress=dsr"
 )
 
 // manyServices adds services without tasks to the network and returns the paths to measure again.

@@ -17,6 +17,7 @@ import (
 // The first byte of a connection selects the measurement.
 const (
 	benchStream  = 's' // the server discards the data
+	benchFetch   = 'f' // the server sends data until the client closes the connection
 	benchEcho    = 'e' // the server returns the data
 	benchConnect = 'c' // the server sends one byte
 )
@@ -63,6 +64,12 @@ func benchAnswer(conn net.Conn) error {
 				return err
 			}
 		}
+	case benchFetch:
+		for {
+			if _, err := conn.Write(buffer); err != nil {
+				return err
+			}
+		}
 	case benchEcho:
 		for {
 			n, err := conn.Read(buffer)
@@ -84,17 +91,17 @@ func benchAnswer(conn net.Conn) error {
 // benchClient prints the rate per second of bytes, round trips, connections or answers of the resolver, sequentially or with several streams.
 func benchClient(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("bench-client", flag.ContinueOnError)
-	mode := flags.String("mode", "stream", "stream, echo, connect or lookup")
+	mode := flags.String("mode", "stream", "stream, download, echo, connect or lookup")
 	last := flags.Duration("for", time.Second, "duration")
 	streams := flags.Int("streams", 1, "number of concurrent streams")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	run, ok := map[string]func(context.Context, string, time.Time) (int, error){
-		"stream": streamFor, "echo": echoFor, "connect": connectFor, "lookup": lookupFor,
+		"stream": streamFor, "download": downloadFor, "echo": echoFor, "connect": connectFor, "lookup": lookupFor,
 	}[*mode]
 	if flags.NArg() != 1 || !ok || *streams < 1 {
-		return errors.New("usage: sample bench-client [-mode stream|echo|connect|lookup] [-streams N] [-for D] HOST:PORT|NAME")
+		return errors.New("usage: sample bench-client [-mode stream|download|echo|connect|lookup] [-streams N] [-for D] HOST:PORT|NAME")
 	}
 	start := time.Now()
 	var done atomic.Int64
@@ -147,6 +154,26 @@ func streamFor(ctx context.Context, address string, end time.Time) (bytes int, e
 	}
 	_, err = io.Copy(io.Discard, conn)
 	return bytes, err
+}
+
+func downloadFor(ctx context.Context, address string, end time.Time) (bytes int, err error) {
+	conn, err := benchDial(ctx, address, benchFetch)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	if err := conn.SetReadDeadline(end.Add(defaultTimeout)); err != nil {
+		return 0, err
+	}
+	buffer := make([]byte, streamBuffer)
+	for time.Now().Before(end) {
+		n, err := conn.Read(buffer)
+		if err != nil {
+			return 0, err
+		}
+		bytes += n
+	}
+	return bytes, nil
 }
 
 func echoFor(ctx context.Context, address string, end time.Time) (trips int, err error) {

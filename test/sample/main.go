@@ -5,7 +5,7 @@
 //	sample get URL            call a server; status 1 unless every response is 200 (-n N, -timeout D, -field NAME of the JSON response)
 //	sample probe URL|NAME     call a server or resolve a name at regular intervals, one line each (-every D, -timeout D, -for D, -stdin, -lookup, -hold N, -idle)
 //	sample bench-serve        server for bench-client (-listen ADDR)
-//	sample bench-client HOST:PORT  bytes, round trips or connections per second (-mode stream|echo|connect, -streams N, -for D)
+//	sample bench-client HOST:PORT  bytes, round trips or connections per second (-mode stream|download|echo|connect, -streams N, -for D)
 //	sample bench-client -mode lookup NAME  answers of the resolver per second (-streams N, -for D)
 //	sample transfer URL ...   send data to servers and receive it back (-bytes N, -timeout D)
 //	sample udp HOST:PORT      send one datagram, and print the answer (-timeout D)
