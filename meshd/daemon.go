@@ -157,7 +157,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.api, err = d.newAPI(cfg); err != nil {
+	if d.api, err = d.newAPI(cfg, engine); err != nil {
 		return nil, err
 	}
 	d.registerHandlers(calls, engine)
@@ -201,7 +201,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	return path, nil
 }
 
-func (d *Daemon) newAPI(cfg Config) (*api.Server, error) {
+func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) {
 	audit, err := cfg.openAudit()
 	if err != nil {
 		return nil, err
@@ -211,7 +211,7 @@ func (d *Daemon) newAPI(cfg Config) (*api.Server, error) {
 		trusts = cfg.TLS.Trusts
 	}
 	return api.New(api.Config{
-		Audit: audit, Trusts: trusts,
+		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(engine), View: d.data.View,
 		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)

@@ -25,10 +25,10 @@ import (
 )
 
 func main() {
-	// meshd also runs as helpers that outlive the daemon, and inside the doctor's container.
+	// meshd also runs as helpers that outlive the daemon, and inside the containers of the doctor and of builds.
 	helpers := map[string]func([]string) error{
 		meshd.WireGuardCommand: meshd.ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
-		meshd.DockerSocketCommand: meshd.ServeDockerSocket, meshd.GuardCommand: meshd.ServeGuard,
+		meshd.DockerSocketCommand: meshd.ServeDockerSocket, meshd.GuardCommand: meshd.ServeGuard, meshd.HoldCommand: meshd.Hold,
 	}
 	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
 		if err := helpers[os.Args[1]](os.Args[2:]); err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -61,6 +62,10 @@ type Config struct {
 	Examiner Examiner
 	// HTTPStatus returns what this node serves by host name, or only the route that a URL takes. If it is nil, these requests fail.
 	HTTPStatus func(context.Context, *url.URL) (web.Status, error)
+	// StartHolder is needed for builds on networks of the swarm.
+	StartHolder containers.HolderFunc
+	// View returns what this node knows of the swarm, also as a worker. It may be nil.
+	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
 	TryContainer func(context.Context) ([]doctor.Finding, error)
 	Logger       *slog.Logger
@@ -94,6 +99,9 @@ func New(c Config) *Server {
 	if c.HostRoutes == nil {
 		c.HostRoutes = func() ([]overlay.HostRoute, error) { return nil, nil }
 	}
+	if c.View == nil {
+		c.View = func() agent.View { return agent.View{} }
+	}
 	e := engine.New(c.Engine, c.Logger)
 	s := &Server{
 		engine: e, version: c.Version, log: c.Logger, bodyTimeout: wire.BodyTimeout, anyOrigin: c.AnyOrigin, trusts: c.Trusts, trustInterval: trustInterval,
@@ -102,13 +110,13 @@ func New(c Config) *Server {
 	if c.Audit != nil {
 		s.audit = audit.New(c.Audit, c.Logger)
 	}
-	ch := containers.New(containers.Config{Node: c.Node, Engine: e, Log: c.Logger})
+	ch := containers.New(containers.Config{Node: c.Node, Engine: e, StartHolder: c.StartHolder, Log: c.Logger})
 	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
 	s.routes = slices.Concat(
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
 		cluster.New(cluster.Config{Node: c.Node, Engine: e, Ports: ports}).Routes(),
 		networks.New(networks.Config{
-			Node: c.Node, Engine: e, HostRoutes: c.HostRoutes, MeshSubnet: c.MeshSubnet, Published: ch.Published, Ports: ports, Log: c.Logger,
+			Node: c.Node, Engine: e, HostRoutes: c.HostRoutes, MeshSubnet: c.MeshSubnet, Published: ch.Published, View: c.View, Ports: ports, Log: c.Logger,
 		}).Routes(),
 		ch.Routes(),
 		e.Routes(),

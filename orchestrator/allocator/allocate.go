@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -220,7 +221,7 @@ func (al *allocations) allocateTask(v clusterState, t *store.Task, template *swa
 		return nil, nil, err
 	}
 	networks := used.overlays
-	if !used.nodeLocal || len(networks) > 0 {
+	if s := v.Service(t.ServiceID); !used.nodeLocal || len(networks) > 0 || s != nil && protocol.UsesIngress(s.Spec.EndpointSpec) {
 		mesh := v.Ingress()
 		if mesh == nil || !mesh.Ready {
 			return nil, nil, fmt.Errorf("the swarm has no ingress network, which carries the default route of every task; create one with \"docker network create --driver overlay --ingress NAME\"")

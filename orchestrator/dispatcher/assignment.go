@@ -38,6 +38,7 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 	out.Local = localNetworks(v, spec.Template.Networks)
 	out.Beside = len(out.Local) > 0
 	out.WayOut = slices.ContainsFunc(out.Local, func(n protocol.Network) bool { return !n.Internal })
+	out.WayOut = out.WayOut || out.OnBridge() && !protocol.UsesIngress(out.Endpoint) // the routing mesh needs the default route
 	container := spec.Template.ContainerSpec
 	if container == nil || !tasklife.Wanted(t) {
 		return out

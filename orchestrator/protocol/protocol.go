@@ -13,8 +13,10 @@ package protocol
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
+	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 )
 
@@ -308,4 +310,17 @@ type DrainedRequest struct {
 // DrainedReply has the IDs of nodes that did not acknowledge in time.
 type DrainedReply struct {
 	Late []string `json:",omitempty"`
+}
+
+// OnBridge reports whether the task is on the default bridge of its engine.
+func (a Assignment) OnBridge() bool { return OnBridge(a.Task.Spec) }
+
+// OnBridge reports whether tasks with a spec are on the default bridge of their engine.
+func OnBridge(spec swarm.TaskSpec) bool {
+	return slices.ContainsFunc(spec.Networks, func(n swarm.NetworkAttachmentConfig) bool { return n.Target == network.NetworkBridge })
+}
+
+// UsesIngress reports whether all nodes publish ports of a service. e may be nil.
+func UsesIngress(e *swarm.EndpointSpec) bool {
+	return e != nil && slices.ContainsFunc(e.Ports, func(p swarm.PortConfig) bool { return p.PublishMode != swarm.PortConfigPublishModeHost })
 }

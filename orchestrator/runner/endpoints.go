@@ -78,12 +78,18 @@ func (p *plan) network(t agent.Task) error {
 		return p.engineNetwork(t)
 	}
 	mesh, others := t.Attachments[0], t.Attachments[1:]
+	eth0 := slices.IndexFunc(others, func(a agent.Attachment) bool { // the first network takes the name of one that asks for its own
+		return attachmentConfig(t, a.Network).DriverOpts[netopt.InterfaceName] == "eth0"
+	})
 	for i, a := range append(slices.Clone(others), mesh) {
 		settings, err := endpoint(t, a)
 		if err != nil {
 			return err
 		}
 		settings.DriverOpts[netopt.Interface] = interfaceOf(i, len(others))
+		if i == 0 && eth0 > 0 {
+			settings.DriverOpts[netopt.Interface] = interfaceOf(eth0, len(others))
+		}
 		if i == len(others) {
 			p.addLocalNetworks(t)
 			meshOptions(settings.DriverOpts, t, others)
@@ -101,7 +107,9 @@ func (p *plan) network(t agent.Task) error {
 	}
 	p.expose(t.Endpoint)
 	p.expose(servedPorts(t.Service.Labels))
-	p.publish(agent.HostPorts(t.Endpoint)) // only for display, the data plane publishes the ports
+	if t.WayOut || !t.OnBridge() { // otherwise the engine would publish them on the bridge, which does not get the replies
+		p.publish(agent.HostPorts(t.Endpoint)) // without t.WayOut only for display, the data plane publishes the ports
+	}
 	return nil
 }
 
@@ -109,7 +117,7 @@ func (p *plan) network(t agent.Task) error {
 // happen with managers of an earlier version.
 func checkKnown(t agent.Task, target string) error {
 	is := func(n protocol.Network) bool { return n.ID == target || n.Name == target }
-	if slices.ContainsFunc(t.Local, is) || slices.ContainsFunc(t.Attachments, func(a agent.Attachment) bool { return is(a.Network) }) {
+	if target == network.NetworkBridge || slices.ContainsFunc(t.Local, is) || slices.ContainsFunc(t.Attachments, func(a agent.Attachment) bool { return is(a.Network) }) {
 		return nil
 	}
 	return fmt.Errorf("the task has no address on network %s", target)
@@ -129,14 +137,12 @@ func meshOptions(options map[string]string, t agent.Task, others []agent.Attachm
 	if t.WayOut || len(others) > 0 && !ordinary && (t.Endpoint == nil || len(t.Endpoint.Ports) == 0) {
 		options[netopt.NoGateway] = "true"
 	}
-	if usesIngress(t.Endpoint) {
+	if protocol.UsesIngress(t.Endpoint) {
 		options[netopt.Ingress] = "true"
+		if t.OnBridge() {
+			options[netopt.PreferGateway] = "true"
+		}
 	}
-}
-
-// usesIngress reports whether all nodes publish ports of the service.
-func usesIngress(e *swarm.EndpointSpec) bool {
-	return e != nil && len(agent.HostPorts(e)) < len(e.Ports)
 }
 
 // interfaceOf returns the prefix for the interface name of a task's network i, where the mesh
@@ -214,7 +220,7 @@ func (p *plan) engineNetwork(t agent.Task) error {
 	mode := ""
 	for _, c := range t.Task.Spec.Networks {
 		switch c.Target {
-		case network.NetworkHost, network.NetworkNone, network.NetworkBridge:
+		case network.NetworkHost, network.NetworkNone:
 			if mode != "" {
 				return fmt.Errorf("networks %s and %s cannot be used together", mode, c.Target)
 			}
@@ -226,16 +232,18 @@ func (p *plan) engineNetwork(t agent.Task) error {
 		}
 	}
 	switch {
-	case mode == "" && len(t.Local) == 0:
+	case protocol.UsesIngress(t.Endpoint) && t.OnBridge(): // a leader of an earlier version has allocated the task
+		return errors.New("the task has no address on the ingress network, which its published ports need")
+	case mode == "" && len(t.Local) == 0 && !t.OnBridge():
 		return errors.New("the task has no network")
 	case mode == "":
 		p.addLocalNetworks(t)
-	case len(t.Local) > 0:
-		return fmt.Errorf("networks %s and %s cannot be used together", mode, t.Local[0].Name)
+	case len(t.Local) > 0 || t.OnBridge():
+		return fmt.Errorf("network %s and other networks cannot be used together", mode)
 	default:
 		p.Create.HostConfig.NetworkMode = container.NetworkMode(mode)
 	}
-	if mode == network.NetworkBridge || mode == "" {
+	if mode == "" {
 		p.publish(agent.HostPorts(t.Endpoint))
 	}
 	return nil

@@ -9,8 +9,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -30,15 +31,20 @@ import (
 
 // HelperSpec describes a helper.
 type HelperSpec struct {
-	// Name is the name of the container and of its image, which is empty. It begins with HelperPrefix.
+	// Name is the name of the container and of its image, which is empty. It begins with HelperPrefix
+	// or BuildHelperPrefix.
 	Name string
 	// Program is the path of a static binary on the host.
 	Program string
 	Args    []string
-	// TaskID is the ID of the attachment, and Network the only network of the container.
+	// TaskID is the ID of the attachment, Network the mesh network, and Others the container's other networks.
 	TaskID  string
 	Network protocol.AttachedTo
-	// Port is the TCP port of the container that is published as port Published of the node.
+	Others  []protocol.AttachedTo
+	// DNS are the name servers for the engine, and Hosts the additional entries of /etc/hosts as "name:address".
+	DNS   []netip.Addr
+	Hosts []string
+	// Port is the TCP port of the container that is published as port Published of the node, or zero for none.
 	Port, Published uint16
 }
 
@@ -53,8 +59,11 @@ type Helper struct {
 	attached *client.HijackedResponse
 }
 
-// HelperPrefix is the beginning of the names of helpers.
-const HelperPrefix = "meshd-doctor-"
+// The names of helpers begin with one of these.
+const (
+	HelperPrefix      = "meshd-doctor-"
+	BuildHelperPrefix = "meshd-build-"
+)
 
 const (
 	// labelHelper marks helpers and their images.
@@ -78,15 +87,17 @@ func (r *Runner) StartHelper(ctx context.Context, s HelperSpec) (_ *Helper, err 
 	if err := r.importEmpty(ctx, s.Name); err != nil {
 		return nil, fmt.Errorf("create an empty image: %w", err)
 	}
-	options, err := r.helperOptions(s)
-	if err != nil {
-		return nil, err
-	}
-	created, err := r.engine().ContainerCreate(ctx, options)
+	created, err := r.engine().ContainerCreate(ctx, r.helperOptions(s))
 	if err != nil {
 		return nil, err
 	}
 	h.id = created.ID
+	for _, n := range s.Others {
+		name, settings := r.helperEndpoint(s.TaskID, n)
+		if _, err := r.engine().NetworkConnect(ctx, name, client.NetworkConnectOptions{Container: h.id, EndpointConfig: settings}); err != nil {
+			return nil, err
+		}
+	}
 	streams, err := r.engine().ContainerAttach(ctx, h.id, client.ContainerAttachOptions{Stream: true, Stdin: true, Stdout: true, Stderr: true})
 	if err != nil {
 		return nil, err
@@ -127,21 +138,26 @@ func (r *Runner) importEmpty(ctx context.Context, name string) error {
 	}
 }
 
-func (r *Runner) helperOptions(s HelperSpec) (o client.ContainerCreateOptions, err error) {
+// helperEndpoint returns the engine's name of a network, and the settings of a helper there.
+func (r *Runner) helperEndpoint(task string, n protocol.AttachedTo) (string, *network.EndpointSettings) {
 	r.mu.Lock()
-	on := cmp.Or(r.networks[s.Network.ID], s.Network.Name)
+	on := cmp.Or(r.networks[n.ID], n.Name)
 	r.mu.Unlock()
-	settings := &network.EndpointSettings{IPAMConfig: &network.EndpointIPAMConfig{}, DriverOpts: map[string]string{netopt.Task: s.TaskID}}
-	for _, a := range s.Network.Addrs {
+	settings := &network.EndpointSettings{IPAMConfig: &network.EndpointIPAMConfig{}, DriverOpts: map[string]string{netopt.Task: task}}
+	for _, a := range n.Addrs {
 		if a.Addr().Is4() {
 			settings.IPAMConfig.IPv4Address = a.Addr()
 		} else {
 			settings.IPAMConfig.IPv6Address = a.Addr()
 		}
 	}
-	port, ok := network.PortFrom(s.Port, network.TCP)
-	if !ok {
-		return o, fmt.Errorf("port %d of helper %s is invalid", s.Port, s.Name)
+	return on, settings
+}
+
+func (r *Runner) helperOptions(s HelperSpec) (o client.ContainerCreateOptions) {
+	on, settings := r.helperEndpoint(s.TaskID, s.Network)
+	if len(s.Others) > 0 {
+		settings.DriverOpts[netopt.Interface] = netopt.MeshInterface
 	}
 	const program = "/program"
 	mounts := []mount.Mount{{Type: mount.TypeBind, Source: s.Program, Target: program, ReadOnly: true}}
@@ -149,19 +165,25 @@ func (r *Runner) helperOptions(s HelperSpec) (o client.ContainerCreateOptions, e
 	o.Config = &container.Config{
 		Image: s.Name, Entrypoint: append([]string{program}, s.Args...), Labels: map[string]string{labelHelper: s.Name},
 		AttachStdin: true, AttachStdout: true, AttachStderr: true, OpenStdin: true, StdinOnce: true,
-		ExposedPorts: network.PortSet{port: {}},
 	}
 	o.HostConfig = &container.HostConfig{
 		AutoRemove: true, NetworkMode: container.NetworkMode(on), Mounts: mounts, ReadonlyRootfs: true,
-		PortBindings: network.PortMap{port: {{HostPort: strconv.Itoa(int(s.Published))}}},
-		CapDrop:      []string{"ALL"}, LogConfig: container.LogConfig{Type: "none"},
+		DNS: s.DNS, ExtraHosts: s.Hosts,
+		CapDrop: []string{"ALL"}, LogConfig: container.LogConfig{Type: "none"},
 		// The program has the SELinux label of a file on the host, which containers may not
 		// access.
 		SecurityOpt: []string{"no-new-privileges", "label=disable"},
 	}
 	o.NetworkingConfig = &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{on: settings}}
-	return o, nil
+	if s.Port != 0 {
+		p := plan{Create: o}
+		p.publish([]swarm.PortConfig{{Protocol: network.TCP, TargetPort: uint32(s.Port), PublishedPort: uint32(s.Published)}})
+	}
+	return o
 }
+
+// ID returns the ID of the container.
+func (h *Helper) ID() string { return h.id }
 
 // Disconnect closes the helper's input and output.
 func (h *Helper) Disconnect() { h.attached.Close() }
@@ -199,7 +221,8 @@ func (r *Runner) isForeignHelper(labels map[string]string, names []string) bool 
 	name := labels[labelHelper]
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.helpers[name] && strings.HasPrefix(name, HelperPrefix) && (slices.Contains(names, "/"+name) || slices.Contains(names, name+":latest"))
+	return !r.helpers[name] && (strings.HasPrefix(name, HelperPrefix) || strings.HasPrefix(name, BuildHelperPrefix)) &&
+		(slices.Contains(names, "/"+name) || slices.Contains(names, name+":latest"))
 }
 
 // RemoveHelpers removes the helpers of earlier processes.

@@ -127,18 +127,25 @@ func (r *Runner) hasUserContainers(ctx context.Context, n network.Network) (bool
 	return false, nil
 }
 
-// addLocalNetworks connects the container to the node-local networks of its task. There the
-// engine's DNS server resolves the service names of Swarm to the tasks on this node.
+// addLocalNetworks connects the container to the node-local networks of its task and to the default
+// bridge. On the former, the engine's DNS server resolves the service names of Swarm to the tasks on this node.
 func (p *plan) addLocalNetworks(t agent.Task) {
 	for _, n := range t.Local {
 		asked := attachmentConfig(t, n)
-		settings := &network.EndpointSettings{
+		p.connect(n.Name, &network.EndpointSettings{
 			DriverOpts: asked.DriverOpts, Aliases: slices.Concat([]string{t.ServiceName, "tasks." + t.ServiceName}, asked.Aliases),
-		}
-		if p.Create.NetworkingConfig == nil {
-			p.setFirstNetwork(n.Name, settings)
-			continue
-		}
-		p.Connect = append(p.Connect, connection{Network: n.Name, Settings: settings})
+		})
 	}
+	if t.OnBridge() { // it has no names
+		p.connect(network.NetworkBridge, &network.EndpointSettings{DriverOpts: attachmentConfig(t, protocol.Network{Name: network.NetworkBridge}).DriverOpts})
+	}
+}
+
+// connect connects the container to a network of the engine.
+func (p *plan) connect(name string, settings *network.EndpointSettings) {
+	if p.Create.NetworkingConfig == nil {
+		p.setFirstNetwork(name, settings)
+		return
+	}
+	p.Connect = append(p.Connect, connection{Network: name, Settings: settings})
 }

@@ -15,7 +15,7 @@ import (
 // in every container and forwards queries to a resolver on the host's loopback interface from the
 // host, so that they would carry data out. If it forwards them to ours, they are refused.
 func onlyInternal(t agent.Task) bool {
-	return len(t.Attachments) > 1 && !t.WayOut &&
+	return len(t.Attachments) > 1 && !t.WayOut && !t.OnBridge() &&
 		!slices.ContainsFunc(t.Attachments[1:], func(a agent.Attachment) bool { return !a.Network.Internal })
 }
 

@@ -1,7 +1,6 @@
 package attach
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
 // Attacher is the part of the overlay that the driver needs.
@@ -223,11 +223,17 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 		}
 	}
 	out := joinResponse{
-		InterfaceName: interfaceName{SrcName: peer, DstPrefix: cmp.Or(a.Interface, defaultInterface)},
+		InterfaceName: interfaceName{SrcName: peer, DstPrefix: a.prefix(), DstName: a.InterfaceName},
 		StaticRoutes:  n.routes(a.Addrs),
 		// Otherwise the engine adds its own bridge interface to containers without a gateway, which gives them a second
 		// egress path.
 		DisableGatewayService: true,
+	}
+	if a.PreferGateway {
+		out.StaticRoutes = append(out.StaticRoutes, n.gatewayRoutes()...)
+	}
+	if _, ok := netopt.PrefixFor(a.InterfaceName); !ok && a.InterfaceName != "" {
+		d.cfg.Logger.Warn("engines up to version 28 ignore an interface name that does not end in 0", "task", a.TaskID, "name", a.InterfaceName)
 	}
 	if n.Mesh && !a.NoGateway {
 		for _, g := range n.Gateways {

@@ -48,6 +48,7 @@ func TestDrills(t *testing.T) {
 		}
 	}()
 	d.install()
+	d.checkProxies()
 	d.check()
 	for round := range slices.Chunk(plan(seed, *faultsFlag), len(kinds)) {
 		if t.Failed() || d.checkVolumes() != nil {

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Makes the images of the drills: apps/client from a static program, or apps/databases with PostgreSQL, Redis and etcd from this distribution's packages.
+# That archive also has apps/proxies, with nginx and HAProxy.
 #
 #	images.sh client PROGRAM OUTPUT.tar
 #	images.sh databases OUTPUT.tar
@@ -18,6 +19,8 @@ databases)
 	install -m 755 "$work/util-linux/usr/bin/flock" "$work/databases/usr/bin/flock"
 	install -m 755 "$here/witness.sh" "$work/databases/witness"
 	image apps/databases "$work/databases" '{"Env":["PATH=/usr/bin:/usr/lib/postgresql/bin"],"Entrypoint":["/witness"]}'
+	root "$work/proxies" nginx haproxy
+	image apps/proxies "$work/proxies" '{"Env":["PATH=/usr/bin:/usr/sbin:/bin"]}'
 	;;
 *) echo "usage: images.sh client PROGRAM OUTPUT.tar | databases OUTPUT.tar" >&2; exit 2 ;;
 esac

@@ -16,7 +16,7 @@ var dnsLab = labname.Of("e2edns")
 
 func TestNames(t *testing.T) {
 	requireMachine(t)
-	c := up(t, dnsLab, "--nodes", "2", "--managers", "1")
+	c := up(t, dnsLab, "--nodes", "2", "--managers", "1", "--engine-bridge")
 	c.must("meshctl", "lab", "load", "--name", dnsLab, "../../build/sample.tar")
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "front")
 	c.mustDocker("node1", "service", "create", "--name", "web", "--network", "name=front,alias=www", "--replicas", "2", "--hostname", "{{.Node.Hostname}}-{{.Task.Slot}}",
@@ -31,6 +31,7 @@ func TestNames(t *testing.T) {
 		{"of other networks", testNamesOfOthers},
 		{"of stacks", testNamesOfStacks},
 		{"of starting tasks", testNamesOfTheUnready},
+		{"as under Docker", testNamesAsUnderDocker},
 		{"of removed tasks", testNamesOfTheGone},
 		{"of attached containers", testAttached},
 	} {

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -133,15 +134,18 @@ func (ch serviceChange) apply(tx *store.Tx, old *store.Service, now time.Time) e
 }
 
 // applyTemplate stores a new version of the task template if it has changed, which replaces all tasks. So do
-// new ports in mode host, because the choice of a task's node depends on them. If only the credentials have
-// changed, it adds them to the current version for later tasks, and running tasks stay.
+// new ports in mode host, because the choice of a task's node depends on them, and the first or last port in mode
+// ingress on network bridge, because the tasks' default route does. If only the credentials have changed,
+// it adds them to the current version for later tasks, and running tasks stay.
 func (ch serviceChange) applyTemplate(tx *store.Tx, old, next *store.Service) {
 	current := tx.Spec(old.ID, old.SpecVersion)
 	auth := ch.auth
 	if auth == "" {
 		auth = storedAuth(tx.View, old, ch.authFrom)
 	}
-	if current != nil && equalTemplates(current.Template, next.Spec.TaskTemplate) && slices.Equal(spec.HostPorts(old.Spec), spec.HostPorts(next.Spec)) {
+	samePorts := slices.Equal(spec.HostPorts(old.Spec), spec.HostPorts(next.Spec)) &&
+		(!protocol.OnBridge(next.Spec.TaskTemplate) || protocol.UsesIngress(old.Spec.EndpointSpec) == protocol.UsesIngress(next.Spec.EndpointSpec))
+	if current != nil && equalTemplates(current.Template, next.Spec.TaskTemplate) && samePorts {
 		if auth != current.RegistryAuth {
 			fresh := *current
 			fresh.RegistryAuth = auth

@@ -173,13 +173,12 @@ func TestNetworkIDInEndpoint(t *testing.T) {
 	}
 }
 
-func TestBuildOnSwarmNetwork(t *testing.T) {
+// Package e2e builds on a network of the swarm.
+func TestBuildOnOtherNetworks(t *testing.T) {
 	r := apitest.New(t)
 	for _, c := range []member.Control{r.Control, nil} {
 		r.Node.SetState(swarm.LocalNodeStateActive, c)
-		r.Do("POST", "/v1.41/build?networkmode=ingress", "x").Want(400, "cannot be used in a build")
-		r.Do("POST", "/v1.41/build?networkmode=localingressid", "x").Want(400, "cannot be used in a build")
-		for _, mode := range []string{"", "default", "host", "mine", "container:c1", "nope"} {
+		for _, mode := range []string{"", "default", "host", "mine", "container:c1", "ingress&version=2"} {
 			r.Do("POST", "/v1.41/build?networkmode="+mode, "x").Want(404, "page not found") // the fake engine does not support builds
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 
@@ -61,6 +62,9 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 	if len(plan.Local) > 0 {
 		return h.connectLocal(ctx, w, c.ID, plan.Local[0].Network, req.EndpointConfig)
 	}
+	if err := h.leaveStopped(ctx, c, plan.Networks[1], to); err != nil {
+		return err
+	}
 	// Connect the ingress network last. Otherwise, a running container would have a default route for a moment, even
 	// if the requested network is internal.
 	for i, l := range slices.Backward(links(plan, req.EndpointConfig)) {
@@ -74,6 +78,20 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 	}
 	w.WriteHeader(http.StatusOK)
 	return nil
+}
+
+// leaveStopped disconnects a stopped container from a network to which it is connected again. Docker replaces the settings on a network of
+// the swarm then, but the engine would ignore the request, because ours are local to it.
+func (h *Handlers) leaveStopped(ctx context.Context, c containerState, on protocol.AttachedTo, asked protocol.AttachTo) error {
+	if _, connected := c.NetworkSettings.Networks[on.Name]; !connected || c.State.Running {
+		return nil
+	}
+	for _, a := range asked.Addrs {
+		if !slices.ContainsFunc(on.Addrs, func(p netip.Prefix) bool { return p.Addr() == a }) {
+			return fault.New(http.StatusConflict, "the container has another address than %s on network %s; disconnect it first", a, asked.Target)
+		}
+	}
+	return h.Engine.Do(ctx, http.MethodPost, "/networks/"+url.PathEscape(on.Name)+"/disconnect", wire.Encoded(map[string]any{"Container": c.ID}))
 }
 
 // forwardNetworkChange forwards a request that connects or disconnects a container and a network of the engine. The

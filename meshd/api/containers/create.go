@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/containerd/errdefs"
-	"github.com/moby/moby/api/types/network"
 
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -58,19 +57,13 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if len(plan.Resolvers) > 0 && len(c.dns) == 0 && len(c.allNetworks()) == len(names) {
 		c.host.Set("Dns", plan.Resolvers[:1])
 	}
+	for _, name := range names {
+		var options map[string]string
+		_ = c.endpoints[name].Field("DriverOpts", &options) // links ignores invalid options, too
+		c.warnings = append(c.warnings, spec.EndpointWarnings(options)...)
+	}
 	later := c.rewrite(names, plan)
 	return h.createAndConnect(w, r, c, later)
-}
-
-// build returns an error for "docker build --network" with a network of the swarm. The engine's older builder would use
-// addresses that tasks may have.
-func (h *Handlers) build(w http.ResponseWriter, r *http.Request) error {
-	if mode := r.URL.Query().Get("networkmode"); mode != "" && mode != network.NetworkDefault && !spec.Predefined[mode] {
-		if name, inSwarm := h.localName(r.Context(), mode); inSwarm {
-			return fault.Invalid("network %s belongs to the swarm and cannot be used in a build; use --network host or a network of the engine", name)
-		}
-	}
-	return h.Engine.Forward(w, r)
 }
 
 // createAndConnect creates a container and then connects it to the networks in later. If this fails, it removes the
@@ -91,6 +84,13 @@ func (h *Handlers) createAndConnect(w http.ResponseWriter, r *http.Request, c cr
 			_ = h.Engine.Do(ctx, http.MethodDelete, "/containers/"+created.ID+"?force=1&v=1", nil) // the client gets the first error
 			return err
 		}
+	}
+	if len(c.warnings) > 0 {
+		body = wire.Splice(body, "Warnings", func(old []byte) []byte {
+			var all []string
+			_ = json.Unmarshal(old, &all) // the engine sends a list or null
+			return wire.Encoded(append(all, c.warnings...))
+		})
 	}
 	return engine.WriteResponse(w, status, header, body)
 }

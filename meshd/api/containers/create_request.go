@@ -21,6 +21,7 @@ type createRequest struct {
 	dns                    []string               // HostConfig.Dns
 	mode                   string                 // HostConfig.NetworkMode
 	endpoints              map[string]wire.Object // NetworkingConfig.EndpointsConfig
+	warnings               []string               // for the response
 }
 
 func readCreateRequest(body []byte) (c createRequest, err error) {
@@ -42,9 +43,14 @@ func (c createRequest) networks() []string {
 	return slices.DeleteFunc(names, func(name string) bool {
 		duplicate := seen[name]
 		seen[name] = true
-		return duplicate || name == "" || name == network.NetworkDefault || spec.Predefined[name] || strings.HasPrefix(name, "container:")
+		return duplicate || name == "" || name == network.NetworkDefault || spec.Predefined[name] || isContainerMode(name)
 	})
 }
+
+// containerMode begins the network mode of a container that shares the network namespace of another.
+const containerMode = "container:"
+
+func isContainerMode(mode string) bool { return strings.HasPrefix(mode, containerMode) }
 
 // rewrite keeps one network in the request, if possible that of the network mode, because engines before API 1.44 do
 // not support more. It returns the others, to which the container must be connected later. plan has the addresses for

@@ -23,7 +23,9 @@ type Handlers struct {
 type Config struct {
 	Node   member.Node
 	Engine *engine.Engine
-	Log    *slog.Logger
+	// StartHolder is needed for builds on networks of the swarm.
+	StartHolder HolderFunc
+	Log         *slog.Logger
 }
 
 // New returns the handlers.

@@ -17,6 +17,7 @@ import (
 type containerState struct {
 	engine.Container
 	ID         string
+	State      struct{ Running bool }
 	HostConfig struct {
 		NetworkMode  string
 		DNS          []string
@@ -53,7 +54,7 @@ func (h *Handlers) checkConnect(ctx context.Context, c containerState) error {
 	switch mode := c.HostConfig.NetworkMode; {
 	case h.Engine.IsTask(ctx, c.Container):
 		return fault.New(http.StatusForbidden, "container %s is a task of a service; use \"docker service update --network-add\"", c.Config.Labels[netopt.Task])
-	case mode == network.NetworkHost, strings.HasPrefix(mode, "container:"):
+	case mode == network.NetworkHost, isContainerMode(mode):
 		return fault.New(http.StatusForbidden, "container sharing network namespace with another container or host cannot be connected to any other network")
 	case mode == network.NetworkNone:
 		return fault.New(http.StatusForbidden, "container cannot be connected to multiple networks with one of the networks in private (none) mode")

@@ -32,6 +32,9 @@ func translateNetworks(list []byte, networks map[string]engine.MeshNetwork, publ
 			continue
 		}
 		n, inSwarm := networks[endpoint.NetworkID]
+		if endpoint.NetworkID == "" { // the container has never run
+			n, inSwarm = engine.MeshNetworkNamed(networks, name)
+		}
 		switch {
 		case !inSwarm:
 		case n.Mesh && !published && len(all) > 1:

@@ -41,6 +41,16 @@ func (e *Engine) MeshNetworks(ctx context.Context) (map[string]MeshNetwork, erro
 	return out, nil
 }
 
+// MeshNetworkNamed returns the network that has a name in the engine.
+func MeshNetworkNamed(networks map[string]MeshNetwork, name string) (MeshNetwork, bool) {
+	for _, n := range networks {
+		if n.name == name {
+			return n, true
+		}
+	}
+	return MeshNetwork{}, false
+}
+
 // LocalNetworkName returns the engine's name of a network of the swarm. It may differ from the name in the swarm, because the
 // engine may have another network with that name.
 func (e *Engine) LocalNetworkName(ctx context.Context, id, name string) string {

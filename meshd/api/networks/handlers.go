@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -23,6 +24,7 @@ type Config struct {
 	Engine     *engine.Engine
 	HostRoutes func() ([]overlay.HostRoute, error)
 	MeshSubnet func(pools []netip.Prefix) (netip.Prefix, error)
+	View       func() agent.View
 	// Published reports whether a container is a task whose service publishes ports in mode ingress.
 	Published func(ctx context.Context, container string) bool
 	// Ports are the ports of meshd itself.

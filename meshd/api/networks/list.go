@@ -87,6 +87,13 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 	case inSwarm:
 		local.Network = swarmView(local.Network)
 		local.Containers = h.visibleContainers(r.Context(), local.Network, local.Containers)
+		known := h.View()
+		if i := slices.IndexFunc(known.Networks, func(n protocol.Network) bool { return n.ID == local.ID }); i >= 0 {
+			local.Peers = view.KnownPeers(known, known.Networks[i])
+			if verbose {
+				local.Services = view.KnownServices(known, known.Networks[i])
+			}
+		}
 		hideIPv4(local)
 		wire.Reply(w, http.StatusOK, local)
 	case err == nil && scope == "":

@@ -74,11 +74,11 @@ func Resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	return checkPorts(v, spec, selfID)
 }
 
-// checkEngineNetwork returns an error if a service on a predefined network of the engine also uses other networks or
-// the routing mesh. The mesh needs the tasks' default route on the ingress network. Networks that are local to each node
-// can be combined with others.
+// checkEngineNetwork returns an error if a service on network host or none also uses other networks or the routing mesh.
 func checkEngineNetwork(v *store.View, spec *swarm.ServiceSpec) error {
-	i := slices.IndexFunc(spec.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool { return Predefined[n.Target] })
+	i := slices.IndexFunc(spec.TaskTemplate.Networks, func(n swarm.NetworkAttachmentConfig) bool {
+		return n.Target == network.NetworkHost || n.Target == network.NetworkNone
+	})
 	if i < 0 {
 		return checkLocalPorts(v, spec)
 	}

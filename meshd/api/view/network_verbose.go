@@ -50,10 +50,16 @@ func serviceInfo(s *store.Service, n *store.Network) network.ServiceInfo {
 			info.VIP = vip.Addr.Addr()
 		}
 	}
-	for _, p := range s.Endpoint.Ports {
-		info.Ports = append(info.Ports, fmt.Sprintf("Target: %d, Publish: %d", p.TargetPort, p.PublishedPort))
-	}
+	info.Ports = portTexts(s.Endpoint.Ports)
 	return info
+}
+
+func portTexts(ports []swarm.PortConfig) []string {
+	out := []string{}
+	for _, p := range ports {
+		out = append(out, fmt.Sprintf("Target: %d, Publish: %d", p.TargetPort, p.PublishedPort))
+	}
+	return out
 }
 
 func hostOf(v *store.View, t *store.Task) string {

@@ -5,7 +5,9 @@
 // This package is internal to meshd. Other modules should not import it.
 package netopt
 
-// Prefix is the prefix of all names in this package.
+import "strings"
+
+// Prefix is the prefix of meshd's own options and labels.
 const Prefix = "mesh."
 
 // Options of networks.
@@ -30,6 +32,8 @@ const (
 	Hosts = "mesh.hosts"
 	// NoGateway is set on the mesh network if the container has no default route there.
 	NoGateway = "mesh.no-gateway"
+	// PreferGateway is set on the mesh network if the container must use its gateway although it also has one on a network of the engine.
+	PreferGateway = "mesh.prefer-gateway"
 	// Ingress is set on the mesh network if all nodes forward published ports to the endpoint.
 	Ingress = "mesh.ingress"
 )
@@ -40,3 +44,13 @@ const Local = "mesh.local"
 // MeshInterface is the value of Interface for the mesh network if the container is also on another network of the cluster. That network
 // then has eth0.
 const MeshInterface = "mesh"
+
+// InterfaceName is Docker's endpoint option for the name of the interface in the container.
+const InterfaceName = "com.docker.network.endpoint.ifname"
+
+// PrefixFor returns the value of Interface with which an interface gets a name, or false if there is none. Engines up to version 28 take only
+// a prefix from a plugin, and append 0 to the first interface with that prefix.
+func PrefixFor(name string) (string, bool) {
+	prefix, ok := strings.CutSuffix(name, "0")
+	return prefix, ok && prefix != ""
+}
