@@ -93,6 +93,9 @@ func (p *plan) network(t agent.Task) error {
 		if i == len(others) {
 			p.addLocalNetworks(t)
 			meshOptions(settings.DriverOpts, t, others)
+			if meshBesideBridge(t) {
+				settings.GwPriority = 1
+			}
 		}
 		if p.Create.NetworkingConfig != nil {
 			p.Connect = append(p.Connect, connection{a.Network.Name, settings, i == len(others)})
@@ -107,7 +110,7 @@ func (p *plan) network(t agent.Task) error {
 	}
 	p.expose(t.Endpoint)
 	p.expose(servedPorts(t.Service.Labels))
-	if t.WayOut || !t.OnBridge() { // otherwise the engine would publish them on the bridge, which does not get the replies
+	if !meshBesideBridge(t) { // otherwise the engine would publish them on the bridge, which does not get the replies
 		p.publish(agent.HostPorts(t.Endpoint)) // without t.WayOut only for display, the data plane publishes the ports
 	}
 	return nil
@@ -139,9 +142,6 @@ func meshOptions(options map[string]string, t agent.Task, others []agent.Attachm
 	}
 	if protocol.UsesIngress(t.Endpoint) {
 		options[netopt.Ingress] = "true"
-		if t.OnBridge() {
-			options[netopt.PreferGateway] = "true"
-		}
 	}
 }
 

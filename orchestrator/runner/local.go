@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"errors"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/network"
@@ -148,4 +149,30 @@ func (p *plan) connect(name string, settings *network.EndpointSettings) {
 		return
 	}
 	p.Connect = append(p.Connect, connection{Network: name, Settings: settings})
+}
+
+// meshBesideBridge reports whether a task on the default bridge needs its default route on the mesh network, for published ports.
+func meshBesideBridge(t agent.Task) bool { return t.OnBridge() && !t.WayOut && len(t.Attachments) > 0 }
+
+// gatewayPriority is the first API version in which an endpoint can ask for the default route.
+const gatewayPriority = "1.48"
+
+// checkDefaultRoute returns an error if the engine would give the default route of such a task to the bridge. Older engines prefer a
+// network that has gateways of both IP versions, and otherwise choose by name.
+func (r *Runner) checkDefaultRoute(ctx context.Context, t agent.Task) error {
+	if !meshBesideBridge(t) {
+		return nil
+	}
+	version, err := r.version(ctx)
+	if err != nil || !older(version, gatewayPriority) {
+		return err
+	}
+	bridge, err := r.engine().NetworkInspect(ctx, network.NetworkBridge, client.NetworkInspectOptions{})
+	if err != nil {
+		return convertError(err)
+	}
+	if bridge.Network.EnableIPv6 || len(t.Attachments[0].Addrs) < 2 {
+		return errors.New("ports in mode ingress on network bridge need Docker Engine 28 or later, or IPv6 on the ingress network and none on the bridge; use mode host")
+	}
+	return nil
 }

@@ -42,6 +42,9 @@ func (r *Runner) prepare(ctx context.Context, t agent.Task) (string, error) {
 	if err := r.checkAllowed(ctx, p); err != nil {
 		return "", err
 	}
+	if err := r.checkDefaultRoute(ctx, t); err != nil {
+		return "", err
+	}
 	if err := r.replaceEngineSocket(t, p.Create.HostConfig); err != nil {
 		return "", err
 	}

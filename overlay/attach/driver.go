@@ -229,9 +229,6 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 		// egress path.
 		DisableGatewayService: true,
 	}
-	if a.PreferGateway {
-		out.StaticRoutes = append(out.StaticRoutes, n.gatewayRoutes()...)
-	}
 	if _, ok := netopt.PrefixFor(a.InterfaceName); !ok && a.InterfaceName != "" {
 		d.cfg.Logger.Warn("engines up to version 28 ignore an interface name that does not end in 0", "task", a.TaskID, "name", a.InterfaceName)
 	}

@@ -59,10 +59,10 @@ type (
 		StaticRoutes          []staticRoute `json:",omitempty"`
 		DisableGatewayService bool
 	}
+	// staticRoute is a route through the container's own interface.
 	staticRoute struct {
 		Destination string
 		RouteType   int
-		NextHop     string `json:",omitempty"`
 	}
 	interfaceName struct {
 		SrcName   string
@@ -98,22 +98,6 @@ func (n network) routes(addrs []netip.Prefix) []staticRoute {
 		}
 		if family && !own {
 			out = append(out, staticRoute{Destination: s.String(), RouteType: routeOnLink})
-		}
-	}
-	return out
-}
-
-// gatewayRoutes returns routes through the network's gateways that take precedence over a default route, since each covers half of the
-// addresses. Before version 28, an engine cannot be told which network gets the default route.
-func (n network) gatewayRoutes() []staticRoute {
-	var out []staticRoute
-	for _, g := range n.Gateways {
-		halves := []string{"0.0.0.0/1", "128.0.0.0/1"}
-		if g.Is6() {
-			halves = []string{"::/1", "8000::/1"}
-		}
-		for _, half := range halves {
-			out = append(out, staticRoute{Destination: half, NextHop: g.String()})
 		}
 	}
 	return out
@@ -175,10 +159,10 @@ func (r endpointRequest) endpoint(n network) (e endpoint, err error) {
 	if e.Attachment, err = r.attachment(n); err != nil {
 		return e, err
 	}
-	var noGateway, prefer string
+	noGateway := ""
 	err = errors.Join(r.option(netopt.Interface, &e.Interface), r.option(netopt.InterfaceName, &e.InterfaceName), r.option(netopt.Hosts, &e.Hosts),
-		r.option(netopt.NoGateway, &noGateway), r.option(netopt.PreferGateway, &prefer))
-	e.NoGateway, e.PreferGateway = n.Mesh && noGateway != "", n.Mesh && prefer != ""
+		r.option(netopt.NoGateway, &noGateway))
+	e.NoGateway = n.Mesh && noGateway != ""
 	return e, err
 }
 
@@ -226,8 +210,6 @@ type endpoint struct {
 	Interface string `json:",omitempty"`
 	// InterfaceName is the name that the user has chosen instead, if any.
 	InterfaceName string `json:",omitempty"`
-	// PreferGateway is netopt.PreferGateway.
-	PreferGateway bool `json:",omitempty"`
 	// Hosts is the path of the container's hosts file, from which the interface's addresses are removed.
 	Hosts string `json:",omitempty"`
 	// Sandbox is the path of the container's network namespace, or empty if it is not known.

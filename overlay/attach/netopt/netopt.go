@@ -32,8 +32,6 @@ const (
 	Hosts = "mesh.hosts"
 	// NoGateway is set on the mesh network if the container has no default route there.
 	NoGateway = "mesh.no-gateway"
-	// PreferGateway is set on the mesh network if the container must use its gateway although it also has one on a network of the engine.
-	PreferGateway = "mesh.prefer-gateway"
 	// Ingress is set on the mesh network if all nodes forward published ports to the endpoint.
 	Ingress = "mesh.ingress"
 )
