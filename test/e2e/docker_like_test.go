@@ -27,8 +27,8 @@ func testNamesAsUnderDocker(t *testing.T, c *cluster) {
 		t.Errorf("the task has no interface like0: %v", r)
 	}
 
-	if got := c.mustDocker("node2", "inspect", "-f", "{{len .Mounts}} {{len .HostConfig.Dns}}", id); got != "0 0" {
-		t.Errorf("the task has %s mounts and name servers, want none", got)
+	if got := c.mustDocker("node2", "inspect", "-f", "{{range .Mounts}}{{.}}{{end}}{{with .HostConfig.Dns}}{{.}}{{end}}", id); got != "" {
+		t.Errorf("the task has mounts or name servers: %s", got)
 	}
 	if r := c.in(from, "sample", "show", "/etc/resolv.conf"); !strings.Contains(r.out, "nameserver 127.0.0.11\n") || !strings.Contains(r.out, "search corp.test\n") {
 		t.Errorf("resolv.conf is not the engine's: %v", r)
