@@ -22,7 +22,7 @@ func testDirectReturn(t *testing.T, c *cluster) {
 	const calls = 20
 	for entry, passes := range map[string]bool{"node1": false, "node3": true} {
 		c.answers(c.address(entry) + ":8090")
-		before, asked := c.unpacked(entry), c.unpacked("node2")
+		requests, answers := c.countTunnelled(entry, "node2"), c.countTunnelled("node2", entry)
 		for range calls {
 			if r := c.outside("sample", "get", "-field", "client", "http://"+c.address(entry)+":8090/"); r.out != self {
 				t.Fatalf("through %s the task sees the client as %v, want %s", entry, r, self)
@@ -31,11 +31,11 @@ func testDirectReturn(t *testing.T, c *cluster) {
 				t.Fatalf("UDP through %s: %v, want %s seen", entry, r, self)
 			}
 		}
-		if n := c.unpacked("node2") - asked; n < calls {
+		if n := requests(); n < calls {
 			t.Errorf("through %s, only %d packets reached the task's node, so the test is not conclusive", entry, n)
 		}
 		// With direct return, only the SYN|ACK of a TCP connection passes the entry node. Without it, several TCP packets and the UDP reply do.
-		if n := c.unpacked(entry) - before; passes != (n >= 2*calls) {
+		if n := answers(); passes != (n >= 2*calls) {
 			t.Errorf("%d packets of answers passed %s; expected any: %v", n, entry, passes)
 		}
 	}
@@ -72,18 +72,23 @@ func testDirectReturnDrains(_ *testing.T, c *cluster) {
 	k.none(began)
 }
 
-// unpacked returns the number of packets that a node has received through the tunnel.
-func (c *cluster) unpacked(node string) (packets int) {
+// countTunnelled returns a function that tells how many packets one node has tunnelled to another since this call. It
+// counts on the link, because most packets bypass the VXLAN device.
+func (c *cluster) countTunnelled(from, to string) func() int {
 	c.t.Helper()
-	r := c.on(node, "cat", "/proc/net/dev")
-	for line := range strings.Lines(r.out) {
-		if name, counts, _ := strings.Cut(line, ":"); strings.TrimSpace(name) == "mesh-vx0" {
-			var bytes int
-			if _, err := fmt.Sscan(counts, &bytes, &packets); err == nil {
-				return packets
-			}
-		}
+	table := "netdev to_" + to
+	rules := fmt.Sprintf(`add table %[1]s; add chain %[1]s out { type filter hook egress device eth0 priority 0; };
+		add rule %[1]s out ip daddr %[2]s udp dport 4789 counter`, table, c.address(to))
+	if r := c.on(from, "nft", rules); r.code != 0 {
+		c.t.Fatalf("counter on %s: %v", from, r)
 	}
-	c.t.Fatalf("the tunnel of %s: %v", node, r)
-	return 0
+	return func() (packets int) {
+		c.t.Helper()
+		r := c.on(from, "nft", "list table "+table)
+		_, counted, _ := strings.Cut(r.out, "counter packets ")
+		if _, err := fmt.Sscan(counted, &packets); err != nil {
+			c.t.Fatalf("counter on %s: %v", from, r)
+		}
+		return packets
+	}
 }
