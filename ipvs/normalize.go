@@ -13,7 +13,8 @@ import (
 // are unmapped, and duplicates are removed. NodeAddrs keep their order, since the first one of each IP version
 // has a meaning. Normalize returns an error if a service is invalid.
 func Normalize(s State) (State, error) {
-	out := State{MeshVNI: s.MeshVNI, TunnelLimit: s.TunnelLimit}
+	out := State{MeshVNI: s.MeshVNI, TunnelLimit: s.TunnelLimit, Subnets: slices.Clone(s.Subnets)}
+	slices.SortFunc(out.Subnets, netip.Prefix.Compare)
 	for _, a := range s.NodeAddrs {
 		if a = a.Unmap(); a.IsValid() && !slices.Contains(out.NodeAddrs, a) {
 			out.NodeAddrs = append(out.NodeAddrs, a)

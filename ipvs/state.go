@@ -24,6 +24,9 @@ type State struct {
 	// TunnelLimit is the largest packet, in bytes, that reaches tasks on other nodes. Senders of
 	// longer packets to a published port get an ICMP error. If it is zero, longer packets are fragmented.
 	TunnelLimit int
+	// Subnets are those of the networks with VIPs. To clients outside of a subnet, its VIPs are addresses
+	// of other machines. Balancers that know each packet's network do not need them.
+	Subnets []netip.Prefix
 	// Clients are the containers of this node. A Balancer may connect their sockets directly to
 	// backends. Packets of other containers are balanced as well.
 	Clients []Client

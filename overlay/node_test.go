@@ -158,7 +158,7 @@ func testNetworksAreIsolated(t *testing.T, transport Transport, env ...string) {
 	}
 	drops := l.nodes[0].ask(request{Op: "drops"}).Drops
 	rejects := len(env) > 0 // without eBPF the kernel answers unused addresses with an ICMP error, and counts nothing
-	if drops["isolated"] == 0 || drops["foreign-network"] == 0 || drops["no-endpoint"] == 0 && !rejects {
+	if drops["isolated"] == 0 || drops["no-endpoint"] == 0 && !rejects {
 		t.Errorf("the reasons are not counted: %v", drops)
 	}
 }
@@ -335,4 +335,27 @@ func TestEmptyStateRemovesEverything(t *testing.T) {
 			l.pings(a.ns, "10.0.1.3")
 		})
 	}
+}
+
+// A machine outside may have an address in the subnet of a network, even that of a container. Only containers on that network lose it.
+func TestOutsideAddressInASubnet(t *testing.T) {
+	parallel(t)
+	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
+		l := newLab(t, 1, env...)
+		n := l.nodes[0]
+		a := n.container().join(meshNetwork(), "10.255.0.2", "fd00:255::2").join(userNetwork(1), "10.0.1.2", "fd00:0:0:1::2")
+		b := n.container().join(meshNetwork(), "10.255.0.3", "fd00:255::3").join(userNetwork(2), "10.0.2.3", "fd00:0:0:2::3")
+		l.settle(a, b)
+		l.echo(l.world)
+		for outside, router := range map[string]string{"10.0.2.3": worldAddr, "fd00:0:0:2::3": worldAddr6} {
+			l.ip(l.world, "addr", "add", outside, "dev", "lo")
+			l.ip(n.ns, "route", "add", "default", "via", router)
+			for _, ns := range []string{a.ns, n.ns} {
+				l.eventually(ns+" reaches the machine at "+outside, func() bool {
+					_, err := tcp(ns, outside, 1<<16)
+					return err == nil
+				})
+			}
+		}
+	})
 }

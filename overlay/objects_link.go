@@ -151,6 +151,9 @@ func (ruleObject) rank() rank                           { return rankRule }
 func (o ruleObject) put(k *linuxKernel, _ any) error    { return k.netlink.PutRule(o.rule) }
 func (o ruleObject) remove(k *linuxKernel, _ any) error { return k.netlink.DeleteRule(o.rule) }
 func (o ruleObject) describe() (kind, name string) {
+	if o.rule.To.IsValid() {
+		return "route", fmt.Sprintf("rule for packets to %s", o.rule.To)
+	}
 	return "route", fmt.Sprintf("rule for routing table %d", o.rule.Table())
 }
 

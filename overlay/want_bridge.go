@@ -82,11 +82,13 @@ func wantForwarded(w objects, s State, host hostInfo) {
 func wantTunnelRoutes(w objects, s State, host hostInfo) {
 	w[arriveObject{}] = host.tunnel
 	w[tunnelMTUObject{}] = tunnelMTU(s, host)
-	for _, v6 := range s.families() {
-		w[ruleObject{link.Rule{V6: v6}}] = present{}
-	}
 	for _, n := range s.Networks {
 		for _, subnet := range n.Subnets {
+			rule := link.Rule{V6: subnet.Addr().Is6(), To: subnet.Masked()}
+			if !n.Mesh { // for all other senders these are addresses outside
+				rule.From = rule.To
+			}
+			w[ruleObject{rule}] = present{}
 			switch {
 			case !n.Mesh:
 				w[hopObject{link.HopKey{Table: link.Table, To: subnet.Masked()}}] = link.Hop{}

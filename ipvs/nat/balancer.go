@@ -42,9 +42,9 @@ func (b *Balancer) Set(s ipvs.State) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	rules := rulesOf(s)
-	print := fingerprint(rules)
+	print := fingerprint(rules, s.Subnets)
 	if b.state == nil || print != b.digest || !b.intact() {
-		if b.rules, err = put(rules, s.MeshAddr, print); err != nil {
+		if b.rules, err = put(rules, s, print); err != nil {
 			return err
 		}
 		b.digest = print
@@ -72,7 +72,7 @@ func setBufferSize(c *netlink.Conn) error {
 }
 
 // put replaces the table in one transaction, and returns the number of its rules.
-func put(rules []rule, own netip.Addr, print string) (int, error) {
+func put(rules []rule, s ipvs.State, print string) (int, error) {
 	c, err := nftables.New(nftables.WithSockOptions(setBufferSize))
 	if err != nil {
 		return 0, fmt.Errorf("nftables: %w", err)
@@ -88,7 +88,7 @@ func put(rules []rule, own netip.Addr, print string) (int, error) {
 		return 0, flush(c)
 	}
 	w := writer{c, commentOf(print), 0}
-	if err := w.write(rules, own); err != nil {
+	if err := w.write(rules, s.MeshAddr, s.Subnets); err != nil {
 		return 0, err
 	}
 	return w.rules, flush(c)
@@ -108,7 +108,7 @@ func (w *writer) rule(chain *nftables.Chain, exprs []expr.Any) {
 
 // write adds chains, then maps that refer to chains, and then rules that refer to maps. Only processes of the node can use what is
 // published on the address own.
-func (w *writer) write(rules []rule, own netip.Addr) error {
+func (w *writer) write(rules []rule, own netip.Addr, subnets []netip.Prefix) error {
 	w.AddTable(table())
 	for i := range rules {
 		w.AddChain(serviceChain(i))
@@ -127,7 +127,7 @@ func (w *writer) write(rules []rule, own netip.Addr) error {
 				w.rule(serviceChain(i), t.dnat(i, r))
 			}
 		}
-		for _, exprs := range t.find() {
+		for _, exprs := range t.find(subnets) {
 			w.rule(chain[chainServices], exprs)
 		}
 		selves, err := v.hairpin(w.Conn, rules)

@@ -3,6 +3,7 @@ package nat
 import (
 	"encoding/binary"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
 
@@ -126,17 +127,33 @@ func number(i int) []byte { return binaryutil.NativeEndian.PutUint32(uint32(i)) 
 const first = uint32(unix.NFT_REG32_00)
 
 // find returns the rules that jump to the chain of a connection's service: meta nfproto, ip daddr . meta l4proto . th dport vmap @ports; ip daddr vmap @vips.
-func (t tables) find() [][]expr.Any {
+// Connections into one of the subnets from outside of it skip the VIPs.
+func (t tables) find(subnets []netip.Prefix) [][]expr.Any {
 	behind := first + t.size/4
 	to := func(s *nftables.Set, more ...expr.Any) []expr.Any {
 		out := append(t.isVersion(), &expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: t.source + t.size, Len: t.size})
 		return append(append(out, more...), &expr.Lookup{SourceRegister: first, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: s.Name, SetID: s.ID})
 	}
-	return [][]expr.Any{
+	out := [][]expr.Any{
 		to(t.ports,
 			&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: behind},
 			&expr.Payload{DestRegister: behind + 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2}),
-		to(t.vips),
+	}
+	for _, s := range subnets {
+		if t.is(s.Addr()) {
+			out = append(out, slices.Concat(t.isVersion(), t.inSubnet(t.source+t.size, expr.CmpOpEq, s), t.inSubnet(t.source, expr.CmpOpNeq, s),
+				[]expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}))
+		}
+	}
+	return append(out, to(t.vips))
+}
+
+// inSubnet compares the network part of the address at an offset in the header with that of a subnet.
+func (v version) inSubnet(offset uint32, op expr.CmpOp, s netip.Prefix) []expr.Any {
+	return []expr.Any{
+		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: v.size},
+		&expr.Bitwise{SourceRegister: first, DestRegister: first, Len: v.size, Mask: net.CIDRMask(s.Bits(), s.Addr().BitLen()), Xor: make([]byte, v.size)},
+		&expr.Cmp{Op: op, Register: first, Data: s.Masked().Addr().AsSlice()},
 	}
 }
 

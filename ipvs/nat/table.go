@@ -117,9 +117,9 @@ func locals(rules []rule, v version) []netip.Addr {
 }
 
 // fingerprint returns a hash of the rules. It is the comment of each rule, by which Set recognizes its own.
-func fingerprint(rules []rule) string {
+func fingerprint(rules []rule, subnets []netip.Prefix) string {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%+v", rules)
+	fmt.Fprintf(h, "%+v %v", rules, subnets)
 	return fmt.Sprintf("%x", h.Sum64())
 }
 

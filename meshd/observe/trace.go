@@ -137,7 +137,7 @@ func (t *tracer) to(addr netip.Addr) {
 		switch {
 		case !member:
 			t.broken("network", fmt.Sprintf("docker service update --network-add %s gives the container's service that network", n.Name),
-				"%s is on network %s, which %s is not on: such packets are dropped (foreign-network)", addr, n.Name, t.from.name)
+				"%s is on network %s, which %s is not on: such packets are routed like those to a machine outside", addr, n.Name, t.from.name)
 		case n.Ingress:
 			t.broken("network", "use an overlay network that both are on", "%s is on the mesh network, where containers reach their node and outside addresses, but not each other", addr)
 		default:

@@ -209,6 +209,9 @@ func assembleIPVS(in Input, nodes map[string]node, parts map[string]*part) ipvs.
 			continue
 		}
 		s.Services = append(s.Services, parts[n.ID].services...)
+		for _, subnet := range n.Subnets {
+			s.Subnets = append(s.Subnets, subnet.Prefix)
+		}
 	}
 	return s
 }

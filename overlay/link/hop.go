@@ -216,11 +216,24 @@ func parseHop(b []byte) (k HopKey, h Hop, ours bool, err error) {
 	return k, h, k.Table != unix.RT_TABLE_MAIN, err
 }
 
-// Rule makes packets with a mark use the routing table with the mark's number, or all packets use Table if
-// Mark is 0.
+// Rule makes packets with a mark use the routing table with the mark's number. If Mark is 0, it makes the packets
+// from From to To use Table.
 type Rule struct {
 	V6   bool
 	Mark uint32
+	// From and To are unset for all addresses.
+	From, To netip.Prefix
+}
+
+// subnetProtocol marks rules with From or To. Earlier versions would take them for their rule for all packets if
+// they had routeProtocol, and after a downgrade route no new network.
+const subnetProtocol = routeProtocol + 1
+
+func (r Rule) protocol() uint8 {
+	if r.To.IsValid() {
+		return uint8(subnetProtocol)
+	}
+	return uint8(routeProtocol)
 }
 
 // Table returns the number of the rule's routing table.
@@ -251,7 +264,13 @@ func (c *Netlink) DeleteRule(r Rule) error {
 // containers of this node are delivered first.
 func (r Rule) netlink() *netlink.Rule {
 	out := netlink.NewRule()
-	out.Family, out.Table, out.Priority, out.Protocol = netlink.FAMILY_V4, int(r.Table()), rulePriority, uint8(routeProtocol)
+	out.Family, out.Table, out.Priority, out.Protocol = netlink.FAMILY_V4, int(r.Table()), rulePriority, r.protocol()
+	if r.From.IsValid() {
+		out.Src = ipNet(r.From)
+	}
+	if r.To.IsValid() {
+		out.Dst = ipNet(r.To)
+	}
 	if r.V6 {
 		out.Family = netlink.FAMILY_V6
 	}
@@ -270,8 +289,8 @@ func (c *Netlink) Rules() (map[Rule]bool, error) {
 			return nil, fmt.Errorf("list rules: %w", err)
 		}
 		for _, r := range rules {
-			ours := Rule{V6: family == netlink.FAMILY_V6, Mark: r.Mark}
-			if r.Protocol == uint8(routeProtocol) && r.Table == int(ours.Table()) {
+			ours := Rule{V6: family == netlink.FAMILY_V6, Mark: r.Mark, From: prefix(r.Src), To: prefix(r.Dst)}
+			if r.Protocol == ours.protocol() && r.Table == int(ours.Table()) {
 				out[ours] = true
 			}
 		}

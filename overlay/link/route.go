@@ -246,6 +246,15 @@ func addr(ip net.IP) netip.Addr {
 	return a.Unmap()
 }
 
+// prefix converts a prefix of the library, which may be nil.
+func prefix(n *net.IPNet) netip.Prefix {
+	if n == nil {
+		return netip.Prefix{}
+	}
+	ones, _ := n.Mask.Size()
+	return netip.PrefixFrom(addr(n.IP), ones)
+}
+
 // single returns the prefix that contains only a.
 func single(a netip.Addr) netip.Prefix { return netip.PrefixFrom(a, a.BitLen()) }
 

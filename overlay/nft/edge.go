@@ -181,15 +181,14 @@ func (e Edge) rules() []edgeRule {
 	add(edgeArrive, "entry", "answers", tunnel, direction(reply), unmark()) // replies are routed by their destination address
 	add(edgeArrive, "return", "", container, direction(reply), markByConnection())
 	add(edgeArrive, "answers", "", direction(reply), unrelated(), accept())
-	for _, s := range networks { // before a virtual IP is translated, after which the packet would pass as one to a published port
-		add(edgeArrive, "closed", s.String(), fromOthers(), inside(s, destination4, destination6), drop())
+	for _, s := range networks { // only packets with both addresses in a network are routed into it
+		add(edgeArrive, "closed", s.String(), fromOthers(), inside(s, source4, source6), inside(s, destination4, destination6), drop())
 	}
 	for _, s := range networks {
 		add(edgeArrive, kindSameNetwork, s.String(), inside(s, source4, source6), inside(s, destination4, destination6), accept())
 	}
 	for _, s := range networks {
 		add(edgeArrive, "foreign-network", "from "+s.String(), container, inside(s, source4, source6), drop())
-		add(edgeArrive, "foreign-network", "to "+s.String(), container, inside(s, destination4, destination6), drop())
 	}
 	add(edgeArrive, "errors", "", notFrom(hostDevices), direction(reply), accept())
 	add(edgeArrive, "errors", "4", isFamily(false), direction(reply), receivedByItself(setAddrs4), accept())
@@ -235,8 +234,8 @@ func (e Edge) rules() []edgeRule {
 	add(edgeCross, "answers", "out", tunnel, toOthers(), direction(reply), accept())
 	add(edgeCross, "no-endpoint", "out", tunnel, toOthers(), drop())
 
-	for _, s := range networks {
-		add(edgeSend, "foreign-network", s.String(), inside(s, destination4, destination6), toOurs(), drop())
+	for _, s := range networks { // the node's errors about packets of a network would go to a machine outside
+		add(edgeSend, "no-endpoint", "about "+s.String(), inside(s, destination4, destination6), related(), quotesPacketTo(s), drop())
 	}
 	for _, s := range mesh {
 		add(edgeSend, "no-endpoint", s.String(), inside(s, destination4, destination6), toOurs(), toOthers(), drop())

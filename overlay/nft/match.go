@@ -67,8 +67,7 @@ func fromOthers() []expr.Any { return notOurs(expr.MetaKeyIIFNAME) }
 
 func toOthers() []expr.Any { return notOurs(expr.MetaKeyOIFNAME) }
 
-// toOurs matches packets that are not sent to lo, where the node's own addresses are. Routes to the networks'
-// subnets are ours.
+// toOurs matches packets that are not sent to lo, where the node's own addresses are.
 func toOurs() []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: register},
@@ -112,6 +111,17 @@ func direction(d byte) []expr.Any {
 // unrelated: ct state != related. An ICMP error can quote a connection that its sender has no part in.
 func unrelated() []expr.Any {
 	return append([]expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: register}}, anyOf(expr.CtStateBitRELATED, expr.CmpOpEq)...)
+}
+
+// related: ct state related.
+func related() []expr.Any {
+	return append([]expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: register}}, anyOf(expr.CtStateBitRELATED, expr.CmpOpNeq)...)
+}
+
+// quotesPacketTo matches ICMP errors about a packet to a subnet: @th,192,32 & <mask> == <subnet>; @th,256,128 for IPv6.
+func quotesPacketTo(s netip.Prefix) []expr.Any {
+	const icmpHeader = 8
+	return compare(expr.CmpOpEq, s, expr.PayloadBaseTransportHeader, icmpHeader+destination4, icmpHeader+destination6)
 }
 
 // translated: ct status dnat.

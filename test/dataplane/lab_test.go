@@ -116,6 +116,12 @@ func (l *lab) ask(n *node, q request) response {
 // task starts a container. The last byte of its addresses is 2 for the first one, and so on.
 func (l *lab) task(n *node) *task {
 	l.t.Helper()
+	return l.taskOn(n, true)
+}
+
+// taskOn is like task. Without user, the container is on the mesh network only.
+func (l *lab) taskOn(n *node, user bool) *task {
+	l.t.Helper()
 	i := byte(len(l.tasks) + 2)
 	c := &task{ns: l.namespace("c"), node: n, mesh: netip.AddrFrom4([4]byte{10, 255, 0, i}), user: netip.AddrFrom4([4]byte{10, 0, 1, i})}
 	mesh := []netip.Prefix{netip.PrefixFrom(c.mesh, 16)}
@@ -127,6 +133,10 @@ func (l *lab) task(n *node) *task {
 		"eth0": {NetworkID: "mesh", VNI: meshVNI, Mesh: true, Addrs: mesh, MAC: overlay.MACFor(c.mesh)},
 		"eth1": {NetworkID: "user", VNI: userVNI, Addrs: []netip.Prefix{netip.PrefixFrom(c.user, 24)}, MAC: overlay.MACFor(c.user)},
 	} {
+		if !a.Mesh && !user {
+			c.user = netip.Addr{}
+			continue
+		}
 		a.ID, a.TaskID = fmt.Sprintf("%s%02x%010d", dev, i, os.Getpid()), c.ns
 		peer := l.ask(n, request{Attach: &a}).Peer
 		l.sh("ip", "-n", n.ns, "link", "set", peer, "netns", c.ns)
@@ -181,8 +191,10 @@ func (l *lab) overlayOf(n *node) overlay.State {
 	}
 	for _, c := range l.tasks {
 		if c.node != n {
-			s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: meshVNI, Addr: c.mesh, Node: c.node.addr},
-				overlay.Endpoint{VNI: userVNI, Addr: c.user, Node: c.node.addr})
+			s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: meshVNI, Addr: c.mesh, Node: c.node.addr})
+			if c.user.IsValid() {
+				s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: userVNI, Addr: c.user, Node: c.node.addr})
+			}
 			if l.dual {
 				s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: meshVNI, Addr: c.six, Node: c.node.addr})
 			}
@@ -198,19 +210,23 @@ func (l *lab) balanceOf(n *node) ipvs.State {
 	var clients []ipvs.Client
 	for _, c := range l.tasks {
 		if c.node == n {
-			clients = append(clients, ipvs.Client{Addrs: []ipvs.ClientAddr{{VNI: meshVNI, Addr: c.mesh}, {VNI: userVNI, Addr: c.user}}})
+			addrs := []ipvs.ClientAddr{{VNI: meshVNI, Addr: c.mesh}, {VNI: userVNI, Addr: c.user}}
+			clients = append(clients, ipvs.Client{Addrs: slices.DeleteFunc(addrs, func(a ipvs.ClientAddr) bool { return !a.Addr.IsValid() })})
 		}
 		if l.out[c] {
 			continue
 		}
-		web.Backends = append(web.Backends, ipvs.Backend{Addr: c.user, Draining: c.draining})
+		if c.user.IsValid() {
+			web.Backends = append(web.Backends, ipvs.Backend{Addr: c.user, Draining: c.draining})
+		}
 		tcp.Backends = append(tcp.Backends, ipvs.Backend{Addr: c.mesh, Port: taskPort, Draining: c.draining})
 		udp.Backends = append(udp.Backends, ipvs.Backend{Addr: c.mesh, Port: taskPort, Draining: c.draining})
 	}
 	if l.spread != nil {
 		l.spread(&web)
 	}
-	s := ipvs.State{MeshVNI: meshVNI, NodeAddrs: []netip.Addr{n.addr}, Services: []ipvs.Service{web, tcp, udp}, Clients: clients}
+	s := ipvs.State{MeshVNI: meshVNI, NodeAddrs: []netip.Addr{n.addr}, Services: []ipvs.Service{web, tcp, udp}, Clients: clients,
+		Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.1.0/24")}}
 	if l.dual {
 		s.NodeAddrs = append(s.NodeAddrs, n.six)
 		s.Services = append(s.Services, l.bySix(tcp), l.bySix(udp))

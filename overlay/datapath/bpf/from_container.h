@@ -18,13 +18,6 @@ static __always_inline void set_source_mac(struct __sk_buff *skb)
 		bpf_skb_store_bytes(skb, offsetof(struct ethhdr, h_source), self->mac, sizeof(self->mac), 0);
 }
 
-static __always_inline int in_overlay(const struct mesh_addr *addr)
-{
-	struct subnet_key key = { .prefixlen = 128, .addr = *addr };
-
-	return bpf_map_lookup_elem(&mesh_subnets, &key) != NULL;
-}
-
 /* to_host passes the packet to the node's stack, whatever MAC address it was sent to. Containers differ, see link.Silence. */
 static __always_inline int to_host(struct __sk_buff *skb)
 {
@@ -49,7 +42,8 @@ static __always_inline int answer_to_node(struct __sk_buff *skb, const struct if
 
 /*
  * The mesh network leads to the node, the world and the balancer, but not
- * to other containers on it. Those are reached over a common network.
+ * to other containers on it. Those are reached over a common network. The
+ * node has no route into other networks, so their addresses mean the world.
  */
 static __always_inline int forward_from(struct __sk_buff *skb, const struct iface *in, const struct packet *p)
 {
@@ -83,10 +77,8 @@ static __always_inline int forward_from(struct __sk_buff *skb, const struct ifac
 	}
 	if (to && to->flags & ENDPOINT_HOST)
 		return to_host(skb);
-	if (to)
+	if (to || in_network(vni, &p->dst))
 		return drop(DROP_ISOLATED);
-	if (in_overlay(&p->dst))
-		return drop(DROP_FOREIGN_NETWORK);
 
 	struct config *c = config();
 

@@ -88,6 +88,17 @@ static __always_inline int not_ours(struct __sk_buff *skb)
 }
 
 /*
+ * for_network reports whether a packet to a subnet of a network is meant for that network. Otherwise it is for a machine outside that has
+ * such an address. Only the mesh network takes packets of other sources: those of clients.
+ */
+static __always_inline int for_network(__u32 vni, const struct packet *p)
+{
+	struct endpoint *to = endpoint(vni, &p->dst);
+
+	return in_network(vni, &p->src) || (to && (to->ifindex ? on_mesh(to->ifindex) : to->flags & ENDPOINT_HOST));
+}
+
+/*
  * from_link returns a negative number if the packet is not for an overlay
  * network. Otherwise it must come from a container of a peer, in a frame from
  * that peer, for a container of this node on the same network, or it is dropped.
@@ -104,7 +115,8 @@ static __always_inline int from_link(struct __sk_buff *skb)
 		return -1;
 	key.addr = p.dst;
 	vni = bpf_map_lookup_elem(&mesh_subnets, &key);
-	if (!vni)
+	from = vni ? endpoint(*vni, &p.src) : NULL;
+	if (!vni || (!from && !for_network(*vni, &p)))
 		return skb->pkt_type == PACKET_HOST ? returned(skb, &p) : -1;
 	/* Frames that a switch floods are not addressed to this node. */
 	if (skb->pkt_type != PACKET_HOST)
@@ -114,7 +126,6 @@ static __always_inline int from_link(struct __sk_buff *skb)
 
 	if (probed >= 0)
 		return probed;
-	from = endpoint(*vni, &p.src);
 	if (!from || from->flags & (ENDPOINT_TUNNEL | ENDPOINT_HOST))
 		return entered(skb, *vni, &p);
 	if (from->ifindex || from->flags)

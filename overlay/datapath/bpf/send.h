@@ -123,4 +123,13 @@ static __always_inline int send_cached(struct __sk_buff *skb)
 	return tunnel(skb, d->vni, &node);
 }
 
+/* in_network reports whether an address is in a subnet of a network. */
+static __always_inline int in_network(__u32 vni, const struct mesh_addr *addr)
+{
+	struct subnet_key key = { .prefixlen = 128, .addr = *addr };
+	__u32 *of = bpf_map_lookup_elem(&mesh_subnets, &key);
+
+	return of && *of == vni;
+}
+
 #endif
