@@ -128,7 +128,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
-		AllowPrivileged: cfg.AllowPrivileged, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
+		AllowPrivileged: cfg.AllowPrivileged, Networks: machine.Networks, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open the engine's client: %w", err)
 	}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"net/netip"
+	"slices"
+	"strconv"
 
 	"github.com/meshd/meshd/overlay/datapath"
+	"github.com/meshd/meshd/overlay/ipam"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/wireguard"
@@ -24,6 +27,8 @@ type HostRoute struct {
 	// Device and Gateway say where the route leads. Either may be unset.
 	Device  string
 	Gateway netip.Addr
+	// Table is the routing table, or 0 for the main one.
+	Table int
 }
 
 // String returns the route in the format of "ip route".
@@ -35,21 +40,24 @@ func (r HostRoute) String() string {
 	if r.Device != "" {
 		out += " dev " + r.Device
 	}
+	if r.Table != 0 {
+		out += " table " + strconv.Itoa(r.Table)
+	}
 	return out
 }
 
 // Wide reports whether the route covers so much that smaller ranges may be taken out of it, as
 // default routes do and those of VPNs (10.0.0.0/8, 0.0.0.0/1).
-func (r HostRoute) Wide() bool {
-	const wide4, wide6 = 8, 16
-	if r.Prefix.Addr().Is4() {
-		return r.Prefix.Bits() <= wide4
-	}
-	return r.Prefix.Bits() <= wide6
+func (r HostRoute) Wide() bool { return ipam.Wide(r.Prefix) }
+
+// HostRoutes lists the machine's own routes in the main table, except for default routes.
+func HostRoutes() ([]HostRoute, error) {
+	all, err := AllHostRoutes()
+	return slices.DeleteFunc(all, func(r HostRoute) bool { return r.Table != 0 }), err
 }
 
-// HostRoutes lists the machine's own routes except for default routes.
-func HostRoutes() ([]HostRoute, error) {
+// AllHostRoutes is like HostRoutes for all routing tables. VPNs often have their own.
+func AllHostRoutes() ([]HostRoute, error) {
 	netlink, err := link.OpenWithoutFrames()
 	if err != nil {
 		return nil, err

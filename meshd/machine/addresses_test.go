@@ -46,12 +46,26 @@ func TestResolveAddress(t *testing.T) {
 }
 
 func TestMeshSubnetAvoidsRoutes(t *testing.T) {
-	taken := []netip.Prefix{netip.MustParsePrefix("10.255.255.53/32"), netip.MustParsePrefix("10.254.0.0/15")}
-	if got, err := firstFree(meshSubnets, taken); err != nil || got.String() != "10.253.0.0/16" {
-		t.Errorf("got %v, %v; want 10.253.0.0/16", got, err)
+	prefixes := func(list string) (out []netip.Prefix) {
+		for _, text := range strings.Fields(list) {
+			out = append(out, netip.MustParsePrefix(text))
+		}
+		return out
 	}
-	if got, err := firstFree(meshSubnets, []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}); err == nil {
-		t.Errorf("got %v from a machine that uses all of 10.0.0.0/8", got)
+	for _, c := range []struct{ used, pools, want string }{
+		{"10.0.1.0/24", "", "10.255.0.0/16"},
+		{"10.250.0.53/32", "", "10.239.0.0/16"},
+		{"10.250.0.53/32", "10.0.0.0/8", "10.239.0.0/16"},
+		{"10.0.0.0/8 0.0.0.0/1 128.0.0.0/1", "", "10.255.0.0/16"},
+		{"10.128.0.0/9", "", "10.127.0.0/16"},
+		{"10.0.0.0/9 10.128.0.0/9 10.255.1.0/24", "", "10.254.0.0/16"},
+		{"172.16.0.0/12", "172.20.0.0/14", "172.23.0.0/16"},
+		{"192.168.0.0/16", "192.168.128.0/18", "192.168.176.0/20"},
+		{"100.64.0.0/10", "100.100.0.0/16", "100.100.192.0/18"},
+	} {
+		if got, err := meshSubnetBeside(prefixes(c.used), prefixes(c.pools)); err != nil || got.String() != c.want {
+			t.Errorf("beside %s, with the pools %q: got %v, %v; want %s", c.used, c.pools, got, err, c.want)
+		}
 	}
 }
 

@@ -7,14 +7,12 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/meshd/meshd/dns"
-	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // meshSubnets yields the default ranges for the mesh network, in order of preference.
 func meshSubnets(yield func(netip.Prefix) bool) {
-	const first, last = 255, 192
-	for b := first; b >= last; b-- {
+	for b := 255; b >= 0; b-- {
 		if !yield(netip.PrefixFrom(netip.AddrFrom4([4]byte{10, byte(b)}), 16)) {
 			return
 		}
@@ -43,31 +41,37 @@ func meshSubnetsOf(pools []netip.Prefix) iter.Seq[netip.Prefix] {
 	}
 }
 
-// FreeMeshSubnet returns a range for the mesh network that overlaps no route and contains no resolver of this machine. It prefers a range
-// from the address pools that the user configured. If chosen is valid, it returns chosen, or an error if a route overlaps it.
+// FreeMeshSubnet returns a range for the mesh network that is far from this machine's addresses, resolvers and routes. It prefers a range
+// from the address pools that the user configured. If chosen is valid, it returns chosen, or an error if one of Routes overlaps it.
 func FreeMeshSubnet(chosen netip.Prefix, pools []netip.Prefix) (netip.Prefix, error) {
-	routes, err := overlay.HostRoutes()
+	if chosen.IsValid() {
+		routes, err := Routes()
+		for _, r := range routes {
+			if r.Prefix.Overlaps(chosen) {
+				return chosen, invalid("--mesh-subnet %s overlaps a route of this host: %s", chosen, r)
+			}
+		}
+		return chosen, err
+	}
+	used, err := Used()
 	if err != nil {
 		return netip.Prefix{}, fmt.Errorf("find a free range for the routing mesh: %w", err)
 	}
-	var taken []netip.Prefix
-	for _, r := range routes {
-		if chosen.IsValid() && !r.Wide() && r.Prefix.Overlaps(chosen) {
-			return chosen, invalid("--mesh-subnet %s overlaps a route of this host: %s", chosen, r)
-		}
-		taken = append(taken, r.Prefix)
-	}
-	if chosen.IsValid() {
-		return chosen, nil
-	}
-	for _, r := range dns.SystemUpstreams(ResolvConf) {
-		taken = append(taken, netip.PrefixFrom(r.Addr(), r.Addr().BitLen()))
+	return meshSubnetBeside(used, pools)
+}
+
+func meshSubnetBeside(used, pools []netip.Prefix) (netip.Prefix, error) {
+	taken := ipam.Narrow(used)
+	if ipam.IsDefault(pools) {
+		pools = nil
 	}
 	if p, err := firstFree(meshSubnetsOf(pools), taken); err == nil {
 		return p, nil
 	}
-	if p, err := firstFree(meshSubnets, slices.Concat(pools, taken)); err == nil {
-		return p, nil
+	for _, margin := range ipam.Margins(used) {
+		if p, err := firstFree(meshSubnets, slices.Concat(pools, margin)); err == nil {
+			return p, nil
+		}
 	}
 	return firstFree(meshSubnets, taken)
 }
@@ -87,5 +91,5 @@ func firstFree(candidates iter.Seq[netip.Prefix], taken []netip.Prefix) (netip.P
 			return p, nil
 		}
 	}
-	return netip.Prefix{}, invalid("no /16 within 10.192.0.0/10 is free of this machine's routes and resolvers; the routing mesh needs one")
+	return netip.Prefix{}, invalid("no /16 within 10.0.0.0/8 is free of this machine's routes and resolvers; choose a range for the routing mesh with meshd --mesh-subnet")
 }

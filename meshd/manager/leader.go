@@ -19,7 +19,7 @@ func (m *Manager) loops() []leader.Component {
 	term := m.AsLeader()
 	return []leader.Component{
 		{Name: "services", Run: services.New(services.Config{Store: m.store, Proposer: term, Log: m.log, Serving: m.dispatcher.Serving}).Run},
-		{Name: "allocator", Run: allocator.New(allocator.Config{Store: m.store, Proposer: term, Log: m.log, HostRoutes: machine.Ranges}).Run},
+		{Name: "allocator", Run: allocator.New(allocator.Config{Store: m.store, Proposer: term, Log: m.log, HostRoutes: machine.Ranges, HostUses: machine.Used}).Run},
 		{Name: "scheduler", Run: scheduler.New(scheduler.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "leases", Run: func(ctx context.Context) error { return m.fence.Lead(ctx, term) }},
 		{Name: "reaper", Run: reaper.New(reaper.Config{Store: m.store, Proposer: term, Log: m.log}).Run},

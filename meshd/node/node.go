@@ -23,6 +23,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/dataplane"
+	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/agent"
@@ -91,6 +92,7 @@ type Config struct {
 // | raft addr | this manager's address in raft | done, or Stop  |
 // | lock      | the lock of the vault          | Stop           |
 // | keys      | reports of WireGuard keys      | Stop           |
+// | networks  | reports of new routes          | Stop           |
 // | recall    | calls of restored managers     | Stop           |
 // | demotion  | detection of a restore         | Stop           |
 // | watcher   | err, done                      | the others     |
@@ -180,6 +182,7 @@ func (n *Node) Start(ctx context.Context, ended func(error)) {
 
 // run runs all parts until ctx ends or one of them fails. told contains the WireGuard keys that the first session reports.
 func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
+	networks := machine.Networks() // before the first session reports them
 	g, ctx := errgroup.WithContext(ctx)
 	if n.Manager != nil {
 		g.Go(func() error { return n.Manager.Run(ctx) })
@@ -196,6 +199,7 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	g.Go(func() error { return n.tunnel.Run(ctx) })
 	g.Go(func() error { return n.awaitMove(ctx) })
 	g.Go(func() error { return n.announceKeys(ctx, told) })
+	g.Go(func() error { return n.announceNetworks(ctx, networks) })
 	return g.Wait()
 }
 

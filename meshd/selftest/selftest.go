@@ -100,7 +100,10 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		if err := n.Liveness.Err(); err != nil {
 			r.Findings = append(r.Findings, doctor.Finding{Check: "gossip", Level: doctor.Problem, Says: machine.ExplainPortInUse(err, membership.OtherGossipPort).Error(), Advice: "without gossip, only managers detect dead nodes, which takes longer"})
 		}
-		encrypts := slices.ContainsFunc(e.cfg.Dataplane.View().Networks, func(n protocol.Network) bool { return n.Encrypted })
+		networks := e.cfg.Dataplane.View().Networks
+		uses, _ := machine.Uses() // after an error, fewer collisions are found
+		r.Findings = append(r.Findings, doctor.Subnets(networks, uses)...)
+		encrypts := slices.ContainsFunc(networks, func(n protocol.Network) bool { return n.Encrypted })
 		r.Findings = slices.Concat(r.Findings, doctor.OwnPorts(n.Ports(), encrypts), doctor.Advertised(n.Record().Foreign(), r.Ways))
 		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))

@@ -21,6 +21,9 @@ type Config struct {
 	// HostRoutes returns the destinations of this machine's routes. Allocated subnets do
 	// not overlap them. It may be nil.
 	HostRoutes func() ([]netip.Prefix, error)
+	// HostUses returns all ranges that this machine uses, also wide routes and those of other
+	// tables. Allocated subnets keep away from them while there is room. It is optional.
+	HostUses func() ([]netip.Prefix, error)
 }
 
 // Loop is the allocator. It runs on the leader.

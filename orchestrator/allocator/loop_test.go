@@ -14,6 +14,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -34,7 +35,7 @@ func runCluster(t *testing.T, fn func(cl *testCluster)) {
 		cl := &testCluster{T: t, store: s, prop: prop}
 		cl.start()
 		c := &store.Cluster{}
-		c.ID, c.DefaultAddrPool, c.SubnetSize = "cluster", []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, 24
+		c.ID, c.DefaultAddrPool, c.SubnetSize = "cluster", []netip.Prefix{netip.MustParsePrefix("10.0.0.0/9")}, 24
 		cl.create(c, ingressNetwork())
 		fn(cl)
 		cl.checkConflicts()
@@ -426,26 +427,45 @@ func TestPoolsExhausted(t *testing.T) {
 	})
 }
 
-// Allocated subnets must not overlap the addresses of nodes or the routes of the leader's
-// machine.
 func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
-	c := &store.Cluster{}
-	c.ID = "cluster"
-	b := newAllocations(c)
-	n := &store.Node{DataAddr: netip.MustParseAddr("10.0.70.7")}
-	n.ID = "node"
-	s, prop := storetest.New()
-	storetest.Create(t, s, prop, c, n)
-	l := New(Config{Store: s, Proposer: prop, Log: slog.New(slog.DiscardHandler), HostRoutes: func() ([]netip.Prefix, error) {
-		return []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24"), netip.MustParsePrefix("10.0.128.0/17")}, nil
-	}})
-	storetest.Do(t, s, prop, func(tx *store.Tx) {
-		last := uint32(4096)
-		next, err := b.allocateNetwork(newNetwork("a"), &last, l.occupiedPrefixes(tx))
-		if err != nil || next.IPAMOptions.Configs[0].Subnet.String() != "10.1.0.0/18" {
-			t.Errorf("%+v %v", next, err)
+	prefixes := func(list string) (out []netip.Prefix) {
+		for _, text := range strings.Fields(list) {
+			out = append(out, netip.MustParsePrefix(text))
 		}
-	})
+		return out
+	}
+	for name, c := range map[string]struct{ pools, node, reported, routes, uses, want string }{
+		"no machine in the range yet":  {want: "10.64.0.0/18"},
+		"a cloud's subnet":             {node: "10.0.1.7", routes: "10.0.1.0/24", want: "10.64.0.0/18"},
+		"a node's address":             {node: "10.65.1.7", want: "10.80.0.0/18"},
+		"the routes of another node":   {reported: "10.70.0.0/16,junk,10.80.0.0/12", want: "10.96.0.0/18"},
+		"another table or a resolver":  {uses: "10.64.0.2/32", want: "10.80.0.0/18"},
+		"a route to the whole range":   {uses: "10.0.0.0/8 0.0.0.0/1", want: "10.64.0.0/18"},
+		"wide routes to all its parts": {node: "10.0.1.7", uses: "10.0.0.0/9 10.128.0.0/9", want: "10.1.0.0/18"},
+		"only the size is given":       {pools: "10.0.0.0/8", node: "10.0.1.7", want: "10.64.0.0/24"},
+		"the user's pool":              {pools: "10.0.0.0/16", node: "10.0.1.7", routes: "10.0.0.0/24", uses: "10.0.2.0/24", want: "10.0.3.0/24"},
+		"a pool within another table":  {pools: "10.0.0.0/16", uses: "10.0.0.0/16", want: "10.0.0.0/24"},
+	} {
+		cluster := &store.Cluster{}
+		cluster.ID, cluster.DefaultAddrPool, cluster.SubnetSize = "cluster", prefixes(c.pools), 24
+		n := &store.Node{}
+		n.ID, n.Description.Engine.Labels = "node", map[string]string{label.Networks: c.reported}
+		n.DataAddr, _ = netip.ParseAddr(c.node)
+		s, prop := storetest.New()
+		storetest.Create(t, s, prop, cluster, n)
+		l := New(Config{
+			Store: s, Proposer: prop, Log: slog.New(slog.DiscardHandler),
+			HostRoutes: func() ([]netip.Prefix, error) { return prefixes(c.routes), nil },
+			HostUses:   func() ([]netip.Prefix, error) { return prefixes(c.routes + " " + c.uses), nil },
+		})
+		storetest.Do(t, s, prop, func(tx *store.Tx) {
+			last := uint32(4096)
+			next, err := newAllocations(cluster).allocateNetwork(newNetwork("a"), &last, l.avoidedPrefixes(tx))
+			if err != nil || next.IPAMOptions.Configs[0].Subnet.String() != c.want {
+				t.Errorf("%s: %+v, %v; want %s", name, next, err, c.want)
+			}
+		})
+	}
 }
 
 // Only as many blocked tasks are retried as there are free addresses. In the end all free

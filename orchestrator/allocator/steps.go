@@ -3,9 +3,13 @@ package allocator
 import (
 	"errors"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/ipam"
 )
 
 func (l *Loop) allocateNetwork(tx *store.Tx, id string) error {
@@ -19,7 +23,7 @@ func (l *Loop) allocateNetwork(tx *store.Tx, id string) error {
 			*l.lastVNI = c.LastVNI
 		}
 	}
-	next, err := l.allocs.allocateNetwork(n, l.lastVNI, l.occupiedPrefixes(tx))
+	next, err := l.allocs.allocateNetwork(n, l.lastVNI, l.avoidedPrefixes(tx))
 	if err != nil {
 		if n.Error != err.Error() {
 			failed := *n
@@ -39,6 +43,45 @@ func (l *Loop) storeLastVNI(tx *store.Tx) {
 		next.LastVNI = *l.lastVNI
 		tx.Update(&next)
 	}
+}
+
+// avoidedPrefixes returns lists of prefixes that allocated subnets should not overlap. Each list is
+// for when the one before leaves no room. What nodes report is not in the last one, so that no node
+// can keep networks from being created.
+func (l *Loop) avoidedPrefixes(tx *store.Tx) [][]netip.Prefix {
+	used := nodeAddrs(tx)
+	if l.cfg.HostUses != nil {
+		own, _ := l.cfg.HostUses() // occupiedPrefixes logs the same error
+		used = append(used, own...)
+	}
+	occupied := l.occupiedPrefixes(tx)
+	near := slices.Concat(occupied, ipam.Narrow(used))
+	var out [][]netip.Prefix
+	if c := tx.Cluster(); c == nil || ipam.IsDefault(c.DefaultAddrPool) {
+		for _, margin := range ipam.Margins(append(used, reportedNetworks(tx)...)) {
+			out = append(out, slices.Concat(margin, near))
+		}
+	}
+	return append(out, near, occupied)
+}
+
+// reportedNetworks returns the networks that the nodes' machines use.
+func reportedNetworks(tx *store.Tx) []netip.Prefix {
+	var out []netip.Prefix
+	seen := map[string]bool{}
+	for _, n := range tx.Nodes() {
+		list := n.Description.Engine.Labels[label.Networks]
+		if seen[list] {
+			continue
+		}
+		seen[list] = true
+		for text := range strings.SplitSeq(list, ",") {
+			if p, err := netip.ParsePrefix(text); err == nil {
+				out = append(out, p)
+			}
+		}
+	}
+	return out
 }
 
 // occupiedPrefixes returns the prefixes that allocated subnets must not overlap.

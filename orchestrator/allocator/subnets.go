@@ -106,8 +106,8 @@ func (al *allocations) freeAddrs(network string) uint64 {
 const vniOption = "com.docker.network.driver.overlay.vxlanid_list"
 
 // allocateNetwork returns the network with a VNI and subnets. last is the VNI that was
-// allocated last, and avoid lists prefixes that no allocated subnet may overlap.
-func (al *allocations) allocateNetwork(n *store.Network, last *uint32, avoid []netip.Prefix) (*store.Network, error) {
+// allocated last, and avoid is the result of Loop.avoidedPrefixes.
+func (al *allocations) allocateNetwork(n *store.Network, last *uint32, avoid [][]netip.Prefix) (*store.Network, error) {
 	next := *n
 	if next.VNI == 0 {
 		vni, err := al.freeVNI(*last)
@@ -138,7 +138,7 @@ func (al *allocations) allocateNetwork(n *store.Network, last *uint32, avoid []n
 
 // subnets returns the IPAM options of the network, with everything filled in that its spec
 // leaves open.
-func (al *allocations) subnets(n *store.Network, avoid []netip.Prefix) (*swarm.IPAMOptions, error) {
+func (al *allocations) subnets(n *store.Network, avoid [][]netip.Prefix) (*swarm.IPAMOptions, error) {
 	out := swarm.IPAMOptions{Driver: swarm.Driver{Name: "default"}}
 	given := n.Spec.IPAMOptions
 	if given == nil {
@@ -155,7 +155,7 @@ func (al *allocations) subnets(n *store.Network, avoid []netip.Prefix) (*swarm.I
 		if !enabled || slices.ContainsFunc(out.Configs, func(c swarm.IPAMConfig) bool { return c.Subnet.Addr().Is6() == is6 }) {
 			continue
 		}
-		s, err := al.pools.Allocate(is6, avoid) // overlay/ipam/subnet_pools.go chooses
+		s, err := al.freeSubnet(is6, avoid)
 		if err != nil {
 			return nil, err
 		}
@@ -171,4 +171,17 @@ func (al *allocations) subnets(n *store.Network, avoid []netip.Prefix) (*swarm.I
 		c.Subnet, c.Gateway = s.Prefix(), s.Gateway()
 	}
 	return &out, nil
+}
+
+// freeSubnet allocates a subnet with the first list in avoid that leaves room for one.
+func (al *allocations) freeSubnet(is6 bool, avoid [][]netip.Prefix) (s netip.Prefix, err error) {
+	if len(avoid) == 0 {
+		return al.pools.Allocate(is6, nil)
+	}
+	for _, list := range avoid {
+		if s, err = al.pools.Allocate(is6, list); err == nil {
+			break
+		}
+	}
+	return s, err
 }

@@ -120,6 +120,8 @@ const (
 	Version = "mesh.version"
 	// Capability is the highest level of a cluster that this version supports.
 	Capability = "mesh.capability"
+	// Networks lists the networks in 10.0.0.0/8 in which the machine has addresses, resolvers or routes, with commas between them.
+	Networks = "mesh.networks"
 )
 
 // Labels of the swarm.

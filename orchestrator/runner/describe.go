@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -24,6 +25,11 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	r.engineRoot = res.Info.DockerRootDir
 	r.mu.Unlock()
 	d := store.WithVersion(describe(res.Info), r.cfg.Version)
+	if r.cfg.Networks != nil {
+		if networks := r.cfg.Networks(); networks != "" {
+			d.Engine.Labels[label.Networks] = networks
+		}
+	}
 	delete(d.Engine.Labels, placement.LabelAllowed) // only meshd may set this label
 	if r.cfg.AllowPrivileged {
 		d.Engine.Labels[placement.LabelAllowed] = "true"

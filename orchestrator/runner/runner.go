@@ -45,6 +45,8 @@ type Config struct {
 	Version string
 	// AllowPrivileged allows tasks to request devices and all capabilities.
 	AllowPrivileged bool
+	// Networks returns the value of label.Networks. It is optional.
+	Networks func() string
 	// PreferOffline uses the engine's image for a tag without asking the registry for a newer
 	// one.
 	PreferOffline bool

@@ -38,7 +38,7 @@ const DefaultSize = 18
 // DefaultRange returns the range that subnets are allocated from if the user configures no pool.
 func DefaultRange() netip.Prefix { return netip.MustParsePrefix("10.0.0.0/8") }
 
-// DefaultPools divides DefaultRange into pools. The first 512 networks hold 16,381 tasks and virtual addresses
+// DefaultPools divides DefaultRange into pools. There are 512 subnets that hold 16,381 tasks and virtual addresses
 // each, the next 1,024 hold 4,093, and another 16,384 hold 253. This way a network does not fill up early, and a
 // cluster with many networks does not run out of subnets.
 func DefaultPools() []Pool {

@@ -176,15 +176,19 @@ type HostRoute struct {
 	Device string
 	// Gateway is invalid if the destination is on the link.
 	Gateway netip.Addr
+	// Table is the routing table, or 0 for the main one.
+	Table int
 }
 
-// HostRoutes lists the machine's unicast routes, except for default routes and those through our own devices.
+// HostRoutes lists the machine's unicast routes in all tables, except for default routes and those through our own devices.
 func (c *Netlink) HostRoutes() ([]HostRoute, error) {
 	devices, err := c.Devices()
 	if err != nil {
 		return nil, err
 	}
-	routes, err := dump(func() ([]netlink.Route, error) { return c.h.RouteList(nil, netlink.FAMILY_ALL) })
+	routes, err := dump(func() ([]netlink.Route, error) {
+		return c.h.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
+	})
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
@@ -193,8 +197,10 @@ func (c *Netlink) HostRoutes() ([]HostRoute, error) {
 		if r.Dst == nil || isDefault(r.Dst) || r.Type != unix.RTN_UNICAST || devices[r.LinkIndex].Managed() {
 			continue
 		}
-		ones, _ := r.Dst.Mask.Size()
-		out = append(out, HostRoute{netip.PrefixFrom(addr(r.Dst.IP), ones), devices[r.LinkIndex].Name, addr(r.Gw)})
+		if r.Table == unix.RT_TABLE_MAIN {
+			r.Table = 0
+		}
+		out = append(out, HostRoute{prefix(r.Dst), devices[r.LinkIndex].Name, addr(r.Gw), r.Table})
 	}
 	return out, nil
 }

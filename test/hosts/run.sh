@@ -28,13 +28,19 @@ reload[dnsmasq]='systemctl restart dnsmasq'
 on[floating-address]='ip addr replace 203.0.113.$(cat /etc/hostname | tr -d m)/32 dev lo; ip route replace local 198.51.100.$(cat /etc/hostname | tr -d m)/32 dev lo'
 on[ipsec]='n=$(tr -d m </etc/hostname); ip xfrm policy update src 10.91.0.$n dst 192.0.2.1 dir out action block; ip xfrm policy update src fd91::$n dst 2001:db8::1 dir out action block'
 reload[ipsec]='ip xfrm policy flush; /etc/condition'
+# These conditions hold before the swarm is created, since it chooses its subnets and ports then.
+on[cloud-subnet]='ip addr replace 10.0.1.$(tr -d m </etc/hostname)/24 dev host0'
+on[wide-routes]='for r in 10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 0.0.0.0/1 128.0.0.0/1; do ip route replace $r via 10.91.0.254; done'
+on[nat]=true
+on[wireguard-port]='ip link add vpn0 type vxlan id 9 dstport 51820; ip link set vpn0 up'
+early="cloud-subnet wide-routes nat wireguard-port"
 # These conditions are kinds of uplinks, which uplink.sh configures.
 on[vlan]=true
 reload[vlan]='ip link delete host0; "$uplink" machine vlan "$i"'
 for condition in bond-active-backup bond-802.3ad bond-balance-alb two-uplinks; do on[$condition]=true; done
 declare -A fails=([bond-active-backup]=0 [bond-802.3ad]=0 [bond-balance-alb]=0 [two-uplinks]=1) # the link that is disconnected
 client4=(10.91.0.254 192.0.2.254 192.0.2.254) client6=(fd91::254 2001:db8::254 2001:db8::254) # by the link that leads to them
-order="plain ufw firewalld nftables iptables-legacy dnsmasq floating-address ipsec two-uplinks"
+order="plain ufw firewalld nftables iptables-legacy dnsmasq floating-address ipsec two-uplinks $early"
 named="vlan bond-active-backup bond-802.3ad bond-balance-alb"
 
 m() { "$machines" sh "$lab" "$@"; }
@@ -60,18 +66,48 @@ install_meshd() {
 	quiet m "$1" dpkg -i /meshd.deb
 }
 
+# turn_on makes both machines run the command of a condition, now and at each boot.
+turn_on() {
+	local i
+	[ "${on[$1]}" != true ] || return 0
+	for i in 1 2; do
+		printf '#!/bin/sh\n%s\n' "${on[$1]}" >"build/hosts/$lab/$i/root/etc/condition"
+		chmod +x "build/hosts/$lab/$i/root/etc/condition"
+		m "$i" /etc/condition >/dev/null 2>&1
+	done
+}
+
+is_early() { [[ " $early " == *" $1 "* ]]; }
+
+# translate makes the router translate 203.0.113.I to the address of machine I and back, but not for that machine itself.
+translate() {
+	local i
+	client sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.br0.send_redirects=0
+	client nft 'add table ip cloud; add chain ip cloud in { type filter hook prerouting priority raw; }; add chain ip cloud out { type filter hook postrouting priority 0; }'
+	for i in 1 2; do
+		client nft "add rule ip cloud in ip daddr 203.0.113.$i ip saddr != 10.91.0.$i ip daddr set 10.91.0.$i"
+		client nft "add rule ip cloud out ip saddr 10.91.0.$i ip saddr set 203.0.113.$i"
+	done
+}
+
 # set_up starts two machines with meshd, creates a cluster, and starts a service with a task on both.
 set_up() {
 	"$machines" up "$lab" 2 "$1"
-	local i token
+	local i token public=10.91.0 options=()
 	for i in 1 2; do
 		install_meshd "$i"
 		m "$i" docker load -q >/dev/null <build/sample.tar
 	done
-	m 1 meshctl swarm init --advertise-addr 10.91.0.1 >/dev/null
+	if is_early "$1"; then turn_on "$1"; fi
+	case $1 in
+	cloud-subnet) client ip addr add 10.0.101.5/32 dev lo ;;
+	nat) translate; public=203.0.113 ;;
+	wireguard-port) options=(--opt encrypted) ;;
+	esac
+	quiet m 1 meshctl swarm init --advertise-addr "$public.1"
 	token=$(m 1 meshctl swarm join-token -q worker)
-	m 2 meshctl swarm join --token "$token" 10.91.0.1:2377 >/dev/null
-	m 1 meshctl network create -d overlay --ipv6 front >/dev/null
+	quiet m 2 meshctl swarm join --advertise-addr "$public.2" --token "$token" "$public.1:2377"
+	m 1 meshctl network create -d overlay --ipv6 "${options[@]}" front >/dev/null
 	m 1 meshctl service create -d --no-resolve-image --name web --network front --mode global -p 8080:8080 meshd/sample:latest >/dev/null
 	client bin/sample serve >/dev/null 2>&1 &
 	outside=$!
@@ -123,6 +159,7 @@ check() {
 			try "m$i: published port at 10.91.$link.$i" sees_client "10.91.$link.$i" "${client4[$link]}"
 			try "m$i: published port at fd91:$link::$i" sees_client "[fd91:$link::$i]" "${client6[$link]}"
 		done
+		[ "$1" != cloud-subnet ] || try "m$i: another subnet of the cloud" inside "$i" "$c" get http://10.0.101.5:8080/
 		if [ "$1" = floating-address ]; then
 			for a in "203.0.113.$i" "198.51.100.$i"; do
 				client ip route replace "$a" via "10.91.0.$i"
@@ -151,12 +188,7 @@ row() {
 	[ "$1" != two-uplinks ] || links="0 1 2"
 	set_up "$1"
 	printf '| %s |' "$1"
-	for i in 1 2; do
-		[ "${on[$1]}" != true ] || continue
-		printf '#!/bin/sh\n%s\n' "${on[$1]}" >"build/hosts/$lab/$i/root/etc/condition"
-		chmod +x "build/hosts/$lab/$i/root/etc/condition"
-		m "$i" /etc/condition >/dev/null 2>&1
-	done
+	is_early "$1" || turn_on "$1"
 	check "$1"; verdict "$1" "turned on"
 	if [ -n "${reload[$1]:-}" ]; then
 		for i in 1 2; do m "$i" env "i=$i" "uplink=$uplink" sh -c "${reload[$1]}" >/dev/null 2>&1; done
