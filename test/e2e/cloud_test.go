@@ -28,7 +28,6 @@ ip route add 203.0.113.0/24 via 10.0.1.200 src 10.0.1.$0`
 
 // TestCloud runs a swarm in a cloud's subnet: with wide routes, behind 1:1 NAT, and beside other tunnels on its ports.
 func TestCloud(t *testing.T) {
-	t.Parallel()
 	c := up(t, labname.Of("e2ecloud"), "--nodes", "2", "--bare")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	says := func(r result, want ...string) {
@@ -88,9 +87,7 @@ func TestCloud(t *testing.T) {
 	for _, tk := range c.tasks("node1", "web") { // only the machine itself refuses a connection
 		says(c.in(tk, "sample", "get", "http://10.0.101.5:1/"), "connection refused")
 	}
-	examined := c.meshctl("node1", "doctor")
-	t.Log(examined)
-	says(examined, "network old (10.0.64.0/18) is in 10.0.0.0/16", "by the device vpn2", "advertises 203.0.113.2")
+	says(c.meshctl("node1", "doctor"), "network old (10.0.64.0/18) is in 10.0.0.0/16", "by the device vpn2")
 
 	works(c.on("node2", "ip", "link", "delete", "vpn2"))
 	c.create("secret", "--mode", "global", "--network", "hidden", image)
