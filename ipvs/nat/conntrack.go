@@ -2,6 +2,7 @@ package nat
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 
 	"github.com/vishvananda/netlink"
@@ -18,12 +19,8 @@ func forget(before, now ipvs.State) error {
 	for _, p := range []ipvs.Protocol{ipvs.TCP, ipvs.UDP} {
 		stay := backends(now, p)
 		for a := range backends(before, p) {
-			family := netlink.InetFamily(unix.AF_INET)
-			if a.Is6() {
-				family = unix.AF_INET6
-			}
 			if !stay[a] {
-				removed[family][removedBackend{a, p}] = true
+				removed[familyOf(a)][removedBackend{a, p}] = true
 			}
 		}
 	}
@@ -64,4 +61,68 @@ func backends(s ipvs.State, p ipvs.Protocol) map[netip.Addr]bool {
 		}
 	}
 	return out
+}
+
+// redirect deletes UDP flows to published ports that lead to none of the port's backends. The kernel translates only the first packet
+// of a flow. So a client that began to send while the port had no backend would be refused for as long as it keeps sending.
+func redirect(before, now ipvs.State) error {
+	had, has := udpPortsOf(before), udpPortsOf(now)
+	changed := map[netlink.InetFamily]udpPorts{unix.AF_INET: {}, unix.AF_INET6: {}}
+	for _, ports := range []udpPorts{had, has} {
+		for port := range ports {
+			if !maps.Equal(had[port], has[port]) {
+				changed[familyOf(port.Addr())][port] = has[port]
+			}
+		}
+	}
+	for family, some := range changed {
+		if len(some) == 0 {
+			continue
+		}
+		if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, family, some); err != nil {
+			return fmt.Errorf("delete flows to %d changed UDP ports: %w", len(some), err)
+		}
+	}
+	return nil
+}
+
+// udpPorts maps published UDP ports to their backends, and those to whether they take new flows.
+type udpPorts map[netip.AddrPort]map[netip.AddrPort]bool
+
+func udpPortsOf(s ipvs.State) udpPorts {
+	out := udpPorts{}
+	for _, svc := range s.Services {
+		if !svc.Published() || svc.Protocol != ipvs.UDP || svc.VIP.IsLoopback() {
+			continue
+		}
+		backends := map[netip.AddrPort]bool{}
+		for _, b := range svc.Backends {
+			backends[netip.AddrPortFrom(b.Addr, b.Port)] = false
+		}
+		for _, b := range svc.Choosable() {
+			backends[netip.AddrPortFrom(b.Addr, b.Port)] = true
+		}
+		for _, a := range addrsOf(s, svc) {
+			if port := netip.AddrPortFrom(a, svc.Port); out[port] == nil || !svc.Everywhere() { // see tables.elements
+				out[port] = backends
+			}
+		}
+	}
+	return out
+}
+
+// MatchConntrackFlow implements netlink.CustomConntrackFilter. It selects flows to one of the ports that lead elsewhere than to its backends.
+func (p udpPorts) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
+	called, _ := netip.AddrFromSlice(f.Forward.DstIP)
+	answering, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
+	backends, ours := p[netip.AddrPortFrom(called.Unmap(), f.Forward.DstPort)]
+	_, right := backends[netip.AddrPortFrom(answering.Unmap(), f.Reverse.SrcPort)]
+	return ipvs.Protocol(f.Forward.Protocol) == ipvs.UDP && ours && !right
+}
+
+func familyOf(a netip.Addr) netlink.InetFamily {
+	if a.Is6() {
+		return unix.AF_INET6
+	}
+	return unix.AF_INET
 }

@@ -66,21 +66,20 @@ func rulesOf(s ipvs.State) []rule {
 		if svc.VIP.IsValid() && svc.VIP.IsLoopback() {
 			continue // not supported, see doc.go
 		}
-		r := rule{service: svc, slots: slots(svc)}
-		if svc.Everywhere() && svc.Published() {
-			for _, a := range s.NodeAddrs {
-				if a.Is6() == (svc.VIP == netip.IPv6Unspecified()) {
-					r.nodes = append(r.nodes, a)
-				}
-			}
-		} else {
-			r.nodes = []netip.Addr{svc.VIP}
-		}
+		r := rule{service: svc, nodes: addrsOf(s, svc), slots: slots(svc)}
 		if len(r.slots) > 0 && len(r.nodes) > 0 {
 			out = append(out, r)
 		}
 	}
 	return out
+}
+
+// addrsOf returns the addresses of a service.
+func addrsOf(s ipvs.State, svc ipvs.Service) []netip.Addr {
+	if !svc.Everywhere() || !svc.Published() {
+		return []netip.Addr{svc.VIP}
+	}
+	return slices.DeleteFunc(slices.Clone(s.NodeAddrs), func(a netip.Addr) bool { return a.Is6() != (svc.VIP == netip.IPv6Unspecified()) })
 }
 
 // slots returns the slots of a service, see rule.
