@@ -198,6 +198,8 @@ func describeValue(v any) string {
 			text += ", no way out"
 		}
 		return text
+	case datapath.Addr:
+		return v.Netip().String()
 	case datapath.MAC:
 		return formatMAC(v)
 	case link.Route:

@@ -19,9 +19,13 @@ type hostInfo struct {
 	tunnel int
 	// loopback is lo's index.
 	loopback int
-	// underlay are the indexes of the devices on which clients reach the node: those
+	// underlay are the indexes of the Ethernet devices on which clients reach the node: those
 	// to the world, and the engine's bridges.
 	underlay []int
+	// layer3 are the indexes of other programs' devices without an Ethernet header, such as those of VPNs. Clients reach the node there, too.
+	layer3 []int
+	// source is the address that this node advertises, if the machine has it. Behind NAT it is invalid.
+	source netip.Addr
 	// mtu is the underlay's MTU in bytes.
 	mtu int
 	// paths are the routes to peers, by address. Unreachable peers have none.

@@ -28,6 +28,8 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 			host.wireguard[d.Name] = wgDevice{ifindex: d.Index}
 		case d.Name == "lo":
 			host.loopback = d.Index
+		case !d.Ethernet && d.Silent: // they need no address of their own
+			host.layer3 = append(host.layer3, d.Index)
 		}
 	}
 	return host, errors.Join(k.underlay(&host, devices, s.Local, fresh), k.firewall(&host, fresh), k.policies(&host, fresh), k.pathsTo(&host, devices, s.Peers, fresh))
@@ -42,16 +44,18 @@ func (k *linuxKernel) underlay(host *hostInfo, devices map[int]link.Device, loca
 			return err
 		}
 		k.local, k.outside, k.addressed = local, append(byAddr, byRoute...), addressed
+		if source := link.SourceFor(local); source != k.source {
+			k.source, k.paths = source, nil
+		}
 	}
-	for i, index := range slices.Concat(k.outside, k.addressed) {
-		d, ok := devices[index]
-		if !ok || d.Managed() || !d.Ethernet || slices.Contains(host.underlay, index) {
-			continue
+	host.source = k.source
+	if i := slices.IndexFunc(k.outside, func(index int) bool { return devices[index].Uplink() }); i >= 0 {
+		host.mtu = devices[k.outside[i]].MTU
+	}
+	for _, index := range slices.Concat(k.outside, k.addressed) {
+		if d := devices[index]; d.Uplink() && d.Ethernet && !slices.Contains(host.underlay, index) {
+			host.underlay = append(host.underlay, index)
 		}
-		if len(host.underlay) == 0 && i < len(k.outside) {
-			host.mtu = d.MTU
-		}
-		host.underlay = append(host.underlay, index)
 	}
 	return nil
 }
@@ -104,7 +108,7 @@ func (k *linuxKernel) pathsTo(host *hostInfo, devices map[int]link.Device, peers
 		path, ok := known[p.Addr]
 		if !ok && p.Addr.IsValid() {
 			var err error
-			if path, ok, err = k.netlink.PathTo(p.Addr, devices); err != nil {
+			if path, ok, err = k.netlink.PathTo(host.source, p.Addr, devices); err != nil {
 				return err
 			}
 		}
@@ -186,7 +190,7 @@ func (k *linuxKernel) readBridge(current objects) error {
 
 // hookDevices returns the indexes of all devices that may have a program.
 func (h hostInfo) hookDevices() []int {
-	indexes := append([]int{h.tunnel, h.loopback}, h.underlay...)
+	indexes := slices.Concat([]int{h.tunnel, h.loopback}, h.underlay, h.layer3)
 	for _, p := range h.ports {
 		indexes = append(indexes, p.ifindex)
 	}

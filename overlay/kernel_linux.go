@@ -45,6 +45,8 @@ type linuxKernel struct {
 	// address that others can reach.
 	local              netip.Addr
 	outside, addressed []int
+	// source is local if the machine has that address.
+	source netip.Addr
 	// forwarding is what iptables does with forwarded packets, by whether they are of IPv6.
 	forwarding map[bool]nft.Forwarding
 	// paths are the routes to peers.

@@ -12,6 +12,7 @@ import (
 type (
 	settingsObject  struct{}                           // datapath.Settings
 	selfObject      struct{}                           // datapath.Self
+	outerObject     struct{}                           // datapath.Addr: the source of the tunnel's packets
 	subnetObject    struct{ key datapath.SubnetKey }   // uint32: VNI
 	encryptedObject struct{ vni uint32 }               // uint32: datapath.EncryptedTunnel or EncryptedBare
 	cipherObject    struct{ addr datapath.Addr }       // datapath.Cipher
@@ -41,6 +42,11 @@ func (selfObject) remove(k *linuxKernel, _ any) error { return k.ebpf.Self.Put(0
 func (selfObject) describe() (kind, name string) {
 	return "settings", "this node's MAC address in the tunnel"
 }
+
+func (outerObject) rank() rank                         { return rankSelf }
+func (outerObject) put(k *linuxKernel, v any) error    { return k.ebpf.Source.Put(0, v.(datapath.Addr)) }
+func (outerObject) remove(k *linuxKernel, _ any) error { return k.ebpf.Source.Put(0, datapath.Addr{}) }
+func (outerObject) describe() (kind, name string)      { return "settings", "source address of the tunnel" }
 
 func (subnetObject) rank() rank                           { return rankSubnet }
 func (o subnetObject) put(k *linuxKernel, v any) error    { return k.ebpf.Subnets.Put(o.key, v.(uint32)) }
@@ -171,6 +177,11 @@ func (k *linuxKernel) readTables(current objects) error {
 		readTable(k.ebpf.Self, func(_ uint32, v datapath.Self) {
 			if v != (datapath.Self{}) {
 				current[selfObject{}] = v
+			}
+		}),
+		readTable(k.ebpf.Source, func(_ uint32, a datapath.Addr) {
+			if a != (datapath.Addr{}) {
+				current[outerObject{}] = a
 			}
 		}),
 		readTable(k.ebpf.Subnets, func(key datapath.SubnetKey, vni uint32) { current[subnetObject{key}] = vni }),

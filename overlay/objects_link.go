@@ -163,6 +163,8 @@ func requiredSysctls() map[string]string {
 		"net/ipv4/ip_forward": "1",
 		// A packet that a node sends to itself, and that a program redirects to a container, has a local source address.
 		"net/ipv4/conf/lo/accept_local": "1",
+		// A program redirects answers to sockets that are connected to 127.0.0.1 to lo. Other devices still reject that address.
+		"net/ipv4/conf/lo/route_localnet": "1",
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 type (
 	masqueradeObject struct{}                    // nft.Egress
 	untrackedObject  struct{}                    // netip.AddrPort: this node's end of the tunnel
+	senderObject     struct{}                    // nft.Sender
 	acceptObject     struct{ v6 bool }           // nft.Accepting
 	openObject       struct{}                    // nft.Open
 	openingObject    struct{ place nft.Opening } // nft.Passes
@@ -37,6 +38,13 @@ func (untrackedObject) put(_ *linuxKernel, v any) error { return nft.PutTunnel(v
 func (untrackedObject) remove(*linuxKernel, any) error  { return nft.DeleteTunnel() }
 func (untrackedObject) describe() (kind, name string) {
 	return "untracked", "rules that keep the tunnel out of connection tracking"
+}
+
+func (senderObject) rank() rank                      { return rankUntracked }
+func (senderObject) put(_ *linuxKernel, v any) error { return nft.PutSender(v.(nft.Sender)) }
+func (senderObject) remove(*linuxKernel, any) error  { return nft.DeleteSender() }
+func (senderObject) describe() (kind, name string) {
+	return "rules", "rules that set the source address of packets to other nodes"
 }
 
 func (acceptObject) rank() rank                        { return rankAccept }
@@ -137,7 +145,7 @@ func (k *linuxKernel) readRules(current objects) error {
 	}
 	k.rules = nil
 	read := objects{}
-	if err := errors.Join(k.readMasquerade(read), k.readAccept(read), k.readOpenings(read)); err != nil {
+	if err := errors.Join(k.readMasquerade(read), k.readSender(read), k.readAccept(read), k.readOpenings(read)); err != nil {
 		return err
 	}
 	if unknown == nil {
@@ -158,6 +166,14 @@ func (k *linuxKernel) readMasquerade(current objects) error {
 	tunnel, err := nft.Tunnel()
 	if tunnel.IsValid() {
 		current[untrackedObject{}] = tunnel
+	}
+	return err
+}
+
+func (k *linuxKernel) readSender(current objects) error {
+	sender, there, err := nft.SenderOf()
+	if there {
+		current[senderObject{}] = sender
 	}
 	return err
 }

@@ -26,7 +26,7 @@ func (o *Overlay) Reach(ctx context.Context) (map[netip.Addr]Arrival, error) {
 	if host.tunnel == 0 {
 		return nil, fmt.Errorf("the tunnel device %s for UDP port %d is missing or down", link.VXLANName, s.VXLANPort)
 	}
-	t := probe.Tunnel{Device: host.tunnel, Port: s.VXLANPort, Local: s.Local, Peers: map[netip.Addr]int{}}
+	t := probe.Tunnel{Device: host.tunnel, Port: s.VXLANPort, Local: s.Local, Source: host.source, Peers: map[netip.Addr]int{}}
 	if o.cfg.Driver != DriverBridge {
 		t.Loopback = host.loopback
 	}

@@ -2,10 +2,12 @@ package overlay
 
 import (
 	"net/netip"
+	"slices"
 	"strconv"
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/wireguard"
 )
 
 // The functions here return or add wanted objects that both drivers have.
@@ -59,9 +61,37 @@ func wantOpen(w objects, s State, host hostInfo) {
 	}
 }
 
-// wantUntracked keeps the tunnel's packets out of connection tracking.
+// wantUntracked keeps the tunnel's packets out of connection tracking. Behind NAT they have the address that the routes choose.
 func wantUntracked(w objects, s State, host hostInfo) {
-	if host.active && s.Local.IsValid() {
-		w[untrackedObject{}] = netip.AddrPortFrom(s.Local.Unmap(), s.VXLANPort)
+	if !host.active || !s.Local.IsValid() {
+		return
+	}
+	own := s.Local.Unmap()
+	for _, p := range s.Peers {
+		if routed := host.paths[p.Addr].Source; !host.source.IsValid() && routed.BitLen() == own.BitLen() {
+			own = routed
+			break
+		}
+	}
+	w[untrackedObject{}] = netip.AddrPortFrom(own, s.VXLANPort)
+}
+
+// wantSender gives packets to peers the advertised address, if a route would choose another one.
+func wantSender(w objects, s State, host hostInfo) {
+	differs := func(p Peer) bool {
+		routed := host.paths[p.Addr].Source
+		return routed.BitLen() == host.source.BitLen() && routed != host.source
+	}
+	if !host.active || !slices.ContainsFunc(s.Peers, differs) {
+		return
+	}
+	sender := nft.Sender{Addr: host.source, Tunnel: s.VXLANPort}
+	for _, key := range host.keys {
+		if host.wireguard[wireguard.DeviceName(key.Epoch)].peers != nil { // else the port may belong to another program
+			sender.WireGuard[key.Epoch%uint64(len(sender.WireGuard))] = key.Port
+		}
+	}
+	if !sender.Empty() {
+		w[senderObject{}] = sender
 	}
 }

@@ -43,6 +43,7 @@ func wantBridge(s State, host hostInfo) objects {
 		w[mtuObject{p.ID}] = attachmentMTU(s, host, p.Attachment)
 	}
 	wantUntracked(w, s, host)
+	wantSender(w, s, host)
 	return w
 }
 
@@ -132,7 +133,7 @@ func remoteHops(s State, host hostInfo) func(Endpoint) (link.Hop, bool) {
 		case n.encrypted():
 			return link.Hop{Ifindex: devices[e.Node], Sealed: true}, devices[e.Node] != 0
 		}
-		return link.Hop{Ifindex: host.tunnel, Node: tunnelAddr(e.Node), VNI: e.VNI}, true
+		return host.tunnelTo(e.Node, e.VNI), true
 	}
 }
 
@@ -148,8 +149,17 @@ func wantReturnRoutes(w objects, peers []Peer, vni uint32, v6 bool, host hostInf
 		}
 		mark := host.marks[tunnelAddr(p.Addr)]
 		w[ruleObject{link.Rule{V6: v6, Mark: mark}}] = present{}
-		w[hopObject{link.HopKey{Table: mark, To: everywhere}}] = link.Hop{Ifindex: host.tunnel, Node: tunnelAddr(p.Addr), VNI: vni}
+		w[hopObject{link.HopKey{Table: mark, To: everywhere}}] = host.tunnelTo(p.Addr, vni)
 	}
+}
+
+// tunnelTo returns the route through the tunnel to a node.
+func (h hostInfo) tunnelTo(node netip.Addr, vni uint32) link.Hop {
+	hop := link.Hop{Ifindex: h.tunnel, Node: tunnelAddr(node), VNI: vni}
+	if h.source.BitLen() == node.BitLen() {
+		hop.From = h.source
+	}
+	return hop
 }
 
 // tunnelAddr returns the address of a node without its zone, which the kernel's routes and rules do not have. With a

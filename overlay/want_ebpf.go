@@ -29,7 +29,11 @@ func wantEBPF(s State, host hostInfo) objects {
 	if host.active && s.Local.IsValid() {
 		w[selfObject{}] = datapath.Self{MAC: nodeMAC(s.Local)}
 	}
+	if host.active && host.source.IsValid() {
+		w[outerObject{}] = datapath.AddrOf(host.source)
+	}
 	wantUntracked(w, s, host)
+	wantSender(w, s, host)
 	return w
 }
 
@@ -47,6 +51,9 @@ func wantPrograms(w objects, s State, host hostInfo) {
 	for _, index := range host.underlay {
 		w[hookObject{datapath.Hook{Program: datapath.Underlay, Ifindex: index}}] = present{}
 		w[hookObject{datapath.Hook{Program: datapath.Egress, Ifindex: index}}] = present{}
+	}
+	for _, index := range host.layer3 {
+		w[hookObject{datapath.Hook{Program: datapath.Layer3, Ifindex: index}}] = present{}
 	}
 	if host.loopback != 0 {
 		w[hookObject{datapath.Hook{Program: datapath.Local, Ifindex: host.loopback}}] = present{}

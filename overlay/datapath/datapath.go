@@ -17,10 +17,12 @@ const (
 	Container Program = "container"
 	// Tunnel runs on the VXLAN device.
 	Tunnel Program = "tunnel"
-	// Underlay runs on the node's own devices.
+	// Underlay runs on the node's own Ethernet devices.
 	Underlay Program = "underlay"
 	// Egress runs on the node's own devices too, for the packets that they send.
 	Egress Program = "egress"
+	// Layer3 runs on the node's own devices without an Ethernet header, such as those of VPNs.
+	Layer3 Program = "layer3"
 	// Local runs on lo.
 	Local Program = "local"
 	// Decrypted runs on the WireGuard devices.
@@ -64,6 +66,8 @@ type Datapath struct {
 	Inside    Table[Addr, Addr]
 	// Self has one entry: the source MAC address of the node's tunnelled frames.
 	Self Table[uint32, Self]
+	// Source has one entry: the source address of the tunnel's packets, or zero if the routes choose it.
+	Source Table[uint32, Addr]
 	// MTU has one entry: the largest packet in bytes that fits into the tunnel to every peer.
 	MTU Table[uint32, uint32]
 	// Switches has one entry, a combination of the Switch constants.
@@ -112,6 +116,8 @@ func (d *Datapath) program(p Program) *ebpf.Program {
 		return d.obj.FromUnderlay
 	case Egress:
 		return d.obj.ToUnderlay
+	case Layer3:
+		return d.obj.FromLayer3
 	case Decrypted:
 		return d.obj.FromCipher
 	default:

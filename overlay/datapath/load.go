@@ -37,6 +37,7 @@ func Load(dir string) (*Datapath, error) {
 	d.Ciphers = Table[Addr, Cipher]{"ciphers", d.obj.MeshCiphers}
 	d.Inside = Table[Addr, Addr]{"inside", d.obj.MeshInside}
 	d.Self = Table[uint32, Self]{"self", d.obj.MeshSelf}
+	d.Source = Table[uint32, Addr]{"source", d.obj.MeshSource}
 	d.MTU = Table[uint32, uint32]{"mtu", d.obj.MeshMtu}
 	d.Switches = Table[uint32, uint32]{"switches", d.obj.MeshSwitches}
 	d.Settings = Table[uint32, Settings]{"settings", d.obj.MeshConfig}

@@ -36,6 +36,7 @@ const (
 	overlayMapMeshQueries       = "mesh_queries"
 	overlayMapMeshSelf          = "mesh_self"
 	overlayMapMeshSenders       = "mesh_senders"
+	overlayMapMeshSource        = "mesh_source"
 	overlayMapMeshSubnets       = "mesh_subnets"
 	overlayMapMeshSwitches      = "mesh_switches"
 	overlayMapMeshWays          = "mesh_ways"
@@ -45,6 +46,7 @@ const (
 	overlayProgForwardUnderlay  = "forward_underlay"
 	overlayProgFromCipher       = "from_cipher"
 	overlayProgFromContainer    = "from_container"
+	overlayProgFromLayer3       = "from_layer3"
 	overlayProgFromLocal        = "from_local"
 	overlayProgFromTunnel       = "from_tunnel"
 	overlayProgFromUnderlay     = "from_underlay"
@@ -99,6 +101,7 @@ type overlayProgramSpecs struct {
 	ForwardUnderlay  *ebpf.ProgramSpec `ebpf:"forward_underlay"`
 	FromCipher       *ebpf.ProgramSpec `ebpf:"from_cipher"`
 	FromContainer    *ebpf.ProgramSpec `ebpf:"from_container"`
+	FromLayer3       *ebpf.ProgramSpec `ebpf:"from_layer3"`
 	FromLocal        *ebpf.ProgramSpec `ebpf:"from_local"`
 	FromTunnel       *ebpf.ProgramSpec `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.ProgramSpec `ebpf:"from_underlay"`
@@ -129,6 +132,7 @@ type overlayMapSpecs struct {
 	MeshQueries    *ebpf.MapSpec `ebpf:"mesh_queries"`
 	MeshSelf       *ebpf.MapSpec `ebpf:"mesh_self"`
 	MeshSenders    *ebpf.MapSpec `ebpf:"mesh_senders"`
+	MeshSource     *ebpf.MapSpec `ebpf:"mesh_source"`
 	MeshSubnets    *ebpf.MapSpec `ebpf:"mesh_subnets"`
 	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
 	MeshWays       *ebpf.MapSpec `ebpf:"mesh_ways"`
@@ -180,6 +184,7 @@ type overlayMaps struct {
 	MeshQueries    *ebpf.Map `ebpf:"mesh_queries"`
 	MeshSelf       *ebpf.Map `ebpf:"mesh_self"`
 	MeshSenders    *ebpf.Map `ebpf:"mesh_senders"`
+	MeshSource     *ebpf.Map `ebpf:"mesh_source"`
 	MeshSubnets    *ebpf.Map `ebpf:"mesh_subnets"`
 	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
 	MeshWays       *ebpf.Map `ebpf:"mesh_ways"`
@@ -207,6 +212,7 @@ func (m *overlayMaps) Close() error {
 		m.MeshQueries,
 		m.MeshSelf,
 		m.MeshSenders,
+		m.MeshSource,
 		m.MeshSubnets,
 		m.MeshSwitches,
 		m.MeshWays,
@@ -229,6 +235,7 @@ type overlayPrograms struct {
 	ForwardUnderlay  *ebpf.Program `ebpf:"forward_underlay"`
 	FromCipher       *ebpf.Program `ebpf:"from_cipher"`
 	FromContainer    *ebpf.Program `ebpf:"from_container"`
+	FromLayer3       *ebpf.Program `ebpf:"from_layer3"`
 	FromLocal        *ebpf.Program `ebpf:"from_local"`
 	FromTunnel       *ebpf.Program `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.Program `ebpf:"from_underlay"`
@@ -243,6 +250,7 @@ func (p *overlayPrograms) Close() error {
 		p.ForwardUnderlay,
 		p.FromCipher,
 		p.FromContainer,
+		p.FromLayer3,
 		p.FromLocal,
 		p.FromTunnel,
 		p.FromUnderlay,

@@ -39,6 +39,9 @@ func (d Device) Managed() bool {
 	return d.Name == VXLANName || d.Name == GatewayName || d.WireGuard || strings.HasPrefix(d.Name, HostPrefix) && d.Alias != ""
 }
 
+// Uplink reports whether the device may lead to other nodes. The zero Device does not.
+func (d Device) Uplink() bool { return d.Index != 0 && d.Name != "lo" && !d.Managed() }
+
 // VXLAN is the tunnel device.
 type VXLAN struct {
 	// Port is the UDP port (IANA: 4789).

@@ -33,9 +33,9 @@ type Hop struct {
 	Ifindex int
 	// Source is the source address of the node's own packets. It may be unset.
 	Source netip.Addr
-	// Node, if set, is reached through the tunnel, on the network VNI.
-	Node netip.Addr
-	VNI  uint32
+	// Node, if set, is reached through the tunnel, on the network VNI. From is the source address of the outer packets. It may be unset.
+	Node, From netip.Addr
+	VNI        uint32
 	// Sealed says that the device is a WireGuard device, which chooses the node by the destination.
 	Sealed bool
 }
@@ -62,7 +62,7 @@ func (c *Netlink) PutHop(k HopKey, h Hop) error {
 		route.Type = unix.RTN_UNREACHABLE
 	case h.Node.IsValid():
 		route.Gw, route.Flags = noGateway(k.To.Addr().Is6()), int(netlink.FLAG_ONLINK)
-		route.Encap = &tunnelEncap{h.VNI, h.Node}
+		route.Encap = &tunnelEncap{h.VNI, h.Node, h.From}
 	default:
 		route.Scope = netlink.SCOPE_LINK
 		if h.Source.IsValid() {
@@ -96,14 +96,15 @@ func hopRoute(k HopKey) *netlink.Route {
 
 // tunnelEncap is LWTUNNEL_ENCAP_IP or LWTUNNEL_ENCAP_IP6, depending on the node's address.
 type tunnelEncap struct {
-	vni  uint32
-	node netip.Addr
+	vni        uint32
+	node, from netip.Addr
 }
 
 // Attributes of the encapsulation. They have the same numbers for IPv4 and IPv6 (linux/lwtunnel.h).
 const (
 	encapID    = 1
 	encapNode  = 2
+	encapFrom  = 3
 	encapHops  = 4
 	encapFlags = 6
 	// encapChecksum (TUNNEL_CSUM) enables the UDP checksum, which IPv6 requires (RFC 8200).
@@ -125,6 +126,9 @@ func (e *tunnelEncap) Encode() ([]byte, error) {
 	if e.node.Is6() {
 		attrs = append(attrs, nl.NewRtAttr(encapFlags, binary.BigEndian.AppendUint16(nil, encapChecksum)))
 	}
+	if e.from.IsValid() {
+		attrs = append(attrs, nl.NewRtAttr(encapFrom, e.from.AsSlice()))
+	}
 	var out []byte
 	for _, a := range attrs {
 		out = append(out, a.Serialize()...)
@@ -142,6 +146,9 @@ func (e *tunnelEncap) Decode(b []byte) error {
 		e.vni = uint32(binary.BigEndian.Uint64(id))
 	}
 	e.node = addr(attrs[encapNode].Value)
+	if from := addr(attrs[encapFrom].Value); !from.IsUnspecified() {
+		e.from = from
+	}
 	return nil
 }
 
@@ -211,7 +218,7 @@ func parseHop(b []byte) (k HopKey, h Hop, ours bool, err error) {
 	if e := attrs[unix.RTA_ENCAP].Value; len(e) > 0 {
 		var encap tunnelEncap
 		err = encap.Decode(e)
-		h.VNI, h.Node = encap.vni, encap.node
+		h.VNI, h.Node, h.From = encap.vni, encap.node, encap.from
 	}
 	return k, h, k.Table != unix.RT_TABLE_MAIN, err
 }

@@ -17,7 +17,9 @@ type Path struct {
 	MAC [6]byte
 	// MTU is the route's MTU in bytes, which path MTU discovery lowers, or the device's if the route has none.
 	MTU int
-	// OnLink says that there is no router in between.
+	// Source is the address that the kernel gives packets whose sender has chosen none. It may be unset.
+	Source netip.Addr
+	// OnLink says that the device is an Ethernet device, and that there is no router in between.
 	OnLink bool
 	// ManyMACs is Device.ManyMACs.
 	ManyMACs bool
@@ -28,10 +30,17 @@ type Path struct {
 // path really is narrower, packets are fragmented.
 const minPathMTU = 1280
 
-// PathTo looks up the route to a node. devices are those of the namespace. It returns false if there is no
-// route, or if it leads through a device of ours.
-func (c *Netlink) PathTo(to netip.Addr, devices map[int]Device) (Path, bool, error) {
+// PathTo looks up the route to a node. from is the packets' source address, which rules may route by, or unset. devices are those of the
+// namespace. It returns false if there is no route, or if it leads through a device of ours.
+func (c *Netlink) PathTo(from, to netip.Addr, devices map[int]Device) (Path, bool, error) {
 	routes, err := c.h.RouteGet(to.AsSlice())
+	var source netip.Addr
+	if len(routes) > 0 {
+		source = addr(routes[0].Src)
+	}
+	if from.BitLen() == to.BitLen() {
+		routes, err = c.h.RouteGetWithOptions(to.AsSlice(), &netlink.RouteGetOptions{SrcAddr: from.AsSlice()})
+	}
 	if isUnreachable(err) || err == nil && len(routes) == 0 {
 		return Path{}, false, nil
 	}
@@ -39,15 +48,28 @@ func (c *Netlink) PathTo(to netip.Addr, devices map[int]Device) (Path, bool, err
 		return Path{}, false, fmt.Errorf("route to %s: %w", to, err)
 	}
 	r := routes[0]
-	dev, ok := devices[r.LinkIndex]
-	if !ok || dev.Managed() || dev.Name == "lo" {
+	dev := devices[r.LinkIndex]
+	if !dev.Uplink() {
 		return Path{}, false, nil
 	}
-	p := Path{Ifindex: r.LinkIndex, MAC: dev.MAC, MTU: dev.MTU, OnLink: len(r.Gw) == 0 && r.Via == nil, ManyMACs: dev.ManyMACs}
+	p := Path{Ifindex: r.LinkIndex, MAC: dev.MAC, MTU: dev.MTU, Source: source, OnLink: dev.Ethernet && len(r.Gw) == 0 && r.Via == nil, ManyMACs: dev.ManyMACs}
 	if r.MTU > 0 {
 		p.MTU = min(p.MTU, max(r.MTU, minPathMTU))
 	}
 	return p, true, nil
+}
+
+// SourceFor returns the source address for packets of a node that advertises a: a itself if it is local, and else, as behind NAT, the zero Addr. It asks
+// the routes, because a socket can bind to any address where ip_nonlocal_bind is set.
+func SourceFor(a netip.Addr) netip.Addr {
+	if !a.IsValid() {
+		return a
+	}
+	routes, err := netlink.RouteGet(a.Unmap().AsSlice())
+	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL {
+		return netip.Addr{}
+	}
+	return a.Unmap().WithZone("")
 }
 
 // IPHeader returns the size of the IP header of packets to an address, without options.

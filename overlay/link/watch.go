@@ -97,7 +97,7 @@ func (m mtus) changed(u netlink.LinkUpdate) bool {
 }
 
 // routeMatters reports whether a change of a route can affect the overlay. Routes of other programs can lead
-// to peers, and have an MTU.
+// to peers, and have an MTU. VPNs keep theirs in tables of their own.
 func routeMatters(u netlink.RouteUpdate) bool {
 	if u.Dst == nil || isDefault(u.Dst) {
 		return true
@@ -105,11 +105,11 @@ func routeMatters(u netlink.RouteUpdate) bool {
 	if u.Protocol == routeProtocol {
 		return u.Type == unix.RTM_DELROUTE
 	}
-	return u.Table == unix.RT_TABLE_MAIN && !u.Dst.IP.IsLinkLocalUnicast() && !u.Dst.IP.IsMulticast()
+	return !u.Dst.IP.IsLinkLocalUnicast() && !u.Dst.IP.IsMulticast()
 }
 
 // WatchAddrs calls changed when it has subscribed, and whenever an address of this machine is added or
-// removed, also if it only has a local route. It ignores addresses that are only valid on a link or on this
+// removed, also if it only has a local route, and when a device changes that may have one. It ignores addresses that are only valid on a link or on this
 // machine. It returns when ctx ends or netlink refuses.
 func WatchAddrs(ctx context.Context, changed func()) error {
 	done := make(chan struct{})
@@ -121,7 +121,11 @@ func WatchAddrs(ctx context.Context, changed func()) error {
 	if err := netlink.RouteSubscribe(routes, done); err != nil {
 		return fmt.Errorf("watch routes: %w", err)
 	}
-	defer drain(nil, routes, addrs)
+	links := make(chan netlink.LinkUpdate, 64)
+	if err := netlink.LinkSubscribe(links, done); err != nil {
+		return fmt.Errorf("watch devices: %w", err)
+	}
+	defer drain(links, routes, addrs)
 	changed()
 	for {
 		var hit, open bool
@@ -130,6 +134,8 @@ func WatchAddrs(ctx context.Context, changed func()) error {
 			return nil
 		case u, ok := <-addrs:
 			open, hit = ok, ok && !u.LinkAddress.IP.IsLinkLocalUnicast() && !u.LinkAddress.IP.IsLoopback()
+		case u, ok := <-links: // wg-quick, for one, assigns the address before the device is up
+			open, hit = ok, ok && u.Type() != "veth"
 		case u, ok := <-routes:
 			open, hit = ok, ok && u.Route.Type == unix.RTN_LOCAL && u.Dst != nil && u.Dst.IP.IsGlobalUnicast()
 		}

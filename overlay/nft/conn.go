@@ -39,6 +39,19 @@ func remove(c *nftables.Conn, name string, family nftables.TableFamily) (*nftabl
 	return table, err
 }
 
+// replaceTables removes the tables of both IP versions with this name, and calls add to create a new one, in one transaction.
+func replaceTables(name string, add func(*nftables.Conn)) error {
+	return change("table "+name, func(c *nftables.Conn) error {
+		for _, v6 := range []bool{false, true} {
+			if _, err := remove(c, name, family(v6)); err != nil {
+				return err
+			}
+		}
+		add(c)
+		return nil
+	})
+}
+
 // find returns a table, or nil if it does not exist.
 func find(c *nftables.Conn, name string, family nftables.TableFamily) (*nftables.Table, error) {
 	tables, err := c.ListTablesOfFamily(family)

@@ -28,7 +28,7 @@ func PutTunnel(local netip.AddrPort) error {
 }
 
 func putTunnel(local netip.AddrPort, fib bool) error {
-	return changeTunnel(func(c *nftables.Conn) {
+	return replaceTables(TunnelTable, func(c *nftables.Conn) {
 		t := c.AddTable(&nftables.Table{Name: TunnelTable, Family: family(local.Addr().Is6())})
 		in, out := addRaw(c, t)
 		own := netip.PrefixFrom(local.Addr(), local.Addr().BitLen())
@@ -46,20 +46,7 @@ func putTunnel(local netip.AddrPort, fib bool) error {
 }
 
 // DeleteTunnel removes the rules of PutTunnel. Missing rules are no error.
-func DeleteTunnel() error { return changeTunnel(func(*nftables.Conn) {}) }
-
-// changeTunnel removes our tables and calls add to create a new one, in one transaction.
-func changeTunnel(add func(*nftables.Conn)) error {
-	return change("table "+TunnelTable, func(c *nftables.Conn) error {
-		for _, v6 := range []bool{false, true} {
-			if _, err := remove(c, TunnelTable, family(v6)); err != nil {
-				return err
-			}
-		}
-		add(c)
-		return nil
-	})
-}
+func DeleteTunnel() error { return replaceTables(TunnelTable, func(*nftables.Conn) {}) }
 
 // Tunnel returns the address that PutTunnel was last called with. It is invalid if the rules are missing or
 // differ from what PutTunnel creates.

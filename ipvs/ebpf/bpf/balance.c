@@ -32,6 +32,8 @@
 SEC("tc")
 int balance_underlay(struct __sk_buff *skb)
 {
+	if (skb->cb[2] == MESH_LAYER3 && !framed(skb))
+		return TCX_NEXT;
 	return from_node(skb, 0, MESH_BALANCE_UNDERLAY);
 }
 

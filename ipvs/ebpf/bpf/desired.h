@@ -166,6 +166,8 @@ struct node {
  */
 #define ADMIT 0x4d000000
 #define ADMIT_MASK 0xff000000
+#define ADMIT_LAYER3 0x800000 /* the device has no Ethernet header */
+#define ADMIT_IFINDEX 0x7fffff
 /* Priority of sockets of the node that connect to a published port, see keep_destination(). */
 #define FROM_NODE 0x4e000000
 

@@ -32,7 +32,9 @@ struct scratch {
 	struct affinity_key proven;
 	struct client_key holder; /* whose share a connection or fragment counts for, see holder_of */
 	struct flow_key out; /* what leaves for a client, see outwards */
+	__u32 quoted_header; /* of an ICMP error: the length of the quoted IP headers */
 	__u32 ifindex;  /* where the packet came in; of an answer: its client */
+	__u32 layer3;   /* it came in on a device without an Ethernet header */
 	__u32 admitted; /* it has passed the host's packet filter */
 	__u32 hand;     /* the next place in the ring of share.h */
 	__u32 fragment_hand; /* the next place in the ring of fragment.h */

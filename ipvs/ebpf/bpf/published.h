@@ -6,6 +6,7 @@
 #include "answer.h"
 #include "migrate.h"
 #include "fragment.h"
+#include "layer3.h"
 #include "refuse.h"
 
 static __always_inline int is_node_addr(const struct mesh_addr *a, __u16 from)
@@ -13,6 +14,29 @@ static __always_inline int is_node_addr(const struct mesh_addr *a, __u16 from)
 	__u32 *what = bpf_map_lookup_elem(&node_addrs, a);
 
 	return what && (*what != NODE_ADDR_MESH || from & FLOW_FROM_LO);
+}
+
+/*
+ * loopback_source returns the address that tasks see if a process of the node sends a datagram to 127.0.0.1 or ::1, or zero for other
+ * packets. Such a socket was not translated when it connected: see local.c.
+ */
+static __always_inline struct mesh_addr loopback_source(const struct packet *p, __u16 from)
+{
+	struct mesh_addr none = {}, loopback = p->v6 ? LOOPBACK6 : v4_mapped(LOOPBACK4);
+	struct node *n = this_node();
+
+	if (!(from & FLOW_FROM_LO) || p->proto != IPPROTO_UDP || !n || !same_addr(&p->dst, &loopback))
+		return none;
+	if (p->v6)
+		return n->addr6;
+	return n->addr4 ? v4_mapped(n->addr4) : none;
+}
+
+static __always_inline int to_loopback(const struct packet *p, __u16 from)
+{
+	struct mesh_addr source = loopback_source(p, from);
+
+	return !is_zero(&source);
 }
 
 static __always_inline int is_loopback(const struct packet *p)
@@ -58,7 +82,7 @@ static __always_inline int serves(const struct scratch *s, __u16 from, struct se
 
 /*
  * returns_directly reports whether the backend's node may answer the client itself. It can use only the tunnel
- * address of this node as the source.
+ * address of this node as the source. It is not in the VPN that a client may have come through.
  */
 static __always_inline int returns_directly(const struct scratch *s, __u16 from)
 {
@@ -67,7 +91,7 @@ static __always_inline int returns_directly(const struct scratch *s, __u16 from)
 	struct backend_key k = { .service = s->flow.service, .addr = s->flow.dst, .port = s->flow.backend_port };
 	__u32 *state;
 
-	if (from || !service || !(service->local & SERVICE_RETURN) || !own || *own != NODE_ADDR_TUNNEL)
+	if (from || s->layer3 || !service || !(service->local & SERVICE_RETURN) || !own || *own != NODE_ADDR_TUNNEL)
 		return 0;
 	state = bpf_map_lookup_elem(&backends, &k);
 	return state && !(*state & BACKEND_HERE);
@@ -95,7 +119,9 @@ static __always_inline int enter(struct scratch *s, __u16 from)
 	s->flow.src = s->p.src;
 	s->flow.sport = s->p.sport;
 	/* A container cannot send answers to itself or to a loopback address through the network, so the node's address becomes the source. */
-	if (same_addr(&s->p.src, &s->flow.dst) || is_loopback(&s->p))
+	if (to_loopback(&s->p, from))
+		s->flow.src = loopback_source(&s->p, from);
+	else if (same_addr(&s->p.src, &s->flow.dst) || is_loopback(&s->p))
 		s->flow.src = s->p.dst;
 	if (returns_directly(s, from)) /* this node sees no answers, so it must not wait for them */
 		s->flow.flags |= FLOW_RETURN | FLOW_ACCEPTED;
@@ -120,7 +146,7 @@ static __always_inline int ask_filter(struct __sk_buff *skb, struct scratch *s, 
 	service = bpf_map_lookup_elem(&services, &key);
 	if (!service || !service->count)
 		return 0;
-	skb->priority = ADMIT | (skb->ifindex & ~ADMIT_MASK);
+	skb->priority = ADMIT | (s->layer3 ? ADMIT_LAYER3 : 0) | (skb->ifindex & ADMIT_IFINDEX);
 	return 1;
 }
 
@@ -130,12 +156,14 @@ static __always_inline __u16 note_device(struct __sk_buff *skb, struct scratch *
 	__u32 priority = skb->priority;
 
 	s->ifindex = skb->ifindex;
+	s->layer3 = !from && skb->cb[2] == MESH_LAYER3;
 	s->admitted = 0;
 	if (from & FLOW_FROM_LO && (priority & ADMIT_MASK) == FROM_NODE)
 		skb->priority = 0;
 	if (!(from & FLOW_FROM_LO) || (priority & ADMIT_MASK) != ADMIT)
 		return from;
-	s->ifindex = priority & ~ADMIT_MASK;
+	s->ifindex = priority & ADMIT_IFINDEX;
+	s->layer3 = priority & ADMIT_LAYER3;
 	s->admitted = 1;
 	skb->priority = 0;
 	return from & ~FLOW_FROM_LO;
@@ -188,11 +216,11 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 	return forward(skb, hook);
 }
 
-static __always_inline int unpublished6(struct __sk_buff *skb)
+static __always_inline int unpublished6(struct __sk_buff *skb, const int l3)
 {
 	void *data = (void *)(long)skb->data;
 	void *end = (void *)(long)skb->data_end;
-	struct ipv6hdr *ip = data + L3;
+	struct ipv6hdr *ip = data + l3;
 	struct ports *ports = (void *)(ip + 1);
 
 	if ((void *)(ports + 1) > end)
@@ -202,16 +230,16 @@ static __always_inline int unpublished6(struct __sk_buff *skb)
 	return !is_published(ports->dest, ip->nexthdr);
 }
 
-/* unpublished finds most packets that are not for a published port. It is fast, since every packet of the node passes it. */
-static __always_inline int unpublished(struct __sk_buff *skb)
+/* unpublished finds most packets that are not for a published port. It is fast, since every packet of the node passes it. l3 is the offset of the IP header. */
+static __always_inline int unpublished(struct __sk_buff *skb, const int l3)
 {
 	void *data = (void *)(long)skb->data;
 	void *end = (void *)(long)skb->data_end;
-	struct iphdr *ip = data + L3;
+	struct iphdr *ip = data + l3;
 	struct ports *ports = (void *)(ip + 1);
 
 	if (skb->protocol == bpf_htons(ETH_P_IPV6))
-		return unpublished6(skb);
+		return unpublished6(skb, l3);
 	if (skb->protocol != bpf_htons(ETH_P_IP))
 		return 1;
 	if ((void *)(ports + 1) > end || ip->ihl != 5 || ip->frag_off & bpf_htons(FRAGMENT_OFFSET))
@@ -221,20 +249,28 @@ static __always_inline int unpublished(struct __sk_buff *skb)
 	return !is_published(ports->dest, ip->protocol);
 }
 
+/* framed reports whether a packet from a layer-3 device has an Ethernet header now. Verified by itself, see choose. */
+__noinline int framed(struct __sk_buff *skb)
+{
+	int length = link_header(skb);
+
+	return length == L3 || (!length && !unpublished(skb, 0) && !put_header(skb));
+}
+
 static __always_inline int from_node(struct __sk_buff *skb, __u16 from, enum mesh_slot hook)
 {
 	struct scratch *s = get_scratch();
 	struct node *n = this_node();
 	int verdict;
 
-	if (unpublished(skb) || !s || !n || parse(skb, &s->p, 0))
+	if (unpublished(skb, L3) || !s || !n || parse(skb, &s->p, 0))
 		return forward(skb, hook);
 	leave_to_former(skb, s, n, n->mesh_vni, hook);
 	if (is_error(skb, &s->p) && !quoted(skb, s, n->mesh_vni) && error_on(skb, s, hook, &verdict))
 		return verdict;
 	if (!has_ports(&s->p))
 		return forward(skb, hook);
-	if (s->p.unknown || !is_published(s->p.dport, s->p.proto) || !is_node_addr(&s->p.dst, from))
+	if (s->p.unknown || !is_published(s->p.dport, s->p.proto) || !(is_node_addr(&s->p.dst, from) || to_loopback(&s->p, from)))
 		return forward(skb, hook);
 	remember(s, 0, &s->p.src, 1);
 	return ingress(skb, s, n->mesh_vni, note_device(skb, s, from), hook);

@@ -17,7 +17,7 @@
 
 /* Offsets within an ICMP error; its quotation begins behind 8 bytes. */
 #define QUOTED(s) ((s)->p.l4 + 8)
-#define QUOTED_PORTS(s) (QUOTED(s) + ((s)->p.v6 ? sizeof(struct ipv6hdr) : sizeof(struct iphdr)))
+#define QUOTED_PORTS(s) (QUOTED(s) + (s)->quoted_header)
 
 static __always_inline int is_error(struct __sk_buff *skb, const struct packet *p)
 {
@@ -32,11 +32,19 @@ static __always_inline int is_error(struct __sk_buff *skb, const struct packet *
 
 static __always_inline int quoted6(struct __sk_buff *skb, struct scratch *s, __u32 vni)
 {
+	struct extension fragment;
 	struct ports ports;
 	struct ipv6hdr ip;
 
 	if (bpf_skb_load_bytes(skb, QUOTED(s), &ip, sizeof(ip)) || ip.version != 6)
 		return -1;
+	s->quoted_header = sizeof(ip);
+	if (ip.nexthdr == IPPROTO_FRAGMENT) { /* only the first one has ports */
+		if (bpf_skb_load_bytes(skb, QUOTED_PORTS(s), &fragment, sizeof(fragment)) || fragment.fragment & bpf_htons(FRAGMENT6_OFFSET))
+			return -1;
+		ip.nexthdr = fragment.next;
+		s->quoted_header += sizeof(fragment);
+	}
 	if (ip.nexthdr != IPPROTO_TCP && ip.nexthdr != IPPROTO_UDP)
 		return -1;
 	if (bpf_skb_load_bytes(skb, QUOTED_PORTS(s), &ports, sizeof(ports)))
@@ -59,6 +67,7 @@ static __always_inline int quoted(struct __sk_buff *skb, struct scratch *s, __u3
 
 	if (s->p.v6)
 		return quoted6(skb, s, vni);
+	s->quoted_header = sizeof(ip);
 	if (bpf_skb_load_bytes(skb, QUOTED(s), &ip, sizeof(ip)) || ip.version != 4 || ip.ihl != 5)
 		return -1;
 	if ((ip.protocol != IPPROTO_TCP && ip.protocol != IPPROTO_UDP) || ip.frag_off & bpf_htons(FRAGMENT_OFFSET))

@@ -185,6 +185,18 @@ static __always_inline int send_probe(struct __sk_buff *skb)
 	return tunnel(skb, 0, &node);
 }
 
+/* from_layer3 runs on devices without an Ethernet header, such as those of VPNs. They carry no direct frames. */
+SEC("tc")
+int from_layer3(struct __sk_buff *skb)
+{
+	struct mesh_addr none = {};
+
+	mark(skb, 0, &none);
+	skb->cb[2] = MESH_LAYER3;
+	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_UNDERLAY);
+	return TCX_NEXT;
+}
+
 SEC("tc")
 int from_local(struct __sk_buff *skb)
 {

@@ -41,11 +41,10 @@ int forward_tunnel(struct __sk_buff *skb)
 static __always_inline int sender(struct __sk_buff *skb, struct mesh_addr *from, __u32 *vni)
 {
 	struct bpf_tunnel_key key = {};
-	const __u32 size = offsetof(struct bpf_tunnel_key, local_ipv4);
 
-	if (!bpf_skb_get_tunnel_key(skb, &key, size, 0))
+	if (!bpf_skb_get_tunnel_key(skb, &key, KEY_WITHOUT_SOURCE, 0))
 		*from = v4_mapped(bpf_htonl(key.remote_ipv4));
-	else if (!bpf_skb_get_tunnel_key(skb, &key, size, BPF_F_TUNINFO_IPV6))
+	else if (!bpf_skb_get_tunnel_key(skb, &key, KEY_WITHOUT_SOURCE, BPF_F_TUNINFO_IPV6))
 		__builtin_memcpy(from, key.remote_ipv6, 16);
 	else
 		return -1;

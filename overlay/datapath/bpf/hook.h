@@ -72,6 +72,9 @@ enum mesh_verdict {
 #define MESH_NOTE_MASK bpf_htonl(0xffff0000)
 #define MESH_NOTE_AT 8 /* offset in the frame */
 
+/* With MESH_BALANCE_UNDERLAY, cb[2] has this value if the device is no Ethernet device. The balancer adds the header where it needs one. */
+#define MESH_LAYER3 1
+
 #define MESH_CB(vni, verdict) (((__u32)(vni) << 8) | (verdict))
 #define MESH_CB_VNI(cb0) ((cb0) >> 8)
 #define MESH_CB_VERDICT(cb0) ((cb0) & 0xff)

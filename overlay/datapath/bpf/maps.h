@@ -233,6 +233,15 @@ struct {
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 } mesh_self SEC(".maps");
 
+/* The source address of the tunnel's packets, which peers check. Zero lets the routes choose, as needed behind NAT. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct mesh_addr);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+} mesh_source SEC(".maps");
+
 /* The largest packet in bytes that fits into the tunnel to every peer. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);

@@ -10,6 +10,23 @@
 #include "shortcut.h"
 #include "transport.h"
 
+/* The length of struct bpf_tunnel_key before Linux 5.19. There nftables sets the source: see overlay/nft/source.go. */
+#define KEY_WITHOUT_SOURCE offsetof(struct bpf_tunnel_key, local_ipv4)
+
+/* set_source sets the outer source address, if this node has one of the same IP version as the destination. */
+static __always_inline void set_source(struct bpf_tunnel_key *key, const struct mesh_addr *node)
+{
+	__u32 zero = 0;
+	struct mesh_addr *source = bpf_map_lookup_elem(&mesh_source, &zero);
+
+	if (!source || is_v4(source) != is_v4(node))
+		return;
+	if (is_v4(source))
+		key->local_ipv4 = bpf_ntohl(source->w[3]);
+	else
+		__builtin_memcpy(key->local_ipv6, source->w, 16);
+}
+
 /* tunnel sends the packet to another node. The outer packet may be fragmented: with DF set, packets that are too long would be lost silently. */
 static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct mesh_addr *node)
 {
@@ -25,6 +42,8 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 		if (!to || no_addr(&to->inside))
 			return drop(DROP_NOT_ENCRYPTED);
 		node = &to->inside;
+	} else {
+		set_source(&key, node);
 	}
 	key.tunnel_id = vni;
 	key.tunnel_ttl = 64;
@@ -40,8 +59,7 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 		flags = BPF_F_TUNINFO_IPV6;
 		clamp_narrow(skb);
 	}
-	/* The length that kernels before 5.19 know too. */
-	if (bpf_skb_set_tunnel_key(skb, &key, offsetof(struct bpf_tunnel_key, local_ipv4), flags))
+	if (bpf_skb_set_tunnel_key(skb, &key, sizeof(key), flags) && bpf_skb_set_tunnel_key(skb, &key, KEY_WITHOUT_SOURCE, flags))
 		return drop(DROP_NO_TUNNEL);
 	return bpf_redirect(c->vxlan_ifindex, 0);
 }

@@ -1,0 +1,109 @@
+package nft
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/google/nftables/userdata"
+	"golang.org/x/sys/unix"
+)
+
+// SourceTable gives packets to other nodes the address that this node advertises, if their sender cannot choose it. WireGuard has
+// no such setting, and eBPF programs cannot set the tunnel's source before Linux 5.19.
+//
+// The rules rewrite each packet before connection tracking. With SNAT, a peer's packets to the same ports would be another connection.
+const SourceTable = "meshd_source"
+
+const sourceChain = "output"
+
+// Sender is the configuration of SourceTable's rules.
+type Sender struct {
+	Addr netip.Addr
+	// Tunnel is the tunnel's UDP port.
+	Tunnel uint16
+	// WireGuard are the UDP ports of this node's WireGuard devices, or zero.
+	WireGuard [2]uint16
+}
+
+// senderFormat is the format of the comment of each rule.
+const senderFormat = "%s %d %d %d"
+
+// matches returns what each rule matches. The tunnel has no rule for IPv6, since nftables cannot update the
+// checksum of an outer packet whose inner checksum is left to the network card.
+func (s Sender) matches() (out [][]expr.Any) {
+	if s.Addr.Is4() {
+		out = append(out, udpPort(destinationPort, s.Tunnel))
+	}
+	for _, port := range s.WireGuard {
+		if port != 0 {
+			out = append(out, udpPort(sourcePort, port))
+		}
+	}
+	return out
+}
+
+// Empty reports whether s needs no rule.
+func (s Sender) Empty() bool { return len(s.matches()) == 0 }
+
+// PutSender replaces the table.
+func PutSender(s Sender) error {
+	return replaceTables(SourceTable, func(c *nftables.Conn) {
+		t := c.AddTable(&nftables.Table{Name: SourceTable, Family: family(s.Addr.Is6())})
+		// The kernel looks up the route again if a chain of this type changes the source.
+		chain := c.AddChain(&nftables.Chain{
+			Name: sourceChain, Table: t, Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: new(*nftables.ChainPriorityRaw - 1),
+		})
+		comment := userdata.AppendString(nil, userdata.TypeComment, fmt.Sprintf(senderFormat, s.Addr, s.Tunnel, s.WireGuard[0], s.WireGuard[1]))
+		for _, match := range s.matches() {
+			c.AddRule(&nftables.Rule{Table: t, Chain: chain, UserData: comment, Exprs: slices.Concat(match, setSource(s.Addr))})
+		}
+	})
+}
+
+// DeleteSender removes the table. A missing table is no error.
+func DeleteSender() error { return replaceTables(SourceTable, func(*nftables.Conn) {}) }
+
+// SenderOf returns what PutSender was last called with, and whether the table exists. s is zero if the rules differ from what PutSender creates.
+func SenderOf() (s Sender, there bool, err error) {
+	c, err := nftables.New()
+	if err != nil {
+		return s, false, fmt.Errorf("nftables: %w", err)
+	}
+	var rules []*nftables.Rule
+	for _, v6 := range []bool{false, true} {
+		t, err := find(c, SourceTable, family(v6))
+		if err != nil {
+			return s, false, err
+		}
+		if t != nil {
+			found, _ := c.GetRules(t, &nftables.Chain{Name: sourceChain, Table: t}) // a missing chain has no rules
+			rules, there = append(rules, found...), true
+		}
+	}
+	if len(rules) == 0 {
+		return s, there, nil
+	}
+	var addr string
+	_, _ = fmt.Sscanf(commentIn(rules[0].UserData), senderFormat, &addr, &s.Tunnel, &s.WireGuard[0], &s.WireGuard[1])
+	if s.Addr, _ = netip.ParseAddr(addr); len(rules) != len(s.matches()) { // also for a rule of another program
+		s = Sender{}
+	}
+	return s, there, nil
+}
+
+// setSource: ip saddr != <a> ip saddr set <a>; ip6 for IPv6.
+func setSource(a netip.Addr) []expr.Any {
+	const checksum4 = 10 // offset in the IPv4 header
+	set := &expr.Payload{
+		OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader,
+		Offset: source6, Len: uint32(a.BitLen() / 8), CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
+	}
+	if a.Is4() {
+		set.Offset, set.CsumType, set.CsumOffset = source4, expr.CsumTypeInet, checksum4
+	}
+	other := compare(expr.CmpOpNeq, netip.PrefixFrom(a, a.BitLen()), expr.PayloadBaseNetworkHeader, source4, source6)
+	return append(other, &expr.Immediate{Register: register, Data: a.AsSlice()}, set)
+}
