@@ -54,7 +54,7 @@ func (g *Gossip) checkPort(ctx context.Context, m Member) {
 	tctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	state := portSilent
-	switch err := connect(tctx, m.Addr); {
+	switch err := dialer(g.cfg.Addr.Addr()).connect(tctx, m.Addr); {
 	case err == nil:
 		state = portOpen
 	case errors.Is(err, unix.ECONNREFUSED):

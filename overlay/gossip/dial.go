@@ -7,6 +7,8 @@ import (
 	"net/netip"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/link"
 )
 
 type result struct {
@@ -18,18 +20,34 @@ type result struct {
 	port portState
 }
 
+// dialer is the address that this node advertises. Its connections start there, since firewalls of other nodes may admit no other.
+type dialer netip.Addr
+
+// source returns the source address of connections to a peer, or the zero Addr if the kernel chooses it.
+func (d dialer) source(to netip.AddrPort) netip.Addr {
+	if netip.Addr(d).Unmap().Is4() != to.Addr().Unmap().Is4() {
+		return netip.Addr{}
+	}
+	return link.SourceFor(netip.Addr(d))
+}
+
+func (d dialer) dial(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: d.source(to).AsSlice()}}).DialContext(ctx, "tcp", to.String())
+}
+
 // reach reports whether the peer's kernel responds to a TCP connection attempt, by accepting or refusing it.
-func reach(ctx context.Context, addr netip.AddrPort) bool {
-	err := connect(ctx, addr)
+func (d dialer) reach(ctx context.Context, addr netip.AddrPort) bool {
+	err := d.connect(ctx, addr)
 	return err == nil || errors.Is(err, unix.ECONNREFUSED)
 }
 
 // accepts reports whether a process listens at addr.
-func accepts(ctx context.Context, addr netip.AddrPort) bool { return connect(ctx, addr) == nil }
+func (d dialer) accepts(ctx context.Context, addr netip.AddrPort) bool {
+	return d.connect(ctx, addr) == nil
+}
 
-func connect(ctx context.Context, addr netip.AddrPort) error {
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", addr.String())
+func (d dialer) connect(ctx context.Context, addr netip.AddrPort) error {
+	conn, err := d.dial(ctx, addr)
 	if err != nil {
 		return err
 	}

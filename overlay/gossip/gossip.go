@@ -47,9 +47,10 @@ type Gossip struct {
 
 // New returns a Gossip. It does nothing until Run, and listens only when it has keys.
 func New(cfg Config) *Gossip {
-	open := openProber
+	own := dialer(cfg.Addr.Addr())
+	open := own.openProber
 	if cfg.Reach == nil {
-		cfg.Reach = reach
+		cfg.Reach = own.reach
 	} else {
 		open = func(addr netip.AddrPort) (prober, error) {
 			return &reachProber{reach: func(ctx context.Context) bool { return cfg.Reach(ctx, addr) }}, nil

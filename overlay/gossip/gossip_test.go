@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"testing"
 	"time"
 )
@@ -83,17 +84,17 @@ func TestReach(t *testing.T) {
 	addr := l.Addr().(*net.TCPAddr).AddrPort()
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	if !reach(ctx, addr) {
+	if !(dialer{}).reach(ctx, addr) {
 		t.Error("accepted connection reported as silence")
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if !reach(ctx, addr) {
+	if !(dialer{}).reach(ctx, addr) {
 		t.Error("refused connection reported as silence")
 	}
 	cancel()
-	if reach(ctx, addr) {
+	if (dialer{}).reach(ctx, addr) {
 		t.Error("timeout reported as an answer")
 	}
 }
@@ -250,4 +251,36 @@ func TestPortInUseIsRetried(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// Firewalls of other nodes may admit only the advertised address. Behind NAT the kernel chooses the source.
+func TestConnectionsStartAtTheAdvertisedAddress(t *testing.T) {
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	peer := listener.Addr().(*net.TCPAddr).AddrPort()
+	for advertised, want := range map[string]string{"127.0.0.9": "127.0.0.9", "203.0.113.9": "127.0.0.1", "::1": "127.0.0.1"} {
+		own := dialer(netip.MustParseAddr(advertised))
+		p, err := own.openProber(peer)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer p.close()
+		for i, connect := range []func(){p.probe, p.probe, func() { own.reach(t.Context(), peer) }} {
+			connect()
+			if err := listener.SetDeadline(time.Now().Add(time.Minute)); err != nil {
+				t.Fatal(err)
+			}
+			conn, err := listener.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			conn.Close()
+			if got := conn.RemoteAddr().(*net.TCPAddr).IP.String(); got != want {
+				t.Errorf("advertising %s, connection %d came from %s, want %s", advertised, i, got, want)
+			}
+		}
+	}
 }

@@ -125,7 +125,7 @@ func (g *Gossip) startChecks(ctx context.Context, s *view, members []Member, che
 		}
 		sign := g.cfg.Reach
 		if !s.reached[m.ID] {
-			sign = accepts
+			sign = dialer(g.cfg.Addr.Addr()).accepts
 		}
 		d.checking = g.begin(checks, func() { g.check(ctx, m, sign, d.unanswered) })
 		s.suspects[m.ID] = d // if maxChecks are running, their results wake the loop

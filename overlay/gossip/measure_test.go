@@ -81,7 +81,7 @@ func (n *testNode) answersTo(asked, silent *atomic.Int64) {
 			return false
 		}
 		asked.Add(1)
-		ok := reach(ctx, addr)
+		ok := (dialer{}).reach(ctx, addr)
 		if !ok {
 			silent.Add(1)
 		}

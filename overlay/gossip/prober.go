@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"net/netip"
 	"os"
 	"sync/atomic"
@@ -29,7 +30,7 @@ type socketProber struct {
 }
 
 // openProber returns a prober for addr. Errors are local, such as reaching the limit of open files.
-func openProber(addr netip.AddrPort) (prober, error) {
+func (d dialer) openProber(addr netip.AddrPort) (prober, error) {
 	family, ip, flow := unix.AF_INET, addr.Addr().Unmap(), 0
 	if ip.Is6() {
 		family, flow = unix.AF_INET6, 4
@@ -38,11 +39,25 @@ func openProber(addr netip.AddrPort) (prober, error) {
 	if err != nil {
 		return nil, os.NewSyscallError("socket", err)
 	}
+	if err := bindSource(fd, d.source(addr)); err != nil {
+		return nil, errors.Join(os.NewSyscallError("bind", err), unix.Close(fd))
+	}
 	at := binary.NativeEndian.AppendUint16(nil, uint16(family))
 	at = binary.BigEndian.AppendUint16(at, addr.Port())
 	at = append(at, make([]byte, flow)...)
 	at = append(at, ip.AsSlice()...)
 	return &socketProber{fd, append(at, make([]byte, unix.SizeofSockaddrInet6-len(at))...)}, nil
+}
+
+// bindSource sets the source address of a socket, unless it is the zero Addr.
+func bindSource(fd int, source netip.Addr) error {
+	switch {
+	case source.Is4():
+		return unix.Bind(fd, &unix.SockaddrInet4{Addr: source.As4()})
+	case source.Is6():
+		return unix.Bind(fd, &unix.SockaddrInet6{Addr: source.As16()})
+	}
+	return nil
 }
 
 func (d *socketProber) probe() {

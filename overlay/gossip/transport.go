@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/link"
 )
 
 const (
@@ -190,23 +192,15 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	d := net.Dialer{LocalAddr: t.source(addr)}
-	conn, err := d.DialContext(ctx, "tcp", addr)
+	to, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := dialer(t.advertise.Addr()).dial(ctx, to)
 	if err != nil {
 		return nil, err
 	}
 	return &stream{Conn: conn, read: t.message, leave: func() {}}, nil
-}
-
-// source returns the local address for a connection to addr: the one that other nodes know, since they accept
-// more streams from members' addresses. It returns nil if the kernel should choose.
-func (t *transport) source(addr string) net.Addr {
-	own := t.tcp.Addr().(*net.TCPAddr).AddrPort().Addr().Unmap()
-	to, err := netip.ParseAddrPort(addr)
-	if err != nil || own.IsUnspecified() || own.Is4() != to.Addr().Unmap().Is4() {
-		return nil
-	}
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(own, 0))
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
@@ -223,20 +217,10 @@ func (t *transport) StreamCh() <-chan net.Conn { return t.streams }
 // Shutdown implements memberlist.Transport.
 func (t *transport) Shutdown() error { return t.close() }
 
-// bindIP returns the address to listen on: the advertised one if this machine has it, or else all.
+// bindIP returns the address to listen on: the advertised one if this machine has it, or else, as behind NAT, all.
 func bindIP(advertise netip.Addr) net.IP {
-	if isLocal(advertise) {
+	if link.SourceFor(advertise).IsValid() {
 		return advertise.AsSlice()
 	}
 	return net.IPv4zero // Go listens on IPv6, too
-}
-
-// isLocal reports whether this machine has the address itself. Behind a NAT that forwards ports, as in many
-// clouds, it does not.
-func isLocal(addr netip.Addr) bool {
-	c, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(netip.AddrPortFrom(addr, 0)))
-	if err != nil {
-		return !errors.Is(err, unix.EADDRNOTAVAIL)
-	}
-	return c.Close() == nil
 }

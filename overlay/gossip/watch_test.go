@@ -94,7 +94,7 @@ func TestProber(t *testing.T) {
 	deferAccept(l)
 	addr := l.Addr().(*net.TCPAddr).AddrPort()
 	answers := func() bool {
-		d, err := openProber(addr)
+		d, err := dialer{}.openProber(addr)
 		if err != nil {
 			t.Fatal(err)
 		}
