@@ -73,27 +73,6 @@ func (a localAttachment) putInto(pin, root string) error {
 	return errors.Join(l.Pin(pin), l.Close())
 }
 
-// cgroupRoot returns a path to the root of the cgroup2 tree, and a function that releases it. Without a
-// configured path it uses a private mount: its root is that of all processes, also where cgroup v1 is in use.
-func cgroupRoot(named string) (string, func(), error) {
-	if named != "" {
-		return named, func() {}, nil
-	}
-	fsfd, err := unix.Fsopen("cgroup2", unix.FSOPEN_CLOEXEC)
-	if err != nil {
-		return "", nil, fmt.Errorf("cgroup2: %w", err)
-	}
-	defer unix.Close(fsfd)
-	if err := unix.FsconfigCreate(fsfd); err != nil {
-		return "", nil, fmt.Errorf("cgroup2: %w", err)
-	}
-	mount, err := unix.Fsmount(fsfd, unix.FSMOUNT_CLOEXEC, 0)
-	if err != nil {
-		return "", nil, fmt.Errorf("mount cgroup2: %w", err)
-	}
-	return fmt.Sprintf("/proc/self/fd/%d", mount), func() { unix.Close(mount) }, nil
-}
-
 // netnsCookie returns the cookie of the calling thread's network namespace.
 func netnsCookie() (uint64, error) {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)

@@ -1,0 +1,45 @@
+package ebpf
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestCgroupOptions(t *testing.T) {
+	const v1 = "33 32 0:28 / /sys/fs/cgroup/cpu rw,relatime - cgroup cgroup rw,cpu\n"
+	for options, want := range map[string][]string{
+		"rw": nil,
+		"rw,seclabel,nsdelegate,memory_recursiveprot": {"nsdelegate", "memory_recursiveprot"},
+		`ro,context="a:b:c:s0:c1,c2",favordynmods`:    {"favordynmods"},
+	} {
+		got, mounted := cgroupOptions(v1 + "35 24 0:30 / /sys/fs/cgroup rw,nosuid shared:9 - cgroup2 none " + options + "\n")
+		if !mounted || !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, mounted %v; want %q", options, got, mounted, want)
+		}
+	}
+	if _, mounted := cgroupOptions(v1); mounted {
+		t.Error("cgroup v1 counts as cgroup2")
+	}
+}
+
+// The test changes the options of the whole machine, so it runs only in virtual machines.
+func TestCgroupRootKeepsTheHostsOptions(t *testing.T) {
+	if cmdline, _ := os.ReadFile("/proc/cmdline"); !strings.Contains(string(cmdline), "cryptomgr.notests rdinit=") { // see test/vm/machine.go
+		t.Skip("SKIPPED: changes the options of cgroup2; make test-vm runs this test")
+	}
+	if err := unix.Mount("", "/sys/fs/cgroup", "", unix.MS_REMOUNT, "nsdelegate,memory_recursiveprot"); err != nil {
+		t.Fatal(err)
+	}
+	_, release, err := cgroupRoot("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	release()
+	if got, want := hostCgroupOptions(), []string{"nsdelegate", "memory_recursiveprot"}; !slices.Equal(got, want) {
+		t.Errorf("the host has the options %q, want %q", got, want)
+	}
+}
