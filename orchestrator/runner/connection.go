@@ -28,6 +28,9 @@ func (r *Runner) engine() *engineClient { return r.api.Load() }
 // negotiate asks the engine for its API version. After an upgrade or a downgrade the engine may
 // reject the version agreed on before.
 func (r *Runner) negotiate(ctx context.Context) error {
+	r.mu.Lock()
+	r.described = false
+	r.mu.Unlock()
 	api, err := connect(r.cfg.Socket)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 		return swarm.NodeDescription{}, convertError(err)
 	}
 	r.mu.Lock()
-	r.engineRoot = res.Info.DockerRootDir
+	r.engineRoot, r.remapped, r.described = res.Info.DockerRootDir, slices.Contains(res.Info.SecurityOptions, "name=userns"), true
 	r.mu.Unlock()
 	d := store.WithVersion(describe(res.Info), r.cfg.Version)
 	if r.cfg.Networks != nil {
@@ -35,6 +35,20 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 		d.Engine.Labels[placement.LabelAllowed] = "true"
 	}
 	return d, nil
+}
+
+// currentEngineRoot returns the engine's data directory, and whether the engine has userns-remap. It asks again if the engine may have
+// restarted with other options.
+func (r *Runner) currentEngineRoot(ctx context.Context) (root string, remapped bool, err error) {
+	r.mu.Lock()
+	described := r.described
+	r.mu.Unlock()
+	if !described {
+		_, err = r.Describe(ctx)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.engineRoot, r.remapped, err
 }
 
 func describe(i system.Info) swarm.NodeDescription {

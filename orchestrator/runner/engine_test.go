@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -25,9 +26,11 @@ const testImage = "127.0.0.1:1/task:1"
 type testEngine struct {
 	dir    string
 	cgroup string
-	cmd    *exec.Cmd
-	log    *os.File
-	api    *client.Client
+	// command starts the engine. The usual flags follow.
+	command []string
+	cmd     *exec.Cmd
+	log     *os.File
+	api     *client.Client
 }
 
 func (e *testEngine) host() string { return "unix://" + filepath.Join(e.dir, "d.sock") }
@@ -45,7 +48,7 @@ func newEngine(t *testing.T) *testEngine {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e := &testEngine{dir: dir, cgroup: fmt.Sprintf("/runner-test-%d", os.Getpid())}
+	e := &testEngine{dir: dir, command: []string{"dockerd"}, cgroup: fmt.Sprintf("/runner-test-%d", os.Getpid())}
 	if e.log, err = os.Create(filepath.Join(dir, "log")); err != nil {
 		t.Fatal(err)
 	}
@@ -61,9 +64,9 @@ func newEngine(t *testing.T) *testEngine {
 func (e *testEngine) start(t *testing.T) {
 	t.Helper()
 	d := func(name string) string { return filepath.Join(e.dir, name) }
-	e.cmd = exec.Command("dockerd", "--data-root", d("data"), "--exec-root", d("exec"), "--pidfile", d("pid"),
+	e.cmd = exec.Command(e.command[0], append(slices.Clone(e.command[1:]), "--data-root", d("data"), "--exec-root", d("exec"), "--pidfile", d("pid"),
 		"-H", e.host(), "--bridge=none", "--iptables=false", "--ip6tables=false", "--ip-forward=false", "--ip-masq=false",
-		"--userland-proxy=false", "--live-restore", "--cgroup-parent="+e.cgroup)
+		"--userland-proxy=false", "--live-restore", "--cgroup-parent="+e.cgroup)...)
 	e.cmd.Stdout, e.cmd.Stderr = e.log, e.log
 	e.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := e.cmd.Start(); err != nil {

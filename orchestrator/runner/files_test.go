@@ -130,7 +130,7 @@ func TestFilesLeaveSpace(t *testing.T) {
 	r := &Runner{cfg: Config{MemoryDir: filepath.Join(dir, "memory")}}
 	written := 0
 	for i := range 8 {
-		if _, err := r.writeFiles(fmt.Sprint("t", i), []file{{target: "/x", data: make([]byte, 1<<20)}}); err == nil {
+		if _, err := r.writeFiles(fmt.Sprint("t", i), []file{{target: "/x", data: make([]byte, 1<<20)}}, owners{}); err == nil {
 			written++
 		} else if !strings.Contains(err.Error(), "must stay free") {
 			t.Error(err)
@@ -152,7 +152,7 @@ func TestInvalidTaskIDsForFiles(t *testing.T) {
 		if err := r.removeFiles(id); err != nil {
 			t.Errorf("%q: %v", id, err)
 		}
-		if _, err := r.writeFiles(id, []file{{}}); err == nil {
+		if _, err := r.writeFiles(id, []file{{}}, owners{}); err == nil {
 			t.Errorf("%q: files were written", id)
 		}
 	}

@@ -48,7 +48,7 @@ func (r *Runner) prepare(ctx context.Context, t agent.Task) (string, error) {
 	if err := r.replaceEngineSocket(t, p.Create.HostConfig); err != nil {
 		return "", err
 	}
-	if err := r.addFiles(t, &p); err != nil {
+	if err := r.addFiles(ctx, t, &p); err != nil {
 		return "", err
 	}
 	networks := slices.Clone(t.Local)
@@ -132,8 +132,11 @@ func (r *Runner) createContainer(ctx context.Context, p plan) (string, error) {
 	return res.ID, nil
 }
 
-// connectCreated connects a new container to its other networks, and links its hosts file.
+// connectCreated connects a new container to its other networks, labels its files, and links its hosts file.
 func (r *Runner) connectCreated(ctx context.Context, p plan, task, id string) error {
+	if err := r.labelFiles(ctx, task, id); err != nil {
+		return err
+	}
 	if slices.ContainsFunc(p.endpoints(), func(e *network.EndpointSettings) bool { return e.DriverOpts[netopt.Hosts] != "" }) {
 		if err := r.linkHosts(ctx, task, id); err != nil {
 			return err
@@ -175,12 +178,8 @@ func (r *Runner) linkHosts(ctx context.Context, task, id string) error {
 // hostsFile returns the path of a container's /etc/hosts on the host. The engine reports the
 // path only for containers that have run.
 func (r *Runner) hostsFile(ctx context.Context, id string) (string, error) {
-	if r.EngineRoot() == "" {
-		if _, err := r.Describe(ctx); err != nil {
-			return "", err
-		}
-	}
-	return filepath.Join(r.EngineRoot(), "containers", id, "hosts"), nil
+	root, _, err := r.currentEngineRoot(ctx)
+	return filepath.Join(root, "containers", id, "hosts"), err
 }
 
 // EngineRoot returns the engine's data directory, or an empty string until the engine has responded.

@@ -116,6 +116,12 @@ func newFailingEngine(t *testing.T, fail map[string]engineFailure) *Runner {
 				return
 			}
 		}
+		for path, body := range map[string]string{"/info": "{}", "/create": `{"Id":"c1"}`, "/c1/json": `{"MountLabel":"` + testMountLabel + `"}`} {
+			if strings.HasSuffix(r.URL.Path, path) {
+				_, _ = io.WriteString(w, body)
+				return
+			}
+		}
 		_, _ = io.WriteString(w, "[]")
 	})}
 	go func() { _ = s.Serve(l) }()

@@ -78,7 +78,11 @@ type Runner struct {
 	helpers map[string]bool
 	// engineRoot is the engine's data directory, or empty until the engine has responded.
 	engineRoot string
-	creating   singleflight.Group
+	// remapped says that the engine has userns-remap. described says that it has not restarted since both were read.
+	remapped, described bool
+	// subIDDir has the files subuid and subgid.
+	subIDDir string
+	creating singleflight.Group
 	// pruning is held while a network is created or pruned, so that nobody relies on a network
 	// that is about to be removed.
 	pruning sync.Mutex
@@ -118,7 +122,7 @@ func New(cfg Config) (*Runner, error) {
 		return nil, err
 	}
 	r := &Runner{
-		cfg: cfg, log: cfg.Logger, hub: newHub(), pulls: newPulls(),
+		cfg: cfg, log: cfg.Logger, hub: newHub(), pulls: newPulls(), subIDDir: "/etc",
 		slots: make(chan struct{}, cfg.Parallel), networks: map[string]string{}, requested: map[string]time.Time{}, tasks: map[string]string{}, helpers: map[string]bool{},
 		attachments: make(chan struct{}, 1), volumes: make(chan struct{}, 1), portWarning: rate.Sometimes{Interval: 10 * time.Minute},
 	}

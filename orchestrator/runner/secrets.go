@@ -1,6 +1,8 @@
 package runner
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -105,12 +107,16 @@ func targetPath(name, dir string) string {
 
 // addFiles writes the files for a task's secrets and configs, and adds their mounts to the
 // plan.
-func (r *Runner) addFiles(t agent.Task, p *plan) error {
+func (r *Runner) addFiles(ctx context.Context, t agent.Task, p *plan) error {
 	files, err := filesOf(t)
+	if err != nil || len(files) == 0 {
+		return err
+	}
+	o, err := r.owners(ctx)
 	if err != nil {
 		return err
 	}
-	mounts, err := r.writeFiles(t.Task.ID, files)
+	mounts, err := r.writeFiles(t.Task.ID, files, o)
 	if err != nil {
 		return err
 	}
@@ -120,10 +126,7 @@ func (r *Runner) addFiles(t agent.Task, p *plan) error {
 }
 
 // writeFiles writes the files of a task into memory and returns their mounts.
-func (r *Runner) writeFiles(taskID string, files []file) ([]mount.Mount, error) {
-	if len(files) == 0 {
-		return nil, nil
-	}
+func (r *Runner) writeFiles(taskID string, files []file, o owners) ([]mount.Mount, error) {
 	dir, ok := r.filesDir(taskID)
 	if !ok {
 		return nil, fmt.Errorf("task ID %q is not valid as a directory name", taskID)
@@ -143,13 +146,13 @@ func (r *Runner) writeFiles(taskID string, files []file) ([]mount.Mount, error) 
 	if err := r.checkSpace(size); err != nil {
 		return nil, fmt.Errorf("files of secrets and configs: %w", err)
 	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := cmp.Or(os.MkdirAll(dir, 0o700), o.letRootIn(dir)); err != nil {
 		return nil, fmt.Errorf("files of secrets and configs: %w", err)
 	}
 	var out []mount.Mount
 	for i, f := range files {
 		source := filepath.Join(dir, strconv.Itoa(i))
-		if err := f.write(source); err != nil {
+		if err := f.write(source, o); err != nil {
 			return nil, fmt.Errorf("file for %s: %w", f.target, err)
 		}
 		out = append(out, mount.Mount{Type: mount.TypeBind, Source: source, Target: f.target, ReadOnly: true})
@@ -158,11 +161,15 @@ func (r *Runner) writeFiles(taskID string, files []file) ([]mount.Mount, error) 
 }
 
 // write keeps the inode, because an existing container has mounted it.
-func (f file) write(path string) error {
+func (f file) write(path string, o owners) error {
+	uid, gid, err := o.onHost(f.uid, f.gid)
+	if err != nil {
+		return err
+	}
 	if err := mounted.Write(path, f.data, 0o600); err != nil {
 		return err
 	}
-	if err := os.Chown(path, f.uid, f.gid); err != nil {
+	if err := os.Chown(path, uid, gid); err != nil {
 		return err
 	}
 	return os.Chmod(path, f.mode)
