@@ -38,6 +38,7 @@ func TestDriftIsRepaired(t *testing.T) {
 func testDriftIsRepaired(t *testing.T, name string, env []string) {
 	l := directLab(t, false, env...)
 	n := l.nodes[0]
+	n.sysctl("net.ipv4.ip_forward=0") // a new namespace inherits it, and only what the overlay has set counts as a repair
 	a := n.container().process().join(meshNetwork(), "10.255.0.2").join(userNetwork(1), "10.0.1.2")
 	near := n.container().process().join(userNetwork(1), "10.0.1.4")
 	b := l.nodes[1].container().process().join(userNetwork(1), "10.0.1.3").join(meshNetwork(), "10.255.0.3")

@@ -40,8 +40,12 @@ type hostInfo struct {
 	keys      []wireguard.PublicKey
 	// forwarding is what iptables does with forwarded packets of IPv4 and IPv6.
 	forwarding, forwarding6 nft.Forwarding
+	// routes says that the host forwards packets for reasons of its own, by whether they are of IPv6.
+	routes map[bool]bool
 	// closed are the chains of the host's firewall that drop by default what the overlay needs.
 	closed map[nft.Opening]nft.Passes
+	// nodePorts are the ports that the firewall must open for other nodes.
+	nodePorts NodePorts
 	// keepFirewall is Config.KeepFirewall. If it is set, the operator opens the firewall for packets with our marks.
 	keepFirewall bool
 	// marks are the packet marks that identify the peers, by address; see nodeMarks.

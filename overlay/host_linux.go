@@ -32,7 +32,7 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 			host.layer3 = append(host.layer3, d.Index)
 		}
 	}
-	return host, errors.Join(k.underlay(&host, devices, s.Local, fresh), k.firewall(&host, fresh), k.policies(&host, fresh), k.pathsTo(&host, devices, s.Peers, fresh))
+	return host, errors.Join(readRouting(&host), k.underlay(&host, devices, s.Local, fresh), k.firewall(&host, fresh), k.policies(&host, fresh), k.pathsTo(&host, devices, s.Peers, fresh))
 }
 
 // underlay finds the devices with an address of the node, and the MTU: that of the device
@@ -162,7 +162,7 @@ func (k *linuxKernel) learnMAC(n link.Neighbour, mac [6]byte) {
 
 func (k *linuxKernel) read(host *hostInfo) (objects, error) {
 	current := objects{}
-	steps := []func(objects) error{k.readDevices, k.readRoutes, k.readRules}
+	steps := []func(objects) error{k.readDevices, readForwarding, k.readRoutes, k.readRules}
 	if k.leftovers {
 		steps = append(steps, k.readBridge)
 	}

@@ -104,6 +104,7 @@ type request struct {
 	State      State
 	Attachment Attachment
 	ID         string
+	NodePorts  NodePorts
 }
 
 type response struct {
@@ -157,6 +158,8 @@ func handle(o *Overlay, q request) (r response) {
 	switch q.Op {
 	case "set":
 		err = o.Set(q.State)
+	case "ports":
+		err = o.SetNodePorts(q.NodePorts)
 	case "attach":
 		r.Name, err = o.Attach(q.Attachment)
 	case "detach":

@@ -39,7 +39,8 @@ func (k *linuxKernel) do(o op) error {
 type rank int
 
 const (
-	rankSysctl rank = iota
+	rankTransit rank = iota
+	rankSysctl
 	rankDevice
 	rankGateway
 	lastDeviceRank = rankGateway
@@ -74,6 +75,8 @@ const (
 	rankUntracked
 	rankAccept
 	rankOpen
+	rankNodePorts
+	rankOpenFor
 	rankOpening
 	rankAdmit
 	rankMTU

@@ -3,9 +3,7 @@ package overlay
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
-	"slices"
 	"strconv"
 
 	"github.com/meshd/meshd/overlay/datapath"
@@ -32,9 +30,6 @@ type (
 
 func (sysctlObject) rank() rank { return rankSysctl }
 func (o sysctlObject) put(_ *linuxKernel, v any) error {
-	if o.path == link.Forwarding6 {
-		return link.PutForwarding6()
-	}
 	if have, err := link.Sysctl(o.path); err != nil || have == "" {
 		return err // see atLeast
 	}
@@ -160,7 +155,6 @@ func (o ruleObject) describe() (kind, name string) {
 // requiredSysctls returns the settings below /proc/sys that the overlay needs.
 func requiredSysctls() map[string]string {
 	return map[string]string{
-		"net/ipv4/ip_forward": "1",
 		// A packet that a node sends to itself, and that a program redirects to a container, has a local source address.
 		"net/ipv4/conf/lo/accept_local": "1",
 		// A program redirects answers to sockets that are connected to 127.0.0.1 to lo. Other devices still reject that address.
@@ -200,7 +194,7 @@ func (k *linuxKernel) readDevices(current objects) error {
 		}
 		current[sysctlObject{path}] = atLeast(value, least)
 	}
-	for _, path := range append(slices.Collect(maps.Keys(requiredSysctls())), link.Forwarding6) {
+	for path := range requiredSysctls() {
 		value, err := link.Sysctl(path)
 		if err != nil {
 			return err

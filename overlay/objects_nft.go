@@ -145,7 +145,7 @@ func (k *linuxKernel) readRules(current objects) error {
 	}
 	k.rules = nil
 	read := objects{}
-	if err := errors.Join(k.readMasquerade(read), k.readSender(read), k.readAccept(read), k.readOpenings(read)); err != nil {
+	if err := errors.Join(k.readMasquerade(read), k.readSender(read), k.readAccept(read), k.readOpenings(read), readNodePorts(read), readTransit(read)); err != nil {
 		return err
 	}
 	if unknown == nil {

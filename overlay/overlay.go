@@ -19,6 +19,8 @@ type Overlay struct {
 	mu sync.Mutex
 	// state is the newest desired state, or nil before the first Set.
 	state *State
+	// nodePorts is the argument of the last SetNodePorts.
+	nodePorts NodePorts
 	// current are the objects in the kernel as far as we know, or nil before the first reading. stale says that the last one failed.
 	current    objects
 	stale      bool
@@ -118,7 +120,7 @@ func (o *Overlay) host(s State, fresh bool) (hostInfo, error) {
 	isolate(s, host.ports)
 	// IPsec policies do not apply to packets that a program sends to another device. They do apply to the tunnel's.
 	host.sendsDirect, host.health, host.marks = o.cfg.Direct && !host.ipsec, o.direct.health, o.marks
-	host.active = o.active(host)
+	host.active, host.nodePorts = o.active(host), o.nodePorts
 	o.encryption.addTo(&host)
 	return host, err
 }

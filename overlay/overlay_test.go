@@ -292,7 +292,7 @@ func TestEmptyStateIsNoRepair(t *testing.T) {
 	if err := errors.Join(o.Set(onePeer("192.0.2.1")), o.Set(State{})); err != nil {
 		t.Fatal(err)
 	}
-	if k.holds(vxlanObject{}) || k.holds(gatewayDevObject{}) || !k.holds(sysctlObject{"net/ipv4/ip_forward"}) {
+	if k.holds(vxlanObject{}) || k.holds(gatewayDevObject{}) || k.holds(forwardingObject{}) {
 		t.Errorf("held: %v", k.held)
 	}
 	for range 3 {
@@ -312,7 +312,7 @@ func TestRepairCountsAfterFailedAttempts(t *testing.T) {
 	if err := o.Set(onePeer("192.0.2.1")); err != nil {
 		t.Fatal(err)
 	}
-	delete(k.held, sysctlObject{"net/ipv4/ip_forward"})
+	delete(k.held, forwardingObject{})
 	busy := errors.New("busy")
 	if k.unreadable = busy; !errors.Is(o.reconcile(true), busy) {
 		t.Fatal("no error without a reading")

@@ -204,7 +204,7 @@ func TestForwardingKeepsRouterAdvertisements(t *testing.T) {
 	l := newLab(t, 1)
 	l.settle()
 	l.within(l.nodes[0].ns, func() error {
-		if got := strings.TrimSpace(l.sh("cat", "/proc/sys/net/ipv6/conf/all/forwarding", "/proc/sys/net/ipv6/conf/eth0/accept_ra")); got != "1\n2" {
+		if got := strings.TrimSpace(l.sh("cat", "/proc/sys/net/ipv6/conf/all/forwarding", "/proc/sys/net/ipv6/conf/eth0/accept_ra")); got != "3\n2" {
 			t.Errorf("forwarding, accept_ra: %q", got)
 		}
 		return nil

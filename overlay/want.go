@@ -24,12 +24,13 @@ func commonDevices(s State, host hostInfo) objects {
 	for path, least := range minSysctls() {
 		w[sysctlObject{path}] = strconv.Itoa(least)
 	}
+	wantForwarding(w, host, false)
 	w[vxlanObject{}] = link.VXLAN{Port: s.VXLANPort}
 	w[gatewayDevObject{}] = present{}
 	for _, g := range s.gateways() {
 		w[gatewayObject{g.addr}] = present{}
 		if is6(g.addr) {
-			w[sysctlObject{link.Forwarding6}] = "1"
+			wantForwarding(w, host, true)
 		}
 	}
 	return w
@@ -50,12 +51,14 @@ func wantEgress(w objects, s State) {
 
 // wantOpen accepts packets that the host's firewall drops by default.
 func wantOpen(w objects, s State, host hostInfo) {
-	if len(s.gateways()) == 0 {
+	containers := len(s.gateways()) > 0
+	if !containers && len(host.nodePorts.Ports) == 0 || !host.keepFirewall && len(host.closed) == 0 {
 		return
 	}
-	if host.keepFirewall || len(host.closed) > 0 {
+	if containers {
 		w[openObject{}] = nft.Open{Resolver: s.resolver(), Published: host.admit}
 	}
+	wantNodePorts(w, host)
 	for place, passes := range host.closed {
 		w[openingObject{place}] = passes
 	}

@@ -19,9 +19,7 @@ func bridgeDevices(s State, host hostInfo) objects {
 	}
 	w[vxlanObject{}] = tunnel
 	for _, v6 := range s.families() {
-		if v6 {
-			w[sysctlObject{link.Forwarding6}] = "1"
-		}
+		wantForwarding(w, host, v6)
 	}
 	return w
 }

@@ -26,33 +26,6 @@ func PutSysctl(path, value string) error {
 	return nil
 }
 
-// Forwarding6 lets the node forward IPv6. There is no such setting per device before Linux 6.17.
-const Forwarding6 = "net/ipv6/conf/all/forwarding"
-
-// PutForwarding6 enables Forwarding6. A node that forwards ignores router advertisements unless accept_ra is 2
-// (kernel's ip-sysctl.rst), but may have its own address and default route from them. So accept_ra is first
-// set to 2 where it is 1.
-func PutForwarding6() error {
-	devices, err := filepath.Glob("/proc/sys/net/ipv6/conf/*/accept_ra")
-	if err != nil {
-		return err
-	}
-	for _, file := range devices {
-		path, err := filepath.Rel("/proc/sys", file)
-		if err != nil {
-			return err
-		}
-		have, err := Sysctl(path)
-		if err != nil || have != "1" {
-			continue // the device was removed, or ignores advertisements
-		}
-		if err := PutSysctl(path, "2"); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	return PutSysctl(Forwarding6, "1")
-}
-
 // enableIPv6 enables IPv6 on a device of ours, without automatic addresses or routes.
 func enableIPv6(name string) error {
 	for _, s := range []struct{ key, value string }{{"addr_gen_mode", "1"}, {"accept_ra", "0"}, {"accept_redirects", "0"}, {"disable_ipv6", "0"}} {

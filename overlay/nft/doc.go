@@ -1,7 +1,7 @@
 // Package nft manages the overlay's nftables rules. Its main table, named meshd, exists once per IP version.
 // It masquerades what containers send beyond the node, drops connections from there to containers' addresses,
 // and redirects containers' DNS queries to the node's resolver. Other tables have one purpose each: see
-// PutAdmit, PutTunnel, PutOpen and PutOutput.
+// PutAdmit, PutTunnel, PutOpen, PutNodePorts, PutTransit and PutOutput.
 //
 // This package is internal to meshd. Other modules should not import it.
 //

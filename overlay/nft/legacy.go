@@ -85,6 +85,10 @@ func (l legacyTool) opening(chain string) Opening {
 
 // parseLegacy reads what "iptables -S" prints.
 func parseLegacy(text string) (ruleset, map[string]baseChain) {
+	return parseLegacyWith(text, parseLegacyRule)
+}
+
+func parseLegacyWith(text string, summarise func(words []string) step) (ruleset, map[string]baseChain) {
 	rules, bases := ruleset{}, map[string]baseChain{}
 	passes := map[string]Passes{"INPUT": PassesMarked, forwardChain: PassesForwarded}
 	for line := range strings.Lines(text) {
@@ -101,7 +105,7 @@ func parseLegacy(text string) (ruleset, map[string]baseChain) {
 		case "-N":
 			rules[chain] = nil
 		case "-A":
-			rules[chain] = append(rules[chain], parseLegacyRule(words[2:]))
+			rules[chain] = append(rules[chain], summarise(words[2:]))
 		}
 	}
 	return rules, bases

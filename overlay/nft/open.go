@@ -2,8 +2,7 @@ package nft
 
 import (
 	"fmt"
-	"strconv"
-	"strings"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -32,17 +31,15 @@ type Open struct {
 	Published bool
 }
 
-func (o Open) comment() string { return fmt.Sprintf("%d %t", o.Resolver, o.Published) }
+// openComment ends in a number that changes whenever the rules do, so that those of another version are replaced.
+const openComment = "%d %t 2"
+
+func (o Open) comment() string { return fmt.Sprintf(openComment, o.Resolver, o.Published) }
 
 // PutOpen replaces the table.
 func PutOpen(o Open) error {
 	return changeOpen(func(c *nftables.Conn, t *nftables.Table) {
 		c.AddTable(t)
-		// After the host's own marks (mangle) and before all filters.
-		first, last := nftables.ChainPriority(*nftables.ChainPriorityMangle+1), nftables.ChainPriority(last-1)
-		chain := func(name string, priority nftables.ChainPriority) *nftables.Chain {
-			return c.AddChain(&nftables.Chain{Name: name, Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: &priority})
-		}
 		add := func(ch *nftables.Chain, exprs ...[]expr.Any) {
 			r := &nftables.Rule{Table: t, Chain: ch, UserData: userdata.AppendString(nil, userdata.TypeComment, o.comment())}
 			for _, e := range exprs {
@@ -50,15 +47,28 @@ func PutOpen(o Open) error {
 			}
 			c.AddRule(r)
 		}
-		mark, unmark := chain(openFirst, first), chain(openLast, last)
+		mark, unmark := addMarkChains(c, t)
 		for _, protocol := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
 			add(mark, from(hostDevices), portOf(protocol, destinationPort, o.Resolver), setMark(^uint32(openMark), openMark))
 		}
 		if o.Published {
 			add(mark, toAdmit(), setMark(^uint32(openMark), openMark))
 		}
-		add(unmark, marked(), setMark(^uint32(openMark), 0))
+		add(unmark, clearMark())
 	})
+}
+
+// addMarkChains creates a chain after the host's own marks (mangle) and before all filters, and one after all filters.
+func addMarkChains(c *nftables.Conn, t *nftables.Table) (mark, unmark *nftables.Chain) {
+	chain := func(name string, priority nftables.ChainPriority) *nftables.Chain {
+		return c.AddChain(&nftables.Chain{Name: name, Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: &priority})
+	}
+	return chain(openFirst, *nftables.ChainPriorityMangle+1), chain(openLast, last)
+}
+
+// clearMark removes our mark. The marks that identify nodes include its bits and must stay, see MarkPrefix.
+func clearMark() []expr.Any {
+	return slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: register}}, masked(MarkPrefix, expr.CmpOpEq, openMark), setMark(^uint32(openMark), 0))
 }
 
 // DeleteOpen removes the table. A missing table is no error.
@@ -94,9 +104,7 @@ func OpenOf() (o Open, there bool, err error) {
 		}
 	}
 	for comment, n := range comments {
-		port, published, _ := strings.Cut(comment, " ")
-		number, _ := strconv.ParseUint(port, 10, 16)
-		o = Open{Resolver: uint16(number), Published: published == "true"}
+		_, _ = fmt.Sscanf(comment, openComment, &o.Resolver, &o.Published) // compared below
 		if want := map[bool]int{false: 3, true: 4}[o.Published]; len(comments) != 1 || n != want || o.comment() != comment {
 			return Open{}, true, nil
 		}

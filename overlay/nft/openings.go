@@ -105,7 +105,9 @@ func (t foreignTable) opening(chain string) Opening {
 }
 
 // read returns a summary of the table's rules.
-func (t foreignTable) read(c *nftables.Conn) (ruleset, error) {
+func (t foreignTable) read(c *nftables.Conn) (ruleset, error) { return t.readWith(c, stepOf) }
+
+func (t foreignTable) readWith(c *nftables.Conn, summarise func(*nftables.Rule) step) (ruleset, error) {
 	rules := ruleset{}
 	for _, ch := range t.chains {
 		all, err := c.GetRules(ch.Table, ch)
@@ -114,7 +116,7 @@ func (t foreignTable) read(c *nftables.Conn) (ruleset, error) {
 		}
 		steps := make([]step, len(all))
 		for i, r := range all {
-			steps[i] = stepOf(r)
+			steps[i] = summarise(r)
 		}
 		rules[ch.Name] = steps
 	}
