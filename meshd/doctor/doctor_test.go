@@ -186,6 +186,8 @@ func TestEngines(t *testing.T) {
 	at := func(socket string) Config { return Config{Engine: socket} }
 	for _, c := range []struct{ info, check, says string }{
 		{`{"ServerVersion":"19.03.1","LiveRestoreEnabled":true}`, "engine", "too old"},
+		{`{"ServerVersion":"28.0.0","DockerRootDir":"/var/snap/docker/common/var-lib-docker"}`, "engine", "as a snap"},
+		{`{"ServerVersion":"28.0.0","DockerRootDir":"/mnt/docker","OperatingSystem":"Ubuntu Core 22"}`, "engine", "as a snap"},
 		{`{"ServerVersion":"28.0.0"}`, "live-restore", "off"},
 		{`{"ServerVersion":"28.0.0","LiveRestoreEnabled":true,"Swarm":{"LocalNodeState":"active"}}`, "engine's swarm", "a Docker swarm of its own"},
 	} {

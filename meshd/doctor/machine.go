@@ -42,6 +42,7 @@ func Machine(ctx context.Context, c Config) []Finding {
 			out = append(out, port(ctx, p))
 		}
 	}
+	out = append(out, exposure(c.Ports.DataPath))
 	return append(out, firewall(c.Ports)...)
 }
 
@@ -185,6 +186,9 @@ func engine(ctx context.Context, c Config) []Finding {
 		}
 		return []Finding{problem("engine", "start it: systemctl start docker; see journalctl -u docker", "the Docker Engine at %s does not answer: %v", socket, err)}
 	}
+	if info.isSnap() {
+		return []Finding{problem("engine", SolveSnap, Snap)}
+	}
 	const least = 20
 	major, _, _ := strings.Cut(info.ServerVersion, ".")
 	out := []Finding{passed("engine", "Docker Engine %s at %s", info.ServerVersion, socket)}
@@ -270,7 +274,7 @@ func firewall(p ports.Ports) []Finding {
 	}
 	return append(out, Finding{
 		Check: "firewall", Level: OK, Says: "these chains drop packets by default: " + strings.Join(chains, ", "),
-		Advice: "make them " + accept(p) + "; meshd itself opens them for containers and published ports",
+		Advice: "meshd opens them for containers, published ports and the other nodes; a firewall in front of this machine must " + accept(p),
 	})
 }
 

@@ -34,6 +34,8 @@ func HasLiveRestore(ctx context.Context, engine string) (bool, error) {
 // engineInfo contains the needed fields of an engine's response to /info.
 type engineInfo struct {
 	ServerVersion      string
+	DockerRootDir      string
+	OperatingSystem    string
 	LiveRestoreEnabled bool
 	Swarm              struct{ LocalNodeState string }
 }

@@ -77,10 +77,14 @@ func portWarnings(rec node.Record, p ports.Ports) (out []string) {
 	return out
 }
 
-// checkEngine returns an error if the engine is in a Docker swarm, since both would use the same ports.
+// checkEngine returns an error if the engine is a snap. It also does if the engine is in a Docker swarm, since both would use the same ports.
 func (m *Membership) checkEngine(ctx context.Context) error {
-	if m.cfg.BesideSwarm {
-		return nil
+	snap, err := doctor.IsSnap(ctx, m.cfg.EngineSocket)
+	if snap {
+		return rpc.Errorf(errdefs.ErrUnavailable, "%s: %s", doctor.Snap, doctor.SolveSnap)
+	}
+	if err != nil || m.cfg.BesideSwarm {
+		return err
 	}
 	if in, err := doctor.InOwnSwarm(ctx, m.cfg.EngineSocket); err != nil || !in {
 		return err

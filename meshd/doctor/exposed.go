@@ -1,0 +1,46 @@
+package doctor
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/meshd/meshd/overlay"
+)
+
+// exposure warns if anybody can send to the tunnel's port at a public address. That is no problem by itself, since the provider may have a
+// firewall in front of the machine.
+func exposure(port uint16) Finding {
+	addrs, err := overlay.LocalAddrs()
+	if err != nil {
+		return unseen(exposureCheck, err)
+	}
+	return exposureOf(addrs, port, overlay.OpenToAll)
+}
+
+const exposureCheck = "VXLAN port"
+
+func exposureOf(addrs []netip.Addr, port uint16, openToAll func(v6 bool, port uint16) (bool, error)) Finding {
+	for _, v6 := range []bool{false, true} {
+		i := slices.IndexFunc(addrs, func(a netip.Addr) bool { return a.Is6() == v6 && isPublic(a) })
+		if i < 0 {
+			continue
+		}
+		open, err := openToAll(v6, port)
+		if err != nil {
+			return unseen(exposureCheck, err)
+		}
+		if open {
+			f := passed(exposureCheck, "%d/udp is open to everybody at the public address %s: a sender that forges a node's address reaches unencrypted networks", port, addrs[i])
+			f.Advice = fmt.Sprintf("unless your provider's firewall closes it, turn on a firewall here, or remove its rule for %d/udp (\"meshctl setup\" removes those of earlier versions); meshd opens the port for the other nodes", port)
+			return f
+		}
+	}
+	return passed(exposureCheck, "%d/udp is not open to everybody at a public address of this machine", port)
+}
+
+// isPublic reports whether the internet may have a route to an address. It has none to those of carriers' NAT and Tailscale (RFC 6598), and
+// to those for tests (RFC 2544).
+func isPublic(a netip.Addr) bool {
+	return a.IsGlobalUnicast() && !a.IsPrivate() && !netip.MustParsePrefix("100.64.0.0/10").Contains(a) && !netip.MustParsePrefix("198.18.0.0/15").Contains(a)
+}
