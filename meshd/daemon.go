@@ -28,6 +28,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/dataplane"
+	"github.com/meshd/meshd/meshd/firewall"
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
@@ -55,6 +56,7 @@ type Daemon struct {
 	edge     *dataplane.Balancer
 	balancer *ipvs.Reconciler // applies the desired state to edge
 	data     *dataplane.Dataplane
+	firewall *firewall.Firewall
 	proxy    *launch.Proxy
 	observer *observe.Observer
 	api      *api.Server
@@ -95,6 +97,7 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.balancer.Run(ctx) })
 	g.Go(func() error { return d.edge.Run(ctx) })
 	g.Go(func() error { return d.data.Run(ctx) })
+	g.Go(func() error { return d.firewall.Run(ctx) })
 	g.Go(func() error {
 		return machine.Watch(ctx, d.machineChanged, d.log, machine.ResolvConf, machine.EnginePID)
 	})
@@ -132,10 +135,11 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the engine's client: %w", err)
 	}
+	d.firewall = firewall.New(firewall.Config{File: cfg.nodesFile(), Open: d.overlay.SetNodePorts, Logger: cfg.Logger})
 	calls := http.NewServeMux()
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
-			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Keys: d.overlay.Keys, Direct: path.Direct,
+			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
 			Guard: guard.New(cfg.fenceDir()), Handler: calls, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet,
@@ -217,7 +221,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},
 		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
-		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP,
+		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP, AllowNodes: d.firewall.Allow,
 	}), nil
 }
 

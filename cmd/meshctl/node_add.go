@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path"
@@ -30,7 +32,7 @@ func extendNode(dockerCLI command.Cli, all []*cobra.Command) {
 	upgrade := nodeUpgrade(dockerCLI)
 	upgrade.ValidArgsFunction = siblingCompletion(node, "inspect")
 	showVersions(dockerCLI, findCommand(node.Commands(), "ls"))
-	node.AddCommand(nodeAdd(dockerCLI), upgrade)
+	node.AddCommand(nodeAdd(dockerCLI), nodeAllow(dockerCLI), upgrade)
 }
 
 func nodeAdd(dockerCLI command.Cli) *cobra.Command {
@@ -59,10 +61,8 @@ func nodeAdd(dockerCLI command.Cli) *cobra.Command {
 			var errs error
 			for _, host := range hosts {
 				fmt.Fprintf(dockerCLI.Out(), "%s:\n", host)
-				c := exec.CommandContext(ctx, "ssh", "--", host, remoteScript(path.Ext(pkg), join))
-				c.Stdin = io.MultiReader(strings.NewReader(token+"\n"), bytes.NewReader(file))
-				c.Stdout, c.Stderr = dockerCLI.Out(), dockerCLI.Err()
-				if err := c.Run(); err != nil {
+				input := io.MultiReader(strings.NewReader(token+"\n"), bytes.NewReader(file))
+				if err := addOverSSH(ctx, dockerCLI, host, sourceScript(join[1])+remoteScript(path.Ext(pkg), join), input); err != nil {
 					errs = errors.Join(errs, fmt.Errorf("%s was not added: %w", host, err))
 				}
 			}
@@ -74,6 +74,63 @@ func nodeAdd(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().BoolVar(&manager, "manager", false, "Add them as managers")
 	cmd.Flags().BoolVar(&beside, "beside-swarm", false, "Let meshd work there beside a Docker swarm (default if it does so on this manager)")
 	return cmd
+}
+
+// addOverSSH runs a script on a host. The script starts with sourceScript, and gets its input once this node's firewall is open for it.
+func addOverSSH(ctx context.Context, dockerCLI command.Cli, host, script string, input io.Reader) error {
+	c := exec.CommandContext(ctx, "ssh", "--", host, script)
+	c.Stderr = dockerCLI.Err()
+	stdin, ierr := c.StdinPipe()
+	stdout, oerr := c.StdoutPipe()
+	if err := errors.Join(ierr, oerr); err != nil {
+		return err
+	}
+	if err := c.Start(); err != nil {
+		return err
+	}
+	output := bufio.NewReader(stdout)
+	if source, ok := readSource(output, dockerCLI.Out()); ok {
+		if err := allowHost(ctx, dockerCLI.Client(), host, source); err != nil {
+			fmt.Fprintln(dockerCLI.Err(), "Warning: cannot open this node's firewall for it:", err)
+		}
+	}
+	go func() {
+		_, _ = io.Copy(stdin, input) // if ssh ends early, its status says why
+		_ = stdin.Close()
+	}()
+	_, err := io.Copy(dockerCLI.Out(), output)
+	return errors.Join(c.Wait(), err)
+}
+
+// sourceLine starts the line that sourceScript prints.
+const sourceLine = "meshd-source:"
+
+// sourceScript returns the part of a script that prints the address from which the machine connects to a manager.
+func sourceScript(manager string) string {
+	host, _, _ := net.SplitHostPort(manager) // an address of the swarm's state
+	return `echo "` + sourceLine + `$(PATH=$PATH:/usr/sbin:/sbin ip route get ` + shellQuote(host) + ` | sed -n 's/.* src \([^ ]*\).*/\1/p')"` + "\n"
+}
+
+// readSource returns what sourceScript has printed. It copies earlier output, such as that of a shell's profile, to other.
+func readSource(output *bufio.Reader, other io.Writer) (source string, ok bool) {
+	for {
+		line, err := output.ReadString('\n')
+		before, source, found := strings.Cut(line, sourceLine)
+		fmt.Fprint(other, before)
+		if found || err != nil {
+			return strings.TrimSpace(source), found
+		}
+	}
+}
+
+// allowHost opens this node's firewall for the source address of a host. It adds the addresses of the host's name, since this node sees
+// those if the host is behind NAT.
+func allowHost(ctx context.Context, api client.APIClient, host, source string) error {
+	named, _ := net.DefaultResolver.LookupHost(ctx, host[strings.LastIndex(host, "@")+1:]) // it may be an alias that only ssh knows
+	return allowNodes(ctx, api, slices.DeleteFunc(append(named, source), func(text string) bool {
+		a, err := netip.ParseAddr(text)
+		return err != nil || a.IsLoopback()
+	}))
 }
 
 // besideSwarm is a flag of `meshctl setup`. All nodes of a swarm need it, or none, because they use the same ports.

@@ -1,12 +1,28 @@
 package main
 
 import (
+	"bufio"
+	"bytes"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 )
+
+func TestSourceScript(t *testing.T) {
+	out, err := exec.Command("sh", "-c", "echo welcome; printf 'no newline'\n"+sourceScript("127.0.0.1:2377")+"echo rest").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var other strings.Builder
+	output := bufio.NewReader(bytes.NewReader(out))
+	source, ok := readSource(output, &other)
+	if rest, _ := io.ReadAll(output); source != "127.0.0.1" || !ok || other.String() != "welcome\nno newline" || string(rest) != "rest\n" {
+		t.Errorf("source %q (%t), before it %q, after it %q", source, ok, &other, rest)
+	}
+}
 
 // TestRemoteScript runs the script in a shell, as ssh does, with stubs for the machine's programs.
 func TestRemoteScript(t *testing.T) {

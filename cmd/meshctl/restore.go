@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
 	"time"
@@ -168,6 +169,9 @@ func printInfo(w io.Writer, i backup.Info) error {
 func printRestored(w io.Writer, r api.Restored) error {
 	makePrintable(&r)
 	_, err := fmt.Fprintf(w, "Swarm %s is restored. This node (%s) is its only manager, at %s.\n", r.ClusterID, r.NodeID, r.Addr)
+	if at, perr := netip.ParseAddrPort(r.Addr); err == nil && perr == nil {
+		_, err = fmt.Fprintf(w, "If this address is new to the swarm, run on each node that has a firewall: meshctl node allow %s\n", at.Addr())
+	}
 	if err == nil && r.Locked {
 		_, err = fmt.Fprintln(w, `Autolock is on, as in the backup: a manager that starts needs the unlock key ("meshctl swarm unlock-key" shows it).`)
 	}

@@ -27,7 +27,7 @@ func setupCommand(dockerCLI command.Cli) *cobra.Command {
 		Use:   "setup [OPTIONS]",
 		Short: "Prepare this machine for meshd",
 		Long: "Prepare this machine for meshd: check it, show what has to change, and change it after a confirmation. This covers\n" +
-			"options of the Docker Engine, ports in ufw or firewalld, and systemd's services. Run it again at any time: it only\n" +
+			"options of the Docker Engine and systemd's services. Run it again at any time: it only\n" +
 			"changes what is missing. --undo restores what was there before.",
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -58,7 +58,8 @@ func initCommand(dockerCLI command.Cli) *cobra.Command {
 func showSetupLine(ctx context.Context, dockerCLI command.Cli) {
 	if join, token, err := joinArgs(ctx, dockerCLI.Client(), false); err == nil {
 		fmt.Fprintf(dockerCLI.Out(), "To set up another machine with a Docker Engine and add it in one go, install the package meshd there and run:\n\n"+
-			"    meshctl setup %s --token %s\n\nor here, over ssh: meshctl node add --package FILE [USER@]HOST\n\n", strings.Join(join, " "), token)
+			"    meshctl setup %s --token %s\n\nIf this machine has a firewall, first run here: meshctl node allow ADDRESS\n\n"+
+			"Or do all of that from here, over ssh: meshctl node add --package FILE [USER@]HOST\n\n", strings.Join(join, " "), token)
 	}
 }
 

@@ -118,7 +118,7 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	flags.StringVar(&cfg.Datapath, "datapath", "auto", "`driver` for packets between containers: auto, ebpf or bridge (no eBPF)")
 	flags.StringVar(&cfg.Balancer, "balancer", meshd.BalancerAuto, "load `balancer` for virtual IPs: ebpf, ipvs, or auto (the first of eBPF, IPVS and nftables that works)")
 	flags.StringVar(&cfg.LoadBalancer, "load-balancer", "auto", "`mode` of the eBPF load balancer: auto, socket (translate at connect, or fail to start) or packet")
-	flags.BoolVar(&cfg.KeepFirewall, "keep-firewall", false, "add no rules to the host's firewall for containers and published ports")
+	flags.BoolVar(&cfg.KeepFirewall, "keep-firewall", false, "add no rules to the host's firewall for containers, published ports and other nodes")
 	flags.BoolVar(&cfg.BypassFirewall, "bypass-firewall", false, "let published ports ignore the host's INPUT rules")
 	flags.StringVar(&cfg.PublishOn, "publish-on", "", "`list` of interfaces, addresses and prefixes on which ports are published, unless their service has mesh.publish (default all)")
 	flags.Func("encrypt", "`networks` to encrypt in a swarm that is created on this node: opt-in (those with --opt encrypted) or all", func(which string) error {

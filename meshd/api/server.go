@@ -68,7 +68,9 @@ type Config struct {
 	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
 	TryContainer func(context.Context) ([]doctor.Finding, error)
-	Logger       *slog.Logger
+	// AllowNodes opens this node's firewall for machines that are about to join.
+	AllowNodes func([]netip.Addr) error
+	Logger     *slog.Logger
 }
 
 // trustInterval is the time between two checks of a client's certificate during a long request.
@@ -121,7 +123,7 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		mesh.New(mesh.Config{
-			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus,
+			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,
 			VolumeSizes: e.VolumeSizes, Version: c.Version,
 		}).Routes(),
 	)

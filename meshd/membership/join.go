@@ -74,7 +74,7 @@ func (m *Membership) Join(ctx context.Context, r swarm.JoinRequest) error {
 		Addr: rec.AdvertiseAddr.String(), DataAddr: rec.DataAddr,
 	})
 	if err != nil {
-		return m.explainPort(r.RemoteAddrs, err)
+		return m.explainFirewall(ctx, r.RemoteAddrs, m.explainPort(r.RemoteAddrs, err))
 	}
 	rec.NodeID, rec.ClusterID, rec.Managers, rec.DataPathPort = in.NodeID, in.ClusterID, in.Managers, in.DataPathPort
 	rec.GossipPort, rec.WireGuardPort = in.GossipPort, in.WireGuardPort
@@ -126,6 +126,18 @@ func (m *Membership) explainPort(managers []string, err error) error {
 		}
 	}
 	return err
+}
+
+// explainFirewall adds to err how to open the firewall of a manager that does not answer.
+func (m *Membership) explainFirewall(ctx context.Context, managers []string, err error) error {
+	if !errors.Is(err, rpc.ErrNotSent) && !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	source, ok := machine.SourceTowards(context.WithoutCancel(ctx), managers, m.cfg.Ports.Control)
+	if !ok {
+		return err
+	}
+	return fmt.Errorf("%w. If the manager has a firewall, run there first: meshctl node allow %s (behind NAT, the address that the manager sees)", err, source)
 }
 
 // joinAny sends the request to join to each manager until one accepts it, and returns that manager's address. It returns the last error

@@ -64,6 +64,7 @@ func (m *Membership) drop(n *node.Node) error {
 // forget removes the state on disk.
 func (m *Membership) forget() error {
 	m.setFailure(nil)
+	m.cfg.Firewall.Leave()
 	var errs []error
 	for _, path := range []string{m.cfg.Dir.Record(), m.cfg.Dir.Certificates(), m.cfg.Dir.Raft(), m.cfg.Dir.Agent()} {
 		errs = append(errs, os.RemoveAll(path))

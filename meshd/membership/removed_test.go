@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/dataplane"
+	"github.com/meshd/meshd/meshd/firewall"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/agent"
@@ -30,6 +31,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -70,7 +72,7 @@ func newTestMachine(t *testing.T) *testMachine {
 	m := &testMachine{t: t, addr: fmt.Sprintf("127.%d.%d.%d:22377", 1+os.Getpid()%250, 1+os.Getpid()/250%250, i), cfg: Config{
 		EngineSocket: engine.Addr().String(),
 		Config: node.Config{
-			Dir: node.Dir(dir), Engine: testEngine{agenttest.NewEngine()}, Dataplane: testDataplane{agenttest.NewDataplane()},
+			Dir: node.Dir(dir), Engine: testEngine{agenttest.NewEngine()}, Dataplane: testDataplane{agenttest.NewDataplane()}, Firewall: testFirewall(dir),
 			Keys: func() ([]wireguard.PublicKey, <-chan struct{}) { return nil, nil }, Handler: http.NotFoundHandler(),
 			Ports: ports.Ports{Control: 22377, Gossip: 27946, DataPath: 4789}, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)).With("machine", i),
 		},
@@ -364,4 +366,11 @@ func TestFormerManagerBecomesWorkerOfRestoredSwarm(t *testing.T) {
 	}
 	former.start()
 	eventually(t, "the former manager is a worker", func() bool { return former.Node().Manager == nil && !former.keepsRaft() })
+}
+
+// testFirewall returns a firewall that opens nothing.
+func testFirewall(dir string) *firewall.Firewall {
+	return firewall.New(firewall.Config{
+		File: filepath.Join(dir, "nodes.json"), Open: func(overlay.NodePorts) error { return nil }, Logger: slog.New(slog.DiscardHandler),
+	})
 }

@@ -57,11 +57,20 @@ type Dataplane interface {
 	WarnOfRoutes(networks []protocol.Network)
 }
 
+// Firewall opens this node's ports for other nodes. It is implemented by package firewall.
+type Firewall interface {
+	Join(p ports.Ports, managers []swarm.Peer)
+	SetManagers([]swarm.Peer)
+	SetNodes([]protocol.Node)
+	Leave()
+}
+
 // Config configures a Node.
 type Config struct {
 	Dir       Dir
 	Engine    Engine
 	Dataplane Dataplane
+	Firewall  Firewall
 	Guard     agent.Guard
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
@@ -169,6 +178,7 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 // Start runs the node in the background until Stop is called, ctx ends or a part fails. It then calls ended with the reason.
 func (n *Node) Start(ctx context.Context, ended func(error)) {
 	n.cfg.Dataplane.Join(dataplane.Identity{NodeID: n.record.NodeID, Addr: n.record.DataAddr, Port: n.record.DataPathPort, WireGuardPort: n.cfg.Ports.WireGuard})
+	n.cfg.Firewall.Join(n.record.Ports(n.cfg.Ports), n.record.Managers)
 	told, _ := n.cfg.Keys()
 	ctx, n.stop = context.WithCancel(ctx)
 	go func() {
@@ -241,6 +251,7 @@ func (n *Node) Ports() ports.Ports { return n.cfg.Ports }
 // learn passes a new view to the parts that need it.
 func (n *Node) learn(v agent.View) {
 	n.Liveness.Learn(v)
+	n.cfg.Firewall.SetNodes(v.Nodes)
 	for _, p := range v.Nodes {
 		if p.ID == n.record.NodeID && p.Role != "" {
 			replace(n.role, p.Role)
@@ -263,6 +274,7 @@ func (n *Node) saveManagers(peers []swarm.Peer) {
 	n.record.Managers = peers
 	rec := n.record
 	n.mu.Unlock()
+	n.cfg.Firewall.SetManagers(peers)
 	for _, p := range before {
 		if !slices.Contains(peers, p) {
 			n.tunnel.Disconnect(p.Addr)

@@ -62,7 +62,14 @@ func (s Setup) Apply(ctx context.Context, steps []Step) error {
 			}
 			return errors.Join(fmt.Errorf("%s: %w", step.Title, err), undone)
 		}
-		done = append(done, step)
+		if step.Closes == NoFirewall {
+			done = append(done, step)
+			continue
+		}
+		done = slices.DeleteFunc(done, step.Closes.opensPorts)
+		if err := s.write(done); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func TestBesideSwarmKeepsOtherFlags(t *testing.T) {
 // TestPlanBesideSwarm checks the plan at each stage of a machine's migration from a Docker swarm.
 func TestPlanBesideSwarm(t *testing.T) {
 	m := ready()
-	m.DockerSwarm, m.Running, m.Firewall, m.OpenPorts = true, nil, UFW, nodePorts(ports.Default())
+	m.DockerSwarm, m.Running, m.Firewall = true, nil, UFW
 	o := Options{BesideSwarm: true}
 	plan := func(o Options) (ran []string) {
 		t.Helper()
@@ -69,7 +69,6 @@ func TestPlanBesideSwarm(t *testing.T) {
 		return ran
 	}
 	want := []string{flagsFile, "systemctl try-restart meshd.service",
-		"ufw allow 2378/tcp comment meshd", "ufw allow 7947/tcp comment meshd", "ufw allow 7947/udp comment meshd", "ufw allow 4788/udp comment meshd",
 		"systemctl enable --now meshd.socket meshd.service meshd-shutdown.service"}
 	if got := plan(o); !slices.Equal(got, want) {
 		t.Errorf("ran %q, want %q", got, want)
@@ -77,7 +76,7 @@ func TestPlanBesideSwarm(t *testing.T) {
 	if _, err := Plan(m, Options{DockerSocket: true}); err == nil {
 		t.Error("the engine would restart and stop the tasks of the Docker swarm")
 	}
-	m.Member, m.Running, m.OpenPorts = true, units, append(m.OpenPorts, nodePorts(ports.BesideSwarm())...)
+	m.Member, m.Running = true, units
 	for _, again := range []Options{o, {}} {
 		if got := plan(again); len(got) > 0 {
 			t.Errorf("a second setup ran %q", got)

@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
-	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/overlay"
 )
 
 // ErrNoSystemd is returned on a machine without systemd, where the administrator has to set up the services.
@@ -47,6 +45,10 @@ func Inspect(ctx context.Context, o Options) (Machine, []doctor.Finding, error) 
 	if err := m.inspectFirewall(ctx); err != nil {
 		return m, nil, err
 	}
+	if m.Applied, err = (Setup{Record: DefaultRecord}).read(); err != nil {
+		return m, nil, err
+	}
+	m.OpensPorts = overlay.OpensNodePorts()
 	if m.FlagsFile, err = readFlagsFile(); err != nil {
 		return m, nil, err
 	}
@@ -83,47 +85,6 @@ func program() (string, error) {
 		}
 	}
 	return "", errors.New("meshd is not installed: install its package first")
-}
-
-func (m *Machine) inspectFirewall(ctx context.Context) error {
-	switch {
-	case run(ctx, "firewall-cmd", "-q", "--state") == nil:
-		text, err := output(ctx, "firewall-cmd", "--list-ports")
-		m.Firewall, m.OpenPorts = Firewalld, strings.Fields(text)
-		return err
-	case exists("ufw"):
-		status, err := output(ctx, "ufw", "status")
-		if err != nil || !strings.Contains(status, "Status: active") {
-			return err
-		}
-		m.Firewall = UFW
-		m.OpenPorts, m.ClosedPorts = ufwPorts(status)
-	}
-	return nil
-}
-
-// ufwRule matches a single-port rule in the output of "ufw status". A rule without a protocol applies to TCP and UDP.
-var ufwRule = regexp.MustCompile(`(?m)^(\d+)(/tcp|/udp)?(?: on \S+)?(?: \(v6\))?\s+(ALLOW|DENY|REJECT|LIMIT)\b`)
-
-// ufwPorts returns the ports that have an ALLOW rule, from any source, and those that have only DENY, REJECT or LIMIT rules. Setup
-// does not override the administrator's rules for either kind.
-func ufwPorts(status string) (open, closed []string) {
-	accepted := map[string]bool{}
-	for _, rule := range ufwRule.FindAllStringSubmatch(status, -1) {
-		for _, protocol := range []string{"/tcp", "/udp"} {
-			if rule[2] == "" || rule[2] == protocol {
-				accepted[rule[1]+protocol] = accepted[rule[1]+protocol] || rule[3] == "ALLOW"
-			}
-		}
-	}
-	for _, port := range slices.Sorted(maps.Keys(accepted)) {
-		if accepted[port] {
-			open = append(open, port)
-		} else {
-			closed = append(closed, port)
-		}
-	}
-	return open, closed
 }
 
 func exists(program string) bool {

@@ -1,4 +1,4 @@
-// Package setup prepares a machine for meshd. It configures the Docker Engine, opens firewall ports and enables systemd units.
+// Package setup prepares a machine for meshd. It configures the Docker Engine and enables systemd units.
 //
 // This package is internal to meshd. Other modules should not import it.
 //
@@ -33,10 +33,12 @@ type Machine struct {
 	LiveRestore   bool
 	// Firewall is the program that manages the packet filter, if it is active.
 	Firewall Firewall
-	// OpenPorts lists the ports that Firewall accepts, such as 2377/tcp.
-	OpenPorts []string
+	// OpensPorts is set if the running meshd has opened its ports for other nodes.
+	OpensPorts bool
 	// ClosedPorts lists the ports for which the administrator has a rule that does not accept them.
 	ClosedPorts []string
+	// Applied lists the steps of earlier setups.
+	Applied []Step
 	// Running lists the units that are enabled and active.
 	Running []string
 	// EngineUnit is the command line in docker.service.
@@ -63,16 +65,6 @@ func (m Machine) flags(o Options) Flags {
 	}
 	return f
 }
-
-// Firewall is a program that manages the packet filter.
-type Firewall string
-
-// The firewalls in which Plan opens ports. Others are left to the administrator.
-const (
-	NoFirewall Firewall = ""
-	UFW        Firewall = "ufw"
-	Firewalld  Firewall = "firewalld"
-)
 
 // Files that steps write.
 const (
@@ -111,6 +103,8 @@ type Step struct {
 	LiveRestore bool `json:"-"`
 	// Undo lists the commands to run after the files are restored. Each runs even if others fail.
 	Undo [][]string `json:",omitempty"`
+	// Closes marks the step that reverts the recorded steps which opened ports in this firewall. Neither stays in the record.
+	Closes Firewall `json:"-"`
 	// DockerSocket marks the step for Options.DockerSocket. After this step, the engine's clients depend on meshd being installed.
 	DockerSocket bool `json:",omitempty"`
 }
@@ -148,7 +142,7 @@ func Plan(m Machine, o Options) ([]Step, error) {
 	if len(closed) > 0 {
 		return nil, fmt.Errorf("%s has rules against %s, which other nodes need: accept these ports from them first", m.Firewall, strings.Join(closed, ", "))
 	}
-	if s, closed := openPorts(m, needed); closed {
+	if s, ok := closePorts(m); ok {
 		steps = append(steps, s)
 	}
 	if o.DockerSocket && !m.MovedSocket {
@@ -161,6 +155,7 @@ func Plan(m Machine, o Options) ([]Step, error) {
 	if missing := without(units, m.Running); len(missing) > 0 {
 		steps = append(steps, Step{
 			Title: "start " + strings.Join(missing, ", ") + ", now and at each boot",
+			Notes: firewallNotes(m, needed),
 			Run:   [][]string{append([]string{"systemctl", "enable", "--now"}, missing...)},
 			Undo:  [][]string{append([]string{"systemctl", "disable", "--now"}, missing...)},
 		})
@@ -211,26 +206,6 @@ func withLiveRestore(text []byte) ([]byte, error) {
 		return nil, errors.Join(errors.New(`cannot set "live-restore" here, set it to true by hand and run "systemctl reload docker"`), err)
 	}
 	return out, nil
-}
-
-func openPorts(m Machine, needed []string) (Step, bool) {
-	missing := without(needed, m.OpenPorts)
-	if m.Firewall == NoFirewall || len(missing) == 0 {
-		return Step{}, false
-	}
-	s := Step{Title: fmt.Sprintf("open %s in %s, for other nodes", strings.Join(missing, ", "), m.Firewall)}
-	for _, p := range missing {
-		switch m.Firewall {
-		case UFW:
-			s.Run = append(s.Run, []string{"ufw", "allow", p, "comment", "meshd"})
-			s.Undo = append(s.Undo, []string{"ufw", "delete", "allow", p})
-		case Firewalld: // change the runtime and permanent rules separately, since a reload would disrupt other programs' rules
-			s.Run = append(s.Run, []string{"firewall-cmd", "-q", "--add-port=" + p}, []string{"firewall-cmd", "-q", "--permanent", "--add-port=" + p})
-			s.Undo = append(s.Undo, []string{"firewall-cmd", "-q", "--remove-port=" + p}, []string{"firewall-cmd", "-q", "--permanent", "--remove-port=" + p})
-		case NoFirewall:
-		}
-	}
-	return s, true
 }
 
 // dockerSocket returns the step that moves the engine's socket and puts meshd's in its place. The engine has to restart. Containers

@@ -11,8 +11,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-
-	"github.com/meshd/meshd/meshd/ports"
 )
 
 func ready() Machine {
@@ -29,9 +27,7 @@ func TestPlanListsWhatIsMissing(t *testing.T) {
 		"no services":       {change: func(m *Machine) { m.Running = nil }, want: []string{"systemctl enable --now meshd.socket meshd.service meshd-shutdown.service"}},
 		"one service":       {change: func(m *Machine) { m.Running = units[:2] }, want: []string{"systemctl enable --now meshd-shutdown.service"}},
 		"no live-restore":   {change: func(m *Machine) { m.LiveRestore = false }, want: []string{"systemctl reload docker.service"}},
-		"ufw":               {change: func(m *Machine) { m.Firewall, m.OpenPorts = UFW, nodePorts(ports.Default())[1:] }, want: []string{"ufw allow 2377/tcp comment meshd"}},
-		"firewalld":         {change: func(m *Machine) { m.Firewall, m.OpenPorts = Firewalld, nodePorts(ports.Default())[1:] }, want: []string{"firewall-cmd -q --add-port=2377/tcp", "firewall-cmd -q --permanent --add-port=2377/tcp"}},
-		"open ports":        {change: func(m *Machine) { m.Firewall, m.OpenPorts = UFW, nodePorts(ports.Default()) }},
+		"firewall":          {change: func(m *Machine) { m.Firewall = UFW }},
 		"socket moved":      {change: func(m *Machine) { m.MovedSocket = true }, options: Options{DockerSocket: true}},
 		"socket not wanted": {change: func(m *Machine) { m.MovedSocket = true }},
 	} {
@@ -119,32 +115,65 @@ func FuzzLiveRestore(f *testing.F) {
 	})
 }
 
-// Setup must not touch ports for which the administrator has a rule.
-func TestUFWPorts(t *testing.T) {
+// The administrator's denials win over meshd's rules, so setup refuses those that no node gets past.
+func TestUFWDenials(t *testing.T) {
 	const status = `Status: active
 
 To                         Action      From
 --                         ------      ----
 22/tcp                     LIMIT       Anywhere
-2377/tcp                   ALLOW       Anywhere                   # meshd
+2377/tcp                   DENY        192.0.2.7
 7946                       ALLOW       10.0.0.0/8
 4789/udp                   DENY        Anywhere
-51820/udp on eth1          ALLOW IN    Anywhere
-51821/udp                  REJECT      Anywhere
+51820/udp on eth0          DENY IN     Anywhere
 51821/udp                  ALLOW       10.0.0.0/8
-2377/tcp (v6)              ALLOW       Anywhere (v6)              # meshd
+51821/udp                  REJECT      Anywhere
+51820/udp (v6) on eth0     DENY IN     Anywhere (v6)
 `
-	open, closed := ufwPorts(status)
-	if want := []string{"2377/tcp", "51820/udp", "51821/udp", "7946/tcp", "7946/udp"}; !slices.Equal(open, want) {
-		t.Errorf("open: %v, want %v", open, want)
-	}
-	if want := []string{"22/tcp", "4789/udp"}; !slices.Equal(closed, want) {
-		t.Errorf("closed: %v, want %v", closed, want)
-	}
 	m := ready()
-	m.Firewall, m.OpenPorts, m.ClosedPorts = UFW, open, closed
+	m.Firewall, m.ClosedPorts = UFW, ufwClosedPorts(status)
+	if want := []string{"22/tcp", "4789/udp"}; !slices.Equal(m.ClosedPorts, want) {
+		t.Errorf("closed: %v, want %v", m.ClosedPorts, want)
+	}
 	if steps, err := Plan(m, Options{}); err == nil || !strings.Contains(err.Error(), "against 4789/udp,") {
 		t.Errorf("steps %v, error %v", steps, err)
+	}
+}
+
+func TestPlanSaysForWhomPortsOpen(t *testing.T) {
+	m := ready()
+	m.Firewall, m.Running = Firewalld, nil
+	steps, err := Plan(m, Options{})
+	if err != nil || len(steps) != 1 || !strings.Contains(strings.Join(steps[0].Notes, ""), "in firewalld, only for the addresses of the other nodes") {
+		t.Errorf("steps %+v, error %v", steps, err)
+	}
+}
+
+func TestPortsOfAnEarlierSetupAreClosed(t *testing.T) {
+	for firewall, undo := range map[Firewall][][]string{
+		UFW:       {{"ufw", "delete", "allow", "4789/udp"}},
+		Firewalld: {{"firewall-cmd", "-q", "--remove-port=4789/udp"}, {"firewall-cmd", "-q", "--permanent", "--remove-port=4789/udp"}},
+	} {
+		s, ran, _ := rig(t)
+		m := ready()
+		m.Firewall, m.Member, m.Applied = firewall, true, []Step{{Title: "ports", Undo: undo}, {Title: "units", Undo: [][]string{{"systemctl"}}}}
+		if err := s.write(m.Applied); err != nil {
+			t.Fatal(err)
+		}
+		if steps, err := Plan(m, Options{}); err != nil || len(steps) > 0 {
+			t.Errorf("%s: a node whose daemon opens no ports would be cut off: %v, %v", firewall, steps, err)
+		}
+		m.OpensPorts = true
+		steps, err := Plan(m, Options{})
+		if err != nil || len(steps) != 1 || !strings.HasPrefix(steps[0].Title, "close 4789/udp in "+string(firewall)) {
+			t.Fatalf("%s: steps %v, error %v", firewall, steps, err)
+		}
+		if err := s.Apply(t.Context(), steps); err != nil || len(*ran) != len(undo) {
+			t.Errorf("%s: ran %q, error %v", firewall, *ran, err)
+		}
+		if left, err := s.read(); err != nil || len(left) != 1 || left[0].Title != "units" {
+			t.Errorf("%s: the record has %v, error %v", firewall, left, err)
+		}
 	}
 }
 

@@ -45,6 +45,7 @@ func (s *Server) join(ctx context.Context, in joinRequest) (any, error) {
 		return nil, err
 	}
 	n := newNode(id, role, in.Candidate, c.TLSInfo)
+	n.SetSource(rpc.RemoteAddr(ctx))
 	if err := s.allowNew(n); err != nil {
 		return nil, err
 	}

@@ -210,7 +210,7 @@ func peerNode(n *store.Node) protocol.Node {
 	return protocol.Node{
 		Role: n.Spec.Role,
 		Keys: encryptionKeys(n),
-		ID:   n.ID, Hostname: name, DataAddr: n.DataAddr, Direct: n.Direct, Labels: n.Spec.Labels,
+		ID:   n.ID, Hostname: name, DataAddr: n.DataAddr, Source: n.Source, Direct: n.Direct, Labels: n.Spec.Labels,
 		Stopping: n.Stopping, Down: n.Status.State == swarm.NodeStateDown,
 	}
 }

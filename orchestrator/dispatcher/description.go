@@ -81,6 +81,9 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 		out.DataAddr = req.DataAddr
 		out.Status.Addr = req.DataAddr.String()
 	}
+	if !r.own {
+		out.SetSource(r.from)
+	}
 	out.AddrConfirmed = d.Confirmed
 	out.Direct, out.Keys, out.Stopping = req.Direct, d.Keys, req.Stopping
 	switch {

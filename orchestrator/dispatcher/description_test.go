@@ -69,6 +69,24 @@ func TestNodesKeepTheAddressTheyConnectFrom(t *testing.T) {
 	}
 }
 
+// Firewalls must accept a node that connects from another address than it uses for overlay traffic.
+func TestNodesLearnTheSourceOfConnections(t *testing.T) {
+	w := newTestCluster(t)
+	d := w.start(Config{})
+	data, other := netip.MustParseAddr("192.0.2.2"), netip.MustParseAddr("198.51.100.2")
+	for _, c := range []struct {
+		from, want netip.Addr
+		own        bool
+	}{{from: other, want: other}, {from: netip.IPv6Loopback(), own: true, want: other}, {from: data}} {
+		if err := d.submit(t.Context(), report{node: "n2", description: &protocol.SessionRequest{DataAddr: data}, from: c.from, own: c.own}); err != nil {
+			t.Fatal(err)
+		}
+		if got := peerNode(w.node("n2")).Source; got != c.want {
+			t.Errorf("after a session from %v, the source is %v, want %v", c.from, got, c.want)
+		}
+	}
+}
+
 // Two managers accept the same new hostname from different nodes at the same time.
 func TestConcurrentRenames(t *testing.T) {
 	w := newTestCluster(t)

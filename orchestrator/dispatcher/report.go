@@ -30,6 +30,8 @@ type report struct {
 	description *protocol.SessionRequest
 	// from is the sender's address of the description, or the zero value if it is unknown.
 	from netip.Addr
+	// own says that the sender is this manager's node, so that from says nothing about its connections to others.
+	own  bool
 	done chan error
 }
 

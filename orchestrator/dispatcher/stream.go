@@ -60,7 +60,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		d.keepDescribed(ctx, report{node: node, description: &req, from: from})
+		d.keepDescribed(ctx, report{node: node, description: &req, from: from, own: node == d.cfg.NodeID})
 	}()
 	err = d.stream(ctx, s, func(m *protocol.Message) (err error) {
 		if beat := d.heartbeat.Load(); m == beat.message {

@@ -134,6 +134,8 @@ type Node struct {
 	// Hostname is empty if another node had the same hostname first.
 	Hostname string
 	DataAddr netip.Addr
+	// Source is the address that the node connects to managers from, if that is not DataAddr.
+	Source netip.Addr `json:",omitzero"`
 	// Direct says that the node accepts overlay packets without encapsulation.
 	Direct bool `json:",omitempty"`
 	// Keys are the node's current WireGuard keys, newest first.

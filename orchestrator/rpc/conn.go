@@ -195,3 +195,13 @@ func Source(ctx context.Context) string {
 	}
 	return ""
 }
+
+// RemoteAddr returns the address that a request came from, or the zero value if it is unknown.
+func RemoteAddr(ctx context.Context) netip.Addr {
+	c, ok := ctx.Value(connKey{}).(*conn)
+	if !ok {
+		return netip.Addr{}
+	}
+	addr, _ := netip.ParseAddrPort(c.RemoteAddr().String())
+	return addr.Addr().Unmap()
+}

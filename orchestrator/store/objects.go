@@ -133,6 +133,8 @@ type Node struct {
 	// AddrConfirmed is set if the node connected to a manager from DataAddr. Other nodes that connect
 	// from there do not get the address while this one is up.
 	AddrConfirmed bool `json:",omitempty"`
+	// Source is the address that the node last connected to another manager from, if that is not DataAddr. Firewalls must accept it.
+	Source netip.Addr `json:",omitzero"`
 	// Direct reports whether the node accepts overlay packets without encapsulation.
 	Direct bool
 	// Keys are the node's public keys for encrypted packets, newest first. The node creates
@@ -141,6 +143,16 @@ type Node struct {
 	// Stopping is set while the node's machine is shutting down, and until the node opens a
 	// session after its next start. No tasks run on the node in the meantime.
 	Stopping bool `json:",omitempty"`
+}
+
+// SetSource records the address that the node has connected from. It ignores the zero value.
+func (n *Node) SetSource(a netip.Addr) {
+	switch {
+	case a == n.DataAddr:
+		n.Source = netip.Addr{}
+	case a.IsValid():
+		n.Source = a
+	}
 }
 
 // EncryptionKey is a public WireGuard key of a node.

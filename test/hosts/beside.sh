@@ -51,6 +51,7 @@ check "it has changed nothing" diff <(echo "$before") <(settings)
 follow 1 docs/moving.md#moving-from-docker-swarm
 check "all services have moved" moved
 line=$(m 1 grep -o 'meshctl setup --join .*' /root/said | tr -d '\r')
+check "allow machine 3" m 1 meshctl node allow 10.91.0.3
 # shellcheck disable=SC2086 # words
 check "run the line that init printed on machine 3" m 3 $line --yes
 check "create a service" m 1 meshctl service create -d -q --no-resolve-image --name web --mode global -p 8080:8080 meshd/sample:latest

@@ -10,19 +10,21 @@ lab=hosts$$
 machines=test/hosts/machines.sh uplink=/etc/uplink.sh # the scripts that start and connect machines
 network=$lab clients=$lab                             # namespaces
 pause=${MESHD_TEST_SLOWNESS:-1}                       # seconds between two attempts; set in virtual machines
-nodes="10.91.0.0/25"                                  # addresses of the machines; those of clients are outside
 
 # The conditions: the command that each machine runs at every boot, and the one that reloads the condition.
 declare -A on reload
 on[plain]=true
-on[ufw]='for p in 2377/tcp 7946/tcp 7946/udp 4789/udp 51820/udp 51821/udp; do ufw allow $p; done; ufw --force enable'
+on[ufw]='ufw --force enable'
 reload[ufw]='ufw reload'
-on[firewalld]='systemctl start firewalld; for p in 2377/tcp 7946/tcp 7946/udp 4789/udp 51820/udp 51821/udp; do firewall-cmd -q --permanent --add-port=$p; done; firewall-cmd -q --reload'
+on[firewalld]='systemctl start firewalld'
 reload[firewalld]='firewall-cmd -q --reload'
-on[nftables]="printf 'table inet own\ndelete table inet own\ntable inet own {\n chain i { type filter hook input priority 0; policy drop\n ct state established,related accept\n iif lo accept\n icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept\n ip saddr $nodes accept\n }\n chain f { type filter hook forward priority 0; policy drop\n }\n}\n' >/etc/own.nft; nft -f /etc/own.nft"
+on[nftables]="printf 'table inet own\ndelete table inet own\ntable inet own {\n chain i { type filter hook input priority 0; policy drop\n ct state established,related accept\n iif lo accept\n icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept\n }\n chain f { type filter hook forward priority 0; policy drop\n }\n}\n' >/etc/own.nft; nft -f /etc/own.nft"
 reload[nftables]='nft -f /etc/own.nft'
-on[iptables-legacy]="for t in iptables-legacy ip6tables-legacy; do \$t -F INPUT; \$t -A INPUT -i lo -j ACCEPT; \$t -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; \$t -P INPUT DROP; \$t -P FORWARD DROP; done; ip6tables-legacy -A INPUT -p ipv6-icmp -j ACCEPT; iptables-legacy -A INPUT -s $nodes -j ACCEPT"
+on[iptables-legacy]="for t in iptables-legacy ip6tables-legacy; do \$t -F INPUT; \$t -A INPUT -i lo -j ACCEPT; \$t -A INPUT -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT; \$t -P INPUT DROP; \$t -P FORWARD DROP; done; ip6tables-legacy -A INPUT -p ipv6-icmp -j ACCEPT"
 reload[iptables-legacy]='iptables-legacy-save >/tmp/rules; iptables-legacy-restore </tmp/rules'
+firewalls="ufw firewalld nftables iptables-legacy"
+on[userns-remap]=true # an option of the engine, which set_up sets
+reload[userns-remap]='systemctl restart docker'
 on[dnsmasq]='systemctl start dnsmasq'
 reload[dnsmasq]='systemctl restart dnsmasq'
 on[floating-address]='ip addr replace 203.0.113.$(cat /etc/hostname | tr -d m)/32 dev lo; ip route replace local 198.51.100.$(cat /etc/hostname | tr -d m)/32 dev lo'
@@ -40,7 +42,7 @@ reload[vlan]='ip link delete host0; "$uplink" machine vlan "$i"'
 for condition in bond-active-backup bond-802.3ad bond-balance-alb two-uplinks; do on[$condition]=true; done
 declare -A fails=([bond-active-backup]=0 [bond-802.3ad]=0 [bond-balance-alb]=0 [two-uplinks]=1) # the link that is disconnected
 client4=(10.91.0.254 192.0.2.254 192.0.2.254) client6=(fd91::254 2001:db8::254 2001:db8::254) # by the link that leads to them
-order="plain ufw firewalld nftables iptables-legacy dnsmasq floating-address ipsec two-uplinks $early"
+order="plain $firewalls userns-remap dnsmasq floating-address ipsec two-uplinks $early"
 named="vlan bond-active-backup bond-802.3ad bond-balance-alb"
 
 m() { "$machines" sh "$lab" "$@"; }
@@ -96,6 +98,7 @@ set_up() {
 	local i token public=10.91.0 options=()
 	for i in 1 2; do
 		install_meshd "$i"
+		[ "$1" != userns-remap ] || m "$i" sh -c 'echo "{\"live-restore\": true, \"userns-remap\": \"default\"}" >/etc/docker/daemon.json; systemctl restart docker'
 		m "$i" docker load -q >/dev/null <build/sample.tar
 	done
 	if is_early "$1"; then turn_on "$1"; fi
@@ -108,7 +111,8 @@ set_up() {
 	token=$(m 1 meshctl swarm join-token -q worker)
 	quiet m 2 meshctl swarm join --advertise-addr "$public.2" --token "$token" "$public.1:2377"
 	m 1 meshctl network create -d overlay --ipv6 "${options[@]}" front >/dev/null
-	m 1 meshctl service create -d --no-resolve-image --name web --network front --mode global -p 8080:8080 meshd/sample:latest >/dev/null
+	echo sesame | m 1 meshctl secret create key - >/dev/null
+	m 1 meshctl service create -d --no-resolve-image --secret source=key,mode=0400 --name web --network front --mode global -p 8080:8080 meshd/sample:latest >/dev/null
 	client bin/sample serve >/dev/null 2>&1 &
 	outside=$!
 }
@@ -131,6 +135,8 @@ try() {
 }
 
 sees_client() { [ "$(client bin/sample get -field client "http://$1:8080/")" = "$2" ]; }
+connects() { client timeout "$((2 * pause))" bash -c ">/dev/tcp/$1/$2"; }
+for_nodes_only() { m $((3 - $1)) timeout 5 bash -c ">/dev/tcp/10.91.0.$1/$2" && ! connects "10.91.0.$1" "$2"; }
 each_address() { # calls both tasks by IPv4 and IPv6
 	local a found
 	found=$(inside "$1" "$2" lookup tasks.web)
@@ -151,6 +157,11 @@ check() {
 		try "m$i: name by IPv4" inside "$i" "$c" lookup -type A web
 		try "m$i: name by IPv6" inside "$i" "$c" lookup -type AAAA web
 		try "m$i: name over TCP" inside "$i" "$c" lookup -tcp web
+		try "m$i: secret" inside "$i" "$c" show /run/secrets/key
+		if [[ " $firewalls " == *" $1 "* ]]; then
+			try "m$i: gossip port open for nodes only" for_nodes_only "$i" 7946
+			[ "$i" != 1 ] || try "m$i: control port open for nodes only" for_nodes_only "$i" 2377
+		fi
 		try "m$i: virtual address" inside "$i" "$c" get http://web:8080/
 		try "m$i: containers of both nodes" each_address "$i" "$c"
 		for link in $links; do

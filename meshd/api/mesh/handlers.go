@@ -7,6 +7,7 @@ package mesh
 import (
 	"context"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"sync"
 
@@ -44,6 +45,8 @@ type Config struct {
 	Examiner Examiner
 	// TryContainer tests the network from inside a container on this node. It may be nil.
 	TryContainer func(context.Context) ([]doctor.Finding, error)
+	// AllowNodes opens this node's firewall for machines that are about to join.
+	AllowNodes func([]netip.Addr) error
 	// HTTPStatus returns what this node serves by host name, or only the route that a URL takes. It may be nil.
 	HTTPStatus func(context.Context, *url.URL) (web.Status, error)
 	// VolumeSizes returns the sizes of this node's volumes in bytes.

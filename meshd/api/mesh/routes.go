@@ -18,6 +18,7 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(get, "/mesh/http", h.httpRoutes),
 		wire.NewRoute(get, "/mesh/net/lags", member.OnManager(h.Node, h.netLags)),
 		wire.NewRoute(http.MethodPost, "/mesh/shutdown", h.shutDown),
+		wire.NewRoute(http.MethodPost, "/mesh/firewall/allow", h.allowNode),
 		wire.NewRoute(http.MethodPost, "/mesh/keys/rotate", member.OnManager(h.Node, h.rotateKeys)),
 		wire.NewRoute(get, "/mesh/level", member.OnManager(h.Node, h.level)),
 		wire.NewRoute(get, "/mesh/backup", member.Streaming(h.Node, h.backup)),
