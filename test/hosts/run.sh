@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the network of containers on hosts with common firewalls and uplinks. Each condition has two machines and is checked after it is turned on, after it is reloaded, and
-# after a machine has restarted. docs/publishing.md lists them.
+# after a machine has restarted. docs/install.md lists them.
 #   run.sh [CONDITION...]    some minutes each; by default all except VLANs and bonds
 # If this machine's kernel has no VLANs or bonds, they are tested with Debian's kernel 6.12 in a virtual machine, which takes many times as long.
 set -euo pipefail
