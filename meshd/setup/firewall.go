@@ -82,5 +82,5 @@ func closePorts(m Machine) (Step, bool) {
 		}
 	}
 	s.Title = fmt.Sprintf("close %s in %s, which an earlier setup opened to everybody", strings.Join(slices.Compact(ports), ", "), m.Firewall)
-	return s, len(ports) > 0 && (!m.Member || m.OpensPorts)
+	return s, len(ports) > 0 && (!m.Member || m.OpensPorts) && !slices.Contains(parseFlags(m.FlagsFile), "--keep-firewall")
 }

@@ -31,7 +31,7 @@ func (r *Runner) EnsureNetwork(ctx context.Context, n protocol.Network) error {
 
 // Attached implements agent.Engine.
 func (r *Runner) Attached(ctx context.Context) ([]protocol.Attached, <-chan struct{}, error) {
-	ids, err := r.clusterNetworks(ctx)
+	ids, gateways, err := r.clusterNetworks(ctx)
 	if err != nil {
 		return nil, r.attachments, err
 	}
@@ -58,6 +58,7 @@ func (r *Runner) Attached(ctx context.Context) ([]protocol.Attached, <-chan stru
 			return nil, r.attachments, convertError(err)
 		}
 		if a, ok := attachedContainer(res.Container, ids); ok {
+			a.Beside = a.Beside || hasOwnServers(res.Container, gateways)
 			out = append(out, a)
 		}
 	}
@@ -88,19 +89,22 @@ func limitPorts(all []protocol.Attached) (ignored []string) {
 }
 
 // clusterNetworks returns the IDs of the cluster networks that exist on the engine, by the
-// engine's name.
-func (r *Runner) clusterNetworks(ctx context.Context) (map[string]string, error) {
+// engine's name, and their gateways.
+func (r *Runner) clusterNetworks(ctx context.Context) (ids map[string]string, gateways []netip.Addr, err error) {
 	res, err := r.engine().NetworkList(ctx, client.NetworkListOptions{Filters: client.Filters{}.Add("label", netopt.Network)})
 	if err != nil {
-		return nil, convertError(err)
+		return nil, nil, convertError(err)
 	}
-	ids := map[string]string{}
+	ids = map[string]string{}
 	for _, n := range res.Items {
 		if n.Driver == r.cfg.Driver {
 			ids[n.Name] = n.Labels[netopt.Network]
+			for _, c := range n.IPAM.Config {
+				gateways = append(gateways, c.Gateway)
+			}
 		}
 	}
-	return ids, nil
+	return ids, gateways, nil
 }
 
 func onAny(c container.Summary, networks map[string]string) bool {
@@ -125,7 +129,7 @@ func attachedContainer(c container.InspectResponse, networks map[string]string) 
 	if c.NetworkSettings == nil {
 		return out, false
 	}
-	out.Beside = onNamedNetwork(c, networks) || c.HostConfig != nil && len(c.HostConfig.DNS) > 0
+	out.Beside = onNamedNetwork(c, networks)
 	for name, e := range c.NetworkSettings.Networks {
 		id := networks[name]
 		out.WayOut = out.WayOut || id == "" && e != nil && (e.Gateway.IsValid() || e.IPv6Gateway.IsValid())
@@ -181,7 +185,7 @@ func portsOf(bindings network.PortMap) []swarm.PortConfig {
 
 // Detach implements agent.Engine.
 func (r *Runner) Detach(ctx context.Context, containerID, networkID string) error {
-	ids, err := r.clusterNetworks(ctx)
+	ids, _, err := r.clusterNetworks(ctx)
 	if err != nil {
 		return err
 	}

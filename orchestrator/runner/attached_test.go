@@ -113,3 +113,15 @@ func TestIsTaskEvent(t *testing.T) {
 		}
 	}
 }
+
+func TestHasOwnServers(t *testing.T) {
+	gateway, own := netip.MustParseAddr("10.255.0.1"), netip.MustParseAddr("192.0.2.53")
+	for _, c := range []struct {
+		servers []netip.Addr
+		want    bool
+	}{{nil, false}, {[]netip.Addr{gateway}, false}, {[]netip.Addr{gateway, own}, false}, {[]netip.Addr{own}, true}} {
+		if got := hasOwnServers(container.InspectResponse{HostConfig: &container.HostConfig{DNS: c.servers}}, []netip.Addr{gateway}); got != c.want {
+			t.Errorf("servers %v: got %v, want %v", c.servers, got, c.want)
+		}
+	}
+}

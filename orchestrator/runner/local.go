@@ -2,10 +2,10 @@ package runner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"errors"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/network"

@@ -28,6 +28,12 @@ func gateways(mesh protocol.Network) []netip.Addr {
 	return out
 }
 
+// hasOwnServers reports whether a user has given the container name servers. If a gateway comes first, meshd has set it, and the engine
+// would only pass queries back.
+func hasOwnServers(c container.InspectResponse, gateways []netip.Addr) bool {
+	return c.HostConfig != nil && len(c.HostConfig.DNS) > 0 && !slices.Contains(gateways, c.HostConfig.DNS[0])
+}
+
 // onNamedNetwork reports whether the container is on a network of the engine with its own DNS
 // names, which are all except the default bridge.
 func onNamedNetwork(c container.InspectResponse, clusterNetworks map[string]string) bool {

@@ -77,10 +77,9 @@ func testBesideEngineNetworks(t *testing.T, c *cluster) {
 		t.Errorf("connected to a bridge, the container still has the default route by %s", got)
 	}
 	c.leadsTo("node1", "8073", moved)
-	// The container only asks meshd's resolver, which forwards other names. Here it has no server for them.
-	if r := c.docker("node1", "exec", "moved", "sample", "lookup", "-type", "A", "elsewhere.test"); !strings.Contains(r.err, "SERVFAIL") {
-		t.Errorf("a name outside of the cluster: %v, want SERVFAIL", r)
-	}
+	// It has joined the mesh network anew, and resolves the names of the cluster and of the bridge.
+	c.finds("node1", "moved", far, "far")
+	c.finds("node1", "moved", three, "three.z-own")
 	c.mustDocker("node1", "network", "disconnect", "z-own", "moved")
 	if got := c.gateway("node1", "moved"); got != before {
 		t.Errorf("disconnected from the bridge, the container has the default route by %q, want %s", got, before)

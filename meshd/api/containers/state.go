@@ -41,7 +41,8 @@ func (c containerState) task() string {
 
 // attachRequest returns a request for addresses on the ingress network only.
 func (c containerState) attachRequest() protocol.AttachRequest {
-	req := protocol.AttachRequest{TaskID: c.task(), ContainerID: c.ID, Name: strings.TrimPrefix(c.Name, "/"), Beside: len(c.HostConfig.DNS) > 0}
+	req := protocol.AttachRequest{TaskID: c.task(), ContainerID: c.ID, Name: strings.TrimPrefix(c.Name, "/")}
+	req.Beside = req.TaskID == "" && len(c.HostConfig.DNS) > 0 // later, meshd may have set them
 	for name, e := range c.NetworkSettings.Networks {
 		req.Beside = req.Beside || e.DriverOpts[netopt.Task] == "" && name != network.NetworkBridge
 	}
