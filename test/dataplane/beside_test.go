@@ -44,6 +44,7 @@ func TestPublishedPortBesideDockerSwarm(t *testing.T) {
 				l.sh("ip", "-n", side[0], "link", "set", side[1], "up")
 			}
 			l.sh("ip", "-n", docker, "route", "add", "default", "via", "172.18.0.1")
+			l.sh("ip", "netns", "exec", n.ns, "sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv4.conf.docker_gwbridge.route_localnet=1") // as the engine does
 			l.serve(docker, published)
 			l.filter(n, dockerRules)
 			l.out = map[*task]bool{near: true, far: true}

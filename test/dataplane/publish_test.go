@@ -138,6 +138,7 @@ func TestPublishedForLocalTasksOnly(t *testing.T) {
 func (l *lab) plain(n *node) string {
 	l.t.Helper()
 	ns := l.namespace("plain")
+	l.sh("ip", "netns", "exec", n.ns, "sysctl", "-qw", "net.ipv4.ip_forward=1") // as the engine does
 	l.sh("ip", "-n", n.ns, "link", "add", "docker0", "type", "bridge")
 	l.sh("ip", "-n", n.ns, "addr", "add", "172.17.0.1/16", "dev", "docker0")
 	l.sh("ip", "-n", n.ns, "link", "set", "docker0", "up")
