@@ -2,10 +2,8 @@
 /*
  * Translation at sockets: VIPs for containers (socket.h), and published ports on 127.0.0.1 for processes
  * of the node. When such a process connects to 127.0.0.1, it gets a connection to the node's own
- * address, where balance_local sees its packets. It still sees 127.0.0.1 as its peer.
- *
- * A UDP socket may stay connected for months, while ports are published and addresses change. So it keeps 127.0.0.1,
- * and balance_local translates its packets. So it does for ::1, if the socket connected before the port was published.
+ * address, where balance_local sees its packets. It still sees 127.0.0.1 as its peer. A UDP socket
+ * that connected before the port was published keeps its loopback address, and balance_local translates its packets.
  *
  * The programs are attached to the cgroup root, so they see all sockets of the machine. They change only those
  * in the node's network namespace, and those of its containers. So containers keep their own loopback
@@ -246,20 +244,12 @@ static __always_inline int back6(struct bpf_sock_addr *ctx)
 	return ALLOW;
 }
 
-/* keeps_loopback reports whether a socket that connects is left to balance_local. */
-static __always_inline int keeps_loopback(struct bpf_sock_addr *ctx, const struct mesh_addr *to)
-{
-	return ctx->protocol == IPPROTO_UDP && is_v4(to) && to->w[3] == LOOPBACK4;
-}
-
 SEC("cgroup/connect4")
 int local_connect4(struct bpf_sock_addr *ctx)
 {
 	struct mesh_addr want = addr4_of(ctx);
 	struct socket_peer to;
 
-	if (keeps_loopback(ctx, &want))
-		return ALLOW;
 	if (want.w[3] == LOOPBACK4)
 		lead4(ctx);
 	else if (!connects(ctx, &want, &to))
@@ -300,8 +290,6 @@ int local_connect6(struct bpf_sock_addr *ctx)
 	struct mesh_addr want = addr6_of(ctx);
 	struct socket_peer to;
 
-	if (keeps_loopback(ctx, &want))
-		return ALLOW;
 	if ((is_v4(&want) && want.w[3] == LOOPBACK4) || is_loopback6(&want))
 		lead6(ctx, &want);
 	else if (!connects(ctx, &want, &to))
