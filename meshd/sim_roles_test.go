@@ -29,7 +29,7 @@ import (
 // route here, check that a worker may call it.
 func workerRoutes() []string {
 	return []string{
-		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path,
+		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at",
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks, protocol.PathAck,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes,
 		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path,

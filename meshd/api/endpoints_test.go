@@ -113,6 +113,7 @@ func allCalls() []call {
 		{"GET /tasks/sometask/logs?stderr=1", "", 200, ""}, {"GET /tasks/sometask/logs", "", 400, "at least one stream"}, {"GET /tasks/nope/logs?stdout=1", "", 404, "not found"},
 
 		{"POST /containers/create", `{"Image":"i"}`, 201, "newid"}, {"GET /containers/json", "", 200, "c1"}, {"GET /containers/c1/json", "", 200, "ingressid"},
+		{"POST /build?networkmode=host", "", 404, "page not found"}, // the fake engine does not support builds
 		{"POST /volumes/create", `{"Name":"v"}`, 201, "/volumes/create 12"}, {"POST /volumes/create", `{"Name":"v","ClusterVolumeSpec":{}}`, 501, "cluster volumes"},
 		{"PUT /volumes/v?version=1", `{}`, 501, "cluster volumes"}, {"POST /volumes/prune", "", 200, "SpaceReclaimed"},
 

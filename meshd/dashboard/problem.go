@@ -14,10 +14,11 @@ import (
 
 // clusterProblem returns the most important problem of the whole cluster, or nil.
 func clusterProblem(c *store.Cluster, shown Cluster, nodes int) *Problem {
-	found := doctor.Quorum(shown.Managers, shown.Reached, shown.Leader != "")
 	if shown.Leader == "" { // without a leader, the counts in the store are stale
+		found := doctor.Quorum(shown.Managers, 0, false)
 		return &Problem{Level: LevelError, Message: "The managers have no leader, so nothing can be changed. What runs goes on.", Advice: sentence(found.Advice)}
 	}
+	found := doctor.Quorum(shown.Managers, shown.Reached, true)
 	if found.Level == doctor.Problem {
 		return fromFinding(found)
 	}

@@ -136,7 +136,7 @@ func TestServiceNetworks(t *testing.T) {
 	on("x", `{"Target":"host"},{"Target":"ov"}`, "").Want(400, "network host cannot be used together with another network")
 	on("x", `{"Target":"host"}`, `{"TargetPort":80}`).Want(400, "in mode ingress on network host; use mode host")
 	on("x", `{"Target":"bridge"},{"Target":"host"}`, "").Want(400, "network host cannot be used together with another network")
-	on("d", `{"Target":"bridge"},{"Target":"ov"}`, `{"TargetPort":80,"PublishedPort":8880}`).Want(201, "")
+	on("bridged", `{"Target":"bridge"}`, `{"TargetPort":80,"PublishedPort":8880}`).Want(201, "")
 	on("x", `{"Target":"none"}`, `{"TargetPort":80,"PublishMode":"host"}`).Want(400, "network none has no connection")
 	on("x", `{"Target":"host"}`, `{"TargetPort":80,"PublishedPort":81,"PublishMode":"host"}`).Want(400, "both port numbers must be the same")
 	on("e", `{"Target":"host"}`, `{"TargetPort":80,"PublishMode":"host"}`).Want(201, "")
