@@ -94,10 +94,21 @@ func (d *Driver) redirect(e endpoint) error {
 	defer ns.Close()
 	for _, gateway := range d.store.gateways(e.NetworkID) {
 		if gateway.Is4() {
-			return nft.RedirectQueries(ns, e.Addrs[0].Addr(), gateway)
+			return redirectIn(ns, e.Addrs[0].Addr(), gateway)
 		}
 	}
 	return errors.New("the mesh network has no IPv4 gateway")
+}
+
+// redirectIn adds the rules to a container's network namespace. With the engine's userns-remap, the kernel may refuse the usual ones.
+func redirectIn(ns *os.File, own, resolver netip.Addr) error {
+	if err := nft.RedirectQueries(ns, own, resolver); !errors.Is(err, os.ErrPermission) {
+		return err
+	}
+	if err := nft.TranslateQueries(ns, own, resolver); err != nil {
+		return err
+	}
+	return link.RouteLoopback(ns)
 }
 
 // restoreQueries gives the queries of a container that leaves the mesh network back to the engine.

@@ -13,6 +13,20 @@ import (
 
 // Dial connects to an address in the network namespace ns.
 func Dial(ctx context.Context, ns *os.File, dialer net.Dialer, network string, to netip.AddrPort) (conn net.Conn, err error) {
+	err = inContainer(ns, func() (err error) {
+		conn, err = dialer.DialContext(ctx, network, to.String())
+		return err
+	})
+	return conn, err
+}
+
+// RouteLoopback lets packets with loopback addresses pass the devices of a network namespace.
+func RouteLoopback(ns *os.File) error {
+	return inContainer(ns, func() error { return PutSysctl("net/ipv4/conf/all/route_localnet", "1") })
+}
+
+// inContainer calls do on a thread in a network namespace.
+func inContainer(ns *os.File, do func() error) (err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -26,11 +40,11 @@ func Dial(ctx context.Context, ns *os.File, dialer net.Dialer, network string, t
 			err = fmt.Errorf("enter network namespace: %w", err)
 			return
 		}
-		conn, err = dialer.DialContext(ctx, network, to.String())
+		err = do()
 		if netns.Set(own) == nil { // otherwise the thread ends with this goroutine
 			runtime.UnlockOSThread()
 		}
 	}()
 	<-done
-	return conn, err
+	return err
 }

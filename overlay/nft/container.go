@@ -29,6 +29,31 @@ const resolverTable = Table + "_dns"
 // Conntrack could translate 127.0.0.1 too, but only with route_localnet, which opens a container's loopback addresses to its neighbours.
 // A firewall in the container sees a query on lo and an answer on an established connection.
 func RedirectQueries(ns *os.File, own, resolver netip.Addr) error {
+	return redirectQueries(ns, own, resolver, true)
+}
+
+// TranslateQueries is RedirectQueries for a container with its own user namespace, where newer kernels do not permit rules that set
+// fields of packets. Conntrack translates 127.0.0.1 instead, so the caller must turn on route_localnet afterwards. A table that
+// RestoreQueries leaves keeps the loopback addresses closed to neighbours:
+//
+//	chain arriving { type filter hook prerouting priority raw; iifname != lo ip daddr 127.0.0.0/8 drop; the same for saddr }
+func TranslateQueries(ns *os.File, own, resolver netip.Addr) error {
+	err := change("close loopback addresses", func(c *nftables.Conn) error {
+		t := c.AddTable(&nftables.Table{Name: Table + "_loopback", Family: nftables.TableFamilyIPv4})
+		chain := c.AddChain(&nftables.Chain{Name: "arriving", Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityRaw})
+		c.FlushChain(chain)
+		for _, offset := range []uint32{destination4, source4} {
+			c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(fromOutside(), within(netip.PrefixFrom(EngineResolver, 8), offset, 0), discard())})
+		}
+		return nil
+	}, nftables.WithNetNSFd(int(ns.Fd())))
+	if err != nil {
+		return err
+	}
+	return redirectQueries(ns, own, resolver, false)
+}
+
+func redirectQueries(ns *os.File, own, resolver netip.Addr, setFields bool) error {
 	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	return change("redirect DNS queries", func(c *nftables.Conn) error {
 		t, err := remove(c, resolverTable, nftables.TableFamilyIPv4)
@@ -42,13 +67,18 @@ func RedirectQueries(ns *os.File, own, resolver netip.Addr) error {
 				c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(address, portOf(number, port, dnsPort), slices.Concat(rest...))})
 			}
 		}
-		add("source", nftables.ChainTypeFilter, nftables.ChainHookOutput, *nftables.ChainPriorityRaw,
-			has4(destination4, EngineResolver), destinationPort, has4(source4, loopback), set4(source4, own))
 		add("server", nftables.ChainTypeNAT, nftables.ChainHookOutput, *nftables.ChainPriorityNATDest-10, // before the engine's rules
 			has4(destination4, EngineResolver), destinationPort,
 			compare(expr.CmpOpNeq, netip.PrefixFrom(loopback, 8), expr.PayloadBaseNetworkHeader, source4, 0), translate4(expr.NATTypeDestNAT, resolver))
 		add("bound", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, *nftables.ChainPriorityNATSource-10, // for sockets with another address
 			has4(destination4, resolver), destinationPort, translated(), translate4(expr.NATTypeSourceNAT, own))
+		if !setFields {
+			add("loopback", nftables.ChainTypeNAT, nftables.ChainHookOutput, *nftables.ChainPriorityNATDest-10,
+				has4(destination4, EngineResolver), destinationPort, has4(source4, loopback), translate4(expr.NATTypeDestNAT, resolver))
+			return nil
+		}
+		add("source", nftables.ChainTypeFilter, nftables.ChainHookOutput, *nftables.ChainPriorityRaw,
+			has4(destination4, EngineResolver), destinationPort, has4(source4, loopback), set4(source4, own))
 		add("answers", nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityNATSource+10, // after conntrack has restored the source
 			has4(source4, EngineResolver), sourcePort, has4(destination4, own), set4(destination4, loopback))
 		return nil
