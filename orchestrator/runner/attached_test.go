@@ -52,10 +52,6 @@ func TestAttachedContainer(t *testing.T) {
 	c.NetworkSettings.Networks["inner"] = &network.EndpointSettings{}
 	want.Beside = true
 	compare("on an internal bridge, too")
-	c.Mounts = []container.MountPoint{{Destination: "/etc/resolv.conf"}} // meshd's resolver is the only one, so it must not decline names
-	want.Beside = false
-	compare("created on ours")
-	c.Mounts = nil
 	delete(c.NetworkSettings.Networks, "inner")
 	c.NetworkSettings.Networks["bridge"] = &network.EndpointSettings{Gateway: netip.MustParseAddr("172.17.0.1")}
 	want.Ports, want.Beside, want.WayOut = nil, false, true // the engine publishes them

@@ -147,6 +147,10 @@ func TestPublishOnBridge(t *testing.T) {
 	task.Task.Spec.Networks[0].Target = "bridge"
 	task.Endpoint = &swarm.EndpointSpec{Ports: []swarm.PortConfig{
 		{TargetPort: 80, PublishedPort: 8080, Protocol: "tcp", PublishMode: "host"}, {TargetPort: 81, Protocol: "tcp", PublishMode: "ingress"}}}
+	if _, err := makePlan(task); err == nil || !strings.Contains(err.Error(), "no address on the ingress network") {
+		t.Errorf("a port in mode ingress without an address there: %v", err)
+	}
+	task.Endpoint.Ports = task.Endpoint.Ports[:1]
 	p, err := makePlan(task)
 	if err != nil || len(p.Create.HostConfig.PortBindings) != 1 || p.Create.HostConfig.NetworkMode != "bridge" {
 		t.Fatalf("%+v %v", p.Create.HostConfig, err)
