@@ -47,7 +47,7 @@ func TestResolveAddress(t *testing.T) {
 
 func TestMeshSubnetAvoidsRoutes(t *testing.T) {
 	prefixes := func(list string) (out []netip.Prefix) {
-		for _, text := range strings.Fields(list) {
+		for text := range strings.FieldsSeq(list) {
 			out = append(out, netip.MustParsePrefix(text))
 		}
 		return out

@@ -429,7 +429,7 @@ func TestPoolsExhausted(t *testing.T) {
 
 func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
 	prefixes := func(list string) (out []netip.Prefix) {
-		for _, text := range strings.Fields(list) {
+		for text := range strings.FieldsSeq(list) {
 			out = append(out, netip.MustParsePrefix(text))
 		}
 		return out

@@ -113,8 +113,9 @@ func (h *Handlers) membershipFindings(own doctor.Report) []doctor.Finding {
 		return []doctor.Finding{doctor.Inactive("this node is still connecting to its swarm", "if that lasts, see journalctl -u meshd")}
 	case swarm.LocalNodeStateError:
 		return []doctor.Finding{doctor.Inactive(st.Error, "journalctl -u meshd has the details")}
+	default:
+		return nil
 	}
-	return nil
 }
 
 // maxFullReports is the maximum number of nodes for which reports also contain working connections.
