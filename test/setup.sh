@@ -12,6 +12,7 @@ iptables  iptables   the Docker Engine uses it in containers
 ip        iproute2   to inspect the network namespaces of the lab
 ethtool   ethtool    to test network cards without offloads
 nft       nftables   to inspect the packet filters of the lab
+socat     socat      to connect test machines by a VPN
 curl      curl       to call services from outside of the cluster
 python3-docker python3-docker to control the cluster with the SDK for Python
 "

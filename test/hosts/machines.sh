@@ -4,6 +4,7 @@
 #   machines.sh base                build the base once (some minutes; build/hosts/base)
 #   machines.sh up NAME N [UPLINK]  start N machines; uplink.sh lists the kinds of uplinks
 #   machines.sh sh NAME I CMD       run a command in machine I
+#   machines.sh pid NAME I          print the process ID of the init of machine I
 #   machines.sh reboot NAME I       restart machine I and wait until it is up
 #   machines.sh down NAME           stop the machines and remove their files
 set -euo pipefail
@@ -113,6 +114,7 @@ up)
 	for i in $(seq "$3"); do is_up "$2" "$i"; done
 	;;
 sh) inside "${@:2}" ;;
+pid) leader "$2" "$3" ;;
 reboot)
 	p=$(cat "$dir/$2/$3/pid")
 	inside "$2" "$3" systemctl reboot

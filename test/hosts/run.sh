@@ -35,18 +35,21 @@ on[cloud-subnet]='ip addr replace 10.0.1.$(tr -d m </etc/hostname)/24 dev host0'
 on[wide-routes]='for r in 10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 0.0.0.0/1 128.0.0.0/1; do ip route replace $r via 10.91.0.254; done'
 on[nat]=true
 on[wireguard-port]='ip link add vpn0 type vxlan id 9 dstport 51820; ip link set vpn0 up'
-early="cloud-subnet wide-routes nat wireguard-port"
+on[floating-advertised]='n=$(tr -d m </etc/hostname); ip addr replace 203.0.113.$n/32 dev lo; ip route replace 203.0.113.$((3 - n)) via 10.91.0.$((3 - n))'
+on[vpn-link]=true on[vpn-clients]=true # see vpn.sh
+early="cloud-subnet wide-routes nat wireguard-port floating-advertised vpn-link"
 # These conditions are kinds of uplinks, which uplink.sh configures.
 on[vlan]=true
 reload[vlan]='ip link delete host0; "$uplink" machine vlan "$i"'
 for condition in bond-active-backup bond-802.3ad bond-balance-alb two-uplinks; do on[$condition]=true; done
 declare -A fails=([bond-active-backup]=0 [bond-802.3ad]=0 [bond-balance-alb]=0 [two-uplinks]=1) # the link that is disconnected
 client4=(10.91.0.254 192.0.2.254 192.0.2.254) client6=(fd91::254 2001:db8::254 2001:db8::254) # by the link that leads to them
-order="plain $firewalls userns-remap dnsmasq floating-address ipsec two-uplinks $early"
+order="plain $firewalls userns-remap dnsmasq floating-address ipsec two-uplinks vpn-clients $early"
 named="vlan bond-active-backup bond-802.3ad bond-balance-alb"
 
 m() { "$machines" sh "$lab" "$@"; }
 client() { ip netns exec "$clients" "$@"; }
+. test/hosts/vpn.sh
 
 # task prints the main process of the service's task on a machine.
 task() { m "$1" sh -c 'docker inspect --format "{{.State.Pid}}" $(docker ps -q --filter label=com.docker.swarm.service.name=web)' 2>/dev/null | head -n 1; }
@@ -105,6 +108,8 @@ set_up() {
 	case $1 in
 	cloud-subnet) client ip addr add 10.0.101.5/32 dev lo ;;
 	nat) translate; public=203.0.113 ;;
+	floating-advertised) public=203.0.113 options=(--opt encrypted) ;;
+	vpn-link) start_vpn "$1"; public=100.64.0 ;;
 	wireguard-port) options=(--opt encrypted) ;;
 	esac
 	quiet m 1 meshctl swarm init --advertise-addr "$public.1"
@@ -113,6 +118,10 @@ set_up() {
 	m 1 meshctl network create -d overlay --ipv6 "${options[@]}" front >/dev/null
 	echo sesame | m 1 meshctl secret create key - >/dev/null
 	m 1 meshctl service create -d --no-resolve-image --secret source=key,mode=0400 --name web --network front --mode global -p 8080:8080 meshd/sample:latest >/dev/null
+	if [ "$1" = vpn-clients ]; then # the devices appear after the services
+		m 1 meshctl service create -d --no-resolve-image --name admin --label mesh.publish=tailscale0 -p 8081:8080 meshd/sample:latest >/dev/null
+		start_vpn "$1"
+	fi
 	client bin/sample serve >/dev/null 2>&1 &
 	outside=$!
 }
@@ -120,6 +129,7 @@ set_up() {
 tear_down() {
 	[ -z "${outside:-}" ] || kill "$outside" 2>/dev/null || true
 	outside=
+	stop_vpn
 	"$machines" down "$lab"
 }
 
@@ -171,6 +181,7 @@ check() {
 			try "m$i: published port at fd91:$link::$i" sees_client "[fd91:$link::$i]" "${client6[$link]}"
 		done
 		[ "$1" != cloud-subnet ] || try "m$i: another subnet of the cloud" inside "$i" "$c" get http://10.0.101.5:8080/
+		[ "$1" != vpn-clients ] || check_vpn_clients "$i"
 		if [ "$1" = floating-address ]; then
 			for a in "203.0.113.$i" "198.51.100.$i"; do
 				client ip route replace "$a" via "10.91.0.$i"
@@ -204,6 +215,9 @@ row() {
 	if [ -n "${reload[$1]:-}" ]; then
 		for i in 1 2; do m "$i" env "i=$i" "uplink=$uplink" sh -c "${reload[$1]}" >/dev/null 2>&1; done
 		check "$1"; verdict "$1" reloaded
+	elif [[ $1 == vpn-* ]]; then
+		start_vpn "$1"
+		check "$1"; verdict "$1" "with new devices"
 	elif [ -n "${fails[$1]:-}" ]; then
 		cables "$1" down
 		links=${links/1 /} check "$1"; verdict "$1" "a link failed"
@@ -212,6 +226,7 @@ row() {
 		printf ' |'
 	fi
 	"$machines" reboot "$lab" 2
+	start_vpn "$1"
 	check "$1"; verdict "$1" "after a restart"
 	echo
 	tear_down
