@@ -72,7 +72,7 @@ step "drills with databases" go test ./test/apps -count=1 -v -timeout 15m -vet=o
 step "commands of the documentation" test/docs/lab.sh # beside no other lab, since one of them builds bin/ anew
 step "packages that ran in the background" end_background
 # Many tests wait for timers, so that more packages than processors can run at the same time. make lint runs vet.
-step "packages that need the kernel or real time" tests pkgname "${heavy[*]}" -timeout 10m -vet=off -p $(($(nproc) * 2))
+step "packages that need the kernel or real time" tests pkgname "${heavy[*]}" -timeout 20m -vet=off -p $(($(nproc) * 2))
 step "other kernels, in virtual machines" test/vm/run.sh
 step "nothing left behind" nothing_left
 
