@@ -82,7 +82,7 @@ func putNodePorts(p NodePorts, reversePath []expr.Any) error {
 			if network == "tcp" {
 				protocol = unix.IPPROTO_TCP
 			}
-			add(ports, portOf(protocol, destinationPort, uint16(number)), reversePath, setMark(^uint32(openMark), openMark), accept())
+			add(ports, portOf(protocol, destinationPort, uint16(number)), reversePath, setMark(openMark), accept())
 		}
 		add(unmark, clearMark())
 		return nil

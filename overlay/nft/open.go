@@ -49,10 +49,10 @@ func PutOpen(o Open) error {
 		}
 		mark, unmark := addMarkChains(c, t)
 		for _, protocol := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
-			add(mark, from(hostDevices), portOf(protocol, destinationPort, o.Resolver), setMark(^uint32(openMark), openMark))
+			add(mark, from(hostDevices), portOf(protocol, destinationPort, o.Resolver), setMark(openMark))
 		}
 		if o.Published {
-			add(mark, toAdmit(), setMark(^uint32(openMark), openMark))
+			add(mark, toAdmit(), setMark(openMark))
 		}
 		add(unmark, clearMark())
 	})
@@ -68,7 +68,7 @@ func addMarkChains(c *nftables.Conn, t *nftables.Table) (mark, unmark *nftables.
 
 // clearMark removes our mark. The marks that identify nodes include its bits and must stay, see MarkPrefix.
 func clearMark() []expr.Any {
-	return slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: register}}, masked(MarkPrefix, expr.CmpOpEq, openMark), setMark(^uint32(openMark), 0))
+	return slices.Concat([]expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: register}}, masked(MarkPrefix, expr.CmpOpEq, openMark), setMark(0))
 }
 
 // DeleteOpen removes the table. A missing table is no error.
@@ -117,13 +117,13 @@ func marked() []expr.Any {
 	return append([]expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: register}}, masked(openMark, expr.CmpOpEq, openMark)...)
 }
 
-// setMark: meta mark set meta mark & keep | set.
-func setMark(keep, set uint32) []expr.Any {
+// setMark: meta mark set meta mark & ~0x4d000000 | set.
+func setMark(set uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: register},
 		&expr.Bitwise{
 			SourceRegister: register, DestRegister: register, Len: 4,
-			Mask: binaryutil.NativeEndian.PutUint32(keep), Xor: binaryutil.NativeEndian.PutUint32(set),
+			Mask: binaryutil.NativeEndian.PutUint32(^uint32(openMark)), Xor: binaryutil.NativeEndian.PutUint32(set),
 		},
 		&expr.Meta{Key: expr.MetaKeyMARK, Register: register, SourceRegister: true},
 	}
