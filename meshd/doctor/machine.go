@@ -180,7 +180,7 @@ func engine(ctx context.Context, c Config) []Finding {
 	defer cancel()
 	socket := socketPath(c.Engine)
 	var info engineInfo
-	if err := queryEngine(ctx, socket, "/info", &info); err != nil {
+	if err := queryEngine(ctx, socket, &info); err != nil {
 		if errors.Is(err, os.ErrPermission) {
 			return []Finding{unseen("engine", err)}
 		}
@@ -214,11 +214,11 @@ func engine(ctx context.Context, c Config) []Finding {
 	return out
 }
 
-func queryEngine(ctx context.Context, socket, path string, out any) error {
+func queryEngine(ctx context.Context, socket string, out *engineInfo) error {
 	c := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
 	}}}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://engine"+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://engine/info", nil)
 	if err != nil {
 		return err
 	}

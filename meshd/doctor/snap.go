@@ -15,7 +15,7 @@ const (
 // IsSnap reports whether the engine at a socket is a snap.
 func IsSnap(ctx context.Context, engine string) (bool, error) {
 	var info engineInfo
-	if err := queryEngine(ctx, socketPath(engine), "/info", &info); err != nil {
+	if err := queryEngine(ctx, socketPath(engine), &info); err != nil {
 		return false, fmt.Errorf("get information about the Docker Engine: %w", err)
 	}
 	return info.isSnap(), nil

@@ -18,7 +18,7 @@ func SolveOwnSwarm(engine string) string {
 // for an unreachable registry.
 func InOwnSwarm(ctx context.Context, engine string) (bool, error) {
 	var info engineInfo
-	if err := queryEngine(ctx, socketPath(engine), "/info", &info); err != nil {
+	if err := queryEngine(ctx, socketPath(engine), &info); err != nil {
 		return false, fmt.Errorf("get the swarm state of the Docker Engine: %w", err)
 	}
 	return info.inSwarm(), nil
@@ -27,7 +27,7 @@ func InOwnSwarm(ctx context.Context, engine string) (bool, error) {
 // HasLiveRestore reports whether the engine at a socket keeps containers running while it restarts.
 func HasLiveRestore(ctx context.Context, engine string) (bool, error) {
 	var info engineInfo
-	err := queryEngine(ctx, socketPath(engine), "/info", &info)
+	err := queryEngine(ctx, socketPath(engine), &info)
 	return info.LiveRestoreEnabled, err
 }
 
