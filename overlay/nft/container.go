@@ -78,9 +78,9 @@ func redirectQueries(ns *os.File, own, resolver netip.Addr, setFields bool) erro
 			return nil
 		}
 		add("source", nftables.ChainTypeFilter, nftables.ChainHookOutput, *nftables.ChainPriorityRaw,
-			has4(destination4, EngineResolver), destinationPort, has4(source4, loopback), set4(source4, own))
+			has4(destination4, EngineResolver), destinationPort, has4(source4, loopback), setAddr(own, source4, source6))
 		add("answers", nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityNATSource+10, // after conntrack has restored the source
-			has4(source4, EngineResolver), sourcePort, has4(destination4, own), set4(destination4, loopback))
+			has4(source4, EngineResolver), sourcePort, has4(destination4, own), setAddr(loopback, destination4, destination6))
 		return nil
 	}, nftables.WithNetNSFd(int(ns.Fd())))
 }
@@ -98,18 +98,6 @@ func has4(offset uint32, addr netip.Addr) []expr.Any {
 	return []expr.Any{
 		&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: register, Data: addr.AsSlice()},
-	}
-}
-
-// set4 replaces the address at an offset of the IPv4 header, and updates the checksums.
-func set4(offset uint32, addr netip.Addr) []expr.Any {
-	const checksum = 10 // RFC 791
-	return []expr.Any{
-		&expr.Immediate{Register: register, Data: addr.AsSlice()},
-		&expr.Payload{
-			OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4,
-			CsumType: expr.CsumTypeInet, CsumOffset: checksum, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
-		},
 	}
 }
 

@@ -191,6 +191,19 @@ func compare(op expr.CmpOp, subnet netip.Prefix, base expr.PayloadBase, offset4,
 	}
 }
 
+// setAddr replaces the address at one of the offsets of the IP header, and updates the checksums.
+func setAddr(a netip.Addr, offset4, offset6 uint32) []expr.Any {
+	const checksum4 = 10 // offset in the IPv4 header (RFC 791)
+	set := &expr.Payload{
+		OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader,
+		Offset: offset6, Len: uint32(a.BitLen() / 8), CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
+	}
+	if a.Is4() {
+		set.Offset, set.CsumType, set.CsumOffset = offset4, expr.CsumTypeInet, checksum4
+	}
+	return []expr.Any{&expr.Immediate{Register: register, Data: a.AsSlice()}, set}
+}
+
 // notOurs matches devices that do not belong to the overlay.
 func notOurs(key expr.MetaKey) []expr.Any {
 	var out []expr.Any

@@ -8,7 +8,6 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
-	"golang.org/x/sys/unix"
 )
 
 // SourceTable gives packets to other nodes the address that this node advertises, if their sender cannot choose it. WireGuard has
@@ -96,14 +95,6 @@ func SenderOf() (s Sender, there bool, err error) {
 
 // setSource: ip saddr != <a> ip saddr set <a>; ip6 for IPv6.
 func setSource(a netip.Addr) []expr.Any {
-	const checksum4 = 10 // offset in the IPv4 header
-	set := &expr.Payload{
-		OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader,
-		Offset: source6, Len: uint32(a.BitLen() / 8), CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
-	}
-	if a.Is4() {
-		set.Offset, set.CsumType, set.CsumOffset = source4, expr.CsumTypeInet, checksum4
-	}
 	other := compare(expr.CmpOpNeq, netip.PrefixFrom(a, a.BitLen()), expr.PayloadBaseNetworkHeader, source4, source6)
-	return append(other, &expr.Immediate{Register: register, Data: a.AsSlice()}, set)
+	return append(other, setAddr(a, source4, source6)...)
 }
