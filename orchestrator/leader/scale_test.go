@@ -35,7 +35,7 @@ const (
 	largeNodes    = 50
 	tasksEach     = 10
 	timeout       = 5 * time.Minute // takes a tenth of that on an idle machine
-	defaultSubnet = "10.0.0.0/18"   // the size of subnet that ipam.DefaultPools allocates
+	defaultSubnet = "10.64.0.0/18"  // the size of subnet that ipam.DefaultPools allocates
 )
 
 func newLarge(t testing.TB) *large {
