@@ -434,18 +434,6 @@ func in(ns string, f func() error) error {
 	return <-done
 }
 
-// eventually polls until ok returns true, and fails the test after a minute.
-func (l *lab) eventually(what string, ok func() bool) {
-	l.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			l.t.Fatalf("not within a minute: %s", what)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
 type logWriter struct {
 	t    *testing.T
 	name string

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // fakeKernel has objects in memory, and can reject changes.
@@ -198,11 +199,11 @@ func TestFailuresAreIndependentAndRetried(t *testing.T) {
 	k.mu.Lock()
 	k.refuse = nil
 	k.mu.Unlock()
-	wait(t, "masquerading is retried", func() bool { return k.holds(masqueradeObject{}) })
+	eventually.True(t, "masquerading is retried", func() bool { return k.holds(masqueradeObject{}) })
 	k.mu.Lock()
 	delete(k.held, peerAt("192.0.2.1"))
 	k.mu.Unlock()
-	wait(t, "the peer is restored", func() bool { return k.holds(peerAt("192.0.2.1")) })
+	eventually.True(t, "the peer is restored", func() bool { return k.holds(peerAt("192.0.2.1")) })
 	cancel()
 	<-done
 }
@@ -253,11 +254,6 @@ func TestBackoff(t *testing.T) {
 	if got := b.next(); got != time.Second {
 		t.Errorf("after reset: %s", got)
 	}
-}
-
-func wait(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	(&lab{t: t}).eventually(what, ok)
 }
 
 func TestUnusedInterfacesAreRemoved(t *testing.T) {

@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/ipam"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // host is one machine with real TCP, TLS and raft on disk.
@@ -46,15 +47,6 @@ func ctx(t *testing.T) context.Context {
 	c, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
 	return c
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not in time: %s", what)
-		}
-	}
 }
 
 // start starts a manager as the daemon does.
@@ -141,11 +133,11 @@ func addManager(t *testing.T, at *host) *host {
 	k, err := certs.Create(filepath.Join(dir, "certs"), j.KeyPEM, j.CertPEM, j.RootPEM)
 	noError(t, err)
 	h := start(t, k, dir, addr)
-	eventually(t, "the new manager has a vote", func() bool { // on a busy machine, this may need several attempts
+	eventually.True(t, "the new manager has a vote", func() bool { // on a busy machine, this may need several attempts
 		noError(t, JoinRaft(ctx(t), h.client, at.addr, addr))
 		return slices.ContainsFunc(at.raft.Members(), func(m consensus.Member) bool { return m.ID == h.id && m.Voter })
 	})
-	eventually(t, "the new manager knows the cluster", func() bool { return h.node(h.id) != nil })
+	eventually.True(t, "the new manager knows the cluster", func() bool { return h.node(h.id) != nil })
 	return h
 }
 
@@ -322,7 +314,7 @@ func TestManagersJoinRenewAndLeave(t *testing.T) {
 		t.Error("the rejected request changed the node")
 	}
 	second = start(t, second.keeper, second.dir, second.addr)
-	eventually(t, "the quorum is safe again", func() bool {
+	eventually.True(t, "the quorum is safe again", func() bool {
 		rest, err := first.raft.Without(ctx(t), first.id)
 		return err == nil && rest.Quorum()
 	})
@@ -397,7 +389,7 @@ func TestDemotedManagersAreRemovedFromRaft(t *testing.T) {
 		tx.Update(&n)
 		return nil
 	}))
-	eventually(t, "the demoted manager is out of raft", func() bool { return len(first.raft.Members()) == 2 })
+	eventually.True(t, "the demoted manager is out of raft", func() bool { return len(first.raft.Members()) == 2 })
 	end()
 	noError(t, <-done)
 	// It gets a worker certificate after it has left raft.

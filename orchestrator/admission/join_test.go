@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // otherProposer replaces the proposer of a manager's raft.
@@ -75,5 +76,5 @@ func TestJoinWithManyNetworks(t *testing.T) {
 		t.Errorf("one more answer has %d networks", n)
 	}
 	done()
-	eventually(t, "networks after the others have read their answers", func() bool { return len(server.networksFor(t.Context())) > 0 })
+	eventually.True(t, "networks after the others have read their answers", func() bool { return len(server.networksFor(t.Context())) > 0 })
 }

@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -15,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const self = "self"
@@ -96,12 +98,14 @@ func (r *rig) send(m protocol.Message) {
 
 func (r *rig) waitFor(what string, ok func() bool) {
 	r.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("timed out waiting for: %s; log %q, engine %q", what, r.log.All(), r.engine.Events.All())
+	err := eventually.Within(time.Minute).Every(time.Millisecond).Try(func() error {
+		if !ok() {
+			return errors.New(what)
 		}
-		time.Sleep(time.Millisecond)
+		return nil
+	})
+	if err != nil {
+		r.t.Fatalf("%v; log %q, engine %q", err, r.log.All(), r.engine.Events.All())
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // marker is contained in every object that the tests store. It must not be on disk in plaintext.
@@ -68,7 +69,7 @@ func (c *cluster) add(dir string) *peer {
 	} else {
 		c.addVoter(c.peers[0], p)
 		// A single voter commits the change alone, before the new one has received anything.
-		eventually(c.t, time.Minute, p.id+" knows of its vote", func() bool {
+		eventually.True(c.t, p.id+" knows of its vote", func() bool {
 			m, _ := p.member(p.id)
 			return m.Voter
 		})
@@ -79,7 +80,7 @@ func (c *cluster) add(dir string) *peer {
 // addVoter makes p a voter. That may take several attempts.
 func (c *cluster) addVoter(lead, p *peer) {
 	c.t.Helper()
-	eventually(c.t, time.Minute, p.id+" has a vote", func() bool {
+	eventually.True(c.t, p.id+" has a vote", func() bool {
 		if err := lead.AddVoter(ctx(c.t), p.id, p.addr); err != nil {
 			c.t.Log(err)
 		}
@@ -133,7 +134,7 @@ func (c *cluster) start(p *peer) {
 func (c *cluster) leader(among ...*peer) *peer {
 	c.t.Helper()
 	var lead *peer
-	eventually(c.t, time.Minute, "one leader", func() bool {
+	eventually.True(c.t, "one leader", func() bool {
 		lead = nil
 		for _, p := range among {
 			if p.IsLeader() {
@@ -198,19 +199,5 @@ func noError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually polls until ok returns true. Tests pause nowhere else.
-func eventually(t *testing.T, d time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(d); ; {
-		if ok() {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", d, what)
-		}
-		time.Sleep(5 * time.Millisecond)
 	}
 }

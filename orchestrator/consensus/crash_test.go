@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // crashDir is set in the process that will be killed.
@@ -59,7 +61,7 @@ func reopen(t *testing.T, dir string) *peer {
 	if fresh {
 		noError(t, p.Bootstrap())
 	}
-	eventually(t, time.Minute, "it leads and has everything", func() bool { return p.Barrier(ctx(t)) == nil })
+	eventually.True(t, "it leads and has everything", func() bool { return p.Barrier(ctx(t)) == nil })
 	return p
 }
 

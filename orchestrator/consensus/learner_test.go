@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A manager that does not fetch the log gets no vote and does not count for the quorum. It gets
@@ -20,7 +21,7 @@ func TestLearnerWithoutLogGetsNoVote(t *testing.T) {
 	go func() { served <- srv.Serve(life) }()
 
 	var lead *peer
-	eventually(t, time.Minute, "it is a learner", func() bool {
+	eventually.True(t, "it is a learner", func() bool {
 		lead = c.leader(c.peers...)
 		short, cancel := context.WithTimeout(ctx(t), 2*time.Second)
 		defer cancel()
@@ -42,5 +43,5 @@ func TestLearnerWithoutLogGetsNoVote(t *testing.T) {
 	c.start(late)
 	c.peers = append(c.peers, late)
 	c.addVoter(lead, late)
-	eventually(t, time.Minute, "it has the new writes", func() bool { return has(late.store, "meanwhile") })
+	eventually.True(t, "it has the new writes", func() bool { return has(late.store, "meanwhile") })
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestFollowerReadsItsOwnWrites(t *testing.T) {
@@ -80,7 +81,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 	enough := func(n int) func() bool {
 		return func() bool { mu.Lock(); defer mu.Unlock(); return len(acked) >= n }
 	}
-	eventually(t, time.Minute, "some writes", enough(20))
+	eventually.True(t, "some writes", enough(20))
 	lead.down()
 	died := time.Now()
 	next := c.leader(rest...)
@@ -88,7 +89,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 	mu.Lock()
 	now := len(acked)
 	mu.Unlock()
-	eventually(t, time.Minute, "writes under the new leader", enough(now+20))
+	eventually.True(t, "writes under the new leader", enough(now+20))
 	close(stop)
 	writers.Wait()
 
@@ -110,7 +111,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 // after a heartbeat timeout. On a busy machine, the test may need several attempts.
 func TestStopTransfersLeadership(t *testing.T) {
 	c := newCluster(t, 3)
-	eventually(t, time.Minute, "another manager is the leader immediately", func() bool {
+	eventually.True(t, "another manager is the leader immediately", func() bool {
 		lead := c.leader(c.peers...)
 		begun := time.Now()
 		lead.stop()
@@ -126,7 +127,7 @@ func TestNoQuorum(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	rest := c.others(lead)
-	eventually(t, time.Minute, "two of three would have a quorum", func() bool {
+	eventually.True(t, "two of three would have a quorum", func() bool {
 		r, err := lead.Without(ctx(t), rest[0].id)
 		return err == nil && r.Quorum()
 	})
@@ -134,7 +135,7 @@ func TestNoQuorum(t *testing.T) {
 	if r, err := lead.Without(ctx(t), rest[1].id); err != nil || r.Quorum() || r.Voters != 2 {
 		t.Errorf("one of two would not have a quorum: %+v, %v", r, err)
 	}
-	eventually(t, time.Minute, "the leader reports the dead manager", func() bool {
+	eventually.True(t, "the leader reports the dead manager", func() bool {
 		r, err := rest[1].Reachable(ctx(t))
 		return err == nil && !r[rest[0].id] && r[rest[1].id] && r[lead.id]
 	})
@@ -226,7 +227,7 @@ func TestLateManagerGetsSnapshot(t *testing.T) {
 	if n := count(q.store); n != 5 {
 		t.Errorf("the new manager has %d configs, want 5", n)
 	}
-	eventually(t, time.Minute, "two voters", func() bool { // entries after the snapshot may arrive after the barrier
+	eventually.True(t, "two voters", func() bool { // entries after the snapshot may arrive after the barrier
 		m := q.Members()
 		return len(m) == 2 && m[0].Voter && m[1].Voter
 	})
@@ -246,7 +247,7 @@ func TestMembers(t *testing.T) {
 		t.Errorf("a manager was added with the address of another: %v", err)
 	}
 	noError(t, rest[0].TransferLeadership(ctx(t)))
-	eventually(t, time.Minute, "another leader", func() bool {
+	eventually.True(t, "another leader", func() bool {
 		id, _ := lead.Leader()
 		return id != "" && id != lead.id
 	})
@@ -304,7 +305,7 @@ func TestLeaderChanges(t *testing.T) {
 		}
 	}
 	c.peers[0].down()
-	eventually(t, time.Minute, "the subscription ends", func() bool {
+	eventually.True(t, "the subscription ends", func() bool {
 		_, ok := <-changes
 		return !ok
 	})

@@ -3,9 +3,9 @@ package consensus
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // An entry that cannot be decoded would halt every manager, and halt it again after each restart.
@@ -17,7 +17,7 @@ func TestProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
 		follower = c.peers[1]
 	}
 	var term store.Proposer
-	eventually(t, time.Minute, "the leader may propose", func() bool {
+	eventually.True(t, "the leader may propose", func() bool {
 		term = lead.AsLeader()
 		_, err := term.Propose(ctx(t), createConfig("first"))
 		return err == nil

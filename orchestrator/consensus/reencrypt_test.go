@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // openVaulted opens a manager's data with the vault in its directory.
@@ -349,7 +350,7 @@ func TestWritesDuringReencrypt(t *testing.T) {
 		c.start(p)
 	}
 	for _, p := range c.peers {
-		eventually(t, time.Minute, p.id+" has all writes", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
+		eventually.True(t, p.id+" has all writes", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
 	}
 }
 
@@ -374,7 +375,7 @@ func TestStateOfFirstRelease(t *testing.T) {
 				p.vault, err = certs.OpenVault(p.dir, unlock, false)
 				noError(t, err)
 				c.start(p)
-				eventually(t, time.Minute, "it has everything", func() bool { return p.Barrier(ctx(t)) == nil })
+				eventually.True(t, "it has everything", func() bool { return p.Barrier(ctx(t)) == nil })
 				if n := count(p.store); n != configs || !has(p.store, "old-0") || !has(p.store, "old-11") {
 					t.Errorf("%d configs, want %d", n, configs)
 				}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
@@ -77,14 +78,14 @@ func TestLeaderWithFullDiskStepsDown(t *testing.T) {
 		noError(t, err)
 		cancel()
 	}
-	eventually(t, time.Minute, "another leads", func() bool {
+	eventually.True(t, "another leads", func() bool {
 		id, _ := other.Leader()
 		return id != "" && id != lead.id
 	})
 	// Small writes may still succeed.
-	eventually(t, time.Minute, "the manager reports the full disk", func() bool { return isDiskFull(lead.Trouble(), lead) })
+	eventually.True(t, "the manager reports the full disk", func() bool { return isDiskFull(lead.Trouble(), lead) })
 	free()
-	eventually(t, time.Minute, "it has the writes of the other managers", func() bool { return has(lead.store, "full-4") && lead.Trouble() == nil })
+	eventually.True(t, "it has the writes of the other managers", func() bool { return has(lead.store, "full-4") && lead.Trouble() == nil })
 	for _, p := range c.peers {
 		p.down()
 	}
@@ -92,7 +93,7 @@ func TestLeaderWithFullDiskStepsDown(t *testing.T) {
 		c.start(p)
 	}
 	for _, p := range c.peers {
-		eventually(t, time.Minute, p.id+" has restarted", func() bool { return p.Barrier(ctx(t)) == nil })
+		eventually.True(t, p.id+" has restarted", func() bool { return p.Barrier(ctx(t)) == nil })
 		if n := count(p.store); n != 5 {
 			t.Errorf("%s has %d configs, want 5", p.id, n)
 		}
@@ -105,7 +106,7 @@ func TestSingleManagerReportsFullDisk(t *testing.T) {
 	_, err := p.Propose(ctx(t), createConfig("before"))
 	noError(t, err)
 	free := fillDisk(t, filepath.Dir(p.dir))
-	eventually(t, time.Minute, "a write fails with the reason", func() bool {
+	eventually.True(t, "a write fails with the reason", func() bool {
 		short, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := p.Propose(short, largeConfig(store.NewID()))
@@ -122,7 +123,7 @@ func TestSingleManagerReportsFullDisk(t *testing.T) {
 
 	// It also stops cleanly while it waits for space, and starts with a full disk.
 	fillDisk(t, filepath.Dir(p.dir))
-	eventually(t, time.Minute, "all writes fail", func() bool {
+	eventually.True(t, "all writes fail", func() bool {
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := p.Propose(short, largeConfig(store.NewID()))
@@ -177,6 +178,6 @@ func TestFailingDisks(t *testing.T) {
 		cancel()
 	}
 	for _, p := range c.peers {
-		eventually(t, time.Minute, p.id+" has all writes once", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
+		eventually.True(t, p.id+" has all writes once", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
 	}
 }

@@ -3,6 +3,8 @@ package consensus
 import (
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestStats(t *testing.T) {
@@ -19,7 +21,7 @@ func TestStats(t *testing.T) {
 		t.Errorf("commits of the leader: %+v", want.Commits)
 	}
 	for _, p := range c.others(lead) {
-		eventually(t, time.Minute, "a follower has caught up", func() bool {
+		eventually.True(t, "a follower has caught up", func() bool {
 			s := p.Stats()
 			return !s.Leading && s.Leader == lead.id && s.Term == want.Term && s.AppliedIndex >= want.CommitIndex && !s.LastContact.IsZero() && s.Commits.Count == 0
 		})

@@ -2,9 +2,10 @@ package consensus
 
 import (
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestVotesReachARestartedPeer(t *testing.T) {
@@ -38,8 +39,8 @@ func TestElectingEndsWithoutAQuorum(t *testing.T) {
 	c := newCluster(t, 2)
 	lead := c.leader(c.peers...)
 	follower := c.others(lead)[0]
-	eventually(t, time.Minute, "no election with a leader", func() bool { return !lead.Electing() && !follower.Electing() })
+	eventually.True(t, "no election with a leader", func() bool { return !lead.Electing() && !follower.Electing() })
 	lead.down()
-	eventually(t, time.Minute, "an election", follower.Electing)
-	eventually(t, time.Minute, "the election is given up", func() bool { return !follower.Electing() })
+	eventually.True(t, "an election", follower.Electing)
+	eventually.True(t, "the election is given up", func() bool { return !follower.Electing() })
 }

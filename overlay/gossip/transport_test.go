@@ -20,6 +20,8 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // encode returns a message of memberlist.
@@ -96,7 +98,7 @@ func TestStreamLimitPerAddress(t *testing.T) {
 	for range maxPerOther + extra {
 		conns = append(conns, dialFrom(t, "127.80.0.1", c.all[0].Addr))
 	}
-	c.eventually(limit, "the streams beyond the limit are closed", func() error {
+	eventually.Within(limit).NoError(c.t, "the streams beyond the limit are closed", func() error {
 		open := 0
 		for _, conn := range conns {
 			conn.SetReadDeadline(time.Now().Add(time.Millisecond))
@@ -394,7 +396,7 @@ func TestForgedLeave(t *testing.T) {
 			c.announce(to, about, math.MaxUint32, true)
 		}
 	}
-	c.eventually(limit, "all nodes have received it", func() error {
+	eventually.Within(limit).NoError(c.t, "all nodes have received it", func() error {
 		for i, n := range c.running() {
 			if said := announcing(n.memberlist(), leavingMeta); len(said) != len(c.all)-1 {
 				return fmt.Errorf("node %d has received it for %v", i, said)

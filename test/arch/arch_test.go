@@ -40,6 +40,7 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/rollout", []string{"orchestrator"}, "a deploy is judged by the control plane's own rules for tasks and nodes"},
 		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
+		{"test/eventually", nil, "the tests of every package import it"},
 		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
 	}
 }
@@ -110,6 +111,7 @@ func TestRules(t *testing.T) {
 		{file{folder: "orchestrator/allocator", imports: []string{module + "/overlay/ipam", module + "/overlay"}}, 1, 0},
 		{file{folder: "meshd/plan", imports: []string{module + "/meshd"}}, 1, 0},
 		{file{folder: "meshd", imports: []string{module + "/cmd/meshd"}}, 1, 0},
+		{file{folder: "dns", imports: []string{module + "/test/eventually"}}, 1, 0},
 		{file{folder: "helpers"}, 1, 0},
 		{file{folder: "overlay", imports: []string{"github.com/vishvananda/netlink/nl"}}, 0, 1},
 		{file{folder: "overlay", test: true, imports: []string{"github.com/vishvananda/netlink"}}, 0, 0},
@@ -133,6 +135,9 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
+		if folder == "test/eventually" && (f.test || slices.Contains(f.imports, "testing")) {
+			continue
+		}
 		if ours && !withinAny(folder, append(rule.may, rule.folder)) {
 			problems = append(problems, f.path+" imports "+folder+": "+rule.reason)
 		}

@@ -18,6 +18,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // TestMain contains four programs: the tests, a node's init, a substitute for meshd that only
@@ -165,15 +167,6 @@ func reaches(l *Lab, from, addr string) error {
 	return nil
 }
 
-func eventually(t *testing.T, try func() error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	if err := poll(ctx, try); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func states(t *testing.T, l *Lab) string {
 	t.Helper()
 	infos, err := l.Ls(t.Context())
@@ -264,7 +257,7 @@ func TestKillStopAndStart(t *testing.T) {
 		if err := l.Start(t.Context(), "node1"); err != nil {
 			t.Fatalf("start after %s: %v", way.name, err)
 		}
-		eventually(t, func() error { return reaches(l, "node2", address) })
+		eventually.Within(time.Minute).Every(pollEvery).NoError(t, "the node is reachable", func() error { return reaches(l, "node2", address) })
 		if got := volumes(); len(got) != before+1 {
 			t.Errorf("after %s and start the engine has %v, %d before", way.name, got, before)
 		}
@@ -380,7 +373,7 @@ func TestPartitionAndHeal(t *testing.T) {
 	if err := l.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error { return reaches(l, "node1", infos[2].Address) })
+	eventually.Within(time.Minute).Every(pollEvery).NoError(t, "the node is reachable", func() error { return reaches(l, "node1", infos[2].Address) })
 }
 
 func TestTwoLabs(t *testing.T) {

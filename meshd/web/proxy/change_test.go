@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // load sends requests until the test ends it, and fails the test for each one that is lost.
@@ -89,7 +90,7 @@ func whole(res *http.Response, err error) error {
 func (l *load) more(requests int64) {
 	l.t.Helper()
 	from := l.sent.Load()
-	until(l.t, "further requests", func() bool { return l.t.Failed() || l.sent.Load() >= from+requests })
+	eventually.True(l.t, "further requests", func() bool { return l.t.Failed() || l.sent.Load() >= from+requests })
 }
 
 // mortal is a task that is stopped as the runner stops tasks: only after the proxy has confirmed the drain.
@@ -234,7 +235,7 @@ func TestWaitForTask(t *testing.T) {
 	n.serve(service("shop", "host=shop.example tls=off"))
 	responded := make(chan error, 1)
 	go func() { responded <- post(n.client(), "http://shop.example") }()
-	until(t, "the request waits", func() bool {
+	eventually.True(t, "the request waits", func() bool {
 		return strings.Contains(n.metrics(), `meshd_http_requests_waiting{service="shop",route=""} 1`)
 	})
 	// The task does not listen at once.
@@ -242,7 +243,7 @@ func TestWaitForTask(t *testing.T) {
 	addr := freeAddress(t)
 	next.Forwards[80] = netip.MustParseAddrPort(addr)
 	n.serve(service("shop", "host=shop.example tls=off", next))
-	until(t, "the request is tried", func() bool {
+	eventually.True(t, "the request is tried", func() bool {
 		return !strings.Contains(n.metrics(), `meshd_http_retries_total{service="shop",route=""} 0`)
 	})
 	l, err := net.Listen("tcp", addr)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestLimitsOfClients(t *testing.T) {
@@ -84,7 +85,7 @@ func TestWebSocketsCount(t *testing.T) {
 		t.Errorf("%d connections count, want 1", n)
 	}
 	conn.Close()
-	until(t, "no connection counts", func() bool { return connections() == 0 })
+	eventually.True(t, "no connection counts", func() bool { return connections() == 0 })
 }
 
 // deaf is a socket that drops everything it receives, as if its source address were spoofed. It counts QUIC Retry packets.
@@ -133,5 +134,5 @@ func TestForgedHandshakes(t *testing.T) {
 			_, _ = transport.Dial(ctx, to, &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}}, nil) // fails
 		})
 	}
-	until(t, "new clients have to prove their address", func() bool { return from.retries.Load() > 0 })
+	eventually.True(t, "new clients have to prove their address", func() bool { return from.retries.Load() > 0 })
 }
