@@ -8,7 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/recall"
+	"github.com/meshd/meshd/meshd/backup/recall"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

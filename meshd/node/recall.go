@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/recall"
+	"github.com/meshd/meshd/meshd/backup/recall"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/overlay/tick"

@@ -14,11 +14,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // testCluster is a store with an allocator, in a synctest bubble.

@@ -29,7 +29,7 @@ func folderRules() []folderRule {
 		{"dns", nil, "the resolver takes plain tables and does not depend on how they are computed"},
 		{"ipvs", nil, "load balancers handle addresses and ports, not services or tasks"},
 		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
-		{"orchestrator", []string{"certs", "overlay/ipam", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick"}, "the control plane does not handle links, packets or resolvers; ipam is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, and tick only knows the time"},
+		{"orchestrator", []string{"certs", "overlay/hostroute", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick"}, "the control plane does not handle links, packets or resolvers; hostroute is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, and tick only knows the time"},
 		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
 		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
 		{"meshd/web/route", []string{"meshd/web", "orchestrator/label"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
@@ -108,7 +108,7 @@ func TestRules(t *testing.T) {
 	}{
 		{file{folder: "overlay/link", imports: []string{module + "/orchestrator/store"}}, 1, 0},
 		{file{folder: "overlay", imports: []string{module + "/overlay/link"}}, 0, 0},
-		{file{folder: "orchestrator/allocator", imports: []string{module + "/overlay/ipam", module + "/overlay"}}, 1, 0},
+		{file{folder: "orchestrator/allocator", imports: []string{module + "/overlay/hostroute", module + "/overlay"}}, 1, 0},
 		{file{folder: "meshd/plan", imports: []string{module + "/meshd"}}, 1, 0},
 		{file{folder: "meshd", imports: []string{module + "/cmd/meshd"}}, 1, 0},
 		{file{folder: "dns", imports: []string{module + "/test/eventually"}}, 1, 0},

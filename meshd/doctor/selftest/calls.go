@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/meshd/portcheck"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 

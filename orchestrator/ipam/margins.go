@@ -3,6 +3,8 @@ package ipam
 import (
 	"net/netip"
 	"slices"
+
+	"github.com/meshd/meshd/overlay/hostroute"
 )
 
 // A machine in a cloud has a route to its own subnet only, and reaches the rest of the cloud's network by its default route. That
@@ -16,16 +18,6 @@ const (
 
 // popular returns the part of DefaultRange that most private networks are in. Machines that join later are likely to be there.
 func popular() netip.Prefix { return netip.MustParsePrefix("10.0.0.0/10") }
-
-// Wide reports whether a route to p says little about which addresses are in use, because it covers all or much of a private range.
-// VPNs and some clouds set such routes: 0.0.0.0/1, 10.0.0.0/8, 100.64.0.0/10, 172.16.0.0/12, 192.168.0.0/16, fd00::/8.
-func Wide(p netip.Prefix) bool {
-	const wide4, wide6 = 12, 16
-	if p.Addr().Is4() {
-		return p.Bits() <= wide4 || p == netip.MustParsePrefix("192.168.0.0/16")
-	}
-	return p.Bits() <= wide6
-}
 
 // IsDefault reports whether the IPv4 pools that a user configured leave all of DefaultRange to choose from. That is so if there is
 // none, or only DefaultRange itself, which is the way to ask for another size of subnets.
@@ -45,8 +37,10 @@ func Margins(used []netip.Prefix) [][]netip.Prefix {
 	}
 }
 
-// Narrow returns the prefixes that are not Wide.
-func Narrow(all []netip.Prefix) []netip.Prefix { return slices.DeleteFunc(slices.Clone(all), Wide) }
+// Narrow returns the prefixes that are not wide.
+func Narrow(all []netip.Prefix) []netip.Prefix {
+	return slices.DeleteFunc(slices.Clone(all), hostroute.Wide)
+}
 
 // widen returns the prefixes that are a part of DefaultRange, with a length of at most bits.
 func widen(used []netip.Prefix, bits int) []netip.Prefix {
