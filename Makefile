@@ -211,9 +211,17 @@ bench-scale: go-is-there
 # The Docker Engine of Debian's testing suite, with its client, containerd and runc. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make test
 engine: build/engine/dockerd
 
-build/engine/dockerd: test/engine.sh test/debian-testing.list
+build/engine/dockerd: test/engine.sh
 	@echo "unpacking the Docker Engine of Debian's testing suite below build/engine"
-	@test/engine.sh
+	@test/engine.sh testing build/engine
+
+# The oldest engine that meshd supports, Debian 12's 20.10, in the same form.
+.PHONY: old-engine
+old-engine: build/old-engine/dockerd
+
+build/old-engine/dockerd: test/engine.sh
+	@echo "unpacking the Docker Engine of Debian 12 below build/old-engine"
+	@test/engine.sh bookworm build/old-engine
 
 # Needs the clang version that the go:generate lines name. go build does not need clang.
 generate: go-is-there
