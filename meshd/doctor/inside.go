@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // The container runs this same program, since its image is otherwise empty. Both ends have the same version, because the node
@@ -58,7 +60,7 @@ func Inside([]string) error {
 	defer l.Close()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- tries{resolver: &net.Resolver{PreferGo: true}, port: dnsPort}.serve(l, os.Stdin, os.Stdout)
+		ended <- tries{resolver: &net.Resolver{PreferGo: true}, port: wellknown.DNSPort}.serve(l, os.Stdin, os.Stdout)
 	}()
 	select {
 	case err := <-ended:
@@ -67,8 +69,6 @@ func Inside([]string) error {
 		return errors.New("the node did not end this container in time")
 	}
 }
-
-const dnsPort = 53
 
 // tries runs the tests.
 type tries struct {

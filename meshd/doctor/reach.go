@@ -13,12 +13,14 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Reach returns the first of several machines that answers, or the reason why none does. A refusal does not count, since a
 // firewall on the path can refuse in the name of another machine.
 func Reach(ctx context.Context, machines []netip.Addr) (netip.Addr, error) {
-	return reachAny(ctx, machines, dnsPort)
+	return reachAny(ctx, machines, wellknown.DNSPort)
 }
 
 func reachAny(ctx context.Context, machines []netip.Addr, port uint16) (netip.Addr, error) {

@@ -21,6 +21,7 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
 
+	"github.com/meshd/meshd/overlay/wellknown"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -210,13 +211,13 @@ func TestStateOfLargeClusters(t *testing.T) {
 		g := newGate()
 		members := make([]Member, n)
 		for i := range members {
-			members[i] = Member{ID: fmt.Sprintf("%025d", i), Addr: netip.AddrPortFrom(netip.IPv6Loopback(), DefaultPort)}
+			members[i] = Member{ID: fmt.Sprintf("%025d", i), Addr: netip.AddrPortFrom(netip.IPv6Loopback(), wellknown.GossipPort)}
 		}
 		g.list(members)
 		values := []any{stateHeader{Nodes: max(n, 1000)}}
 		for i := range max(n, 1000) {
 			values = append(values, nodeState{
-				Name: fmt.Sprintf("%025d", i), Addr: net.IPv6loopback, Port: DefaultPort, Meta: []byte(leavingMeta),
+				Name: fmt.Sprintf("%025d", i), Addr: net.IPv6loopback, Port: wellknown.GossipPort, Meta: []byte(leavingMeta),
 				Incarnation: 1 << 30, Vsn: []byte{1, 5, 2, 0, 0, 0},
 			})
 		}

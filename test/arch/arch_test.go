@@ -25,11 +25,12 @@ type folderRule struct {
 // folderRules returns the rules. The first one that matches a folder applies.
 func folderRules() []folderRule {
 	return []folderRule{
+		{"overlay/wellknown", nil, "the control plane imports it too"},
 		{"overlay", nil, "the data plane takes plain values, so that it can be used and tested without the control plane"},
 		{"dns", nil, "the resolver takes plain tables and does not depend on how they are computed"},
 		{"ipvs", nil, "load balancers handle addresses and ports, not services or tasks"},
 		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
-		{"orchestrator", []string{"certs", "overlay/hostroute", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick"}, "the control plane does not handle links, packets or resolvers; hostroute is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, and tick only knows the time"},
+		{"orchestrator", []string{"certs", "overlay/hostroute", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; hostroute is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, wellknown only names ports, and tick only knows the time"},
 		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
 		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
 		{"meshd/web/route", []string{"meshd/web", "orchestrator/label"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
