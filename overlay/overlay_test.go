@@ -243,19 +243,6 @@ func TestFailedAttach(t *testing.T) {
 	}
 }
 
-func TestBackoff(t *testing.T) {
-	b := backoff{first: time.Second, most: 5 * time.Second}
-	for _, want := range []time.Duration{1, 2, 4, 5, 5} {
-		if got := b.next(); got != want*time.Second {
-			t.Errorf("got %s, want %d s", got, want)
-		}
-	}
-	b.reset()
-	if got := b.next(); got != time.Second {
-		t.Errorf("after reset: %s", got)
-	}
-}
-
 func TestUnusedInterfacesAreRemoved(t *testing.T) {
 	k := newFake()
 	o := overlayOn(k)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -46,10 +47,8 @@ func (m *Meter) Next(ctx context.Context, from *store.Store, fetch FetchFunc) (A
 		m.collect(ctx, from, fetch)
 		wait = firstInterval
 	}
-	select {
-	case <-ctx.Done():
+	if !tick.Sleep(ctx, wait) {
 		return Activity{}, ctx.Err()
-	case <-time.After(wait):
 	}
 	before := m.last
 	m.collect(ctx, from, fetch)

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/overlay/tick"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
@@ -106,7 +107,7 @@ func SendWord(l net.Listener, word string) {
 func Call(ctx context.Context, addr netip.AddrPort, word string) error {
 	for {
 		err := callOnce(ctx, addr, word)
-		if err == nil || !pause(ctx) {
+		if err == nil || !tick.Sleep(ctx, tryPause) {
 			return err
 		}
 	}
@@ -139,16 +140,6 @@ func callOnce(ctx context.Context, addr netip.AddrPort, word string) error {
 
 // tryPause is the pause between attempts, since names and ports take a moment to become known.
 const tryPause = 100 * time.Millisecond
-
-// pause waits for tryPause. It returns false if ctx ends before.
-func pause(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(tryPause):
-		return true
-	}
-}
 
 // all runs all tests concurrently.
 func (t tries) all(what ContainerTests) (out ContainerResults) {
@@ -185,7 +176,7 @@ func (t tries) find(ctx context.Context, name string) error {
 		if why == nil || err == nil || ctx.Err() == nil { // keep the previous error if there was no time for an answer
 			why = err
 		}
-		if err == nil || !pause(ctx) {
+		if err == nil || !tick.Sleep(ctx, tryPause) {
 			return why
 		}
 	}

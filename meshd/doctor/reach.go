@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/overlay/tick"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
@@ -61,7 +62,7 @@ func retry(ctx context.Context, once func(deadline time.Time) error) error {
 	const patience = time.Second
 	for {
 		err := once(time.Now().Add(patience))
-		if err == nil || errors.Is(err, unix.ECONNREFUSED) || !pause(ctx) {
+		if err == nil || errors.Is(err, unix.ECONNREFUSED) || !tick.Sleep(ctx, tryPause) {
 			return err
 		}
 	}

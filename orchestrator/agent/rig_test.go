@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -44,8 +45,8 @@ func newRig(t *testing.T, managers ...swarm.Peer) *rig {
 		NodeID: self, Managers: managers, Client: r.managers, Runner: r.engine, Engine: r.engine, Dataplane: r.plane,
 		DataAddr: netip.MustParseAddr("192.0.2.1"), StateDir: t.TempDir(),
 		Logger:      slog.New(slog.NewTextHandler(debugLog{}, &slog.HandlerOptions{Level: slog.LevelDebug})),
-		Backoff:     agent.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
-		PullBackoff: agent.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
+		Backoff:     tick.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
+		PullBackoff: tick.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
 		AckPeriod:   20 * time.Millisecond, DrainTimeout: 200 * time.Millisecond, ReadyTimeout: 5 * time.Second,
 	}
 	t.Cleanup(func() { r.stopAgent() })

@@ -26,13 +26,14 @@ type folderRule struct {
 func folderRules() []folderRule {
 	return []folderRule{
 		{"overlay/wellknown", nil, "the control plane imports it too"},
+		{"overlay/tick", nil, "the control plane and the HTTP proxy import it too"},
 		{"overlay", nil, "the data plane takes plain values, so that it can be used and tested without the control plane"},
 		{"dns", nil, "the resolver takes plain tables and does not depend on how they are computed"},
 		{"ipvs", nil, "load balancers handle addresses and ports, not services or tasks"},
 		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
 		{"orchestrator", []string{"certs", "overlay/hostroute", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; hostroute is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, wellknown only names ports, and tick only knows the time"},
-		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
-		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
+		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label", "overlay/tick"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
+		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label", "overlay/tick"}, "certificates are for host names, whatever is served there"},
 		{"meshd/web/route", []string{"meshd/web", "orchestrator/label"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
 		{"meshd/plan", []string{"meshd/web", "orchestrator", "overlay", "dns", "ipvs"}, "the plan is a pure function from cluster state to the state of the data plane"},
 		{"meshd/api/spec", []string{"meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/web", "orchestrator", "overlay"}, "requests are validated by pure functions"},
