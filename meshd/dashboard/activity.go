@@ -82,8 +82,3 @@ func (m *Meter) collect(ctx context.Context, from *store.Store, fetch FetchFunc)
 		}
 	}
 }
-
-// Ask is the former name of FetchFunc.
-//
-// Deprecated: use FetchFunc.
-type Ask = FetchFunc

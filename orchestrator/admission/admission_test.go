@@ -243,7 +243,13 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	refused(wrong, "wrong secret")
-	noError(t, store.Transact(ctx(t), h.store, h.raft, func(tx *store.Tx) error { return RotateToken(tx, swarm.NodeRoleWorker) }))
+	noError(t, store.Transact(ctx(t), h.store, h.raft, func(tx *store.Tx) error {
+		next, err := RotateTokens(tx.Cluster(), true, false)
+		if err == nil {
+			tx.Update(next)
+		}
+		return err
+	}))
 	refused(parse(t, tokens.Worker), "rotated token")
 	if now := h.cluster().JoinTokens; now.Manager != tokens.Manager || now.Worker == tokens.Worker {
 		t.Errorf("rotated the wrong token: %+v", now)

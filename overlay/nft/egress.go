@@ -34,16 +34,6 @@ type Egress struct {
 	Resolver uint16
 }
 
-// Masquerade lists the subnets that the main table masquerades. It omits an IP version whose table is missing
-// or differs from what Put creates.
-func Masquerade() ([]netip.Prefix, error) {
-	w, err := EgressOf()
-	return Prefixes(w.Subnets), err
-}
-
-// Put is PutEgress for a resolver at port 53.
-func Put(subnets []netip.Prefix) error { return PutEgress(Egress{Key(subnets), wellknown.DNSPort}) }
-
 // EgressOf reads the configuration of the main table. It omits the subnets of an IP version whose table is
 // missing or differs from what PutEgress creates.
 func EgressOf() (Egress, error) {

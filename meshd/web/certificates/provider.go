@@ -287,8 +287,3 @@ func (p *Provider) Root(ctx context.Context) string {
 	}
 	return internalAuthority{p.storage}.rootPEM(ctx)
 }
-
-// Answer is the former name of ServeChallenge.
-//
-// Deprecated: use ServeChallenge.
-func (p *Provider) Answer(w http.ResponseWriter, r *http.Request) bool { return p.ServeChallenge(w, r) }
