@@ -72,6 +72,7 @@ func libraryRules() []libraryRule {
 		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
 		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
 		{module + "/meshd/web/proxy", []string{"cmd/meshd-http"}, "nodes that serve no HTTP do not load the proxy's code"},
+		{"github.com/compose-spec/compose-go", []string{"cmd/meshctl/compose"}, "one package knows the formats of stack files"},
 		{"filippo.io/age", []string{"meshd/backup", "cmd/meshctl/importer"}, "one package knows the format of backups; the other encrypts what it keeps nowhere"},
 		{"github.com/minio", []string{"meshd/backup"}, "one package knows object stores"},
 		{"github.com/docker/cli", []string{"cmd/meshctl"}, "the daemon must not depend on a command-line program"},
