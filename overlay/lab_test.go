@@ -243,7 +243,9 @@ func newLabOn(t *testing.T, six bool, nodes int, env ...string) *lab {
 	l.ip(l.hub, "link", "add", "br0", "type", "bridge")
 	l.ip(l.hub, "link", "set", "br0", "up")
 	l.world = l.namespace("world")
-	l.plug(l.world, worldAddr+"/24")
+	port := l.plug(l.world, worldAddr+"/24")
+	// The world forges frames of nodes. A bridge that learned from them would send it the nodes' packets.
+	l.ip(l.hub, "link", "set", port, "type", "bridge_slave", "learning", "off")
 	l.ip(l.world, "addr", "add", worldAddr6+"/64", "dev", "eth0", "nodad")
 	for i := range nodes {
 		l.nodes = append(l.nodes, l.newNode(i+1, env))
@@ -262,7 +264,8 @@ func (l *lab) namespace(kind string) string {
 	return ns
 }
 
-func (l *lab) plug(ns, addr string) {
+// plug connects a namespace to the bridge, and returns the bridge's port.
+func (l *lab) plug(ns, addr string) string {
 	l.t.Helper()
 	l.seq++
 	up := fmt.Sprintf("p%d", l.seq)
@@ -270,6 +273,7 @@ func (l *lab) plug(ns, addr string) {
 	l.ip(l.hub, "link", "set", up, "master", "br0", "up")
 	l.ip(ns, "addr", "add", addr, "dev", "eth0")
 	l.ip(ns, "link", "set", "eth0", "up")
+	return up
 }
 
 func (l *lab) newNode(i int, env []string) *node {
