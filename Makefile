@@ -5,7 +5,7 @@ export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check lint vulncheck test test-apps test-vm test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check lint vulncheck test test-apps test-vm test-race test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 demo: setup build voting-images
@@ -112,9 +112,13 @@ test: setup build
 test-apps: setup build apps-images
 	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 $(ARGS)
 
-# Part of make test. Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
+# Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10, in a quarter of an hour. make test runs a part of it. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
 test-vm: setup build
-	@test/vm/run.sh
+	@test/vm/run.sh test-vm
+
+# The end-to-end tests with daemons that detect data races. ARGS="-run TestCluster" makes it shorter.
+test-race: setup build engine voting-images registry prometheus object-store acme-server
+	@test/e2e/race.sh $(ARGS)
 
 # Upgrades a cluster of the release 8b1f74e5 node by node under load. The first run builds that release from the history of this repository.
 test-upgrade: setup build
