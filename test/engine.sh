@@ -26,4 +26,11 @@ for name in docker docker-proxy containerd containerd-shim-runc-v2 runc dockerd;
 	ln -sfr "$program" "$out/$name"
 done
 rm -r "$out/tools"
+
+# Engine 29 uses containerd's image store by default, and 28 if this variable is set. A flag would conflict with the configuration file of a lab.
+if [ "$1" = testing ]; then
+	rm "$out/dockerd"
+	printf '#!/bin/bash\nTEST_INTEGRATION_USE_SNAPSHOTTER=1 exec %q "$@"\n' "$program" >"$out/dockerd"
+	chmod +x "$out/dockerd"
+fi
 "$out/dockerd" --version

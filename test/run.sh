@@ -26,8 +26,11 @@ step() {
 tests() { go test -count=1 -vet=off -timeout 30m "$@"; }
 export -f tests
 
-# with_engine runs a command with the engine and the client in a directory below build.
-with_engine() { PATH=$PWD/build/$1:$PATH "${@:2}"; }
+# with_engine runs a command with the engine and the client in a directory below build. TestCluster checks that it got the engine's storage driver.
+with_engine() {
+	local -A driver=([engine]=overlayfs [old-engine]=overlay2)
+	MESHD_TEST_STORAGE=${driver[$1]} PATH=$PWD/build/$1:$PATH "${@:2}"
+}
 
 # start_background runs a command in the processor time that labs leave while they wait for timers. Linux shares processors between sessions first (sched(7),
 # "autogroup"), so the command needs a session of its own, with the lowest priority.
