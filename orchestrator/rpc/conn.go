@@ -47,7 +47,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	c.handshake.pause()
 	n, err := c.data.Read(b)
 	if n > 0 {
-		c.handshake.begin(b[:n])
+		c.handshake.resume()
 	}
 	if !c.authenticated.Load() && c.bytesLeft.Add(-int64(n)) < 0 {
 		return 0, errTooManyBytes

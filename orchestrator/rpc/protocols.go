@@ -37,7 +37,7 @@ func (s *Server) tls() *tls.Config {
 		}
 		return verify(cs)
 	}
-	return cfg
+	return withTurns(cfg)
 }
 
 // httpServer returns a server that handles the TLS handshakes. It passes each connection to the
