@@ -33,8 +33,7 @@
 // ms, from goroutines that do not use the disk. Busy CPUs delay them by tens of milliseconds.
 // Thousands of sessions can delay them past the timeouts, which package rpc makes rarer. A node that does
 // lose contact first asks whether it would win an election (pre-vote). It would not while the others
-// receive heartbeats, so a stalled node does not depose the leader. An idle leader sends little
-// besides heartbeats (idle.go).
+// receive heartbeats, so a stalled node does not depose the leader.
 //
 // | goroutine            | owns                          | ends with          |
 // |----------------------|-------------------------------|--------------------|
