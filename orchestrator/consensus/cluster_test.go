@@ -22,7 +22,7 @@ import (
 // marker is contained in every object that the tests store. It must not be on disk in plaintext.
 const marker = "PLAINTEXT-MARKER-OF-THE-TEST"
 
-// peer is one manager with real TCP, TLS and disk.
+// peer is one manager with real TLS and disk.
 type peer struct {
 	*Node
 	id, addr, dir string
@@ -37,16 +37,30 @@ type peer struct {
 }
 
 type cluster struct {
-	t     *testing.T
-	ca    *certs.CA
-	peers []*peer
+	t       *testing.T
+	ca      *certs.CA
+	peers   []*peer
+	network *rpctest.Network // nil for TCP
 }
 
+// newCluster returns a cluster on an in-memory network. It runs in synctest's virtual time, where a busy machine causes no election.
 func newCluster(t *testing.T, size int) *cluster {
+	t.Helper()
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // data in transit arrives
+	return newClusterOn(t, rpctest.New(), size)
+}
+
+// newTCPCluster returns a cluster in real time, for tests that need sockets, or work on the disk that takes time.
+func newTCPCluster(t *testing.T, size int) *cluster {
+	t.Helper()
+	return newClusterOn(t, nil, size)
+}
+
+func newClusterOn(t *testing.T, network *rpctest.Network, size int) *cluster {
 	t.Helper()
 	ca, err := certs.NewCA()
 	noError(t, err)
-	c := &cluster{t: t, ca: ca}
+	c := &cluster{t: t, ca: ca, network: network}
 	t.Cleanup(func() {
 		for _, p := range c.peers {
 			p.down()
@@ -96,16 +110,23 @@ func (c *cluster) prepare(id, dir string) *peer {
 	return &peer{id: id, addr: rpctest.FreeAddr(c.t), dir: filepath.Join(dir, "raft"), keeper: k, down: func() {}, stop: func() {}}
 }
 
+func (c *cluster) networkOf(p *peer) rpc.Network {
+	if c.network == nil {
+		return rpc.TCP()
+	}
+	return c.network.Host(p.id)
+}
+
 // start starts the node from the data on its disk.
 func (c *cluster) start(p *peer) {
 	c.t.Helper()
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", p.id)
-	srv := rpc.NewServer(rpc.Config{Keeper: p.keeper, Logger: log})
+	srv := rpc.NewServer(rpc.Config{Keeper: p.keeper, Network: c.networkOf(p), Logger: log})
 	noError(c.t, srv.Listen(p.addr))
 	life, end := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(life) }()
-	p.store, p.client = store.New(), rpc.NewClient(p.keeper)
+	p.store, p.client = store.New(), rpc.NewClient(p.keeper).Over(c.networkOf(p))
 	n, err := Open(Config{
 		Dir: p.dir, Vault: p.vault, NodeID: p.id, Addr: p.addr, Store: p.store, Server: srv, Client: p.client,
 		Fatal: func(err error) { c.t.Error(err) }, Logger: log,
@@ -113,14 +134,12 @@ func (c *cluster) start(p *peer) {
 	})
 	noError(c.t, err)
 	p.Node = n
-	ran := make(chan error, 1)
-	go func() { ran <- n.Run(life) }()
 	p.stop = func() {
 		end()
+		_ = n.Run(life) // not earlier: it would wait for the lock that Close holds in down, which stops virtual time
 		if err := <-served; err != nil {
 			c.t.Error(err)
 		}
-		<-ran
 		p.client.Close()
 		p.down, p.stop = func() {}, func() {}
 	}

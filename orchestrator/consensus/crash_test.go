@@ -21,6 +21,7 @@ const crashDir = "MESHD_TEST_CRASH_DIR"
 // A manager is killed at a random moment while it writes entries and snapshots. After a restart
 // it has all writes that it acknowledged.
 func TestKilledManagerKeepsAcknowledgedWrites(t *testing.T) {
+	t.Parallel()
 	if dir := os.Getenv(crashDir); dir != "" {
 		writeUntilKilled(t, dir)
 		return
@@ -52,7 +53,7 @@ func TestKilledManagerKeepsAcknowledgedWrites(t *testing.T) {
 // log.
 func reopen(t *testing.T, dir string) *peer {
 	t.Helper()
-	c := newCluster(t, 0)
+	c := newTCPCluster(t, 0)
 	p := c.prepare("node1", dir)
 	_, err := os.Stat(filepath.Join(p.dir, logFile))
 	fresh := os.IsNotExist(err)

@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -12,9 +13,13 @@ import (
 // A manager that does not fetch the log gets no vote and does not count for the quorum. It gets
 // its vote when it has recovered.
 func TestLearnerWithoutLogGetsNoVote(t *testing.T) {
+	synctest.Test(t, testLearnerWithoutLogGetsNoVote)
+}
+
+func testLearnerWithoutLogGetsNoVote(t *testing.T) {
 	c := newCluster(t, 2)
 	late := c.prepare("late", t.TempDir())
-	srv := rpc.NewServer(rpc.Config{Keeper: late.keeper})
+	srv := rpc.NewServer(rpc.Config{Keeper: late.keeper, Network: c.networkOf(late)})
 	noError(t, srv.Listen(late.addr))
 	life, end := context.WithCancel(t.Context())
 	served := make(chan error, 1)

@@ -16,6 +16,10 @@ import (
 )
 
 func TestLargeEntriesAreCompacted(t *testing.T) {
+	synctest.Test(t, testLargeEntriesAreCompacted)
+}
+
+func testLargeEntriesAreCompacted(t *testing.T) {
 	c := newCluster(t, 0)
 	p := c.prepare("node1", t.TempDir())
 	p.snapshotBytes = 2 << 20

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -21,6 +22,10 @@ import (
 )
 
 func TestFollowerReadsItsOwnWrites(t *testing.T) {
+	synctest.Test(t, testFollowerReadsItsOwnWrites)
+}
+
+func testFollowerReadsItsOwnWrites(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	for i, p := range c.peers {
@@ -51,6 +56,10 @@ func TestFollowerReadsItsOwnWrites(t *testing.T) {
 }
 
 func TestLeaderDiesUnderLoad(t *testing.T) {
+	synctest.Test(t, testLeaderDiesUnderLoad)
+}
+
+func testLeaderDiesUnderLoad(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	rest := c.others(lead)
@@ -108,22 +117,28 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 }
 
 // The next write after the leader has stopped does not wait for an election, which would start
-// after a heartbeat timeout. On a busy machine, the test may need several attempts.
+// after a heartbeat timeout.
 func TestStopTransfersLeadership(t *testing.T) {
+	synctest.Test(t, testStopTransfersLeadership)
+}
+
+func testStopTransfersLeadership(t *testing.T) {
 	c := newCluster(t, 3)
-	eventually.True(t, "another manager is the leader immediately", func() bool {
-		lead := c.leader(c.peers...)
-		begun := time.Now()
-		lead.stop()
-		_, err := c.others(lead)[0].Propose(ctx(t), createConfig(store.NewID()))
-		took := time.Since(begun)
-		noError(t, err)
-		c.start(lead)
-		return took < heartbeatTimeout/2
-	})
+	lead := c.leader(c.peers...)
+	begun := time.Now()
+	lead.stop()
+	_, err := c.others(lead)[0].Propose(ctx(t), createConfig("next"))
+	noError(t, err)
+	if took := time.Since(begun); took >= heartbeatTimeout/2 {
+		t.Errorf("the next write succeeded after %v, want less than %v", took, heartbeatTimeout/2)
+	}
 }
 
 func TestNoQuorum(t *testing.T) {
+	synctest.Test(t, testNoQuorum)
+}
+
+func testNoQuorum(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	rest := c.others(lead)
@@ -153,6 +168,10 @@ func TestNoQuorum(t *testing.T) {
 }
 
 func TestAllRestartFromDisk(t *testing.T) {
+	synctest.Test(t, testAllRestartFromDisk)
+}
+
+func testAllRestartFromDisk(t *testing.T) {
 	c := newCluster(t, 3)
 	for i := range 10 {
 		_, err := c.peers[i%3].Propose(ctx(t), createConfig(fmt.Sprintf("early-%d", i)))
@@ -161,6 +180,7 @@ func TestAllRestartFromDisk(t *testing.T) {
 	for _, p := range c.peers {
 		noError(t, p.Barrier(ctx(t)))
 		noError(t, p.Snapshot())
+		time.Sleep(time.Millisecond) // raft names snapshots by the time
 		noError(t, p.Snapshot())
 	}
 	_, err := c.peers[1].Propose(ctx(t), createConfig("late"))
@@ -211,6 +231,10 @@ func noPlaintext(t *testing.T, dir string) {
 }
 
 func TestLateManagerGetsSnapshot(t *testing.T) {
+	synctest.Test(t, testLateManagerGetsSnapshot)
+}
+
+func testLateManagerGetsSnapshot(t *testing.T) {
 	c := newCluster(t, 1)
 	p := c.peers[0]
 	for i := range 5 {
@@ -234,6 +258,10 @@ func TestLateManagerGetsSnapshot(t *testing.T) {
 }
 
 func TestMembers(t *testing.T) {
+	synctest.Test(t, testMembers)
+}
+
+func testMembers(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	rest := c.others(lead)
@@ -273,6 +301,10 @@ func TestMembers(t *testing.T) {
 }
 
 func TestForceNewCluster(t *testing.T) {
+	synctest.Test(t, testForceNewCluster)
+}
+
+func testForceNewCluster(t *testing.T) {
 	c := newCluster(t, 3)
 	_, err := c.peers[0].Propose(ctx(t), createConfig("kept"))
 	noError(t, err)
@@ -296,6 +328,10 @@ func TestForceNewCluster(t *testing.T) {
 }
 
 func TestLeaderChanges(t *testing.T) {
+	synctest.Test(t, testLeaderChanges)
+}
+
+func testLeaderChanges(t *testing.T) {
 	c := newCluster(t, 1)
 	changes, stop := c.peers[0].LeaderChanges()
 	defer stop()
@@ -313,6 +349,10 @@ func TestLeaderChanges(t *testing.T) {
 
 // A former manager still has its certificate. It must not receive the log if it listens on a member's address.
 func TestFormerManagerGetsNoLog(t *testing.T) {
+	synctest.Test(t, testFormerManagerGetsNoLog)
+}
+
+func testFormerManagerGetsNoLog(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	gone := c.others(lead)[0]

@@ -3,6 +3,7 @@ package consensus
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
@@ -10,6 +11,10 @@ import (
 
 // An entry that cannot be decoded would halt every manager, and halt it again after each restart.
 func TestProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
+	synctest.Test(t, testProposalsThatCannotBeDecodedAreRejected)
+}
+
+func testProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
 	c := newCluster(t, 2)
 	lead := c.leader(c.peers...)
 	follower := c.peers[0]
@@ -32,6 +37,7 @@ func TestProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
 			t.Errorf("%s cannot propose any more: %v", name, err)
 		}
 	}
+	synctest.Wait()
 	lead.fsm.mu.Lock()
 	defer lead.fsm.mu.Unlock()
 	if n := len(lead.fsm.proposed); n > 0 {

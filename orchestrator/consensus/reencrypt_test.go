@@ -107,6 +107,7 @@ func ciphertexts(t *testing.T, dir string) [][]byte {
 // After a change of the unlock key, a copy of the old key file decrypts nothing on disk. No old
 // ciphertext is left, not even in free pages of the log.
 func TestOldKeyIsUselessAfterReencrypt(t *testing.T) {
+	t.Parallel()
 	dir := writtenDir(t)
 	oldKey, err := os.ReadFile(filepath.Join(dir, "raft.key"))
 	noError(t, err)
@@ -169,6 +170,7 @@ func files(t *testing.T, dir string) []string {
 // After a power loss at any step, the new unlock key opens all data, the old one opens nothing,
 // and the reencryption can be completed.
 func TestPowerLossDuringReencrypt(t *testing.T) {
+	t.Parallel()
 	dir, first, second := writtenDir(t), certs.NewUnlockKey(), certs.NewUnlockKey()
 	cuts := map[string]string{}
 	var names []string
@@ -299,7 +301,8 @@ func TestLogChangesDuringReencrypt(t *testing.T) {
 // Managers get new keys while they write, first one after the other, then all at once. After a
 // restart with the newest unlock key they have all acknowledged writes.
 func TestWritesDuringReencrypt(t *testing.T) {
-	c := newCluster(t, 0)
+	t.Parallel()
+	c := newTCPCluster(t, 0)
 	for i := range 3 {
 		p := c.prepare(fmt.Sprint("node", i+1), t.TempDir())
 		var err error
@@ -358,12 +361,13 @@ func TestWritesDuringReencrypt(t *testing.T) {
 // unlock key, and can be reencrypted. That release wrote testdata/state-v1: a snapshot and a log
 // with twelve configs in total, and the same data key in plaintext and locked.
 func TestStateOfFirstRelease(t *testing.T) {
+	t.Parallel()
 	const configs = 12
 	unlock, err := certs.ParseUnlockKey("SWMKEY-1-MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY")
 	noError(t, err)
 	for file, unlock := range map[string]certs.UnlockKey{"raft.key": nil, "raft.key.locked": unlock} {
 		t.Run(file, func(t *testing.T) {
-			c := newCluster(t, 0)
+			c := newTCPCluster(t, 0)
 			p := c.prepare("node1", t.TempDir())
 			c.peers = append(c.peers, p)
 			noError(t, os.CopyFS(p.dir, os.DirFS("testdata/state-v1")))

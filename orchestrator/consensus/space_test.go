@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -65,6 +66,10 @@ func isDiskFull(err error, p *peer) bool {
 // A leader with a full disk steps down, and the others continue. When there is space again, it
 // continues without loss of acknowledged writes.
 func TestLeaderWithFullDiskStepsDown(t *testing.T) {
+	synctest.Test(t, testLeaderWithFullDiskStepsDown)
+}
+
+func testLeaderWithFullDiskStepsDown(t *testing.T) {
 	c := newCluster(t, 0)
 	for range 3 {
 		c.add(smallDisk(t))
@@ -102,6 +107,10 @@ func TestLeaderWithFullDiskStepsDown(t *testing.T) {
 
 // A single manager reports the reason, and continues when there is space again.
 func TestSingleManagerReportsFullDisk(t *testing.T) {
+	synctest.Test(t, testSingleManagerReportsFullDisk)
+}
+
+func testSingleManagerReportsFullDisk(t *testing.T) {
 	p := newCluster(t, 0).add(smallDisk(t))
 	_, err := p.Propose(ctx(t), createConfig("before"))
 	noError(t, err)
@@ -157,6 +166,10 @@ func (b *failingLogs) StoreLog(l *raft.Log) error { return b.StoreLogs([]*raft.L
 // With disks that fail repeatedly, writes take longer, but each acknowledged write is applied
 // exactly once on all managers.
 func TestFailingDisks(t *testing.T) {
+	synctest.Test(t, testFailingDisks)
+}
+
+func testFailingDisks(t *testing.T) {
 	c := newCluster(t, 0)
 	for i := range 3 {
 		p := c.prepare(fmt.Sprintf("node%d", i+1), t.TempDir())

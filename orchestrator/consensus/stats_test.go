@@ -2,17 +2,23 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestStats(t *testing.T) {
+	synctest.Test(t, testStats)
+}
+
+func testStats(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	if _, err := lead.Propose(ctx(t), createConfig("one")); err != nil {
 		t.Fatal(err)
 	}
+	synctest.Wait() // Propose may return before its time is recorded
 	want := lead.Stats()
 	if !want.Leading || want.Leader != lead.id || want.Members != 3 || want.Term == 0 || want.CommitIndex == 0 || want.CommitIndex > want.LastIndex {
 		t.Errorf("leader: %+v", want)

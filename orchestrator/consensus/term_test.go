@@ -2,12 +2,17 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestTermProposerStopsAfterItsTerm(t *testing.T) {
+	synctest.Test(t, testTermProposerStopsAfterItsTerm)
+}
+
+func testTermProposerStopsAfterItsTerm(t *testing.T) {
 	c := newCluster(t, 3)
 	var lead, next *peer
 	var term store.Proposer

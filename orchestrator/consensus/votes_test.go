@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
 
@@ -10,7 +11,7 @@ import (
 
 func TestVotesReachARestartedPeer(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
+	c := newTCPCluster(t, 3)
 	followers := c.others(c.leader(c.peers...))
 	asker, asked := followers[0], followers[1]
 	id, addr := raft.ServerID(asked.id), raft.ServerAddress(asked.addr)
@@ -35,7 +36,10 @@ func TestVotesReachARestartedPeer(t *testing.T) {
 
 // Without a quorum, callers must not keep waiting for an election.
 func TestElectingEndsWithoutAQuorum(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testElectingEndsWithoutAQuorum)
+}
+
+func testElectingEndsWithoutAQuorum(t *testing.T) {
 	c := newCluster(t, 2)
 	lead := c.leader(c.peers...)
 	follower := c.others(lead)[0]
