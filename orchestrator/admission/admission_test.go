@@ -33,6 +33,7 @@ type host struct {
 	client   *rpc.Client
 	store    *store.Store
 	raft     *consensus.Node
+	server   *Server
 	down     func()
 }
 
@@ -64,7 +65,8 @@ func start(t *testing.T, k *certs.Keeper, dir, addr string) *host {
 		Store: h.store, Server: srv, Client: h.client, Fatal: func(err error) { t.Error(err) }, Logger: log,
 	})
 	noError(t, err)
-	New(Config{Store: h.store, Raft: h.raft, Client: h.client, Keeper: k, Logger: log}).Register(srv)
+	h.server = New(Config{Store: h.store, Raft: h.raft, Client: h.client, Keeper: k, Logger: log})
+	h.server.Register(srv)
 	srv.Authorize(NewAuthorizer(AuthorizerConfig{Store: h.store, Raft: h.raft, Self: h.id}))
 	noError(t, srv.Listen(addr))
 	life, end := context.WithCancel(context.Background())
@@ -166,6 +168,7 @@ func TestAddrPool(t *testing.T) {
 }
 
 func TestNewCluster(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	c := h.cluster()
 	if c.ID == "" || c.ID == store.ClusterID || c.Spec.Name != "default" || c.SubnetSize != 0 || c.DataPathPort != 4789 ||
@@ -213,6 +216,7 @@ func TestNewCluster(t *testing.T) {
 }
 
 func TestTokens(t *testing.T) {
+	t.Parallel()
 	h, foreign := newCluster(t), newCluster(t)
 	tokens := h.cluster().JoinTokens
 	c := Candidate{Description: swarm.NodeDescription{Hostname: "w"}, Addr: "192.0.2.7:2377", DataAddr: netip.MustParseAddr("::ffff:192.0.2.8")}
@@ -267,6 +271,7 @@ func TestTokens(t *testing.T) {
 
 // A join is repeated with the same request after its answer was lost.
 func TestRepeatedJoinCreatesOneNode(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	token := h.cluster().JoinTokens.Worker
 	_, csr, err := certs.NewRequest()
@@ -294,6 +299,7 @@ func TestRepeatedJoinCreatesOneNode(t *testing.T) {
 }
 
 func TestManagersJoinRenewAndLeave(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t)
 	second := addManager(t, first)
 	third := addManager(t, second) // through a follower
@@ -343,6 +349,7 @@ func TestManagersJoinRenewAndLeave(t *testing.T) {
 
 // A node joins, cannot open its ports, and leaves again.
 func TestNodeThatNeverStartedIsRemoved(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	for _, token := range []string{h.cluster().JoinTokens.Worker, h.cluster().JoinTokens.Manager} {
 		j, err := Join(ctx(t), h.addr, parse(t, token), Candidate{Description: current()})
@@ -359,6 +366,7 @@ func TestNodeThatNeverStartedIsRemoved(t *testing.T) {
 }
 
 func TestRemovedNodeIsRefused(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	j, err := Join(ctx(t), h.addr, parse(t, h.cluster().JoinTokens.Worker), Candidate{})
 	noError(t, err)
@@ -383,6 +391,7 @@ func TestRemovedNodeIsRefused(t *testing.T) {
 }
 
 func TestDemotedManagersAreRemovedFromRaft(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t)
 	second := addManager(t, first)
 	third := addManager(t, first)
@@ -406,6 +415,7 @@ func TestDemotedManagersAreRemovedFromRaft(t *testing.T) {
 }
 
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t)
 	second := addManager(t, first)
 	first.down()
