@@ -168,7 +168,7 @@ func (cl *testCluster) createService(mode swarm.ServiceMode, change func(*swarm.
 	switch {
 	case s.Spec.Labels[label.Schedule] != "":
 		s.JobStatus, s.Schedule = &swarm.JobStatus{}, &store.Schedule{Since: time.Now().UTC()}
-	case isJob(mode):
+	case tasklife.IsJob(mode):
 		s.JobStatus = &swarm.JobStatus{LastExecution: time.Now()}
 	}
 	cl.do(func(tx *store.Tx) {

@@ -199,16 +199,6 @@ func reservedPorts(v *store.View, gossip uint32) map[hostPort]string {
 	return out
 }
 
-// HostPorts returns the ports in mode host of a spec.
-func HostPorts(spec swarm.ServiceSpec) []swarm.PortConfig {
-	if spec.EndpointSpec == nil {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(spec.EndpointSpec.Ports), func(p swarm.PortConfig) bool {
-		return p.PublishMode != swarm.PortConfigPublishModeHost
-	})
-}
-
 // portsOf returns the published ports of a service: those in its spec, and those that the allocator has assigned.
 func portsOf(s *store.Service) []swarm.PortConfig {
 	var out []swarm.PortConfig

@@ -1,17 +1,17 @@
-package cluster
+package deploy
 
 import (
 	"maps"
 	"strings"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/orchestrator/cron"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // updateJob sets the job status of next, which replaces old. If next is a job, every change starts a new
@@ -19,12 +19,12 @@ import (
 // old is nil for a new service.
 func updateJob(next, old *store.Service, now time.Time) error {
 	next.JobStatus, next.Schedule = nil, nil
-	if !spec.IsJob(next.Spec.Mode) {
+	if !tasklife.IsJob(next.Spec.Mode) {
 		return nil
 	}
 	plan, err := cron.Of(next.Spec.Labels)
 	if err != nil {
-		return fault.Invalid("%v", err)
+		return errdefs.ErrInvalidArgument.WithMessage(err.Error())
 	}
 	var status swarm.JobStatus
 	if old != nil && old.JobStatus != nil {
