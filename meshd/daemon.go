@@ -1,5 +1,7 @@
 // Package meshd implements the daemon of one node. It connects the control plane and the data plane.
 //
+// A program that runs a [Daemon] must also serve the [Helpers]. It needs none of the methods that take or return types of internal packages.
+//
 // The parts start in this order:
 //
 //  1. The API's socket. Clients wait there until the rest has started.

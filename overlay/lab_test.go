@@ -30,6 +30,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/example"
 )
 
 // The test binary is also the node daemon. With this variable set it serves commands from its standard input,
@@ -51,6 +52,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	flag.Parse()
+	example.Hide()
 	if n := runtime.NumCPU(); n > 1 { // a single processor means an emulated machine, which one lab keeps busy
 		if err := flag.Set("test.parallel", strconv.Itoa(labsPerProcessor*n)); err != nil {
 			panic(err)
@@ -447,3 +449,5 @@ func (w *logWriter) Write(b []byte) (int, error) {
 	w.t.Logf("%s: %s", w.name, bytes.TrimSpace(b))
 	return len(b), nil
 }
+
+func TestExample(t *testing.T) { example.Run(t) }

@@ -139,7 +139,7 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
-		if folder == "test/eventually" && (f.test || slices.Contains(f.imports, "testing")) {
+		if withinAny(folder, []string{"test/eventually", "test/example", "test/fields"}) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
 		if ours && !withinAny(folder, append(rule.may, rule.folder)) {
@@ -186,14 +186,14 @@ func TestPackageComments(t *testing.T) {
 	}
 }
 
-// Other modules may import five packages. Below them the layout follows the architecture, which a folder internal would hide.
+// Other modules may import only the public packages. The layout follows the architecture, which a folder internal would hide.
 func TestOtherPackagesAreInternal(t *testing.T) {
 	const notice = "This package is internal to meshd."
 	for _, f := range goFiles(t) {
 		if f.comment == "" || f.main || f.test || within(f.folder, "test") || !strings.HasPrefix(f.comment, "Package ") {
 			continue
 		}
-		importable := slices.Contains([]string{"meshd", "overlay", "dns", "ipvs", "certs"}, f.folder)
+		importable := slices.Contains(publicPackages(), f.folder)
 		if strings.Contains(f.comment, notice) == importable {
 			t.Errorf("%s: only the comments of packages that are not importable say %q, and all of them do", f.path, notice)
 		}
