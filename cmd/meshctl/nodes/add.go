@@ -29,6 +29,36 @@ import (
 	"github.com/meshd/meshd/meshd/ports"
 )
 
+// AddOptions contains the flags of node add.
+type AddOptions struct {
+	Package              string
+	Manager, BesideSwarm bool
+}
+
+// Add sets up hosts over ssh, and lets them join the swarm.
+func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOptions) error {
+	join, token, err := joinArgs(ctx, dockerCLI.Client(), o.Manager)
+	if err != nil {
+		return err
+	}
+	if o.BesideSwarm && !slices.Contains(join, besideSwarm) {
+		join = append(join, besideSwarm)
+	}
+	file, err := readPackage(ctx, o.Package)
+	if err != nil {
+		return err
+	}
+	var errs error
+	for _, host := range hosts {
+		fmt.Fprintf(dockerCLI.Out(), "%s:\n", host)
+		input := io.MultiReader(strings.NewReader(token+"\n"), bytes.NewReader(file))
+		if err := addOverSSH(ctx, dockerCLI, host, sourceScript(join[1])+remoteScript(path.Ext(o.Package), join), input); err != nil {
+			errs = errors.Join(errs, fmt.Errorf("%s was not added: %w", host, err))
+		}
+	}
+	return errs
+}
+
 // addOverSSH runs a script on a host. The script starts with sourceScript, and gets its input once this node's firewall is open for it.
 func addOverSSH(ctx context.Context, dockerCLI command.Cli, host, script string, input io.Reader) error {
 	c := exec.CommandContext(ctx, "ssh", "--", host, script)
@@ -181,36 +211,6 @@ trap 'rm -rf "$dir"' EXIT
 
 // shellQuote returns s as one word of a POSIX shell.
 func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
-
-// AddOptions contains the flags of node add.
-type AddOptions struct {
-	Package              string
-	Manager, BesideSwarm bool
-}
-
-// Add sets up hosts over ssh, and lets them join the swarm.
-func Add(ctx context.Context, dockerCLI command.Cli, hosts []string, o AddOptions) error {
-	join, token, err := joinArgs(ctx, dockerCLI.Client(), o.Manager)
-	if err != nil {
-		return err
-	}
-	if o.BesideSwarm && !slices.Contains(join, besideSwarm) {
-		join = append(join, besideSwarm)
-	}
-	file, err := readPackage(ctx, o.Package)
-	if err != nil {
-		return err
-	}
-	var errs error
-	for _, host := range hosts {
-		fmt.Fprintf(dockerCLI.Out(), "%s:\n", host)
-		input := io.MultiReader(strings.NewReader(token+"\n"), bytes.NewReader(file))
-		if err := addOverSSH(ctx, dockerCLI, host, sourceScript(join[1])+remoteScript(path.Ext(o.Package), join), input); err != nil {
-			errs = errors.Join(errs, fmt.Errorf("%s was not added: %w", host, err))
-		}
-	}
-	return errs
-}
 
 // Allow opens the connected node's firewall for addresses.
 func Allow(ctx context.Context, api client.APIClient, addrs []string) error {

@@ -23,6 +23,26 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
+// Upgrade installs a package on the nodes in refs, or on all nodes, one after the other.
+func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, pkg, user string) error {
+	api := dockerCLI.Client()
+	file, err := readPackage(ctx, pkg)
+	if err != nil {
+		return err
+	}
+	nodes, err := nodesToUpgrade(ctx, api, refs)
+	if err != nil {
+		return err
+	}
+	info, err := api.Info(ctx, client.InfoOptions{})
+	if err != nil {
+		return err
+	}
+	return upgradeAll(ctx, api, dockerCLI.Out(), nodes, func(n swarm.Node) (string, error) {
+		return upgrade(ctx, api, n, n.ID == info.Info.Swarm.NodeID, user, path.Ext(pkg), file)
+	})
+}
+
 // stillHeld is the end of messages after which the level of the swarm remains held.
 const stillHeld = `The level of the swarm stays held, so that nodes can go back. "meshctl swarm level --release" lets it rise`
 
@@ -177,24 +197,4 @@ func awaitReady(ctx context.Context, api client.APIClient, n swarm.Node) error {
 		case <-time.After(500 * time.Millisecond):
 		}
 	}
-}
-
-// Upgrade installs a package on the nodes in refs, or on all nodes, one after the other.
-func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, pkg, user string) error {
-	api := dockerCLI.Client()
-	file, err := readPackage(ctx, pkg)
-	if err != nil {
-		return err
-	}
-	nodes, err := nodesToUpgrade(ctx, api, refs)
-	if err != nil {
-		return err
-	}
-	info, err := api.Info(ctx, client.InfoOptions{})
-	if err != nil {
-		return err
-	}
-	return upgradeAll(ctx, api, dockerCLI.Out(), nodes, func(n swarm.Node) (string, error) {
-		return upgrade(ctx, api, n, n.ID == info.Info.Swarm.NodeID, user, path.Ext(pkg), file)
-	})
 }

@@ -28,6 +28,38 @@ type httpRow struct {
 	URL, Service, Rules, Tasks, Certificate, Expires, Problem string
 }
 
+// List prints the routes of the connected node.
+func List(ctx context.Context, dockerCLI command.Cli, format string) error {
+	var s web.Status
+	if err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/http", nil, &s); err != nil {
+		return err
+	}
+	var rows []formatter.SubContext
+	for _, row := range httpRows(s) {
+		rows = append(rows, &row)
+	}
+	header := formatter.SubHeaderContext{"URL": "URL", "Service": "SERVICE", "Rules": "RULES", "Tasks": "TASKS", "Certificate": "CERTIFICATE", "Expires": "EXPIRES", "Problem": "PROBLEM"}
+	return terminal.WriteRows(dockerCLI.Out(), format, httpTable, header, rows)
+}
+
+// Trace prints what the requests for a URL get.
+func Trace(ctx context.Context, dockerCLI command.Cli, asked string) error {
+	if !strings.Contains(asked, "://") {
+		asked = "https://" + asked
+	}
+	var s web.Status
+	if err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/http", url.Values{"url": {asked}}, &s); err != nil {
+		return err
+	}
+	if len(s.Routes) == 0 {
+		return fmt.Errorf("no service has a host name and path for %s", terminal.Printable(asked))
+	}
+	for _, r := range s.Routes {
+		fmt.Fprint(dockerCLI.Out(), terminal.PrintableLines(describeRoute(r)))
+	}
+	return nil
+}
+
 func httpRows(s web.Status) []httpRow {
 	var rows []httpRow
 	for _, r := range s.Routes {
@@ -98,36 +130,4 @@ func describeRoute(r web.Route) string {
 	}
 	line("problem", r.Problem)
 	return b.String()
-}
-
-// List prints the routes of the connected node.
-func List(ctx context.Context, dockerCLI command.Cli, format string) error {
-	var s web.Status
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/http", nil, &s); err != nil {
-		return err
-	}
-	var rows []formatter.SubContext
-	for _, row := range httpRows(s) {
-		rows = append(rows, &row)
-	}
-	header := formatter.SubHeaderContext{"URL": "URL", "Service": "SERVICE", "Rules": "RULES", "Tasks": "TASKS", "Certificate": "CERTIFICATE", "Expires": "EXPIRES", "Problem": "PROBLEM"}
-	return terminal.WriteRows(dockerCLI.Out(), format, httpTable, header, rows)
-}
-
-// Trace prints what the requests for a URL get.
-func Trace(ctx context.Context, dockerCLI command.Cli, asked string) error {
-	if !strings.Contains(asked, "://") {
-		asked = "https://" + asked
-	}
-	var s web.Status
-	if err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/http", url.Values{"url": {asked}}, &s); err != nil {
-		return err
-	}
-	if len(s.Routes) == 0 {
-		return fmt.Errorf("no service has a host name and path for %s", terminal.Printable(asked))
-	}
-	for _, r := range s.Routes {
-		fmt.Fprint(dockerCLI.Out(), terminal.PrintableLines(describeRoute(r)))
-	}
-	return nil
 }
