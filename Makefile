@@ -5,7 +5,7 @@ export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check lint vulncheck test test-apps test-vm test-race test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 demo: setup build voting-images
@@ -170,6 +170,10 @@ lint: linters
 check: go-is-there
 	@test/check.sh
 
+# Runs each fuzzer for two minutes. FUZZTIME=10s changes that, and FUZZ=dns selects fuzzers by directory or name.
+fuzz: go-is-there
+	@test/fuzz.sh
+
 # Known vulnerabilities that this code can reach, by the public Go vulnerability database. Error 1: there are some; Error 2: not checked, e.g. offline.
 vulncheck: go-is-there
 	@test/vulncheck/run.sh
@@ -177,8 +181,13 @@ vulncheck: go-is-there
 bench: setup build
 	go run ./test/bench create
 
+# bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
+BASE ?= $(shell git describe --tags --abbrev=0 --match 'v*' 2>/dev/null || echo 8b1f74e5)
+ROUNDS ?= 8
+COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
+
 bench-net: setup build
-	go run ./test/bench -rounds 5 net
+	go run ./test/bench $(COMPARE) net
 
 # With this machine's WireGuard, then with that of a kernel in a virtual machine.
 bench-encryption: setup build
@@ -195,9 +204,10 @@ bench-failover: setup build
 bench-swarm: setup build
 	test/vm/setup.sh
 	go build -o bin/ ./test/bench ./test/vm
-	bin/bench -rounds 5 swarm
-	bin/bench -rounds 5 -services 0 net
-	bin/vm -kernel 6.12 -memory 4096 -timeout 70m bin/bench -rounds 5 -nodes 2 -tasks 3 -figures requests,update swarm
+	status=0; \
+	bin/bench $(COMPARE) swarm || status=1; \
+	bin/bench $(COMPARE) -services 0 net || status=1; \
+	bin/vm -kernel 6.12 -memory 6144 -timeout 3h bin/bench $(COMPARE) -nodes 2 -tasks 3 -figures requests,update swarm && exit $$status
 
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build
