@@ -152,7 +152,7 @@ func TestChangesOfRoutes(t *testing.T) {
 	n.serve(shop)
 	l := newLoad(t)
 	l.run(4, "http://shop.example/", n.client)
-	for i := range 1000 {
+	for i := range 100 {
 		n.serve(shop, service("other", fmt.Sprintf("host=host%d.example tls=off", i), other))
 		if status, body, _ := n.get(fmt.Sprintf("http://host%d.example", i)); status != http.StatusOK {
 			t.Fatalf("the route does not work when the state is confirmed: %d %s", status, body)

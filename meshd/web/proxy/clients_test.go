@@ -129,9 +129,12 @@ func TestForgedHandshakes(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
+	cheap := &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}, CurvePreferences: []tls.CurveID{tls.X25519}}
 	for range maxHandshakes + 10 {
 		all.Go(func() {
-			_, _ = transport.Dial(ctx, to, &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}}, nil) // fails
+			for ctx.Err() == nil { // a busy proxy drops packets
+				_, _ = transport.Dial(ctx, to, cheap, nil) // times out
+			}
 		})
 	}
 	eventually.True(t, "new clients have to prove their address", func() bool { return from.retries.Load() > 0 })

@@ -102,7 +102,9 @@ func (n *node) start(version string) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait()
+		if _ = cmd.Wait(); cmd.ProcessState.ExitCode() == 66 { // the status of the race detector
+			n.t.Error("the proxy has a data race")
+		}
 	}()
 	n.t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
