@@ -54,7 +54,7 @@ func TestNetworkOverlapsRoute(t *testing.T) {
 // or the node could not report any task.
 func TestReportsFitRequests(t *testing.T) {
 	r := newRig(t)
-	page := strings.Repeat("<", 1<<20) // six bytes each in JSON
+	page := strings.Repeat("<", 2*protocol.MaxStatusText) // six bytes each in JSON
 	var tasks []protocol.Assignment
 	for i := range 200 {
 		a := task(fmt.Sprint("t", i), "assigned", "running")

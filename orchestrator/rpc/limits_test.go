@@ -289,8 +289,8 @@ func TestFramesOfStrangersTakeLittleMemory(t *testing.T) {
 func TestAnonymousConnections(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.echo("/open", nil, nil)
-		limit := limitsFor("").conns
-		tries := limit + 5
+		const limit = 128
+		const tries = limit + 5
 		open := func() (n int) {
 			for range tries {
 				if cc, err := new(http2.Transport).NewClientConn(mustDial(c, "crowd")); err == nil && ping(c, cc) == nil {
