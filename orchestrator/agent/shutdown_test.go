@@ -27,7 +27,8 @@ func (r *rig) serving() {
 // shutDown calls ShutDown in the background and returns a channel for its result.
 func (r *rig) shutDown(ctx context.Context) <-chan error {
 	done := make(chan error, 1)
-	go func() { done <- r.agent.ShutDown(ctx, func(context.Context) { r.log.Add("isolate") }) }()
+	a := r.agent // the test may assign the field while the goroutine starts
+	go func() { done <- a.ShutDown(ctx, func(context.Context) { r.log.Add("isolate") }) }()
 	return done
 }
 
