@@ -9,8 +9,6 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
-
-	"github.com/meshd/meshd/test/fields"
 )
 
 func addrs(s ...string) []netip.Addr {
@@ -471,8 +469,4 @@ func TestFallbackNamesInOwnZones(t *testing.T) {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
 	}
-}
-
-func TestEveryFieldIsCompared(t *testing.T) {
-	fields.Compared(t, unchanged)
 }

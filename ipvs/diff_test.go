@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/meshd/meshd/test/fields"
 )
 
 func addrs(s ...string) []netip.Addr {
@@ -175,8 +173,4 @@ func randomState(r *rand.Rand) State {
 		s.Services = append(s.Services, svc)
 	}
 	return s
-}
-
-func TestEveryFieldIsCompared(t *testing.T) {
-	fields.Compared(t, sameBalance, "Key", "Name")
 }

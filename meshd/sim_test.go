@@ -17,7 +17,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 var (
@@ -159,7 +158,13 @@ func (u *user) heal() {
 
 func (u *user) eventually(what string, ok func() bool) {
 	u.Helper()
-	eventually.Within(2*time.Minute).Every(time.Second).True(u, what, ok)
+	for range 120 {
+		if ok() {
+			return
+		}
+		<-time.After(time.Second)
+	}
+	u.Fatalf("timeout waiting until %s", what)
 }
 
 // acknowledged checks that all acknowledged changes are stored.

@@ -4,8 +4,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"time"
-
-	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Config configures an Overlay.
@@ -43,8 +41,8 @@ type Config struct {
 }
 
 const (
-	defaultVXLANPort     = wellknown.VXLANPort
-	defaultWireGuardPort = wellknown.WireGuardPort
+	defaultVXLANPort     = 4789
+	defaultWireGuardPort = 51820
 	defaultResync        = 10 * time.Second
 	// defaultKeyOverlap leaves peers time to notice the new key. They need half a second if they can.
 	defaultKeyOverlap = 10 * time.Second

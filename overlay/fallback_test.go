@@ -2,8 +2,6 @@ package overlay
 
 import (
 	"testing"
-
-	"github.com/meshd/meshd/test/eventually"
 )
 
 // direct reports whether a ping and its answer bypassed the tunnel.
@@ -22,7 +20,7 @@ func (l *lab) direct(ns, to string) bool {
 
 func (l *lab) becomesDirect(ns, to string) {
 	l.t.Helper()
-	eventually.True(l.t, "direct", func() bool { return l.direct(ns, to) })
+	l.eventually("direct", func() bool { return l.direct(ns, to) })
 }
 
 // assigned makes the network between the nodes drop frames with addresses that it did not assign, as clouds
@@ -60,8 +58,8 @@ func TestDirectRoutingFallsBack(t *testing.T) {
 	}
 
 	l.assigned(true)
-	eventually.True(l.t, "back to the tunnel", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
-	eventually.True(l.t, "the tunnel's MTU", func() bool { return b.hasMTU(1450) })
+	l.eventually("back to the tunnel", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
+	l.eventually("the tunnel's MTU", func() bool { return b.hasMTU(1450) })
 	if _, err := tcp(a.ns, "10.0.1.3", 1<<20); err != nil {
 		t.Error(err)
 	}
@@ -78,7 +76,7 @@ func TestSwitchDirectRouting(t *testing.T) {
 			l.echo(a.ns)
 			l.echo(b.ns)
 			// An IPv6 underlay sometimes loses its first packet, even without the overlay.
-			eventually.True(l.t, "reached", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
+			l.eventually("reached", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
 			there, back := l.stream(a.ns, "10.0.1.3"), l.stream(b.ns, "10.0.1.2")
 			run := func() {
 				there.progress(l, 50)

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"log/slog"
 	"time"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -32,7 +30,7 @@ type portMonitor struct {
 
 // pause limits how often an interface is restored.
 type pause struct {
-	backoff tick.Backoff
+	backoff backoff
 	until   time.Time
 }
 
@@ -95,9 +93,9 @@ func (m *portMonitor) startPause(id string, now time.Time) {
 	}
 	p, known := m.pauses[id]
 	if !known {
-		p.backoff = tick.Backoff{Min: firstPause, Max: maxPause}
+		p.backoff = backoff{first: firstPause, most: maxPause}
 	}
-	p.until = now.Add(p.backoff.Next())
+	p.until = now.Add(p.backoff.next())
 	m.pauses[id] = p
 }
 

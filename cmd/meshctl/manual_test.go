@@ -5,16 +5,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/meshd/meshd/cmd/meshctl/clitest"
-	"github.com/meshd/meshd/cmd/meshctl/manual"
 )
 
 // Each command has a manual page, and its text is escaped so that roff does not read it as a macro.
 func TestManual(t *testing.T) {
-	root, _ := newRoot(clitest.NewCLI(t))
+	root, _ := newRoot(newTestCLI(t))
 	dir := t.TempDir()
-	if err := manual.Write(root, dir); err != nil {
+	if err := writeManual(root, dir); err != nil {
 		t.Fatal(err)
 	}
 	for page, want := range map[string]string{
@@ -28,5 +25,8 @@ func TestManual(t *testing.T) {
 		if err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s has no %q (%v)", page, want, err)
 		}
+	}
+	if got := roff(".a\n'b\n--c \\"); got != "\\&.a\n\\&'b\n\\-\\-c \\e" {
+		t.Errorf("%q", got)
 	}
 }

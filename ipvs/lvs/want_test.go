@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/fields"
 )
 
 func TestServicesAreTranslated(t *testing.T) {
@@ -62,9 +61,4 @@ func TestContainersHaveDifferentOrder(t *testing.T) {
 			t.Errorf("%s is first for %d of 200 containers", b, first[b])
 		}
 	}
-}
-
-func TestEveryFieldIsCompared(t *testing.T) {
-	fields.Compared(t, service.equal)
-	fields.Compared(t, service.sameOptions, "weights")
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"flag"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -37,9 +36,7 @@ func FuzzRequests(f *testing.F) {
 	} {
 		f.Add(extra.method, extra.path, extra.query, extra.body, extra.auth)
 	}
-	if flag.Lookup("test.fuzz").Value.String() == "" { // the fuzzing engine leaves a goroutine that waits for signals
-		checkGoroutines(f)
-	}
+	checkGoroutines(f)
 	rig := apitest.New(f)
 	rig.Engine.Registry = func(w http.ResponseWriter) {
 		wire.Reply(w, http.StatusNotFound, map[string]string{"message": "no such image"})

@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -102,9 +101,9 @@ func untilDue(b Schedule) time.Duration {
 
 // follow writes the backups of a schedule until ctx ends.
 func (l *Schedules) follow(ctx context.Context, b Schedule) {
-	for tick.Sleep(ctx, untilDue(b)) {
+	for sleep(ctx, untilDue(b)) {
 		b.Last = l.write(ctx, b)
-		for delay := time.Duration(0); tick.Sleep(ctx, delay); delay = recordAgain {
+		for delay := time.Duration(0); sleep(ctx, delay); delay = recordAgain {
 			err := l.record(ctx, b)
 			if err == nil {
 				break
@@ -115,6 +114,15 @@ func (l *Schedules) follow(ctx context.Context, b Schedule) {
 			}
 		}
 	}
+}
+
+// sleep waits for d, and reports false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
 }
 
 // write writes one backup and returns the result.

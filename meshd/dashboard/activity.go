@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -47,8 +46,10 @@ func (m *Meter) Next(ctx context.Context, from *store.Store, fetch FetchFunc) (A
 		m.collect(ctx, from, fetch)
 		wait = firstInterval
 	}
-	if !tick.Sleep(ctx, wait) {
+	select {
+	case <-ctx.Done():
 		return Activity{}, ctx.Err()
+	case <-time.After(wait):
 	}
 	before := m.last
 	m.collect(ctx, from, fetch)
@@ -82,3 +83,8 @@ func (m *Meter) collect(ctx context.Context, from *store.Store, fetch FetchFunc)
 		}
 	}
 }
+
+// Ask is the former name of FetchFunc.
+//
+// Deprecated: use FetchFunc.
+type Ask = FetchFunc

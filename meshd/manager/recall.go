@@ -8,9 +8,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/backup/recall"
+	"github.com/meshd/meshd/meshd/recall"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -52,7 +51,10 @@ func (m *Manager) recall(ctx context.Context) error {
 		if since > 0 && since < recallAll {
 			pause = recallFast
 		}
-		tick.Sleep(ctx, pause)
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
 	}
 	return nil
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // start runs a node in the background and makes it the one that Node returns.
@@ -115,8 +114,10 @@ func (m *Membership) eraseRaft(old *node.Node) {
 		} else if !warned {
 			m.log.Warn("this manager was removed from the swarm, but keeps its raft log until more managers confirm it, or until \"docker swarm leave --force\"")
 		}
-		if !tick.Sleep(m.ctx, eraseRetry) {
+		select {
+		case <-m.ctx.Done():
 			return
+		case <-time.After(eraseRetry):
 		}
 	}
 }
@@ -148,8 +149,10 @@ func (m *Membership) retry(ctx context.Context, try func(context.Context) error)
 			return ctx.Err()
 		}
 		m.log.Warn("cannot restart node yet, trying again", "error", err)
-		if !tick.Sleep(ctx, retryPause) {
+		select {
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-time.After(retryPause):
 		}
 	}
 }

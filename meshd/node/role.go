@@ -30,7 +30,7 @@ func (n *Node) awaitRole(ctx context.Context) error {
 	retry := time.NewTimer(roleRetry)
 	defer retry.Stop()
 	role := swarm.NodeRole("")
-	backoff, due := tick.Backoff{Min: roleRetry, Max: roleRetryMax}, time.Time{}
+	wait, due := roleRetry, time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,15 +45,14 @@ func (n *Node) awaitRole(ctx context.Context) error {
 		runs, certified := n.RunsAs(), n.Keeper.Identity().Role
 		switch {
 		case admission.CertRole(role) == runs && certified == runs:
-			backoff.Reset()
-			due = time.Time{}
+			wait, due = roleRetry, time.Time{}
 			retry.Reset(tick.Next(roleCheck))
 			continue
 		case runs != certs.RoleManager || certified != certs.RoleManager:
 		case time.Now().Before(due):
 			continue
 		case !n.certifiedAsWorker(ctx):
-			due = time.Now().Add(backoff.Next())
+			due, wait = time.Now().Add(wait), min(2*wait, roleRetryMax)
 			continue
 		}
 		return fmt.Errorf("%w to %s", ErrRoleChanged, role)

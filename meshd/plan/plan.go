@@ -69,17 +69,9 @@ type Output struct {
 // Compile returns the desired state for an input. It is deterministic.
 func Compile(in Input) Output { return new(Compiler).Compile(in) }
 
-// node is what names and load balancers know of a node of the cluster.
+// node is a node of the cluster with what this node derives from the input.
 type node struct {
-	nodeState
-	Labels map[string]string
-}
-
-// nodeState is the part of a node that == can compare.
-type nodeState struct {
-	Hostname string
-	DataAddr netip.Addr
-	Down     bool
+	protocol.Node
 	// away is true if the node is unreachable, whatever the managers report.
 	away bool
 	// replaced is true if the node is down and another node has its data address.
@@ -97,10 +89,10 @@ func nodesOf(in Input) map[string]node {
 		holders[underlay(n)]++
 	}
 	for _, n := range in.Nodes {
-		nodes[n.ID] = node{Labels: n.Labels, nodeState: nodeState{
-			Hostname: n.Hostname, DataAddr: n.DataAddr, Down: n.Down, away: in.Dead[n.ID] && n.ID != in.Self,
+		nodes[n.ID] = node{
+			Node: n, away: in.Dead[n.ID] && n.ID != in.Self,
 			replaced: n.Down && n.DataAddr.IsValid() && holders[underlay(n)] > 1,
-		}}
+		}
 	}
 	return nodes
 }
@@ -235,7 +227,7 @@ func gateway4(n protocol.Network) netip.Addr {
 }
 
 // loadBalanced returns the load-balanced services of a network: virtual IPs, or published ports on the mesh network.
-func loadBalanced(in local, n protocol.Network, nodes map[string]node) []ipvs.Service {
+func loadBalanced(in Input, n protocol.Network, nodes map[string]node) []ipvs.Service {
 	backends := backendsByService(n, nodes, in.Self)
 	var out []ipvs.Service
 	for _, svc := range n.Services {
@@ -280,7 +272,7 @@ func backendsByService(n protocol.Network, nodes map[string]node, self string) m
 		if e.State == protocol.EndpointStarting || on.Down {
 			continue
 		}
-		w := byService[e.ServiceID].on(on)
+		w := byService[e.ServiceID].on(on.Node)
 		b := ipvs.Backend{Draining: e.State == protocol.EndpointDraining || on.away || w == 0, Away: on.away, Local: e.NodeID == self}
 		if w > 1 { // a missing weight means one
 			b.Weight = w

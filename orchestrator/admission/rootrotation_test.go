@@ -79,7 +79,6 @@ func (h *host) round(t *testing.T) {
 }
 
 func TestRootRotation(t *testing.T) {
-	t.Parallel()
 	h := newCluster(t)
 	old := h.cluster()
 	self := member{h.keeper, h.client}
@@ -129,7 +128,6 @@ func TestRootRotation(t *testing.T) {
 }
 
 func TestInvalidRoots(t *testing.T) {
-	t.Parallel()
 	h := newCluster(t)
 	mine, err := certs.NewCA()
 	noError(t, err)
@@ -170,7 +168,6 @@ func nodeCert(t *testing.T, ca *certs.CA) []byte {
 // A node that was off for longer than the lifetime of its certificate proves its identity with
 // its key.
 func TestExpiredCertificateIsRenewed(t *testing.T) {
-	t.Parallel()
 	h := newCluster(t)
 	c := h.cluster()
 	j, err := Join(ctx(t), h.addr, parse(t, c.JoinTokens.Worker), Candidate{})
@@ -233,7 +230,6 @@ func cfssl(t *testing.T, ca *certs.CA, as func(certs.Identity) certs.Identity) *
 }
 
 func TestExternalCA(t *testing.T) {
-	t.Parallel()
 	h := newCluster(t)
 	ca, err := certs.NewCA()
 	noError(t, err)

@@ -177,8 +177,10 @@ func (a *Agent) runAttachedReporter(ctx context.Context) error {
 			continue
 		}
 		timer.Stop()
-		if !tick.Sleep(ctx, attachedPause) {
+		select {
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-time.After(attachedPause):
 		}
 	}
 }

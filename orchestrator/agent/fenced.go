@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // leasePoll is how often a task that waits for its lease checks whether it has arrived.
@@ -40,8 +39,10 @@ func (w *worker) awaitLease(ctx context.Context) error {
 		case reason != "" && w.status.Err != text:
 			w.publish(func(s *swarm.TaskStatus) { s.Message, s.Err = waiting, text })
 		}
-		if !tick.Sleep(ctx, leasePoll) {
+		select {
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-time.After(leasePoll):
 		}
 	}
 }

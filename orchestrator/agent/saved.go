@@ -14,7 +14,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const savedFile = "assignments.json"
@@ -106,7 +105,10 @@ func (a *Agent) runSaver(ctx context.Context) error {
 		case <-a.saves:
 		}
 		a.write()
-		tick.Sleep(ctx, saveInterval)
+		select {
+		case <-ctx.Done():
+		case <-time.After(saveInterval):
+		}
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Two processes that write to one data directory corrupt it. Managers cannot prevent that, because they do not know what runs on a node that
@@ -36,8 +35,10 @@ func (w *worker) awaitStorage(ctx context.Context) error {
 		if free, err := w.claimStorage(ctx); free || err != nil {
 			return err
 		}
-		if !tick.Sleep(ctx, storagePoll) {
+		select {
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-time.After(storagePoll):
 		}
 	}
 }

@@ -12,14 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestLargeEntriesAreCompacted(t *testing.T) {
-	synctest.Test(t, testLargeEntriesAreCompacted)
-}
-
-func testLargeEntriesAreCompacted(t *testing.T) {
 	c := newCluster(t, 0)
 	p := c.prepare("node1", t.TempDir())
 	p.snapshotBytes = 2 << 20
@@ -33,12 +28,12 @@ func testLargeEntriesAreCompacted(t *testing.T) {
 		_, err := p.Propose(ctx(t), b)
 		noError(t, err)
 	}
-	eventually.True(t, "a short log", func() bool {
+	eventually(t, time.Minute, "a short log", func() bool {
 		first, err := p.disk.file.FirstIndex()
 		noError(t, err)
 		return first > 1
 	})
-	eventually.True(t, "the normal length after the snapshot", func() bool { return p.raft.ReloadableConfig().TrailingLogs == keepLogs })
+	eventually(t, time.Minute, "the normal length after the snapshot", func() bool { return p.raft.ReloadableConfig().TrailingLogs == keepLogs })
 	cache := p.disk.logs.(*logCache)
 	for _, l := range cache.cache {
 		if l != nil && sizeOf(l) >= largeEntry {

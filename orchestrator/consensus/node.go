@@ -136,7 +136,9 @@ func Open(cfg Config) (*Node, error) {
 		Timeout:         transportTimeout,
 		Logger:          n.conf.Logger,
 	})
-	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, voteRetrier{n.transport})
+	logs := &watchedLog{LogStore: d.logs}
+	peers := &idleTransport{transport: voteRetrier{n.transport}, log: logs, stop: stop}
+	n.raft, err = raft.NewRaft(n.conf, n.fsm, logs, d.stable, d.snapshots, peers)
 	if err == nil {
 		n.stream.open(n.raft)
 	}

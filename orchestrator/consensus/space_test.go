@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -19,7 +18,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
@@ -66,10 +64,6 @@ func isDiskFull(err error, p *peer) bool {
 // A leader with a full disk steps down, and the others continue. When there is space again, it
 // continues without loss of acknowledged writes.
 func TestLeaderWithFullDiskStepsDown(t *testing.T) {
-	synctest.Test(t, testLeaderWithFullDiskStepsDown)
-}
-
-func testLeaderWithFullDiskStepsDown(t *testing.T) {
 	c := newCluster(t, 0)
 	for range 3 {
 		c.add(smallDisk(t))
@@ -83,14 +77,14 @@ func testLeaderWithFullDiskStepsDown(t *testing.T) {
 		noError(t, err)
 		cancel()
 	}
-	eventually.True(t, "another leads", func() bool {
+	eventually(t, time.Minute, "another leads", func() bool {
 		id, _ := other.Leader()
 		return id != "" && id != lead.id
 	})
 	// Small writes may still succeed.
-	eventually.True(t, "the manager reports the full disk", func() bool { return isDiskFull(lead.Trouble(), lead) })
+	eventually(t, time.Minute, "the manager reports the full disk", func() bool { return isDiskFull(lead.Trouble(), lead) })
 	free()
-	eventually.True(t, "it has the writes of the other managers", func() bool { return has(lead.store, "full-4") && lead.Trouble() == nil })
+	eventually(t, time.Minute, "it has the writes of the other managers", func() bool { return has(lead.store, "full-4") && lead.Trouble() == nil })
 	for _, p := range c.peers {
 		p.down()
 	}
@@ -98,7 +92,7 @@ func testLeaderWithFullDiskStepsDown(t *testing.T) {
 		c.start(p)
 	}
 	for _, p := range c.peers {
-		eventually.True(t, p.id+" has restarted", func() bool { return p.Barrier(ctx(t)) == nil })
+		eventually(t, time.Minute, p.id+" has restarted", func() bool { return p.Barrier(ctx(t)) == nil })
 		if n := count(p.store); n != 5 {
 			t.Errorf("%s has %d configs, want 5", p.id, n)
 		}
@@ -107,15 +101,11 @@ func testLeaderWithFullDiskStepsDown(t *testing.T) {
 
 // A single manager reports the reason, and continues when there is space again.
 func TestSingleManagerReportsFullDisk(t *testing.T) {
-	synctest.Test(t, testSingleManagerReportsFullDisk)
-}
-
-func testSingleManagerReportsFullDisk(t *testing.T) {
 	p := newCluster(t, 0).add(smallDisk(t))
 	_, err := p.Propose(ctx(t), createConfig("before"))
 	noError(t, err)
 	free := fillDisk(t, filepath.Dir(p.dir))
-	eventually.True(t, "a write fails with the reason", func() bool {
+	eventually(t, time.Minute, "a write fails with the reason", func() bool {
 		short, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := p.Propose(short, largeConfig(store.NewID()))
@@ -132,7 +122,7 @@ func testSingleManagerReportsFullDisk(t *testing.T) {
 
 	// It also stops cleanly while it waits for space, and starts with a full disk.
 	fillDisk(t, filepath.Dir(p.dir))
-	eventually.True(t, "all writes fail", func() bool {
+	eventually(t, time.Minute, "all writes fail", func() bool {
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := p.Propose(short, largeConfig(store.NewID()))
@@ -166,10 +156,6 @@ func (b *failingLogs) StoreLog(l *raft.Log) error { return b.StoreLogs([]*raft.L
 // With disks that fail repeatedly, writes take longer, but each acknowledged write is applied
 // exactly once on all managers.
 func TestFailingDisks(t *testing.T) {
-	synctest.Test(t, testFailingDisks)
-}
-
-func testFailingDisks(t *testing.T) {
 	c := newCluster(t, 0)
 	for i := range 3 {
 		p := c.prepare(fmt.Sprintf("node%d", i+1), t.TempDir())
@@ -191,6 +177,6 @@ func testFailingDisks(t *testing.T) {
 		cancel()
 	}
 	for _, p := range c.peers {
-		eventually.True(t, p.id+" has all writes once", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
+		eventually(t, time.Minute, p.id+" has all writes once", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
 	}
 }

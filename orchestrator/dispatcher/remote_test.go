@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 // serve runs the dispatcher on a real server on the loopback interface.
@@ -78,7 +77,7 @@ func TestRemoteCalls(t *testing.T) {
 		}
 	}
 	read(func(m protocol.Message) bool { return m.Tasks != nil && m.Tasks.Full })
-	eventually.True(t, "the description", func() bool {
+	poll(t, "the description", func() bool {
 		n := w.node("n2")
 		return n.Hostname() == "two" && n.Status.Addr == "192.0.2.2"
 	})
@@ -87,7 +86,7 @@ func TestRemoteCalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer acks.Close()
-	eventually.True(t, "a heartbeat of n2 at the leader", func() bool {
+	poll(t, "a heartbeat of n2 at the leader", func() bool {
 		if err := acks.Send(protocol.Ack{Same: true}); err != nil {
 			t.Fatal(err)
 		}
@@ -121,11 +120,11 @@ func TestRemoteCalls(t *testing.T) {
 	if err := acks.Send(protocol.Ack{Networks: map[string]uint64{userNet: revision}}); err != nil {
 		t.Fatal(err)
 	}
-	eventually.True(t, "the acknowledgement at the leader", func() bool { return leader.ledger.acked("n2", userNet) == revision })
+	poll(t, "the acknowledgement at the leader", func() bool { return leader.ledger.acked("n2", userNet) == revision })
 
 	w.set(second, swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	withdrawn := w.index()
-	eventually.True(t, "the drain", func() bool { i, _ := leader.cache.withdrawnIndex(second); return i == withdrawn })
+	poll(t, "the drain", func() bool { i, _ := leader.cache.withdrawnIndex(second); return i == withdrawn })
 	for _, n := range []string{"n1", "n3"} {
 		leader.ledger.recordAck(n, map[string]uint64{userNet: withdrawn, meshNet: withdrawn})
 	}

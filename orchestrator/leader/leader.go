@@ -22,8 +22,6 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Component is a part of the leader's work, such as the scheduler.
@@ -130,7 +128,10 @@ func startTerms(ctx context.Context, cfg Config) (stop func()) {
 				return
 			}
 			cfg.Log.Error("leader components failed, will restart", "error", err, "in", cfg.Pause)
-			tick.Sleep(ctx, cfg.Pause)
+			select {
+			case <-ctx.Done():
+			case <-time.After(cfg.Pause):
+			}
 		}
 	}()
 	return func() {

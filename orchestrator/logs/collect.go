@@ -15,7 +15,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Message is a line of a task, or the error that ended its log.
@@ -290,8 +289,10 @@ func (c Collector) followTask(ctx context.Context, t *store.Task, o Options, emi
 		if err == nil { // the engine does not follow a container that has not started yet
 			pause /= 10
 		}
-		if !tick.Sleep(ctx, pause) {
+		select {
+		case <-ctx.Done():
 			return nil
+		case <-time.After(pause):
 		}
 	}
 }

@@ -266,7 +266,10 @@ func (c *Client) dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.C
 	if err != nil {
 		return nil, &dialError{err}
 	}
-	if cfg.NextProtos[0] == protoRPC {
+	switch cfg.NextProtos[0] {
+	case protoRaft:
+		conn = withPriority(conn)
+	case protoRPC:
 		if err := watchHost(conn); err != nil {
 			conn.Close()
 			return nil, &dialError{err}

@@ -19,7 +19,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/attach/netopt"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // The functions below handle containers that users have connected to cluster networks. The
@@ -245,7 +244,10 @@ func (r *Runner) followChanges(ctx context.Context) error {
 				open = false
 			}
 		}
-		tick.Sleep(ctx, time.Second)
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
 	}
 	return ctx.Err()
 }

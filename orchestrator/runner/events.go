@@ -9,8 +9,6 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // event is a change of a container's state.
@@ -157,7 +155,8 @@ func (h *hub) dispatch(m events.Message) {
 
 // followEvents keeps an event stream open. It reconnects after errors.
 func (r *Runner) followEvents(ctx context.Context) error {
-	backoff := tick.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
+	const first, longest = 50 * time.Millisecond, 2 * time.Second
+	delay := first
 	for {
 		// The engine sends its response before it subscribes to events. Starting a moment
 		// earlier closes that gap, and duplicate events do no harm.
@@ -170,15 +169,17 @@ func (r *Runner) followEvents(ctx context.Context) error {
 			Filters: ownContainers().Add("type", string(events.ContainerEventType)).
 				Add("event", string(events.ActionDie), string(events.ActionDestroy), string(events.ActionHealthStatus)),
 		})
-		err := r.dispatchEvents(stream, backoff.Reset)
+		err := r.dispatchEvents(stream, func() { delay = first })
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		delay := backoff.Next()
 		r.log.Warn("engine event stream interrupted", "error", convertError(err), "retry", delay)
-		if !tick.Sleep(ctx, delay) {
+		select {
+		case <-ctx.Done():
 			return ctx.Err()
+		case <-time.After(delay):
 		}
+		delay = min(2*delay, longest)
 	}
 }
 

@@ -9,8 +9,6 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // The engine's defaults for health checks.
@@ -30,7 +28,7 @@ const (
 func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 	c, _, err := r.inspectContainer(ctx, id)
 	for errdefs.IsUnavailable(err) { // the engine is restarting
-		if !tick.Sleep(ctx, time.Second) {
+		if !sleep(ctx, time.Second) {
 			return
 		}
 		c, _, err = r.inspectContainer(ctx, id)
@@ -42,7 +40,7 @@ func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 	if command == nil {
 		return
 	}
-	for tick.Sleep(ctx, every) {
+	for sleep(ctx, every) {
 		if r.runCheck(ctx, id, command, c.Healthcheck.Timeout) {
 			w.set(func(w *watch) {
 				if w.health == eventNone {
@@ -112,8 +110,18 @@ func (r *Runner) runCheck(ctx context.Context, id string, command []string, time
 		if err != nil || !state.Running {
 			return err == nil && state.ExitCode == 0
 		}
-		if !tick.Sleep(ctx, 50*time.Millisecond) {
+		if !sleep(ctx, 50*time.Millisecond) {
 			return false
 		}
+	}
+}
+
+// sleep waits for d. It returns false if ctx ends before.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
 	}
 }

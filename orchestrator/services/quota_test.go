@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 func job(total, atOnce uint64) swarm.ServiceMode {
@@ -34,7 +33,7 @@ func TestDecisionIsBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			svc := &store.Service{SpecVersion: 1}
 			svc.ID, svc.Spec.Mode = "svc", mode
-			if tasklife.IsJob(mode) {
+			if isJob(mode) {
 				svc.JobStatus = &swarm.JobStatus{LastExecution: now}
 			}
 			d := decide(snapshot{id: "svc", service: svc, specs: []*store.Spec{{ServiceID: "svc", Number: 1}}, now: now})

@@ -5,8 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-
-	"github.com/meshd/meshd/overlay/tick"
+	"time"
 )
 
 // ErrNotOpen means that gossip does not listen yet.
@@ -24,8 +23,10 @@ func (g *Gossip) Ping(ctx context.Context, id string, addr netip.AddrPort) error
 		if err == nil {
 			return nil
 		}
-		if !tick.Sleep(ctx, probeTimeout) {
+		select {
+		case <-ctx.Done():
 			return err
+		case <-time.After(probeTimeout):
 		}
 	}
 }

@@ -8,8 +8,6 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // spread broadcasts membership updates immediately, until ctx ends. Memberlist would hold them until its next tick, but it
@@ -25,7 +23,7 @@ func (g *Gossip) spread(ctx context.Context) error {
 		if list := g.memberlist(); list != nil {
 			pingSome(list, g.cfg.NodeID)
 		}
-		tick.Sleep(ctx, spreadPause)
+		wait(ctx, spreadPause)
 	}
 }
 

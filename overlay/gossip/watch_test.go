@@ -14,8 +14,6 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sys/unix"
-
-	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestWatched(t *testing.T) {
@@ -73,7 +71,7 @@ func TestWatchersNoticeDeath(t *testing.T) {
 	c := newCluster(t, 12)
 	c.tune = func(m *memberlist.Config) { m.ProbeInterval, m.GossipInterval = time.Hour, time.Hour }
 	c.startAll()
-	eventually.Within(limit).NoError(c.t, "all nodes watch others", func() error {
+	c.eventually(limit, "all nodes watch others", func() error {
 		for _, n := range c.nodes {
 			if len(n.watchedMembers()) != watchers {
 				return os.ErrNotExist

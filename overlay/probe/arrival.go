@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Arrival says which packets of a peer this node has accepted.
@@ -117,7 +116,10 @@ func exchange(ctx context.Context, local netip.Addr, taps []tap, send map[netip.
 			for round := 0; ctx.Err() == nil; round++ {
 				send(round, false)
 				send(round, true)
-				tick.Sleep(ctx, sendInterval)
+				select {
+				case <-ctx.Done():
+				case <-time.After(sendInterval):
+				}
 			}
 			return nil
 		})

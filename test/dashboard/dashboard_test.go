@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 // TestDashboard runs all subtests against one cluster. Those that cause failures come last.
@@ -134,7 +133,11 @@ func runs(args ...string) bool {
 
 func waitFor(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	eventually.Within(patience).Every(50*time.Millisecond).True(t, what, done)
+	for deadline := time.Now().Add(patience); !done(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("not true in time:", what)
+		}
+	}
 }
 
 func testActions(s *scene, p *page) {

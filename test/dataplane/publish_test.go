@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 const (
@@ -59,7 +58,7 @@ func TestPublishedOnChosenAddresses(t *testing.T) {
 		l.secondLink()
 		l.publishOn()
 		l.serve(far.ns, taskPort)
-		eventually.True(l.t, "published ports are open on the second device", func() bool {
+		l.eventually("published ports are open on the second device", func() bool {
 			s, err := call(l.client, "tcp4", secondNode+":8080", 1)
 			return err == nil && s.seen.Addr() == netip.MustParseAddr(secondClient)
 		})
@@ -168,7 +167,7 @@ func TestPublishedPortFromPlainContainers(t *testing.T) {
 		}
 		plain := l.plain(l.nodes[0])
 		l.settle()
-		eventually.True(l.t, "published ports are open on the bridge", func() bool {
+		l.eventually("published ports are open on the bridge", func() bool {
 			_, err := call(plain, "tcp4", l.nodes[0].published(), 1)
 			return err == nil
 		})

@@ -21,7 +21,6 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
-	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/labname"
 )
 
@@ -258,8 +257,19 @@ func (c *cluster) eventually(what string, check func() error) {
 func (c *cluster) within(limit time.Duration, what string, check func() error) {
 	c.t.Helper()
 	start := time.Now()
-	eventually.Within(limit).Every(slowness.Stretch(200*time.Millisecond)).NoError(c.t, what, check)
-	c.t.Logf("%s after %.1fs", what, time.Since(start).Seconds())
+	tick := time.NewTicker(slowness.Stretch(200 * time.Millisecond))
+	defer tick.Stop()
+	for {
+		err := check()
+		if err == nil {
+			c.t.Logf("%s after %.1fs", what, time.Since(start).Seconds())
+			return
+		}
+		if time.Since(start) > limit {
+			c.t.Fatalf("%s: not within %v: %v", what, limit, err)
+		}
+		<-tick.C
+	}
 }
 
 // running waits until a service has n running tasks according to a node.

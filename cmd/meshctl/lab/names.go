@@ -46,9 +46,7 @@ func containerdSocket(lab, node string) string {
 	return filepath.Join(runDir(lab, node), "containerd.sock")
 }
 
-func cgroupParent(lab, node string) string { return labCgroup(lab) + "/" + node }
-
-func labCgroup(lab string) string { return "/meshd-" + lab }
+func cgroupParent(lab, node string) string { return "/meshd-" + lab + "/" + node }
 
 // splitGroups splits arguments such as "node1,node2" "node3".
 func splitGroups(args []string) [][]string {

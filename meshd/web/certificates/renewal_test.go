@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 // scene is a node that orders from Pebble.
@@ -63,13 +62,13 @@ func TestRenewalWithAnotherEmail(t *testing.T) {
 	s := newScene(t, time.Hour)
 	s.adviceInterval = 200 * time.Millisecond
 	s.want(host)
-	eventually.True(t, "the certificate", func() bool { return s.Ready(host) })
+	until(t, "the certificate", func() bool { return s.Ready(host) })
 	old := served(t, s.Provider, host)
-	eventually.True(t, "the end of the order", func() bool { return len(s.slots) == 0 })
+	until(t, "the end of the order", func() bool { return len(s.slots) == 0 })
 	s.ca.Email = "new@shop.example"
 	s.want(host)
 	s.ca.AskForRenewal(t, old.Leaf)
-	eventually.True(t, "the renewal", func() bool { return !same(served(t, s.Provider, host), old) })
+	until(t, "the renewal", func() bool { return !same(served(t, s.Provider, host), old) })
 }
 
 // A node gets the challenges of an order that another node places, while a service has its ports.
@@ -80,12 +79,12 @@ func TestBackoffEndsWhenPortsAreFree(t *testing.T) {
 	entry.SetPortHolder("service traefik")
 	s.names.Hide(true)
 	s.want(host)
-	eventually.True(t, "a failure", func() bool { return s.loadFailure(t.Context(), host) != nil })
+	until(t, "a failure", func() bool { return s.loadFailure(t.Context(), host) != nil })
 	s.names.Hide(false)
 	entry.SetPortHolder("")
-	eventually.True(t, "the notice to other nodes", func() bool { return s.node.Exists(t.Context(), freedFile) })
+	until(t, "the notice to other nodes", func() bool { return s.node.Exists(t.Context(), freedFile) })
 	s.node.changes <- []string{freedFile}
-	eventually.True(t, "the certificate", func() bool { return s.Ready(host) })
+	until(t, "the certificate", func() bool { return s.Ready(host) })
 }
 
 func TestImportedCertificatesAreRenewed(t *testing.T) {
@@ -109,13 +108,13 @@ func TestImportedCertificatesAreRenewed(t *testing.T) {
 			return verify(t, s.Provider, "due.example", roots) == nil && verify(t, s.Provider, "a.due.example", roots) == nil && verify(t, s.Provider, "fresh.example", fresh) == nil
 		}
 	}
-	eventually.True(t, "the imported certificates", serves(due))
+	until(t, "the imported certificates", serves(due))
 	// This order was waiting for its lock during the import.
 	if err := s.order(t.Context(), s.state.Load().names["fresh.example"], nil); err != nil || !s.node.Exists(t.Context(), importKey("fresh.example")) {
 		t.Fatal("want the order dropped and the imported certificate kept:", err)
 	}
 	s.SetPortHolder("")
-	eventually.True(t, "the renewal of those that are due", serves(s.ca.Roots(t)))
+	until(t, "the renewal of those that are due", serves(s.ca.Roots(t)))
 	add(time.Hour, "the swarm has ordered one already", "due.example")
 }
 
@@ -123,7 +122,7 @@ func TestImportedCertificatesAreRenewed(t *testing.T) {
 func TestHostOfFailingWildcard(t *testing.T) {
 	s := newScene(t, time.Hour)
 	s.want("*.failing.example", "a.failing.example")
-	eventually.True(t, "a certificate for the host", func() bool { return s.Ready("a.failing.example") })
+	until(t, "a certificate for the host", func() bool { return s.Ready("a.failing.example") })
 }
 
 func rootOf(t *testing.T, p *Provider) *x509.CertPool {
@@ -138,7 +137,7 @@ func TestWildcardCoversHosts(t *testing.T) {
 	p := n.provider(t)
 	hosts := []string{"*.shop.test", "a.shop.test", "b.shop.test", "deep.a.shop.test", "shop.test"}
 	p.Set(wanting(ca, 0, hosts...))
-	eventually.True(t, "the certificates", func() bool { return len(p.Ordered()) == len(hosts) })
+	until(t, "the certificates", func() bool { return len(p.Ordered()) == len(hosts) })
 	if out, err := p.Renew(t.Context(), "A.shop.test."); err != nil || out[0].Host != hosts[0] {
 		t.Errorf("renewed %v, %v, want the wildcard", out, err)
 	}
@@ -173,7 +172,7 @@ func TestPrivateNames(t *testing.T) {
 	}
 	p.SetPortHolder("another program")
 	close(n.orderLock)
-	eventually.True(t, "the certificate", func() bool { return verify(t, p, "nas.lan", rootOf(t, p)) == nil })
+	until(t, "the certificate", func() bool { return verify(t, p, "nas.lan", rootOf(t, p)) == nil })
 	if p.Trusted("nas.lan") {
 		t.Error("HTTP redirects to a certificate that clients do not trust")
 	}
@@ -184,7 +183,7 @@ func TestRotateRoot(t *testing.T) {
 	close(n.orderLock)
 	p := n.provider(t, time.Millisecond)
 	p.Set(wanting(ca, 0, "a.test", "later.test"))
-	eventually.True(t, "the certificates", func() bool { return len(p.Ordered()) == 2 })
+	until(t, "the certificates", func() bool { return len(p.Ordered()) == 2 })
 	p.Set(wanting(ca, 0, "a.test"))
 	old := rootOf(t, p)
 	if _, err := p.RotateRoot(t.Context()); err != nil {
@@ -194,7 +193,7 @@ func TestRotateRoot(t *testing.T) {
 		t.Error("want a certificate of the new root only:", err)
 	}
 	p.Set(wanting(ca, 0, "later.test"))
-	eventually.True(t, "a new certificate for a host that had no route", func() bool { return verify(t, p, "later.test", rootOf(t, p)) == nil })
+	until(t, "a new certificate for a host that had no route", func() bool { return verify(t, p, "later.test", rootOf(t, p)) == nil })
 }
 
 // A node that dies during a renewal leaves the new key with the old certificate.
@@ -203,9 +202,9 @@ func TestInterruptedRenewal(t *testing.T) {
 	close(n.orderLock)
 	p := n.provider(t, time.Millisecond)
 	p.Set(wanting(web.ACME{Directory: web.Internal}, 0, "a.test"))
-	eventually.True(t, "the certificate", func() bool { return p.Ready("a.test") })
+	until(t, "the certificate", func() bool { return p.Ready("a.test") })
 	old := served(t, p, "a.test")
 	other, _ := certificatestest.Certificate(t, "a.test")
 	n.store(t, map[string][]byte{certmagic.StorageKeys.SitePrivateKey(web.Internal, "a.test"): other})
-	eventually.True(t, "a new certificate", func() bool { return !same(served(t, p, "a.test"), old) })
+	until(t, "a new certificate", func() bool { return !same(served(t, p, "a.test"), old) })
 }

@@ -11,8 +11,6 @@ import (
 
 	"github.com/caddyserver/certmagic"
 	"go.uber.org/zap"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // All nodes learn of a new host at the same time. If each tried to order its certificate, they would queue on the same lock.
@@ -174,7 +172,7 @@ func (p *Provider) clean(ctx context.Context) {
 		if err = errors.Join(err, p.cleanFailures(ctx)); err != nil && ctx.Err() == nil {
 			p.logger.Warn("expired certificates not removed", zap.Error(err))
 		}
-		tick.Sleep(ctx, cleanInterval)
+		wait(ctx, nil, cleanInterval)
 		if ctx.Err() != nil {
 			return
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 func portNumber(t *testing.T, address string) int {
@@ -69,9 +68,9 @@ func testOrder(t *testing.T, a *certificatestest.Authority, orders, asked *node)
 			return count == len(names)
 		}
 	}
-	eventually.True(t, "certificates", ready(orders))
+	until(t, "certificates", ready(orders))
 	asked.put(state)
-	eventually.True(t, "certificates on the other node", ready(asked))
+	until(t, "certificates on the other node", ready(asked))
 	roots := a.Roots(t)
 	for _, n := range []*node{orders, asked} {
 		for _, name := range names {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 // load sends requests until the test ends it, and fails the test for each one that is lost.
@@ -90,7 +89,7 @@ func whole(res *http.Response, err error) error {
 func (l *load) more(requests int64) {
 	l.t.Helper()
 	from := l.sent.Load()
-	eventually.True(l.t, "further requests", func() bool { return l.t.Failed() || l.sent.Load() >= from+requests })
+	until(l.t, "further requests", func() bool { return l.t.Failed() || l.sent.Load() >= from+requests })
 }
 
 // mortal is a task that is stopped as the runner stops tasks: only after the proxy has confirmed the drain.
@@ -152,7 +151,7 @@ func TestChangesOfRoutes(t *testing.T) {
 	n.serve(shop)
 	l := newLoad(t)
 	l.run(4, "http://shop.example/", n.client)
-	for i := range 100 {
+	for i := range 1000 {
 		n.serve(shop, service("other", fmt.Sprintf("host=host%d.example tls=off", i), other))
 		if status, body, _ := n.get(fmt.Sprintf("http://host%d.example", i)); status != http.StatusOK {
 			t.Fatalf("the route does not work when the state is confirmed: %d %s", status, body)
@@ -235,7 +234,7 @@ func TestWaitForTask(t *testing.T) {
 	n.serve(service("shop", "host=shop.example tls=off"))
 	responded := make(chan error, 1)
 	go func() { responded <- post(n.client(), "http://shop.example") }()
-	eventually.True(t, "the request waits", func() bool {
+	until(t, "the request waits", func() bool {
 		return strings.Contains(n.metrics(), `meshd_http_requests_waiting{service="shop",route=""} 1`)
 	})
 	// The task does not listen at once.
@@ -243,7 +242,7 @@ func TestWaitForTask(t *testing.T) {
 	addr := freeAddress(t)
 	next.Forwards[80] = netip.MustParseAddrPort(addr)
 	n.serve(service("shop", "host=shop.example tls=off", next))
-	eventually.True(t, "the request is tried", func() bool {
+	until(t, "the request is tried", func() bool {
 		return !strings.Contains(n.metrics(), `meshd_http_retries_total{service="shop",route=""} 0`)
 	})
 	l, err := net.Listen("tcp", addr)

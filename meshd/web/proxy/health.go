@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"sync"
 	"time"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -82,7 +80,10 @@ func (h *health) run(ctx context.Context, b *backend) {
 			}
 			h.mu.Unlock()
 		}
-		tick.Sleep(ctx, wait)
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+		}
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/route"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestStickySessions(t *testing.T) {
@@ -103,9 +102,9 @@ func TestHealth(t *testing.T) {
 			return count == want
 		}
 	}
-	eventually.True(t, "both tasks are healthy", healthy(2))
+	until(t, "both tasks are healthy", healthy(2))
 	ill.Store(true)
-	eventually.True(t, "one task fails", healthy(1))
+	until(t, "one task fails", healthy(1))
 	for range 20 {
 		if _, body, _ := n.get("http://shop.example/"); body != "two" {
 			t.Fatal(body)

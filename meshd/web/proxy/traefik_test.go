@@ -18,7 +18,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/traefik"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 var traefikProgram = flag.String("traefik.compare", "", "the Traefik program that has to give the responses of testdata/traefik.txt too")
@@ -65,7 +64,7 @@ func TestLabelsMeanTheSameInTraefik(t *testing.T) {
 	}
 	t.Cleanup(func() { cmd.Wait() })
 	for _, url := range []string{"http://a.example/", "https://a.example/"} {
-		eventually.True(t, "Traefik has read the labels", func() bool { return slices.Contains(responseWords(n, url), "200") })
+		until(t, "Traefik has read the labels", func() bool { return slices.Contains(responseWords(n, url), "200") })
 	}
 	table.check(n, ">")
 }
@@ -148,7 +147,7 @@ func (table *traefikTable) check(n *node, marks string) {
 		}
 		request, want, _ := strings.Cut(line[2:], " => ")
 		var got []string
-		eventually.True(n.t, "there is a certificate for "+request, func() bool {
+		until(n.t, "there is a certificate for "+request, func() bool {
 			got = responseWords(n, request)
 			return got != nil && !slices.Contains(got, "Retry-After=10")
 		})

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/storage/message"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -21,7 +20,7 @@ const (
 // claim requests, renews and releases locks until ctx ends.
 func (s *Storage) claim(ctx context.Context) {
 	defer s.releaseAll(ctx)
-	for pause := backoff(); ctx.Err() == nil; {
+	for pause := (backoff{}); ctx.Err() == nil; {
 		req, released := s.locks.request(time.Now())
 		if len(req.Claims)+len(req.Release) == 0 {
 			s.lockErr.Store(nil)
@@ -40,13 +39,16 @@ func (s *Storage) claim(ctx context.Context) {
 			}
 			s.locks.apply(req, reply, released, began)
 			s.lockErr.Store(nil)
-			pause.Reset()
+			pause = backoff{}
 		case !interrupted:
 			s.lockErr.Store(&err)
 			s.log.Debug("locks not renewed", "error", err)
-			tick.Sleep(ctx, pause.Next())
+			pause.wait(ctx)
 		}
-		tick.Sleep(ctx, requestPause-time.Since(began))
+		select {
+		case <-time.After(requestPause - time.Since(began)):
+		case <-ctx.Done():
+		}
 	}
 }
 
