@@ -5,7 +5,7 @@ export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check lint vulncheck test test-apps test-vm test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 demo: setup build voting-images
@@ -112,9 +112,13 @@ test: setup build
 test-apps: setup build apps-images
 	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 $(ARGS)
 
-# Part of make test. Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
+# Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10, in a quarter of an hour. make test runs a part of it. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
 test-vm: setup build
-	@test/vm/run.sh
+	@test/vm/run.sh test-vm
+
+# The end-to-end tests with daemons that detect data races. ARGS="-run TestCluster" makes it shorter.
+test-race: setup build engine voting-images registry prometheus object-store acme-server
+	@test/e2e/race.sh $(ARGS)
 
 # Upgrades a cluster of the release 8b1f74e5 node by node under load. The first run builds that release from the history of this repository.
 test-upgrade: setup build
@@ -166,6 +170,10 @@ lint: linters
 check: go-is-there
 	@test/check.sh
 
+# Runs each fuzzer for two minutes. FUZZTIME=10s changes that, and FUZZ=dns selects fuzzers by directory or name.
+fuzz: go-is-there
+	@test/fuzz.sh
+
 # Known vulnerabilities that this code can reach, by the public Go vulnerability database. Error 1: there are some; Error 2: not checked, e.g. offline.
 vulncheck: go-is-there
 	@test/vulncheck/run.sh
@@ -173,8 +181,13 @@ vulncheck: go-is-there
 bench: setup build
 	go run ./test/bench create
 
+# bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
+BASE ?= $(shell git describe --tags --abbrev=0 --match 'v*' 2>/dev/null || echo 8b1f74e5)
+ROUNDS ?= 8
+COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
+
 bench-net: setup build
-	go run ./test/bench -rounds 5 net
+	go run ./test/bench $(COMPARE) net
 
 # With this machine's WireGuard, then with that of a kernel in a virtual machine.
 bench-encryption: setup build
@@ -191,9 +204,10 @@ bench-failover: setup build
 bench-swarm: setup build
 	test/vm/setup.sh
 	go build -o bin/ ./test/bench ./test/vm
-	bin/bench -rounds 5 swarm
-	bin/bench -rounds 5 -services 0 net
-	bin/vm -kernel 6.12 -memory 4096 -timeout 70m bin/bench -rounds 5 -nodes 2 -tasks 3 -figures requests,update swarm
+	status=0; \
+	bin/bench $(COMPARE) swarm || status=1; \
+	bin/bench $(COMPARE) -services 0 net || status=1; \
+	bin/vm -kernel 6.12 -memory 6144 -timeout 3h bin/bench $(COMPARE) -nodes 2 -tasks 3 -figures requests,update swarm && exit $$status
 
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build
@@ -211,9 +225,17 @@ bench-scale: go-is-there
 # The Docker Engine of Debian's testing suite, with its client, containerd and runc. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make test
 engine: build/engine/dockerd
 
-build/engine/dockerd: test/engine.sh test/debian-testing.list
+build/engine/dockerd: test/engine.sh
 	@echo "unpacking the Docker Engine of Debian's testing suite below build/engine"
-	@test/engine.sh
+	@test/engine.sh testing build/engine
+
+# The oldest engine that meshd supports, Debian 12's 20.10, in the same form.
+.PHONY: old-engine
+old-engine: build/old-engine/dockerd
+
+build/old-engine/dockerd: test/engine.sh
+	@echo "unpacking the Docker Engine of Debian 12 below build/old-engine"
+	@test/engine.sh bookworm build/old-engine
 
 # Needs the clang version that the go:generate lines name. go build does not need clang.
 generate: go-is-there

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // clock is a manual clock.
@@ -99,7 +101,8 @@ func TestServesStaleWhenUpstreamsAreSilent(t *testing.T) {
 		}
 	})
 	clock := newClock()
-	_, addr := run(t, Config{Clock: clock.Now, Timeout: 200 * time.Millisecond}, sample(up))
+	const timeout = time.Second
+	_, addr := run(t, Config{Clock: clock.Now, Timeout: timeout}, sample(up))
 	ttlOf(t, addr, "a.test.")
 	silent.Store(true)
 	clock.add(time.Hour)
@@ -109,7 +112,7 @@ func TestServesStaleWhenUpstreamsAreSilent(t *testing.T) {
 			t.Error("not stale")
 		}
 	}
-	if took := time.Since(began); took > 2*time.Second {
+	if took := time.Since(began); took >= 20*timeout {
 		t.Errorf("20 answers took %v: each waited for the upstream", took)
 	}
 }
@@ -127,7 +130,7 @@ func TestDeadUpstreamDelaysOneQuery(t *testing.T) {
 	var second atomic.Int32
 	good := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) { second.Add(1); address(w, r, "192.0.2.9") })
 	clock := newClock()
-	_, addr := run(t, Config{Timeout: 300 * time.Millisecond, Clock: clock.Now}, sample(up, good))
+	_, addr := run(t, Config{Timeout: 2 * time.Second, Clock: clock.Now}, sample(up, good))
 	for i := range 20 {
 		if got := describe(exchange(t, "udp", addr, fmt.Sprintf("n%d.test.", i), mdns.TypeA)); got != "NOERROR [192.0.2.9]" {
 			t.Errorf("query %d: %s", i, got)
@@ -196,9 +199,10 @@ func TestUpstreamOptions(t *testing.T) {
 	s = sample(silent)
 	s.UpstreamOptions = UpstreamOptions{Timeout: 100 * time.Millisecond, Attempts: 4}
 	_, addr = run(t, Config{Timeout: time.Hour}, s)
-	if got := describe(exchange(t, "udp", addr, "a.test.", mdns.TypeA)); got != "SERVFAIL []" || asked.Load() != 4 {
-		t.Errorf("attempts: %s after %d queries", got, asked.Load())
+	if got := describe(exchange(t, "udp", addr, "a.test.", mdns.TypeA)); got != "SERVFAIL []" {
+		t.Errorf("silent upstream: %s", got)
 	}
+	eventually.True(t, "the upstream has read four queries", func() bool { return asked.Load() == 4 })
 }
 
 // Such answers would use much memory. The client gets the part that fits into UDP.

@@ -13,16 +13,9 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
-)
 
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(5 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timeout: %s", what)
-		}
-	}
-}
+	"github.com/meshd/meshd/test/eventually"
+)
 
 // isFree reports whether an address can be bound over UDP and TCP.
 func isFree(addr string) bool {
@@ -95,7 +88,7 @@ func TestAddressAddedWhileRunning(t *testing.T) {
 		t.Errorf("sockets of the kept address: %q before, %q after", before, after)
 	}
 	// The address was listed twice.
-	eventually(t, "as many sockets as the first", func() bool { return len(sockets(t, second)) == len(before) })
+	eventually.True(t, "as many sockets as the first", func() bool { return len(sockets(t, second)) == len(before) })
 }
 
 func TestAddressRemovedWhileRunning(t *testing.T) {
@@ -111,7 +104,7 @@ func TestAddressRemovedWhileRunning(t *testing.T) {
 	before := sockets(t, kept)
 
 	s.Set(listening(sample(), kept))
-	eventually(t, "the address is free", func() bool { return isFree(removed) })
+	eventually.True(t, "the address is free", func() bool { return isFree(removed) })
 	conn.SetDeadline(time.Now().Add(5 * time.Second))
 	if _, err := conn.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Errorf("TCP connection to the removed address: %v", err)
@@ -123,7 +116,7 @@ func TestAddressRemovedWhileRunning(t *testing.T) {
 	s.Set(listening(sample(), kept, removed))
 	waitAnswers(t, removed)
 	s.Set(State{})
-	eventually(t, "all addresses are free", func() bool { return isFree(kept) && isFree(removed) })
+	eventually.True(t, "all addresses are free", func() bool { return isFree(kept) && isFree(removed) })
 }
 
 // A client of another address has sent the same query first, and its address is removed while
@@ -157,7 +150,7 @@ func TestRemovedAddressKeepsForwardedQueries(t *testing.T) {
 			waiting[name+" over "+network] = exchangeAsync(network, kept, name)
 		}
 	}
-	eventually(t, "all UDP queries are forwarded", func() bool {
+	eventually.True(t, "all UDP queries are forwarded", func() bool {
 		s.forwards.mu.Lock()
 		defer s.forwards.mu.Unlock()
 		return s.forwards.perClient[netip.MustParseAddr("127.0.0.1")] == 3
@@ -166,7 +159,7 @@ func TestRemovedAddressKeepsForwardedQueries(t *testing.T) {
 		s.Set(listening(sample(up), kept, removed))
 		s.Set(listening(sample(up), kept))
 	}
-	eventually(t, "the address is free", func() bool { return isFree(removed) })
+	eventually.True(t, "the address is free", func() bool { return isFree(removed) })
 	release()
 	for what, answer := range waiting {
 		if got := <-answer; got != "NOERROR [192.0.2.7]" {
@@ -212,7 +205,7 @@ func TestNoQueryIsLostWhenAddressesChange(t *testing.T) {
 		}
 	}
 	for _, o := range others {
-		eventually(t, o+" matches the last Set", func() bool {
+		eventually.True(t, o+" matches the last Set", func() bool {
 			return (len(sockets(t, o)) == len(before)) == slices.Contains(list, o) && (len(sockets(t, o)) == 0) != slices.Contains(list, o)
 		})
 	}
@@ -248,7 +241,7 @@ func TestSetAfterRun(t *testing.T) {
 	addr := freePort(t).String()
 	s := New(Config{})
 	start(t, s)
-	eventually(t, "Run waits for changes", func() bool { return len(s.changed) == 0 })
+	eventually.True(t, "Run waits for changes", func() bool { return len(s.changed) == 0 })
 	s.Set(listening(sample(), addr))
 	waitAnswers(t, addr)
 }

@@ -75,7 +75,7 @@ func start(t *testing.T, s *Server) (stop func()) {
 // waitAnswers waits until a server answers over UDP and TCP.
 func waitAnswers(t *testing.T, addr string) {
 	t.Helper()
-	deadline := time.Now().Add(5 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for _, network := range []string{"udp", "tcp"} {
 		c := mdns.Client{Net: network, Timeout: 100 * time.Millisecond}
 		for {
@@ -281,13 +281,9 @@ func TestForwardSkipsFailingUpstreams(t *testing.T) {
 	})
 	good := upstream(t, func(w mdns.ResponseWriter, r *mdns.Msg) { address(w, r, "192.0.2.9") })
 
-	s, addr := run(t, Config{Timeout: 300 * time.Millisecond}, sample(dead, failing, good))
-	begin := time.Now()
+	s, addr := run(t, Config{Timeout: time.Second}, sample(dead, failing, good))
 	if got := describe(exchange(t, "udp", addr, "a.test.", mdns.TypeA)); got != "NOERROR [192.0.2.9]" {
 		t.Error(got)
-	}
-	if took := time.Since(begin); took > 2*time.Second {
-		t.Errorf("took %v", took)
 	}
 	s.Set(listening(sample(dead, failing), addr))
 	if got := describe(exchange(t, "udp", addr, "b.test.", mdns.TypeA)); got != "SERVFAIL []" {

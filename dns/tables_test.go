@@ -9,6 +9,8 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"github.com/meshd/meshd/test/fields"
 )
 
 func addrs(s ...string) []netip.Addr {
@@ -469,4 +471,8 @@ func TestFallbackNamesInOwnZones(t *testing.T) {
 			t.Errorf("%s is %s, want %s", name, got, want)
 		}
 	}
+}
+
+func TestEveryFieldIsCompared(t *testing.T) {
+	fields.Compared(t, unchanged)
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/meshd/meshd/test/fields"
 )
 
 func addrs(s ...string) []netip.Addr {
@@ -173,4 +175,8 @@ func randomState(r *rand.Rand) State {
 		s.Services = append(s.Services, svc)
 	}
 	return s
+}
+
+func TestEveryFieldIsCompared(t *testing.T) {
+	fields.Compared(t, sameBalance, "Key", "Name")
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/meshd/sockets"
-	"github.com/meshd/meshd/overlay/gossip"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Config configures the daemon of a node.
@@ -109,11 +109,11 @@ const (
 	DefaultSocket       = "/run/meshd/meshd.sock"
 	DefaultEngine       = "unix:///var/run/docker.sock"
 	DefaultPluginDir    = "/run/docker/plugins"
-	DefaultDataPathPort = 4789
-	DefaultControlPort  = 2377
-	DefaultGossipPort   = gossip.DefaultPort
+	DefaultDataPathPort = wellknown.VXLANPort
+	DefaultControlPort  = wellknown.ControlPort
+	DefaultGossipPort   = wellknown.GossipPort
 	// DefaultWireGuardPort is the default port of WireGuard's own tools.
-	DefaultWireGuardPort = 51820
+	DefaultWireGuardPort = wellknown.WireGuardPort
 )
 
 // Values of Config.Balancer.

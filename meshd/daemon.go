@@ -1,5 +1,7 @@
 // Package meshd implements the daemon of one node. It connects the control plane and the data plane.
 //
+// A program that runs a [Daemon] must also serve the [Helpers]. It needs none of the methods that take or return types of internal packages.
+//
 // The parts start in this order:
 //
 //  1. The API's socket. Clients wait there until the rest has started.
@@ -28,13 +30,13 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/dataplane"
+	"github.com/meshd/meshd/meshd/doctor/portcheck"
+	"github.com/meshd/meshd/meshd/doctor/selftest"
 	"github.com/meshd/meshd/meshd/firewall"
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/meshd/portcheck"
-	"github.com/meshd/meshd/meshd/selftest"
 	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/meshd/web/launch"
 	"github.com/meshd/meshd/orchestrator/fence/guard"

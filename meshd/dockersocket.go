@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // DockerSocketCommand is the first argument by which the program serves Docker's usual socket; see ServeDockerSocket.
@@ -136,10 +137,8 @@ func (d *DockerSocket) handOff(ctx context.Context, client *net.UnixConn) bool {
 		if now.Sub(time.Unix(0, d.lost.Load())) > d.Restart {
 			return false
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, retry) {
 			return false
-		case <-time.After(retry):
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/portcheck"
+	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/orchestrator/admission"

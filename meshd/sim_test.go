@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 var (
@@ -158,13 +159,7 @@ func (u *user) heal() {
 
 func (u *user) eventually(what string, ok func() bool) {
 	u.Helper()
-	for range 120 {
-		if ok() {
-			return
-		}
-		<-time.After(time.Second)
-	}
-	u.Fatalf("timeout waiting until %s", what)
+	eventually.Within(2*time.Minute).Every(time.Second).True(u, what, ok)
 }
 
 // acknowledged checks that all acknowledged changes are stored.

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // stream sends small datagrams from one container to another's echo server until stopped, and counts those
@@ -58,7 +60,7 @@ func (s *stream) end() {
 func (s *stream) progress(l *lab, n int64) {
 	l.t.Helper()
 	from := s.sent.Load()
-	l.eventually("traffic continues", func() bool { return s.sent.Load() > from+n })
+	eventually.True(l.t, "traffic continues", func() bool { return s.sent.Load() > from+n })
 }
 
 func TestTrafficDuringRestart(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A container must not fill the node's neighbour table, which all devices share, by ARP requests from invented
@@ -88,7 +89,7 @@ func (l *lab) adoptWithARP(c *container) {
 	traffic := l.stream(c.ns, "10.255.0.1")
 	traffic.progress(l, 50)
 	n.start()
-	l.eventually("the container asks no more", func() bool { return strings.Count(l.ip(c.ns, "link"), "NOARP") == len(c.attach) })
+	eventually.True(l.t, "the container asks no more", func() bool { return strings.Count(l.ip(c.ns, "link"), "NOARP") == len(c.attach) })
 	traffic.progress(l, 50)
 	traffic.end()
 	if lost := traffic.lost.Load(); lost > 0 {

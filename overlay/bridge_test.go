@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // restart restarts a node's process with another environment.
@@ -60,9 +61,9 @@ func TestSwitchDriver(t *testing.T) {
 	works := func(way string) {
 		l.settle(a, b)
 		for _, to := range []string{"10.0.1.3", "fd00:0:0:1::3", "10.255.0.1", worldAddr} {
-			l.eventually(way+": "+to+" answers", func() bool { return ping(a.ns, to, 8, absence) == nil })
+			eventually.True(l.t, way+": "+to+" answers", func() bool { return ping(a.ns, to, 8, absence) == nil })
 		}
-		l.eventually(way+": the node reaches its container", func() bool { return ping(n.ns, "10.255.0.2", 8, absence) == nil })
+		eventually.True(l.t, way+": the node reaches its container", func() bool { return ping(n.ns, "10.255.0.2", 8, absence) == nil })
 	}
 	l.addressed(a, b)
 	works("before the switch")

@@ -4,6 +4,8 @@ import (
 	"log/slog"
 	"path/filepath"
 	"time"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Config configures an Overlay.
@@ -41,8 +43,8 @@ type Config struct {
 }
 
 const (
-	defaultVXLANPort     = 4789
-	defaultWireGuardPort = 51820
+	defaultVXLANPort     = wellknown.VXLANPort
+	defaultWireGuardPort = wellknown.WireGuardPort
 	defaultResync        = 10 * time.Second
 	// defaultKeyOverlap leaves peers time to notice the new key. They need half a second if they can.
 	defaultKeyOverlap = 10 * time.Second

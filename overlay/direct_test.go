@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/probe"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestWantDirect(t *testing.T) {
@@ -102,8 +103,8 @@ func TestDirectRouting(t *testing.T) {
 			b := l.nodes[1].container().process().join(userNetwork(1), "10.0.1.3").join(meshNetwork(), "10.255.0.3")
 			l.settle(a, b)
 			l.echo(b.ns)
-			l.eventually("full packets fit", func() bool { return a.hasMTU(1500) && b.hasMTU(1500) })
-			l.eventually("no tunnel", func() bool {
+			eventually.True(l.t, "full packets fit", func() bool { return a.hasMTU(1500) && b.hasMTU(1500) })
+			eventually.True(l.t, "no tunnel", func() bool {
 				before := l.nodes[0].tunnelled() + l.nodes[1].tunnelled()
 				l.pings(a.ns, "10.0.1.3")
 				return l.nodes[0].tunnelled()+l.nodes[1].tunnelled() == before
@@ -127,7 +128,7 @@ func TestDirectRouting(t *testing.T) {
 				l.ip(n.ns, "route", "add", l.nodes[1-i].addr.String(), "via", worldAddr)
 			}
 			l.within(l.world, func() error { l.sh("sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"); return nil })
-			l.eventually("the tunnel's MTU", func() bool { return a.hasMTU(1450) && b.hasMTU(1450) })
+			eventually.True(l.t, "the tunnel's MTU", func() bool { return a.hasMTU(1450) && b.hasMTU(1450) })
 			l.pings(a.ns, "10.0.1.3")
 			if _, err := tcp(a.ns, "10.0.1.3", 1<<20); err != nil {
 				t.Errorf("TCP through the router: %v", err)
@@ -241,7 +242,7 @@ func TestIPsecDisablesDirectRouting(t *testing.T) {
 	l.becomesDirect(a.ns, "10.0.1.3")
 	policy := []string{"xfrm", "policy", "add", "src", n.addr.String(), "dst", worldAddr, "dir", "out"}
 	l.ip(n.ns, policy...)
-	l.eventually("tunnel in both directions", func() bool {
+	eventually.True(l.t, "tunnel in both directions", func() bool {
 		before, back := n.tunnelled(), l.nodes[1].tunnelled()
 		l.pings(a.ns, "10.0.1.3")
 		return n.tunnelled() > before && l.nodes[1].tunnelled() > back

@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // drift is a change by another program, and the kind under which its repair is counted.
@@ -23,8 +25,8 @@ func (n *node) repairs(what string, d drift) bool {
 		l.t = t
 		before := n.ask(request{Op: "repairs"}).Repairs[d.kind]
 		d.harm()
-		l.eventually("counted as a repair", func() bool { return n.ask(request{Op: "repairs"}).Repairs[d.kind] > before })
-		l.eventually("works again", d.check)
+		eventually.True(l.t, "counted as a repair", func() bool { return n.ask(request{Op: "repairs"}).Repairs[d.kind] > before })
+		eventually.True(l.t, "works again", d.check)
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // iptables runs a command in the node's namespace, and returns its output.
@@ -33,20 +35,20 @@ func testContainersReachTheWorldThroughDockersFirewall(t *testing.T, d Driver, e
 	l.pings(a.ns, worldAddr)
 	// The node may react before a ping is lost, so the test waits for its rules and not for the outage.
 	n.iptables("-P FORWARD DROP")
-	l.eventually("our rules are in FORWARD", func() bool { return ours("FORWARD") > 0 && reaches() })
+	eventually.True(l.t, "our rules are in FORWARD", func() bool { return ours("FORWARD") > 0 && reaches() })
 	n.iptables("-N DOCKER-USER")
 	n.iptables("-A FORWARD -j DOCKER-USER")
 	n.iptables("-A DOCKER-USER -j RETURN")
-	l.eventually("our rules move to DOCKER-USER", func() bool { return ours("FORWARD") == 0 && ours("DOCKER-USER") > 0 && reaches() })
+	eventually.True(l.t, "our rules move to DOCKER-USER", func() bool { return ours("FORWARD") == 0 && ours("DOCKER-USER") > 0 && reaches() })
 	if _, err := tcp(a.ns, worldAddr, 1<<16); err != nil {
 		t.Errorf("TCP to the world: %v", err)
 	}
 	rules := ours("DOCKER-USER")
 	restored := func() bool { return ours("DOCKER-USER") == rules && reaches() }
 	n.iptables("-D DOCKER-USER 1")
-	l.eventually("a deleted rule is restored", restored)
+	eventually.True(l.t, "a deleted rule is restored", restored)
 	n.iptables("-F DOCKER-USER")
-	l.eventually("all rules are restored", restored)
+	eventually.True(l.t, "all rules are restored", restored)
 
 	// The rules do not open containers to the world, and what the host denies stays denied.
 	l.ip(l.world, "route", "add", "10.255.0.2", "via", n.addr.String())
@@ -74,7 +76,7 @@ func TestQueriesAreNotTracked(t *testing.T) {
 			c, err := dial(a.ns, "udp", net.JoinHostPort(gateway, port), patience)
 			l.check(err)
 			defer c.Close()
-			l.eventually("an answer from "+gateway+", port "+port, func() bool { return asksOnce(c) == nil })
+			eventually.True(l.t, "an answer from "+gateway+", port "+port, func() bool { return asksOnce(c) == nil })
 		}
 		if n.tracked("54") == 0 {
 			t.Errorf("%s: other packets are not tracked either, so the test proves nothing", gateway)
@@ -140,7 +142,7 @@ func TestTunnelIsNotTracked(t *testing.T) {
 					c, err := dial(from, "udp", net.JoinHostPort(to, "54"), patience)
 					l.check(err)
 					defer c.Close()
-					l.eventually("an answer from "+to, func() bool { return asksOnce(c) == nil })
+					eventually.True(l.t, "an answer from "+to, func() bool { return asksOnce(c) == nil })
 				}
 			}
 			for _, n := range l.nodes {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/overlay/overlaytest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // encryptedLab returns a lab whose user networks are encrypted.
@@ -51,7 +52,7 @@ func (l *lab) tellsNothing(w *overlaytest.Wire) {
 func (l *lab) talk(ns, to string) {
 	l.t.Helper()
 	for _, network := range []string{"tcp", "udp"} {
-		l.eventually(network+" to "+to, func() bool { return say(ns, network, to) == nil })
+		eventually.True(l.t, network+" to "+to, func() bool { return say(ns, network, to) == nil })
 	}
 }
 
@@ -111,7 +112,7 @@ func TestEncryptedNetworks(t *testing.T) {
 					}
 				}
 			}
-			l.eventually("the expected MTU", func() bool { return a.hasMTU(c.mtu) && b.hasMTU(c.mtu) })
+			eventually.True(l.t, "the expected MTU", func() bool { return a.hasMTU(c.mtu) && b.hasMTU(c.mtu) })
 			l.tellsNothing(wire)
 			if t.Failed() {
 				for _, n := range l.nodes {
@@ -122,7 +123,7 @@ func TestEncryptedNetworks(t *testing.T) {
 			l.encrypted = false
 			l.settle(a, near, b)
 			l.talk(a.ns, "10.0.1.4")
-			l.eventually("the capture detects unencrypted packets", func() bool { return wire.Clear() > 0 })
+			eventually.True(l.t, "the capture detects unencrypted packets", func() bool { return wire.Clear() > 0 })
 		})
 	}
 }

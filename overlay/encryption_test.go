@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // wireGuardPeer returns a peer with keys of the given epochs.
@@ -187,7 +188,7 @@ func TestKeyRotation(t *testing.T) {
 	for l.epoch = 1; l.epoch <= 2; l.epoch++ {
 		l.settle(a, b)
 		for i, n := range l.nodes {
-			l.eventually("both nodes have only the new key", func() bool {
+			eventually.True(l.t, "both nodes have only the new key", func() bool {
 				l.spreadKeys(a, b)
 				return len(n.keys) == 1 && n.keys[0].Epoch == l.epoch && strings.Contains(l.ip(n.ns, "link"), wireguard.DeviceName(l.epoch)) &&
 					!strings.Contains(l.ip(n.ns, "link"), wireguard.DeviceName(l.epoch+1))
@@ -269,7 +270,7 @@ func TestUnencryptedPacketsAreDropped(t *testing.T) {
 		l.inject(l.world, l.mac(peer.ns), l.mac(n.ns), forged)
 	}
 	before := n.ask(request{Op: "drops"}).Drops
-	l.eventually("both packets are dropped and counted", func() bool {
+	eventually.True(l.t, "both packets are dropped and counted", func() bool {
 		send()
 		now := n.ask(request{Op: "drops"}).Drops
 		return now["not-encrypted"] > before["not-encrypted"] && now["forged-address"] > before["forged-address"]
@@ -281,7 +282,7 @@ func TestUnencryptedPacketsAreDropped(t *testing.T) {
 	l.encrypted = false
 	l.settle(a, b)
 	l.becomesDirect(a.ns, "10.0.1.3")
-	l.eventually("the test's packets are valid", func() bool { send(); return packets.arrives() })
+	eventually.True(l.t, "the test's packets are valid", func() bool { send(); return packets.arrives() })
 }
 
 // Inside WireGuard only the mesh network uses the tunnel. For other networks the tunnel would not prove who
@@ -297,7 +298,7 @@ func TestTunnelInsideWireGuard(t *testing.T) {
 	packets := l.receive(a.ns)
 	to := netip.AddrPortFrom(insideAddr(l.nodes[0].ns), defaultVXLANPort).String()
 	before := l.nodes[0].ask(request{Op: "drops"}).Drops["not-encrypted"]
-	l.eventually("the packet is dropped and counted", func() bool {
+	eventually.True(l.t, "the packet is dropped and counted", func() bool {
 		l.throw(l.nodes[1].ns, to, tunnelled(4097, "10.0.1.3", "10.0.1.2"))
 		return l.nodes[0].ask(request{Op: "drops"}).Drops["not-encrypted"] > before
 	})
@@ -315,7 +316,7 @@ func TestNoCommonKey(t *testing.T) {
 	for _, n := range l.nodes { // the nodes do not have each other's keys
 		n.ask(request{Op: "set", State: l.stateOf(n, []*container{a, b})})
 	}
-	l.eventually("packets are dropped and counted", func() bool {
+	eventually.True(l.t, "packets are dropped and counted", func() bool {
 		l.pingsNot(a.ns, "10.0.1.3")
 		return l.nodes[0].ask(request{Op: "drops"}).Drops["not-encrypted"] > 0
 	})
@@ -366,7 +367,7 @@ func TestNodeBehindNAT(t *testing.T) {
 	l.tellsNothing(wire)
 	l.epoch++ // key rotation must also work behind NAT
 	l.settle(a, b)
-	l.eventually("both nodes have only the new key", func() bool {
+	eventually.True(l.t, "both nodes have only the new key", func() bool {
 		l.spreadKeys(a, b)
 		return len(inside.keys) == 1 && len(outside.keys) == 1
 	})

@@ -2,6 +2,8 @@ package overlay
 
 import (
 	"testing"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // direct reports whether a ping and its answer bypassed the tunnel.
@@ -20,7 +22,7 @@ func (l *lab) direct(ns, to string) bool {
 
 func (l *lab) becomesDirect(ns, to string) {
 	l.t.Helper()
-	l.eventually("direct", func() bool { return l.direct(ns, to) })
+	eventually.True(l.t, "direct", func() bool { return l.direct(ns, to) })
 }
 
 // assigned makes the network between the nodes drop frames with addresses that it did not assign, as clouds
@@ -58,8 +60,8 @@ func TestDirectRoutingFallsBack(t *testing.T) {
 	}
 
 	l.assigned(true)
-	l.eventually("back to the tunnel", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
-	l.eventually("the tunnel's MTU", func() bool { return b.hasMTU(1450) })
+	eventually.True(l.t, "back to the tunnel", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
+	eventually.True(l.t, "the tunnel's MTU", func() bool { return b.hasMTU(1450) })
 	if _, err := tcp(a.ns, "10.0.1.3", 1<<20); err != nil {
 		t.Error(err)
 	}
@@ -76,7 +78,7 @@ func TestSwitchDirectRouting(t *testing.T) {
 			l.echo(a.ns)
 			l.echo(b.ns)
 			// An IPv6 underlay sometimes loses its first packet, even without the overlay.
-			l.eventually("reached", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
+			eventually.True(l.t, "reached", func() bool { return ping(a.ns, "10.0.1.3", 56, absence) == nil })
 			there, back := l.stream(a.ns, "10.0.1.3"), l.stream(b.ns, "10.0.1.2")
 			run := func() {
 				there.progress(l, 50)

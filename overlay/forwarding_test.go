@@ -3,6 +3,8 @@ package overlay
 import (
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // sysctl changes settings of the node, given as name=value.
@@ -57,7 +59,7 @@ func TestNodeDoesNotBecomeARouter(t *testing.T) {
 		l.settle(a)
 		n.sysctl("net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
 		for _, addr := range private {
-			l.eventually("the node routes to "+addr+", as its administrator wants", func() bool { return ping(l.world, addr, 8, absence) == nil })
+			eventually.True(l.t, "the node routes to "+addr+", as its administrator wants", func() bool { return ping(l.world, addr, 8, absence) == nil })
 		}
 	})
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A redundant change would wake the watcher, which would repeat the change.
@@ -34,7 +36,7 @@ func testIdleNodeChangesNothing(t *testing.T, _ Driver, env ...string) {
 	})
 	defer events.Close()
 	const mark = "the test's mark"
-	l.eventually("nothing changes", func() bool {
+	eventually.True(l.t, "nothing changes", func() bool {
 		n.ask(request{Op: "set", State: s})
 		l.ip(n.ns, "link", "set", "lo", "alias", mark)
 		changes := 0

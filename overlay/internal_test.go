@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // outside returns addresses that a container on internal networks must not reach: those of machines outside,
@@ -69,7 +71,7 @@ func testInternalNetworks(t *testing.T, d Driver, env ...string) {
 		query, err := dial(a.ns, "udp", net.JoinHostPort(gateway, "53"), patience)
 		l.check(err)
 		defer query.Close()
-		l.eventually("the resolver answers at "+gateway, func() bool { return asksOnce(query) == nil })
+		eventually.True(l.t, "the resolver answers at "+gateway, func() bool { return asksOnce(query) == nil })
 		other, err := dial(a.ns, "udp", net.JoinHostPort(gateway, "54"), patience)
 		l.check(err)
 		defer other.Close()
@@ -81,7 +83,7 @@ func testInternalNetworks(t *testing.T, d Driver, env ...string) {
 	// An ordinary network provides external access for as long as the container is on it.
 	a.join(userNetwork(1), "10.0.1.2")
 	for _, to := range l.outside() {
-		l.eventually("on an ordinary network "+to+" answers", func() bool { return ping(a.ns, to, 8, retry) == nil })
+		eventually.True(l.t, "on an ordinary network "+to+" answers", func() bool { return ping(a.ns, to, 8, retry) == nil })
 	}
 	n.ask(request{Op: "detach", ID: a.attach[2].ID})
 	l.unreachable(a.ns, l.outside()...)
@@ -139,13 +141,13 @@ func TestInternalNetworkWithoutInterface(t *testing.T) {
 		l.echo(l.world)
 		l.unreachable(a.ns, worldAddr)
 		for range 5 { // after these deletions, the interface is missing for 4 s
-			l.eventually("the interface is there", func() bool {
+			eventually.True(l.t, "the interface is there", func() bool {
 				out, err := exec.Command("ip", "-n", a.ns, "-br", "addr", "show", "dev", "eth1").Output()
 				return err == nil && strings.Contains(string(out), " UP ") && strings.Contains(string(out), "10.0.2.2")
 			})
 			l.ip(a.ns, "link", "del", "eth1")
 		}
-		l.eventually("the node notices", func() bool { return len(n.ask(request{Op: "attachments"}).Attachments) == 1 })
+		eventually.True(l.t, "the node notices", func() bool { return len(n.ask(request{Op: "attachments"}).Attachments) == 1 })
 		time.Sleep(4 * settleTime)
 		l.unreachable(a.ns, worldAddr)
 		if got := n.ask(request{Op: "attachments"}).Attachments; len(got) != 1 {
@@ -202,7 +204,7 @@ func TestInternalNetworksWithForgedErrors(t *testing.T) {
 		node := net.HardwareAddr(mac[:])
 		if d == DriverBridge {
 			node = l.mac(a.ns)
-			l.eventually("errors about the container's own connections pass", func() bool { // its port is closed
+			eventually.True(l.t, "errors about the container's own connections pass", func() bool { // its port is closed
 				return errors.Is(udpWithin(n.ns, "10.255.0.2", 8, absence), syscall.ECONNREFUSED)
 			})
 		}

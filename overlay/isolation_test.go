@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // tunnelled returns the payload of a tunnel's packet (RFC 7348): a frame with a datagram, on a network.
@@ -69,7 +71,7 @@ func (l *lab) receiveAny(ns string) receiver {
 
 func (r receiver) comes(l *lab, send func()) {
 	l.t.Helper()
-	l.eventually("the test's packets are valid", func() bool { send(); return r.arrives() })
+	eventually.True(l.t, "the test's packets are valid", func() bool { send(); return r.arrives() })
 	for r.arrives() {
 	}
 }
@@ -107,7 +109,7 @@ func testTunnelledPacketsAreTakenFromNodesOnly(t *testing.T, d Driver, env ...st
 			}
 			// What a container sends to other ports goes through.
 			l.echo(l.nodes[0].ns)
-			l.eventually("the container reaches the node", func() bool { return udpWithin(evil.ns, l.nodes[0].addr.String(), 8, absence) == nil })
+			eventually.True(l.t, "the container reaches the node", func() bool { return udpWithin(evil.ns, l.nodes[0].addr.String(), 8, absence) == nil })
 			if six { // extension headers that hide the port must not bypass the filter
 				l.throwRaw6(evil.ns, l.nodes[0].addr, forged[0])
 				if packets.arrives() {
@@ -205,7 +207,7 @@ func TestForgedARP(t *testing.T) {
 	for _, dest := range []net.HardwareAddr{victimMAC, {0xff, 0xff, 0xff, 0xff, 0xff, 0xff}} {
 		l.injectFrame(evil.ns, append(append(append([]byte{}, dest...), evilMAC...), append([]byte{0x08, 0x06}, claim...)...))
 	}
-	l.eventually("the packet is dropped and counted", func() bool { return n.ask(request{Op: "drops"}).Drops["arp"] >= 2 })
+	eventually.True(l.t, "the packet is dropped and counted", func() bool { return n.ask(request{Op: "drops"}).Drops["arp"] >= 2 })
 	if table := l.ip(victim.ns, "neigh"); strings.Contains(table, evilMAC.String()) {
 		t.Errorf("the victim accepted it:\n%s", table)
 	}
@@ -225,7 +227,7 @@ func TestTaggedFrames(t *testing.T) {
 	packet := append([]byte{0x08, 0x00}, datagram("10.0.1.2", "10.0.1.3")...)
 	packets.comes(l, func() { l.injectFrame(a.ns, append(slices.Clone(macs), packet...)) })
 	before := l.nodes[0].ask(request{Op: "drops"}).Drops["not-ip"]
-	l.eventually("the packet is dropped and counted", func() bool {
+	eventually.True(l.t, "the packet is dropped and counted", func() bool {
 		l.injectFrame(a.ns, append(append(slices.Clone(macs), 0x81, 0x00, 0x00, 0x05), packet...))
 		return l.nodes[0].ask(request{Op: "drops"}).Drops["not-ip"] > before
 	})
@@ -238,7 +240,7 @@ func TestTaggedFrames(t *testing.T) {
 	const macsEnd = 8 + 12
 	frame = slices.Insert(frame, macsEnd, 0x81, 0x00, 0x00, 0x05)
 	before = l.nodes[1].ask(request{Op: "drops"}).Drops["not-ip"]
-	l.eventually("the tunnelled packet is dropped and counted", func() bool {
+	eventually.True(l.t, "the tunnelled packet is dropped and counted", func() bool {
 		l.throw(l.nodes[0].ns, netip.AddrPortFrom(l.nodes[1].addr, defaultVXLANPort).String(), frame)
 		return l.nodes[1].ask(request{Op: "drops"}).Drops["not-ip"] > before
 	})
@@ -275,7 +277,7 @@ func TestForgedICMPErrors(t *testing.T) {
 			_, err := c.Write([]byte("x"))
 			return errors.Is(err, syscall.ECONNREFUSED)
 		}
-		l.eventually("the test's errors are valid", func() bool { return refused(b.ns, "10.0.1.3") })
+		eventually.True(l.t, "the test's errors are valid", func() bool { return refused(b.ns, "10.0.1.3") })
 		for range 5 {
 			if refused(evil.ns, "10.0.2.3") {
 				t.Fatal("a container ended a connection of others")

@@ -30,6 +30,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/example"
 )
 
 // The test binary is also the node daemon. With this variable set it serves commands from its standard input,
@@ -51,6 +52,7 @@ func TestMain(m *testing.M) {
 		return
 	}
 	flag.Parse()
+	example.Hide()
 	if n := runtime.NumCPU(); n > 1 { // a single processor means an emulated machine, which one lab keeps busy
 		if err := flag.Set("test.parallel", strconv.Itoa(labsPerProcessor*n)); err != nil {
 			panic(err)
@@ -243,7 +245,9 @@ func newLabOn(t *testing.T, six bool, nodes int, env ...string) *lab {
 	l.ip(l.hub, "link", "add", "br0", "type", "bridge")
 	l.ip(l.hub, "link", "set", "br0", "up")
 	l.world = l.namespace("world")
-	l.plug(l.world, worldAddr+"/24")
+	port := l.plug(l.world, worldAddr+"/24")
+	// The world forges frames of nodes. A bridge that learned from them would send it the nodes' packets.
+	l.ip(l.hub, "link", "set", port, "type", "bridge_slave", "learning", "off")
 	l.ip(l.world, "addr", "add", worldAddr6+"/64", "dev", "eth0", "nodad")
 	for i := range nodes {
 		l.nodes = append(l.nodes, l.newNode(i+1, env))
@@ -262,7 +266,8 @@ func (l *lab) namespace(kind string) string {
 	return ns
 }
 
-func (l *lab) plug(ns, addr string) {
+// plug connects a namespace to the bridge, and returns the bridge's port.
+func (l *lab) plug(ns, addr string) string {
 	l.t.Helper()
 	l.seq++
 	up := fmt.Sprintf("p%d", l.seq)
@@ -270,6 +275,7 @@ func (l *lab) plug(ns, addr string) {
 	l.ip(l.hub, "link", "set", up, "master", "br0", "up")
 	l.ip(ns, "addr", "add", addr, "dev", "eth0")
 	l.ip(ns, "link", "set", "eth0", "up")
+	return up
 }
 
 func (l *lab) newNode(i int, env []string) *node {
@@ -434,18 +440,6 @@ func in(ns string, f func() error) error {
 	return <-done
 }
 
-// eventually polls until ok returns true, and fails the test after a minute.
-func (l *lab) eventually(what string, ok func() bool) {
-	l.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			l.t.Fatalf("not within a minute: %s", what)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-}
-
 type logWriter struct {
 	t    *testing.T
 	name string
@@ -455,3 +449,5 @@ func (w *logWriter) Write(b []byte) (int, error) {
 	w.t.Logf("%s: %s", w.name, bytes.TrimSpace(b))
 	return len(b), nil
 }
+
+func TestExample(t *testing.T) { example.Run(t) }

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/meshd/meshd/overlay/datapath"
-	"github.com/meshd/meshd/overlay/ipam"
+	"github.com/meshd/meshd/overlay/hostroute"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/wireguard"
@@ -48,7 +48,7 @@ func (r HostRoute) String() string {
 
 // Wide reports whether the route covers so much that smaller ranges may be taken out of it, as
 // default routes do and those of VPNs (10.0.0.0/8, 0.0.0.0/1).
-func (r HostRoute) Wide() bool { return ipam.Wide(r.Prefix) }
+func (r HostRoute) Wide() bool { return hostroute.Wide(r.Prefix) }
 
 // HostRoutes lists the machine's own routes in the main table, except for default routes.
 func HostRoutes() ([]HostRoute, error) {

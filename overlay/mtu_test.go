@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestInnerMTU(t *testing.T) {
@@ -117,7 +118,7 @@ func testUnderlayMTU(t *testing.T, d Driver, env ...string) {
 	for _, mtu := range []int{9000, 1420, 1280, 1500} {
 		l.underlayMTU(mtu)
 		for _, c := range []*container{a, b} {
-			l.eventually(fmt.Sprintf("the containers follow to %d", mtu), func() bool { return c.hasMTU(mtu - 50) })
+			eventually.True(l.t, fmt.Sprintf("the containers follow to %d", mtu), func() bool { return c.hasMTU(mtu - 50) })
 		}
 		for _, way := range []struct{ from, to string }{{a.ns, "10.0.1.3"}, {b.ns, "10.0.1.2"}} {
 			if _, err := tcp(way.from, way.to, transfer); err != nil {
@@ -144,7 +145,7 @@ func testRouteMTU(t *testing.T, d Driver, env ...string) {
 	a := l.nodes[0].container().process().join(userNetwork(1), "10.0.1.2")
 	l.settle(a)
 	l.ip(l.nodes[0].ns, "route", "add", l.nodes[1].addr.String(), "dev", "eth0", "mtu", "1400")
-	l.eventually("the route's MTU applies", func() bool { return a.hasMTU(1350) })
+	eventually.True(l.t, "the route's MTU applies", func() bool { return a.hasMTU(1350) })
 	l.ip(l.nodes[0].ns, "route", "del", l.nodes[1].addr.String())
-	l.eventually("the device's MTU applies again", func() bool { return a.hasMTU(1450) })
+	eventually.True(l.t, "the device's MTU applies again", func() bool { return a.hasMTU(1450) })
 }

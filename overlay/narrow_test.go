@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // All containers of a node have the MTU of its narrowest path to another node. Routers report it by ICMP, and
@@ -17,7 +19,7 @@ func TestForgedPathMTU(t *testing.T) {
 		a := l.nodes[0].container().process().join(userNetwork(1), "10.0.1.2").join(meshNetwork(), "10.255.0.2")
 		evil := l.nodes[1].container().process().join(meshNetwork(), "10.255.0.3")
 		l.settle(a, evil)
-		l.eventually("the usual MTU", func() bool { return a.hasMTU(1450) })
+		eventually.True(l.t, "the usual MTU", func() bool { return a.hasMTU(1450) })
 		near, far := l.nodes[0].addr, l.nodes[1].addr
 		// Both nodes track this connection, as they track those of gossip.
 		tracked, err := dial(l.nodes[0].ns, "udp", far.String()+":9", patience)
@@ -61,6 +63,6 @@ func TestForgedPathMTU(t *testing.T) {
 			return // the rest takes half a minute, and is the same for both drivers
 		}
 		l.settle(a, evil)
-		l.eventually("the minimum MTU", func() bool { return a.hasMTU(1280 - 50) })
+		eventually.True(l.t, "the minimum MTU", func() bool { return a.hasMTU(1280 - 50) })
 	})
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func meshNetwork() Network {
@@ -351,7 +353,7 @@ func TestOutsideAddressInASubnet(t *testing.T) {
 			l.ip(l.world, "addr", "add", outside, "dev", "lo")
 			l.ip(n.ns, "route", "add", "default", "via", router)
 			for _, ns := range []string{a.ns, n.ns} {
-				l.eventually(ns+" reaches the machine at "+outside, func() bool {
+				eventually.True(l.t, ns+" reaches the machine at "+outside, func() bool {
 					_, err := tcp(ns, outside, 1<<16)
 					return err == nil
 				})

@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // closedFirewall drops what no connection of the node has asked for, apart from ICMP.
@@ -27,7 +29,7 @@ func TestPortsOpenForNodesOnly(t *testing.T) {
 		openForPeerOnly := func(when string) {
 			t.Helper()
 			for _, to := range []string{"192.0.2.1", "2001:db8::1"} {
-				l.eventually(when+": the peer reaches "+to, func() bool { return answers(peer.ns, to) })
+				eventually.True(l.t, when+": the peer reaches "+to, func() bool { return answers(peer.ns, to) })
 				if answers(l.world, to) {
 					t.Errorf("%s: another machine reaches %s", when, to)
 				}
@@ -75,7 +77,7 @@ func TestPortsStayClosedOnOtherDevices(t *testing.T) {
 	l.nft(n, closedFirewall+"; table inet seen { chain input { type filter hook input priority 1; udp dport 7 counter; }; }")
 	n.ask(request{Op: "ports", NodePorts: NodePorts{Ports: []string{"7/udp"}, From: []netip.Addr{netip.MustParseAddr(private), netip.MustParseAddr(worldAddr)}}})
 	l.echo(n.ns)
-	l.eventually("the port is open", func() bool { return udpWithin(l.world, "192.0.2.1", 8, absence) == nil })
+	eventually.True(l.t, "the port is open", func() bool { return udpWithin(l.world, "192.0.2.1", 8, absence) == nil })
 	seen := func() string { return l.sh("ip", "netns", "exec", n.ns, "nft", "list", "table", "inet", "seen") }
 	before := seen()
 	l.ip(l.world, "addr", "add", private, "dev", "lo")
@@ -107,7 +109,7 @@ func TestFirewallKeepsTheMarksOfNodes(t *testing.T) {
 	n.ask(request{Op: "ports", NodePorts: NodePorts{Ports: []string{"4789/udp"}, From: []netip.Addr{l.nodes[1].addr}}})
 	a, b := n.container().join(userNetwork(1), "10.0.1.2"), l.nodes[1].container().join(userNetwork(1), "10.0.1.3")
 	l.settle(a, b)
-	l.eventually("packets leave the tunnel with their node's mark", func() bool {
+	eventually.True(l.t, "packets leave the tunnel with their node's mark", func() bool {
 		return ping(a.ns, "10.0.1.3", 8, absence) == nil && !strings.Contains(l.sh("ip", "netns", "exec", n.ns, "nft", "list", "table", "inet", "seen"), "packets 0 ")
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // fakeKernel has objects in memory, and can reject changes.
@@ -198,11 +199,11 @@ func TestFailuresAreIndependentAndRetried(t *testing.T) {
 	k.mu.Lock()
 	k.refuse = nil
 	k.mu.Unlock()
-	wait(t, "masquerading is retried", func() bool { return k.holds(masqueradeObject{}) })
+	eventually.True(t, "masquerading is retried", func() bool { return k.holds(masqueradeObject{}) })
 	k.mu.Lock()
 	delete(k.held, peerAt("192.0.2.1"))
 	k.mu.Unlock()
-	wait(t, "the peer is restored", func() bool { return k.holds(peerAt("192.0.2.1")) })
+	eventually.True(t, "the peer is restored", func() bool { return k.holds(peerAt("192.0.2.1")) })
 	cancel()
 	<-done
 }
@@ -240,24 +241,6 @@ func TestFailedAttach(t *testing.T) {
 	if got := o.Attachments(); len(got) != 0 {
 		t.Errorf("attachments: %v", got)
 	}
-}
-
-func TestBackoff(t *testing.T) {
-	b := backoff{first: time.Second, most: 5 * time.Second}
-	for _, want := range []time.Duration{1, 2, 4, 5, 5} {
-		if got := b.next(); got != want*time.Second {
-			t.Errorf("got %s, want %d s", got, want)
-		}
-	}
-	b.reset()
-	if got := b.next(); got != time.Second {
-		t.Errorf("after reset: %s", got)
-	}
-}
-
-func wait(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	(&lab{t: t}).eventually(what, ok)
 }
 
 func TestUnusedInterfacesAreRemoved(t *testing.T) {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"log/slog"
 	"time"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -30,7 +32,7 @@ type portMonitor struct {
 
 // pause limits how often an interface is restored.
 type pause struct {
-	backoff backoff
+	backoff tick.Backoff
 	until   time.Time
 }
 
@@ -93,9 +95,9 @@ func (m *portMonitor) startPause(id string, now time.Time) {
 	}
 	p, known := m.pauses[id]
 	if !known {
-		p.backoff = backoff{first: firstPause, most: maxPause}
+		p.backoff = tick.Backoff{Min: firstPause, Max: maxPause}
 	}
-	p.until = now.Add(p.backoff.next())
+	p.until = now.Add(p.backoff.Next())
 	m.pauses[id] = p
 }
 

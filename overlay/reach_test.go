@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // reach runs in the daemon.
@@ -22,7 +24,7 @@ func reach(o *Overlay, op string) (map[netip.Addr]Arrival, error) {
 func (l *lab) arrives(op string, want Arrival) {
 	l.t.Helper()
 	from, to := l.nodes[0], l.nodes[1]
-	l.eventually(fmt.Sprintf("%s returns %#v", op, want), func() bool {
+	eventually.True(l.t, fmt.Sprintf("%s returns %#v", op, want), func() bool {
 		for _, n := range l.nodes {
 			l.check(n.in.Encode(request{Op: op}))
 		}

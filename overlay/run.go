@@ -40,7 +40,7 @@ func (o *Overlay) Run(ctx context.Context) error {
 // loses messages because the kernel's buffer was full, and is started again. Each watcher reports a change
 // when it starts, so that nothing is missed in between.
 func (o *Overlay) watch(ctx context.Context, watcher func(ctx context.Context, changed func()) error) {
-	retry := backoff{first: firstRetry, most: maxRetry}
+	retry := tick.Backoff{Min: firstRetry, Max: maxRetry}
 	for {
 		began := time.Now()
 		err := watcher(ctx, o.requestReconcile)
@@ -48,14 +48,12 @@ func (o *Overlay) watch(ctx context.Context, watcher func(ctx context.Context, c
 			return
 		}
 		if time.Since(began) > maxRetry {
-			retry.reset()
+			retry.Reset()
 		}
-		pause := retry.next()
+		pause := retry.Next()
 		o.cfg.Logger.Warn("lost notifications of network changes", "error", err, "retry", pause)
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }
@@ -63,7 +61,7 @@ func (o *Overlay) watch(ctx context.Context, watcher func(ctx context.Context, c
 // repair compares with the kernel periodically, and soon after a requested reconcile. The first
 // request of a series sets the time, so that a long series does not delay the repair.
 func (o *Overlay) repair(ctx context.Context) {
-	retry := backoff{first: 500 * time.Millisecond, most: refreshInterval}
+	retry := tick.Backoff{Min: 500 * time.Millisecond, Max: refreshInterval}
 	timer := time.NewTimer(o.cfg.Resync)
 	defer timer.Stop()
 	var refreshed time.Time
@@ -88,10 +86,10 @@ func (o *Overlay) repair(ctx context.Context) {
 		soon = false
 		if err := o.repairOnce(now, fresh); err != nil {
 			o.cfg.Logger.Warn("overlay is incomplete", "error", err)
-			timer.Reset(retry.next())
+			timer.Reset(retry.Next())
 			continue
 		}
-		retry.reset()
+		retry.Reset()
 		timer.Reset(min(o.nextRepair(now), tick.Next(o.cfg.Resync)))
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // packets returns how many packets a device in a namespace has received and sent.
@@ -84,17 +86,17 @@ func TestShortcut(t *testing.T) {
 				for _, n := range l.nodes {
 					l.sh("ip", "netns", "exec", n.ns, "ethtool", "-K", "eth0", "tx", offloads, "rx", offloads)
 				}
-				l.eventually("short packets take the shortcut with offloads "+offloads, func() bool {
+				eventually.True(l.t, "short packets take the shortcut with offloads "+offloads, func() bool {
 					in, out, lossless := talk(16)
 					return in && out && lossless
 				})
-				l.eventually("long packets are sent by the shortcut with offloads "+offloads, func() bool {
+				eventually.True(l.t, "long packets are sent by the shortcut with offloads "+offloads, func() bool {
 					_, out, lossless := talk(20000)
 					return out && lossless
 				})
 			}
 			l.ip(a.node.ns, "xfrm", "policy", "add", "src", a.node.addr.String(), "dst", worldAddr, "dir", "out")
-			l.eventually("IPsec policies end the shortcut", func() bool {
+			eventually.True(l.t, "IPsec policies end the shortcut", func() bool {
 				in, out, _ := talk(16)
 				return !in && !out
 			})
@@ -137,8 +139,8 @@ func TestShortcutObeysFirewall(t *testing.T) {
 				}
 			}
 		}
-		l.eventually("the sender takes the shortcut", func() bool { _, out := a.shortcuts(some); return out })
-		l.eventually("the receiver takes the shortcut", func() bool { in, _ := b.shortcuts(some); return in })
+		eventually.True(l.t, "the sender takes the shortcut", func() bool { _, out := a.shortcuts(some); return out })
+		eventually.True(l.t, "the receiver takes the shortcut", func() bool { in, _ := b.shortcuts(some); return in })
 	}
 	deny := func(n *node, hook, match string) {
 		l.nft(n, fmt.Sprintf("add table ip wall; add chain ip wall c { type filter hook %s priority 0; }; add rule ip wall c %s udp dport %d drop",
@@ -147,7 +149,7 @@ func TestShortcutObeysFirewall(t *testing.T) {
 	for hook, n := range map[string]*node{"output": a.node, "input": b.node} {
 		takesShortcut()
 		deny(n, hook, "")
-		l.eventually("a rule in "+hook+" stops the packets", func() bool { return !segments.arrives() })
+		eventually.True(l.t, "a rule in "+hook+" stops the packets", func() bool { return !segments.arrives() })
 		l.nft(n, "delete table ip wall")
 	}
 
@@ -157,7 +159,7 @@ func TestShortcutObeysFirewall(t *testing.T) {
 	l.ip(b.node.ns, "addr", "add", "203.0.113.2/24", "dev", "eth1")
 	l.ip(public, "link", "set", "eth0", "up")
 	l.sh("ip", "netns", "exec", b.node.ns, "sh", "-c", "for d in all eth1; do echo 0 >/proc/sys/net/ipv4/conf/$d/rp_filter; done")
-	l.eventually("the public device has the program", func() bool { return len(b.node.hooks("underlay")) == 2 })
+	eventually.True(l.t, "the public device has the program", func() bool { return len(b.node.hooks("underlay")) == 2 })
 	var device *net.Interface
 	l.within(b.node.ns, func() (err error) { device, err = net.InterfaceByName("eth1"); return err })
 	packet, source := outerPacket(a.node, b.node, tunnelled(4097, "10.0.1.2", "10.0.1.3")), l.mac(a.node.ns)

@@ -3,13 +3,15 @@ package overlay
 import (
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // addressed waits until duplicate address detection has finished.
 func (l *lab) addressed(containers ...*container) {
 	l.t.Helper()
 	for _, c := range containers {
-		l.eventually("duplicate address detection finishes", func() bool {
+		eventually.True(l.t, "duplicate address detection finishes", func() bool {
 			out := l.ip(c.ns, "-6", "addr")
 			if strings.Contains(out, "dadfailed") {
 				l.t.Fatalf("duplicate address:\n%s", out)
@@ -77,7 +79,7 @@ func testIPv6UnderlaysCarryLargeTransfers(t *testing.T, d Driver, env ...string)
 	l.echo(b.ns)
 	for _, mtu := range []int{9000, 1420, 1280, 1500} {
 		l.underlayMTU(mtu)
-		l.eventually("the containers' MTU", func() bool { return a.hasMTU(mtu-70) && b.hasMTU(mtu-70) })
+		eventually.True(l.t, "the containers' MTU", func() bool { return a.hasMTU(mtu-70) && b.hasMTU(mtu-70) })
 		for ns, to := range map[string]string{a.ns: "10.0.1.3", b.ns: "10.0.1.2"} {
 			if _, err := tcp(ns, to, transfer); err != nil {
 				t.Errorf("underlay %d: to %s: %v", mtu, to, err)
@@ -99,8 +101,8 @@ func TestIPv6OnNarrowUnderlay(t *testing.T) {
 			l.settle(a, b)
 			l.addressed(a, b)
 			l.echo(b.ns)
-			l.eventually("the minimum MTU of IPv6", func() bool { return a.hasMTU(1280) && b.hasMTU(1280) })
-			l.eventually("10 MB each way", func() bool { _, err := tcp(a.ns, "fd00:0:0:1::3", transfer); return err == nil })
+			eventually.True(l.t, "the minimum MTU of IPv6", func() bool { return a.hasMTU(1280) && b.hasMTU(1280) })
+			eventually.True(l.t, "10 MB each way", func() bool { _, err := tcp(a.ns, "fd00:0:0:1::3", transfer); return err == nil })
 			if err := udp(a.ns, "fd00:0:0:1::3", 1100); err != nil {
 				t.Error(err)
 			}
@@ -164,7 +166,7 @@ func testMeshNetworkEgressByIPv6(t *testing.T, d Driver, env ...string) {
 		t.Errorf("TCP to the world: seen as %q, %v", seen, err)
 	}
 	// Routers do not fragment IPv6, so the first answer only reports our MTU.
-	l.eventually("UDP with the world", func() bool { return udpWithin(a.ns, worldAddr6, 8000, absence) == nil })
+	eventually.True(l.t, "UDP with the world", func() bool { return udpWithin(a.ns, worldAddr6, 8000, absence) == nil })
 	if seen, err := tcp(a.ns, "fd00:255::1", 1<<16); err != nil || seen != "fd00:255::2" {
 		t.Errorf("TCP to the gateway: seen as %q, %v", seen, err)
 	}
@@ -190,7 +192,7 @@ func testMeshNetworkEgressByIPv6(t *testing.T, d Driver, env ...string) {
 		},
 	} {
 		harm()
-		l.eventually("repaired: "+what, func() bool {
+		eventually.True(l.t, "repaired: "+what, func() bool {
 			return ping(a.ns, worldAddr6, 8, absence) == nil && ping(a.ns, "fd00:255::1", 8, absence) == nil
 		})
 	}

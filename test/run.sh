@@ -1,17 +1,14 @@
 #!/usr/bin/env bash
 # Runs all tests: those of the dashboard's scripts, the end-to-end tests and drills in labs, the commands of the documentation, and the tests of
-# the packages, some of them with other kernels. Then it checks that nothing is left behind. The last line has the format of go test. The script does not read
-# from the terminal.
+# the packages, some of them with other kernels. Then it checks that nothing is left behind. No test runs a second time, and no result comes from
+# Go's cache. The last line has the format of go test. The script does not read from the terminal.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
-. test/gotest.sh
-export FLAKY
-export -f tests results without_end
 # Less garbage collection, as compilers, clients and engines are started thousands of times. Labs pass it on to their daemons.
 export GOGC=${GOGC:-200}
-began=$SECONDS failed=() FLAKY=$(mktemp) background='' background_log=$(mktemp)
-trap '[ -z "$background" ] || kill -- "-$background"; rm -f "$FLAKY" "$background_log"' EXIT
+began=$SECONDS failed=() background='' background_log=$(mktemp)
+trap '[ -z "$background" ] || kill -- "-$background"; rm -f "$background_log"' EXIT
 
 step() {
 	local name=$1 from=$SECONDS
@@ -23,6 +20,16 @@ step() {
 		printf -- '--- FAIL: %s (%ds): %s\n' "$name" $((SECONDS - from)) "${*:1:3} ..."
 		failed+=("$name")
 	fi
+}
+
+# tests is go test without its cache. make lint runs vet.
+tests() { go test -count=1 -vet=off -timeout 30m "$@"; }
+export -f tests
+
+# with_engine runs a command with the engine and the client in a directory below build. TestCluster checks that it got the engine's storage driver.
+with_engine() {
+	local -A driver=([engine]=overlayfs [old-engine]=overlay2)
+	MESHD_TEST_STORAGE=${driver[$1]} PATH=$PWD/build/$1:$PATH "${@:2}"
 }
 
 # start_background runs a command in the processor time that labs leave while they wait for timers. Linux shares processors between sessions first (sched(7),
@@ -57,26 +64,26 @@ mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,d
 # Those with the longest tests come first, so that none of them runs alone at the end.
 mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
 	grep -vE '/test/(e2e|apps|churn|migration|dashboard)' | grep -vxFf <(printf '%s\n' "${light[@]}"))
-step "images, registry, Prometheus, object store, ACME server and browser for tests" make --no-print-directory voting-images apps-images registry prometheus object-store acme-server browser
+step "engines, images, servers and browser for tests" make --no-print-directory engine old-engine voting-images apps-images registry prometheus object-store acme-server browser
 step "scripts of the dashboard" meshd/dashboard/ui/check.sh
 start_background go list -test -export ./... # compiles the tests, which report errors later
 # The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the
 # dashboard.
-step "end to end, in labs" tests standard-verbose "./test/e2e/... ./test/dashboard" -count=1 -timeout 25m -vet=off -parallel 2
+step "end to end, on the current engine" with_engine engine tests -v -parallel 2 ./test/e2e/... ./test/dashboard
 end_background >/dev/null
-start_background tests pkgname "${light[*]}" -timeout 10m -vet=off -p 2
+start_background tests -p 2 "${light[@]}"
+step "end to end, on Engine 20.10" with_engine old-engine tests -v -parallel 2 ./test/e2e -run '^(TestCluster|TestNames|TestPorts)$'
 # One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
-step "updates and migrations without lost calls" tests standard-verbose "./test/churn ./test/migration" -count=1 -p 1 -timeout 25m -vet=off
-# Without a second try, which would have another seed and hide a lost write.
-step "drills with databases" go test ./test/apps -count=1 -v -timeout 15m -vet=off
-step "commands of the documentation" test/docs/lab.sh # beside no other lab, since one of them builds bin/ anew
+step "updates and migrations without lost calls" with_engine engine tests -v -p 1 ./test/churn ./test/migration
+step "drills with databases" with_engine engine tests -v ./test/apps
+# With the engine of this machine, as a reader runs them. Beside no other lab, since one of them builds bin/ anew.
+step "commands of the documentation" test/docs/lab.sh
 step "packages that ran in the background" end_background
-# Many tests wait for timers, so that more packages than processors can run at the same time. make lint runs vet.
-step "packages that need the kernel or real time" tests pkgname "${heavy[*]}" -timeout 20m -vet=off -p $(($(nproc) * 2))
-step "other kernels, in virtual machines" test/vm/run.sh
+# Many tests wait for timers, so that more packages than processors can run at the same time.
+step "packages that need the kernel or real time" with_engine engine tests -p $(($(nproc) * 2)) "${heavy[@]}"
+step "other kernels, in virtual machines" test/vm/run.sh test
 step "nothing left behind" nothing_left
 
-[ ! -s "$FLAKY" ] || { printf '\ntests that failed and ran a second time:\n'; cat "$FLAKY"; }
 if [ ${#failed[@]} -ne 0 ]; then
 	printf '\nfailed:'; printf ' [%s]' "${failed[@]}"
 	printf '\nFAIL\tgithub.com/meshd/meshd\t%ds\n' $((SECONDS - began))

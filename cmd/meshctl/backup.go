@@ -1,35 +1,24 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
-	"path/filepath"
+	"net/url"
 	"strings"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
-	"github.com/google/renameio/v2"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/cmd/meshctl/backups"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/backup"
 )
 
-// backupOptions contains the flags of swarm backup.
-type backupOptions struct {
-	recipients  []string
-	passphrase  passphraseOptions
-	unencrypted bool
-	schedule    scheduleOptions
-}
-
 func backupCommand(dockerCLI command.Cli) *cobra.Command {
-	var o backupOptions
+	var o backups.Options
 	cmd := &cobra.Command{
 		Use: "backup [OPTIONS] FILE", Short: "Back up the swarm to a file", Args: cli.ExactArgs(1),
 		Long: "Back up the swarm to a file: services, networks, secrets, configs, nodes, the CA with its key, join tokens and all other\n" +
@@ -40,19 +29,19 @@ func backupCommand(dockerCLI command.Cli) *cobra.Command {
 			"The command waits for the first backup. If that fails, it removes the schedule again.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("every") {
-				return runSchedule(cmd.Context(), dockerCLI, args[0], o)
+				return backups.Schedule(cmd.Context(), dockerCLI, args[0], o)
 			}
-			if o.schedule.keep != 0 || o.schedule.detach || strings.HasPrefix(args[0], s3Scheme) {
+			if o.Schedule.Keep != 0 || o.Schedule.Detach || strings.HasPrefix(args[0], backups.S3Scheme) {
 				return errors.New("--detach, --keep and s3://... are for regular backups: add --every")
 			}
-			return runBackup(cmd.Context(), dockerCLI, args[0], o)
+			return backups.Write(cmd.Context(), dockerCLI, args[0], o)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringArrayVarP(&o.recipients, "recipient", "r", nil, "Encrypt for a public key of age or SSH, or for those in a file, instead of with a passphrase")
-	flags.BoolVar(&o.unencrypted, "unencrypted", false, "Do not encrypt: whoever reads the file controls the swarm")
-	o.passphrase.addTo(flags)
-	o.schedule.addTo(flags)
+	flags.StringArrayVarP(&o.Recipients, "recipient", "r", nil, "Encrypt for a public key of age or SSH, or for those in a file, instead of with a passphrase")
+	flags.BoolVar(&o.Unencrypted, "unencrypted", false, "Do not encrypt: whoever reads the file controls the swarm")
+	addPassphraseFlags(flags, &o.Passphrase)
+	addScheduleFlags(flags, &o.Schedule)
 	for _, flag := range []string{"unencrypted", "passphrase-file"} {
 		cmd.MarkFlagsMutuallyExclusive("every", flag)
 	}
@@ -60,125 +49,95 @@ func backupCommand(dockerCLI command.Cli) *cobra.Command {
 	return cmd
 }
 
-func runBackup(ctx context.Context, dockerCLI command.Cli, name string, o backupOptions) error {
-	if name == "-" && dockerCLI.Out().IsTerminal() {
-		return errors.New("a backup is not text for a terminal: name a file, or redirect the output")
-	}
-	to, err := o.encryption()
-	if err != nil {
-		return err
-	}
-	answer, err := newMeshClient(dockerCLI.Client()).send(ctx, http.MethodGet, "/mesh/backup", nil, nil)
-	if err != nil {
-		return err
-	}
-	defer answer.Close()
-	return writeBackup(dockerCLI.Out(), name, func(w io.Writer) error {
-		if len(to) == 0 {
-			_, err := io.Copy(w, answer)
-			return err
-		}
-		sealed, err := backup.Encrypt(w, to...)
-		if err != nil {
-			return err
-		}
-		if _, err := io.Copy(sealed, answer); err != nil {
-			return err
-		}
-		return sealed.Close()
-	})
+func addPassphraseFlags(flags *pflag.FlagSet, o *backups.PassphraseOptions) {
+	flags.StringVar(&o.File, "passphrase-file", "", `Read the passphrase from a file, or from standard input if it is "-" (default: $`+backups.PassphraseVariable+`, or a prompt)`)
 }
 
-// encryption returns for whom a backup is encrypted, or nothing if the user does not want that.
-func (o backupOptions) encryption() ([]backup.Recipient, error) {
-	if o.unencrypted {
-		return nil, nil
-	}
-	if len(o.recipients) > 0 {
-		text, err := readRecipients(o.recipients)
-		if err != nil {
-			return nil, err
-		}
-		return backup.ParseRecipients(text)
-	}
-	passphrase, err := o.passphrase.read(true)
-	if err != nil {
-		return nil, err
-	}
-	to, err := backup.ForPassphrase(passphrase)
-	return []backup.Recipient{to}, err
+func addScheduleFlags(flags *pflag.FlagSet, o *backups.ScheduleOptions) {
+	flags.DurationVar(&o.Every, "every", 0, "Write backups regularly, for example every 6h")
+	flags.IntVar(&o.Keep, "keep", 0, "Number of regular backups to keep (default all)")
+	flags.BoolVarP(&o.Detach, "detach", "d", false, "Do not wait for the first regular backup")
+	addS3Flags(flags, &o.S3)
 }
 
-// readRecipients returns public keys, one a line. Each value is a key, or a file with keys.
-func readRecipients(values []string) (string, error) {
-	var text strings.Builder
-	for _, v := range values {
-		if !strings.HasPrefix(v, "age1") && !strings.HasPrefix(v, "ssh-") {
-			keys, err := readFile(v)
-			if err != nil {
-				return "", fmt.Errorf("--recipient: %w", err)
+// backupsCommand returns the commands for regular backups.
+func backupsCommand(dockerCLI command.Cli) *cobra.Command {
+	root := &cobra.Command{
+		Use: "backups", Short: "Manage regular backups", Args: cli.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	var format string
+	ls := &cobra.Command{
+		Use: "ls [OPTIONS]", Aliases: []string{"list"}, Short: "List regular backups with their last results", Args: cli.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var all []backup.Schedule
+			if err := meshapi.New(dockerCLI.Client()).Get(cmd.Context(), "/mesh/backups", nil, &all); err != nil {
+				return err
 			}
-			v = string(keys)
-		}
-		if _, err := backup.ParseRecipients(v); err != nil {
-			return "", fmt.Errorf("--recipient: %w", err)
-		}
-		text.WriteString(v + "\n")
+			return backups.PrintSchedules(dockerCLI, format, all)
+		},
 	}
-	return text.String(), nil
+	ls.Flags().StringVar(&format, "format", "table", formatUsage)
+	rm := &cobra.Command{
+		Use: "rm SCHEDULE [SCHEDULE...]", Aliases: []string{"remove"}, Short: "End regular backups, and keep their files", Args: cli.RequiresMinArgs(1),
+		ValidArgsFunction: completeSchedules(dockerCLI),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			var errs []error
+			for _, id := range args {
+				_, err := meshapi.New(dockerCLI.Client()).Do(cmd.Context(), http.MethodDelete, "/mesh/backups/"+url.PathEscape(id), nil)
+				if errs = append(errs, err); err == nil {
+					fmt.Fprintln(dockerCLI.Out(), id)
+				}
+			}
+			return errors.Join(errs...)
+		},
+	}
+	root.AddCommand(ls, rm)
+	return root
 }
 
-// writeBackup writes a file that only its owner can read, and replaces an existing one when the new one is complete. "-" is standard output.
-func writeBackup(stdout io.Writer, name string, write func(io.Writer) error) error {
-	if name == "-" {
-		return write(stdout)
-	}
-	if real, err := filepath.EvalSymlinks(name); err == nil && real != filepath.Clean(name) {
-		f, err := openExisting(name)
-		if err != nil {
-			return err
+func completeSchedules(dockerCLI command.Cli) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+		var all []backup.Schedule
+		if err := meshapi.New(dockerCLI.Client()).Get(cmd.Context(), "/mesh/backups", nil, &all); err != nil {
+			return nil, cobra.ShellCompDirectiveError
 		}
-		f.Close()
-		name = real
-	}
-	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
-		if info.IsDir() {
-			return fmt.Errorf("%s is a directory: name a file", name)
+		var ids []string
+		for _, b := range all {
+			ids = append(ids, cobra.CompletionWithDesc(b.ID, backups.TargetText(b)))
 		}
-		f, err := openExisting(name) // a pipe or device, which must not be replaced
-		if err != nil {
-			return err
-		}
-		return errors.Join(write(f), f.Close())
+		return ids, cobra.ShellCompDirectiveNoFileComp
 	}
-	dir := filepath.Dir(name)
-	f, err := renameio.NewPendingFile(name, renameio.WithTempDir(dir), renameio.WithStaticPermissions(0o600))
-	if err != nil {
-		return err
-	}
-	defer f.Cleanup() //nolint:errcheck // after a failure, which is the error to return
-	if err := write(f); err != nil {
-		return err
-	}
-	if err := f.CloseAtomicallyReplace(); err != nil {
-		return err
-	}
-	return durable.SyncDir(dir)
 }
 
-// openExisting opens a file for writing. The kernel refuses links and pipes of other users in shared
-// directories such as /tmp (fs.protected_symlinks and fs.protected_fifos in proc_sys_fs(5)), but pipes
-// only if the file may be created.
-func openExisting(name string) (*os.File, error) {
-	return os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o600)
+func restoreCommand(dockerCLI command.Cli) *cobra.Command {
+	var o backups.RestoreOptions
+	cmd := &cobra.Command{
+		Use: "restore [OPTIONS] FILE", Short: "Restore a swarm from a backup on this node", Args: cli.ExactArgs(1),
+		Long: "Restore a swarm from a backup. This node becomes its only manager, also on another machine and at another address.\n" +
+			"Nothing changes if the file is damaged or incomplete. \"-\" reads from standard input.\n\n" +
+			"FILE may be s3://BUCKET/FOLDER/FILE in an object store, or s3://BUCKET/FOLDER/ for the newest regular backup there,\n" +
+			"with the keys in $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY.\n\n" +
+			"Nodes of the swarm that still run come back by themselves, and their tasks run on. Tasks of other nodes start anew.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return backups.Restore(cmd.Context(), dockerCLI, args[0], o)
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringArrayVarP(&o.Identities, "identity", "i", nil, "Decrypt with the private key of age or SSH in this file")
+	flags.BoolVar(&o.Check, "check", false, "Only check the file, and show what it contains")
+	flags.BoolVar(&o.Leave, "leave", false, "Leave the swarm that this node is in. Its present state is lost")
+	flags.BoolVar(&o.Force, "force", false, "As --leave, and restore even if the swarm of the backup still works")
+	flags.StringVar(&o.Advertise, "advertise-addr", "", `Address that other nodes use for this one, as of "swarm init"`)
+	flags.StringVar(&o.Listen, "listen-addr", "", `Address to listen on, as of "swarm init"`)
+	flags.StringVar(&o.DataIP, "data-path-addr", "", `Address for the traffic of containers, as of "swarm init"`)
+	addPassphraseFlags(flags, &o.Passphrase)
+	addS3Flags(flags, &o.S3)
+	cmd.MarkFlagsMutuallyExclusive("identity", "passphrase-file")
+	return cmd
 }
 
-// passphraseOptions contains the flag for the passphrase of a backup.
-type passphraseOptions struct{ file string }
-
-// passphraseVariable is the environment variable with the passphrase of backups.
-const passphraseVariable = "MESHD_BACKUP_PASSPHRASE"
-
-func (o *passphraseOptions) addTo(flags *pflag.FlagSet) {
-	flags.StringVar(&o.file, "passphrase-file", "", `Read the passphrase from a file, or from standard input if it is "-" (default: $`+passphraseVariable+`, or a prompt)`)
+func addS3Flags(flags *pflag.FlagSet, o *backups.S3Options) {
+	flags.StringVar(&o.Endpoint, "s3-endpoint", "", "URL of the object store (default $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL, or Amazon S3)")
+	flags.StringVar(&o.Region, "s3-region", "", `Region of the object store (default $AWS_REGION, $AWS_DEFAULT_REGION, or "us-east-1")`)
 }

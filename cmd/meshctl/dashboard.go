@@ -1,56 +1,40 @@
 package main
 
 import (
-	"cmp"
-	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
-	"net/http"
-	"net/url"
 	"os"
-	"os/user"
 	"path/filepath"
+	"text/tabwriter"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
-	"github.com/moby/moby/client"
-	"github.com/pkg/browser"
 	"github.com/spf13/cobra"
 
-	"github.com/meshd/meshd/cmd/meshctl/dashboard"
+	"github.com/meshd/meshd/cmd/meshctl/loginproxy"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
-
-// dashboardOptions contains the flags of dashboard.
-type dashboardOptions struct {
-	listen, external string
-	cert, key        string
-	dir              string
-	noBrowser        bool
-}
 
 // dashboardCommand returns the command that serves the dashboard, and those for its users.
 func dashboardCommand(dockerCLI command.Cli) *cobra.Command {
-	var o dashboardOptions
+	var o loginproxy.Options
 	cmd := &cobra.Command{
 		Use: "dashboard [OPTIONS]", Short: "Open the cluster's dashboard in a browser", Args: cli.NoArgs,
 		Long: "Open the cluster's dashboard in a browser, or print its URL if there is no browser. Only you can use it, until you stop the\n" +
 			"command. Connect to a manager, for example with --host ssh://root@manager.\n\n" +
 			"With --listen it is there for a team, with a login: add users with \"meshctl dashboard user add\" before. Without --tls-cert\n" +
 			"it makes its own certificate and prints the fingerprint. On a loopback address it serves HTTP, for a proxy in front.",
-		RunE: func(cmd *cobra.Command, _ []string) error { return runDashboard(cmd.Context(), dockerCLI, o) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return loginproxy.Run(cmd.Context(), dockerCLI, o) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.listen, "listen", "", "Serve a team at this address, such as :8443")
-	flags.StringVar(&o.cert, "tls-cert", "", "File with the certificate of the team's dashboard")
-	flags.StringVar(&o.key, "tls-key", "", "File with the certificate's key")
-	flags.StringVar(&o.external, "external-url", "", "URL of a proxy in front that has TLS, such as https://dashboard.example.com")
-	flags.BoolVar(&o.noBrowser, "no-browser", false, "Only print the URL")
-	cmd.PersistentFlags().StringVar(&o.dir, "dir", dashboardDir(), "Directory with the users and the dashboard's own certificate")
+	flags.StringVar(&o.Listen, "listen", "", "Serve a team at this address, such as :8443")
+	flags.StringVar(&o.Cert, "tls-cert", "", "File with the certificate of the team's dashboard")
+	flags.StringVar(&o.Key, "tls-key", "", "File with the certificate's key")
+	flags.StringVar(&o.External, "external-url", "", "URL of a proxy in front that has TLS, such as https://dashboard.example.com")
+	flags.BoolVar(&o.NoBrowser, "no-browser", false, "Only print the URL")
+	cmd.PersistentFlags().StringVar(&o.Dir, "dir", dashboardDir(), "Directory with the users and the dashboard's own certificate")
 	cmd.MarkFlagsRequiredTogether("tls-cert", "tls-key")
-	cmd.AddCommand(dashboardUserCommand(dockerCLI, &o.dir))
+	cmd.AddCommand(dashboardUserCommand(dockerCLI, &o.Dir))
 	return cmd
 }
 
@@ -62,138 +46,69 @@ func dashboardDir() string {
 	return "/etc/meshd/dashboard"
 }
 
-func (o dashboardOptions) users() *dashboard.Users { return dashboardUsers(o.dir) }
-
-func dashboardUsers(dir string) *dashboard.Users {
-	return dashboard.NewUsers(filepath.Join(dir, "users"))
-}
-
-func runDashboard(ctx context.Context, dockerCLI command.Cli, o dashboardOptions) error {
-	c, err := dashboardConfig(ctx, dockerCLI)
-	if err != nil {
-		return err
+// dashboardUserCommand returns the commands for the users of a team's dashboard, which are in a file in dir.
+func dashboardUserCommand(dockerCLI command.Cli, dir *string) *cobra.Command {
+	root := &cobra.Command{
+		Use: "user", Short: "Manage who may log in to a team's dashboard", Args: cli.NoArgs,
+		Long: "Manage who may log in to a team's dashboard, on the machine where it runs. Changes take effect immediately, also for\n" +
+			"users who are logged in.",
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	if o.listen == "" {
-		if o.cert != "" || o.external != "" {
-			return errors.New("--tls-cert and --external-url are for teams: add --listen")
-		}
-		return serveSingleUser(ctx, dockerCLI, c, o.noBrowser)
-	}
-	return serveMultiUser(ctx, dockerCLI, c, o)
-}
-
-// dashboardConfig returns what both kinds of dashboards need. It fails if the connected node has none.
-func dashboardConfig(ctx context.Context, dockerCLI command.Cli) (dashboard.Config, error) {
-	api := dockerCLI.Client()
-	info, err := api.Info(ctx, client.InfoOptions{})
-	if err != nil {
-		return dashboard.Config{}, err
-	}
-	if !info.Info.Swarm.ControlAvailable {
-		return dashboard.Config{}, fmt.Errorf("%s is not a manager of a swarm: connect to one with --host, such as ssh://root@manager", info.Info.Name)
-	}
-	if _, err := newMeshClient(api).do(ctx, http.MethodGet, dashboard.PagePath, nil); err != nil {
-		return dashboard.Config{}, fmt.Errorf("meshd on %s serves no dashboard, it may be an older version: %w", info.Info.Name, err)
-	}
-	return dashboard.Config{
-		Dial: api.Dialer(),
-		FindTask: func(ctx context.Context, ref string) (client.APIClient, string, error) {
-			task, err := runningTask(ctx, api, ref)
+	var role, passwordFile string
+	add := &cobra.Command{
+		Use: "add [OPTIONS] USER", Short: "Add a user, or change role and password of an existing one", Args: cli.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(_ *cobra.Command, args []string) error {
+			password, err := terminal.NewPassword(args[0], passwordFile)
 			if err != nil {
-				return nil, "", err
+				return err
 			}
-			engine, err := nodeClient(api, task.NodeID)
-			return engine, task.Status.ContainerStatus.ContainerID, err
+			return loginproxy.UsersIn(*dir).Set(args[0], loginproxy.Role(role), password)
 		},
-		Cluster: info.Info.Name,
-		Log:     slog.New(slog.NewTextHandler(dockerCLI.Err(), nil)),
-	}, nil
+	}
+	add.Flags().StringVar(&role, "role", string(loginproxy.Viewer), `What the user may do: "viewer" sees the cluster, "admin" also changes it`)
+	add.Flags().StringVar(&passwordFile, "password-file", "", `Read the password from a file, or from standard input if it is "-", instead of asking for it`)
+	remove := &cobra.Command{
+		Use: "rm USER [USER...]", Aliases: []string{"remove"}, Short: "Remove users", Args: cli.RequiresMinArgs(1),
+		ValidArgsFunction: completeUsers(dir),
+		RunE: func(_ *cobra.Command, names []string) error {
+			var errs []error
+			for _, name := range names {
+				errs = append(errs, loginproxy.UsersIn(*dir).Remove(name))
+			}
+			return errors.Join(errs...)
+		},
+	}
+	list := &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List users", Args: cli.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			all, err := loginproxy.UsersIn(*dir).List()
+			if err != nil {
+				return err
+			}
+			t := tabwriter.NewWriter(dockerCLI.Out(), 0, 0, 3, ' ', 0)
+			fmt.Fprintln(t, "USER\tROLE")
+			for _, u := range all {
+				fmt.Fprintf(t, "%s\t%s\n", terminal.Printable(u.Name), u.Role)
+			}
+			return t.Flush()
+		},
+	}
+	root.AddCommand(add, remove, list)
+	return root
 }
 
-// serveSingleUser serves the user who started the command.
-func serveSingleUser(ctx context.Context, dockerCLI command.Cli, c dashboard.Config, noBrowser bool) error {
-	c.Log, c.Owner = slog.New(slog.DiscardHandler), "you"
-	if me, err := user.Current(); err == nil {
-		c.Owner = me.Username
+// completeUsers completes the names of users.
+func completeUsers(dir *string) cobra.CompletionFunc {
+	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+		all, err := loginproxy.UsersIn(*dir).List()
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveError
+		}
+		var names []string
+		for _, u := range all {
+			names = append(names, u.Name)
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return err
-	}
-	server := dashboard.New(c)
-	link := "http://" + l.Addr().String() + "/" + server.Link()
-	fmt.Fprintln(dockerCLI.Out(), link)
-	fmt.Fprintln(dockerCLI.Err(), "The link works once. Ctrl+C ends the dashboard.")
-	if !noBrowser && hasBrowser() {
-		browser.Stdout, browser.Stderr = dockerCLI.Err(), dockerCLI.Err()
-		go browser.OpenURL(link) //nolint:errcheck // the user has the link; some browsers run until they are closed
-	}
-	return server.Serve(ctx, l)
-}
-
-// hasBrowser reports whether a browser could open a window. Browsers refuse to work as root.
-func hasBrowser() bool {
-	return os.Geteuid() != 0 && cmp.Or(os.Getenv("WAYLAND_DISPLAY"), os.Getenv("DISPLAY")) != ""
-}
-
-// serveMultiUser serves the users in the directory.
-func serveMultiUser(ctx context.Context, dockerCLI command.Cli, c dashboard.Config, o dashboardOptions) error {
-	c.Users = o.users()
-	if all, err := c.Users.List(); err != nil || len(all) == 0 {
-		return cmp.Or(err, errors.New("nobody could log in: add a user with \"meshctl dashboard user add --role admin NAME\""))
-	}
-	var err error
-	if c.External, err = externalURL(o.external); err != nil {
-		return err
-	}
-	if c.TLS, err = o.encryption(dockerCLI); err != nil {
-		return err
-	}
-	l, err := net.Listen("tcp", o.listen)
-	if err != nil {
-		return err
-	}
-	scheme := "http"
-	if c.TLS != nil {
-		scheme = "https"
-	}
-	fmt.Fprintln(dockerCLI.Out(), cmp.Or(o.external, scheme+"://"+reachable(l.Addr())))
-	return dashboard.New(c).Serve(ctx, l)
-}
-
-// externalURL parses the URL of a proxy. An empty text is none.
-func externalURL(text string) (*url.URL, error) {
-	if text == "" {
-		return nil, nil
-	}
-	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "https" || u.Host == "" {
-		return nil, fmt.Errorf("--external-url %s: write the proxy's address as in https://dashboard.example.com; passwords need TLS", text)
-	}
-	return u, nil
-}
-
-// encryption returns the configuration for TLS, or nil if there is a proxy or the address is on this machine only.
-func (o dashboardOptions) encryption(dockerCLI command.Cli) (*tls.Config, error) {
-	if o.cert != "" {
-		return dashboard.FileCertificate(o.cert, o.key)
-	}
-	if o.external != "" || dashboard.IsLoopback(o.listen) {
-		return nil, nil
-	}
-	encryption, fingerprint, err := dashboard.OwnCertificate(filepath.Join(o.dir, "certificate.pem"))
-	if err == nil {
-		fmt.Fprintln(dockerCLI.Err(), "Browsers warn of the certificate. Its SHA-256 fingerprint is", fingerprint)
-	}
-	return encryption, err
-}
-
-// reachable returns the address of a listener, with this machine's name if it listens on all addresses.
-func reachable(a net.Addr) string {
-	tcp, ok := a.(*net.TCPAddr)
-	host, err := os.Hostname()
-	if !ok || !tcp.IP.IsUnspecified() || err != nil {
-		return a.String()
-	}
-	return net.JoinHostPort(host, fmt.Sprint(tcp.Port))
 }

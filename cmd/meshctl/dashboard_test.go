@@ -15,6 +15,9 @@ import (
 
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 )
 
 // startDashboard runs the command against a small API server until the test ends, and returns the URL that it prints.
@@ -31,7 +34,7 @@ func startDashboard(t *testing.T, args ...string) string {
 		t.Fatal(err)
 	}
 	out, in := io.Pipe()
-	cmd := dashboardCommand(&cliWithClient{newTestCLI(t, command.WithOutputStream(in), command.WithErrorStream(io.Discard)), c})
+	cmd := dashboardCommand(&dockercmd.CLI{Cli: clitest.NewCLI(t, command.WithOutputStream(in), command.WithErrorStream(io.Discard)), API: c})
 	cmd.SetArgs(args)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -93,31 +96,6 @@ func TestDashboardForATeam(t *testing.T) {
 		res.Body.Close()
 		if res.StatusCode != want {
 			t.Errorf("%s: status %d, want %d", name, res.StatusCode, want)
-		}
-	}
-}
-
-// Passwords never travel without TLS, except on this machine.
-func TestDashboardEncryption(t *testing.T) {
-	for _, c := range []struct {
-		o         dashboardOptions
-		encrypted bool
-	}{
-		{dashboardOptions{listen: ":0"}, true},
-		{dashboardOptions{listen: "192.0.2.1:8443"}, true},
-		{dashboardOptions{listen: "manager:8443"}, true},
-		{dashboardOptions{listen: "127.0.0.1:8443"}, false},
-		{dashboardOptions{listen: "[::1]:8443"}, false},
-		{dashboardOptions{listen: ":0", external: "https://dash.example.com"}, false},
-	} {
-		c.o.dir = t.TempDir()
-		if got, err := c.o.encryption(newTestCLI(t, command.WithErrorStream(io.Discard))); err != nil || (got != nil) != c.encrypted {
-			t.Errorf("%+v: encrypted %v, %v", c.o, got != nil, err)
-		}
-	}
-	for _, text := range []string{"http://dash.example.com", "dash.example.com", "https://"} {
-		if _, err := externalURL(text); err == nil {
-			t.Errorf("--external-url %s is accepted", text)
 		}
 	}
 }

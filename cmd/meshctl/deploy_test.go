@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
 )
 
 func TestUpdateResolvesTheImage(t *testing.T) {
 	d, digest := &maliciousDaemon{}, "sha256:"+strings.Repeat("a", 64)
-	t.Setenv(client.EnvOverrideHost, "unix://"+string(daemon(t, func(w http.ResponseWriter, r *http.Request) {
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "/distribution/app:") {
 			fmt.Fprintf(w, `{"Descriptor":{"digest":%q}}`, digest)
 			return

@@ -12,6 +12,9 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/machine"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
 // exitCode returns the exit status that docker uses for the same error.
@@ -32,7 +35,7 @@ func exitCode(err error) int {
 
 // errorText returns the message for an error, escaped for a terminal. It is empty if the command
 // has already printed it.
-func errorText(err error) string { return printableLines(plainErrorText(err)) }
+func errorText(err error) string { return terminal.PrintableLines(plainErrorText(err)) }
 
 func plainErrorText(err error) string {
 	if err == nil || errdefs.IsCanceled(err) {
@@ -42,7 +45,7 @@ func plainErrorText(err error) string {
 	if errors.As(err, &exit) && exit.ExitCode() > 0 {
 		return ""
 	}
-	if failed := (unitError{}); errors.As(err, &failed) {
+	if failed := (machine.UnitError{}); errors.As(err, &failed) {
 		return failed.Error()
 	}
 	var dial *net.OpError

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
 )
 
 // inventory lists the commands of the official client. Its first lines contain the version.
@@ -47,7 +49,7 @@ func officialCommands(t *testing.T) []officialCommand {
 // All commands, aliases and flags of the official client exist, with the same types and
 // shorthands.
 func TestOfficialCommandsExist(t *testing.T) {
-	root, _ := newRoot(newTestCLI(t))
+	root, _ := newRoot(clitest.NewCLI(t))
 	all := officialCommands(t)
 	if len(all) < 60 {
 		t.Fatalf("the inventory has %d commands only", len(all))
@@ -91,7 +93,7 @@ func describe(f *pflag.Flag) string {
 
 // All commands have a description, describe all their flags, and have shell completion.
 func TestEveryCommandHasHelp(t *testing.T) {
-	root, _ := newRoot(newTestCLI(t))
+	root, _ := newRoot(clitest.NewCLI(t))
 	var walk func(*cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		if cmd.Short == "" && !cmd.Hidden {
@@ -126,7 +128,7 @@ func takesNames(cmd *cobra.Command) bool {
 
 func TestCompletionScripts(t *testing.T) {
 	for _, shell := range []string{"bash", "zsh", "fish"} {
-		root, _ := newRoot(newTestCLI(t))
+		root, _ := newRoot(clitest.NewCLI(t))
 		var script strings.Builder
 		root.SetOut(&script)
 		root.SetErr(io.Discard)

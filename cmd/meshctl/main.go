@@ -1,5 +1,5 @@
 // Command meshctl manages a cluster. It contains Docker's own swarm commands, connected to meshd,
-// and the lab.
+// and the lab. This package turns flags into calls of the packages below it.
 package main
 
 import (

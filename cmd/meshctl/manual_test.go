@@ -5,13 +5,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/manual"
 )
 
 // Each command has a manual page, and its text is escaped so that roff does not read it as a macro.
 func TestManual(t *testing.T) {
-	root, _ := newRoot(newTestCLI(t))
+	root, _ := newRoot(clitest.NewCLI(t))
 	dir := t.TempDir()
-	if err := writeManual(root, dir); err != nil {
+	if err := manual.Write(root, dir); err != nil {
 		t.Fatal(err)
 	}
 	for page, want := range map[string]string{
@@ -25,8 +28,5 @@ func TestManual(t *testing.T) {
 		if err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s has no %q (%v)", page, want, err)
 		}
-	}
-	if got := roff(".a\n'b\n--c \\"); got != "\\&.a\n\\&'b\n\\-\\-c \\e" {
-		t.Errorf("%q", got)
 	}
 }

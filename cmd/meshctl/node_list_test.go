@@ -7,21 +7,23 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
 )
 
 // The table must be Docker's with one more column.
 func TestNodeListShowsVersions(t *testing.T) {
-	nodes := []swarm.Node{nodeWithVersion("node10", ""), nodeWithVersion("node2", "1.2.3")}
+	nodes := []swarm.Node{clitest.NodeWithVersion("node10", ""), clitest.NodeWithVersion("node2", "1.2.3")}
 	nodes[1].ManagerStatus = &swarm.ManagerStatus{Leader: true}
-	t.Setenv(client.EnvOverrideHost, "unix://"+string(daemon(t, func(w http.ResponseWriter, r *http.Request) {
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.52")
 		switch {
 		case !strings.HasSuffix(r.URL.Path, "/nodes"):
-			answer(map[string]any{"Swarm": map[string]any{"NodeID": "node2id"}})(w, r)
+			clitest.Answer(map[string]any{"Swarm": map[string]any{"NodeID": "node2id"}})(w, r)
 		case strings.Contains(r.URL.Query().Get("filters"), "manager"):
-			answer(nodes[1:])(w, r)
+			clitest.Answer(nodes[1:])(w, r)
 		default:
-			answer(nodes)(w, r)
+			clitest.Answer(nodes)(w, r)
 		}
 	})))
 	const head = "ID           HOSTNAME   STATUS    AVAILABILITY   MANAGER STATUS   ENGINE VERSION   MESHD VERSION\n"

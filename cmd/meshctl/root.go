@@ -9,26 +9,22 @@ import (
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
-	"github.com/docker/cli/cli/command/commands"
 	cliflags "github.com/docker/cli/cli/flags"
 	dockerversion "github.com/docker/cli/cli/version"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose"
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/input"
+	"github.com/meshd/meshd/cmd/meshctl/machine"
+	"github.com/meshd/meshd/cmd/meshctl/manual"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/cmd/version"
 )
 
 // defaultHost is the socket of meshd.
 const defaultHost = "unix:///run/meshd/meshd.sock"
-
-// dockerCommandNames lists the commands taken from docker: those for swarms, and those for
-// inspecting containers.
-var dockerCommandNames = []string{
-	"swarm", "node", "service", "stack", "network", "secret", "config", "volume",
-	"info", "version", "events", "system", "login", "logout", "context",
-	"container", "ps", "inspect", "logs", "exec", "run", "stop", "start", "kill", "rm", "top", "stats", "cp", "port",
-	"image", "images", "load", "save", "pull", "tag", "rmi",
-}
 
 // run corresponds to docker's main function, without plugins, telemetry and aliases.
 func run(ctx context.Context, args []string) error {
@@ -78,8 +74,8 @@ func (t topLevel) Initialize() error {
 	if host != defaultHost || t.opts.Context != "" {
 		return t.TopLevelCommand.Initialize()
 	}
-	watch := newUnitWatch(strings.TrimPrefix(defaultHost, "unix://"))
-	return t.TopLevelCommand.Initialize(command.WithAPIClientOptions(client.WithDialContext(watch.dial)))
+	watch := machine.NewUnitWatch(strings.TrimPrefix(defaultHost, "unix://"))
+	return t.TopLevelCommand.Initialize(command.WithAPIClientOptions(client.WithDialContext(watch.Dial)))
 }
 
 func newTopLevel(dockerCLI *command.DockerCli) topLevel {
@@ -89,7 +85,8 @@ func newTopLevel(dockerCLI *command.DockerCli) topLevel {
 
 // newRoot returns the root command with all subcommands.
 func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions) {
-	dockerCLI := &terminalCLI{Cli: docker}
+	dockerCLI := &terminal.CLI{Cli: docker}
+	var files input.FlagFiles
 	root := &cobra.Command{
 		Use:                   "meshctl [OPTIONS] COMMAND [ARG...]",
 		Short:                 "Manage a cluster of Docker Engines",
@@ -104,11 +101,11 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 			return fmt.Errorf("meshctl: unknown command: meshctl %s\n\nRun 'meshctl --help' for more information", args[0])
 		},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			dockerCLI.prepare(cmd)
-			if err := checkSupported(cmd, dockerCLI); err != nil {
+			dockerCLI.Prepare(cmd)
+			if err := dockercmd.CheckSupported(cmd, dockerCLI); err != nil {
 				return err
 			}
-			return dockerCLI.limitFiles(cmd)
+			return files.Decode(cmd)
 		},
 	}
 	root.SetIn(dockerCLI.In())
@@ -119,30 +116,25 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.SetVersionTemplate("meshctl {{.Version}}\n")
 	root.Flags().BoolP("version", "v", false, "Print version and commit, and quit")
 	root.Annotations["additionalHelp"] = "Every command except dashboard, doctor, import, lab, net, setup, shutdown, task, node add and upgrade, service exec, service restart, volume release, and swarm backup, backups, level, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + defaultHost
-	deploying := &cliWithClient{Cli: dockerCLI}
-	dockers := dockerCommands(deploying)
+	deploying := &dockercmd.CLI{Cli: dockerCLI}
+	dockers := dockercmd.All(deploying)
 	extendNode(dockerCLI, dockers)
 	extendService(dockerCLI, dockers)
 	extendSwarm(dockerCLI, dockers)
 	extendVolume(dockerCLI, dockers)
-	warnAboutManagers(dockerCLI, dockers)
+	dockercmd.WarnAboutManagers(dockerCLI, dockers)
 	root.AddCommand(slices.DeleteFunc(dockers, func(c *cobra.Command) bool { return c.Name() == "stack" })...)
-	root.AddCommand(dashboardCommand(dockerCLI), doctorCommand(dockerCLI), handOverCommand(), httpCommand(dockerCLI), importCommand(dockerCLI), stackCommand(deploying), labCommand(), manualCommand(), netCommand(dockerCLI), setupCommand(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
-	awaitResults(deploying, root.Commands())
+	root.AddCommand(dashboardCommand(dockerCLI), doctorCommand(dockerCLI), handOverCommand(), httpCommand(dockerCLI), importCommand(dockerCLI), compose.Command(deploying), labCommand(), manualCommand(), netCommand(dockerCLI), setupCommand(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
+	dockercmd.AwaitResults(deploying, root.Commands())
 	return root, opts
 }
 
-// dockerCommands returns the commands in dockerCommandNames. Docker's package only exports a
-// function that adds all commands to a root.
-func dockerCommands(dockerCLI command.Cli) []*cobra.Command {
-	scratch := &cobra.Command{}
-	commands.AddCommands(scratch, dockerCLI)
-	var taken []*cobra.Command
-	for _, c := range scratch.Commands() {
-		if slices.Contains(dockerCommandNames, c.Name()) {
-			scratch.RemoveCommand(c)
-			taken = append(taken, c)
-		}
+// manualCommand returns the command that writes the manual pages of the packages.
+func manualCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "manual DIRECTORY", Short: "Write a manual page for each command into a directory", Args: cli.ExactArgs(1), Hidden: true,
+		RunE: func(cmd *cobra.Command, args []string) error { return manual.Write(cmd.Root(), args[0]) },
 	}
-	return taken
 }
+
+const formatUsage = `"table", "json", or a Go template for each row`

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os/exec"
 	"strings"
 	"testing"
@@ -10,28 +12,10 @@ import (
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/nodes"
 )
-
-func newTestCLI(t *testing.T, options ...command.CLIOption) *command.DockerCli {
-	t.Helper()
-	dockerCLI, err := command.NewDockerCli(options...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return dockerCLI
-}
-
-func TestDockerCommandsExist(t *testing.T) {
-	have := map[string]bool{}
-	for _, c := range dockerCommands(newTestCLI(t)) {
-		have[c.Name()] = true
-	}
-	for _, name := range dockerCommandNames {
-		if !have[name] {
-			t.Errorf("docker's packages have no command %q any more", name)
-		}
-	}
-}
 
 func TestDefaultHost(t *testing.T) {
 	for _, c := range []struct {
@@ -47,7 +31,7 @@ func TestDefaultHost(t *testing.T) {
 			t.Setenv(client.EnvOverrideHost, c.env[client.EnvOverrideHost])
 			t.Setenv(command.EnvOverrideContext, "")
 			t.Setenv("DOCKER_CONFIG", t.TempDir())
-			dockerCLI := newTestCLI(t)
+			dockerCLI := clitest.NewCLI(t)
 			top := newTopLevel(dockerCLI)
 			top.SetArgs(append(c.args, "version"))
 			if _, _, err := top.HandleGlobalFlags(); err != nil {
@@ -110,4 +94,31 @@ func TestBadInput(t *testing.T) {
 			t.Errorf("meshctl %s: wrong usage costs %d lines: %q", c.args, lines, text)
 		}
 	}
+}
+
+func TestVersionLine(t *testing.T) {
+	out, _, err := meshctlHere(t, "", "--version")
+	if err != nil || !nodes.VersionLine.MatchString("a greeting of ssh\n"+out) {
+		t.Errorf("no version found in %q: %v", out, err)
+	}
+}
+
+// meshctlHere runs a command that does not need a daemon.
+func meshctlHere(t *testing.T, stdin string, args ...string) (stdout, stderr string, err error) {
+	t.Helper()
+	t.Setenv("DOCKER_CONFIG", t.TempDir())
+	var out, errs bytes.Buffer
+	dockerCLI := clitest.NewCLI(t, command.WithInputStream(io.NopCloser(strings.NewReader(stdin))), command.WithOutputStream(&out), command.WithErrorStream(&errs))
+	top := newTopLevel(dockerCLI)
+	top.SetArgs(args)
+	root, rest, err := top.HandleGlobalFlags()
+	if err == nil {
+		err = top.Initialize()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	root.SetArgs(rest)
+	err = root.ExecuteContext(t.Context())
+	return out.String(), errs.String(), err
 }

@@ -6,6 +6,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 )
 
 // fakeServiceAPI has a service with two secrets and two configs. It records updates.
@@ -33,10 +36,10 @@ func (h *fakeServiceAPI) ServiceUpdate(_ context.Context, _ string, o client.Ser
 func TestSecretsAndConfigsAreRemovedByNameOrID(t *testing.T) {
 	for _, flags := range [][]string{{"--secret-rm=one", "--config-rm=two"}, {"--secret-rm=id-one", "--config-rm=id-two"}} {
 		h := &fakeServiceAPI{}
-		there := &cliWithClient{Cli: newTestCLI(t), client: h}
-		commands := dockerCommands(there)
+		there := &dockercmd.CLI{Cli: clitest.NewCLI(t), API: h}
+		commands := dockercmd.All(there)
 		extendService(there, commands)
-		update := findCommand(findCommand(commands, "service").Commands(), "update")
+		update := dockercmd.Find(dockercmd.Find(commands, "service").Commands(), "update")
 		update.SetContext(t.Context())
 		if err := update.ParseFlags(append(flags, "--detach")); err != nil {
 			t.Fatal(err)

@@ -1,34 +1,34 @@
 package main
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"net/url"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
-	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/nodes"
+	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // extendSwarm adds features to Docker's swarm commands that Docker Swarm does not have.
 func extendSwarm(dockerCLI command.Cli, commands []*cobra.Command) {
-	swarm := findCommand(commands, "swarm")
-	swarm.RemoveCommand(findCommand(swarm.Commands(), "init"), findCommand(swarm.Commands(), "update"))
+	swarm := dockercmd.Find(commands, "swarm")
+	swarm.RemoveCommand(dockercmd.Find(swarm.Commands(), "init"), dockercmd.Find(swarm.Commands(), "update"))
 	swarm.AddCommand(initCommand(dockerCLI), updateCommand(dockerCLI), levelCommand(dockerCLI), rotateKeysCommand(dockerCLI), backupCommand(dockerCLI), backupsCommand(dockerCLI), restoreCommand(dockerCLI))
 }
 
 // dockerSwarmCommand returns Docker's `swarm init` or `swarm update`, with meshd's default in its help.
 func dockerSwarmCommand(dockerCLI command.Cli, name string) *cobra.Command {
-	cmd := findCommand(findCommand(dockerCommands(dockerCLI), "swarm").Commands(), name)
+	cmd := dockercmd.Find(dockercmd.Find(dockercmd.All(dockerCLI), "swarm").Commands(), name)
 	cmd.Flag("dispatcher-heartbeat").DefValue = "1s"
 	return cmd
 }
@@ -36,51 +36,27 @@ func dockerSwarmCommand(dockerCLI command.Cli, name string) *cobra.Command {
 // initCommand returns Docker's `swarm init` with the flag --encrypt, which also prints how to set up another machine. Docker's command cannot set
 // labels.
 func initCommand(dockerCLI command.Cli) *cobra.Command {
-	there := &cliWithClient{Cli: dockerCLI}
+	there := &dockercmd.CLI{Cli: dockerCLI}
 	cmd := dockerSwarmCommand(there, "init")
 	run := cmd.RunE
 	which := cmd.Flags().String("encrypt", "", `Which networks are encrypted: those with "--opt encrypted" ("opt-in"), or also the mesh network and all others ("all") (default: setting of the node's daemon)`)
 	cmd.MarkFlagsMutuallyExclusive("encrypt", "force-new-cluster")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("encrypt") {
-			there.client = encryptingAPI{dockerCLI.Client(), *which}
+			there.API = dockercmd.EncryptingAPI{APIClient: dockerCLI.Client(), Which: *which}
 		}
 		if err := run(cmd, args); err != nil {
 			return err
 		}
-		showSetupLine(cmd.Context(), dockerCLI)
+		nodes.ShowSetupLine(cmd.Context(), dockerCLI)
 		return nil
 	}
 	return cmd
 }
 
-// showSetupLine prints how to prepare another machine and let it join. It prints nothing after an error, since the swarm exists.
-func showSetupLine(ctx context.Context, dockerCLI command.Cli) {
-	if join, token, err := joinArgs(ctx, dockerCLI.Client(), false); err == nil {
-		fmt.Fprintf(dockerCLI.Out(), "To set up another machine with a Docker Engine and add it in one go, install the package meshd there and run:\n\n"+
-			"    meshctl setup %s --token %s\n\nIf this machine has a firewall, first run here: meshctl node allow ADDRESS\n\n"+
-			"Or do all of that from here, over ssh: meshctl node add --package FILE [USER@]HOST\n\n", strings.Join(join, " "), token)
-	}
-}
-
-// encryptingAPI adds the label for --encrypt to new swarms.
-type encryptingAPI struct {
-	client.APIClient
-	which string
-}
-
-// SwarmInit implements client.APIClient.
-func (e encryptingAPI) SwarmInit(ctx context.Context, o client.SwarmInitOptions) (client.SwarmInitResult, error) {
-	if e.which != "all" && e.which != "opt-in" {
-		return client.SwarmInitResult{}, fmt.Errorf("--encrypt %q: want all or opt-in", e.which)
-	}
-	o.Spec.Labels = map[string]string{label.Encrypt: e.which}
-	return e.APIClient.SwarmInit(ctx, o)
-}
-
 // updateCommand returns Docker's `swarm update` with flags for what meshd keeps in labels of the swarm.
 func updateCommand(dockerCLI command.Cli) *cobra.Command {
-	there := &cliWithClient{Cli: dockerCLI}
+	there := &dockercmd.CLI{Cli: dockerCLI}
 	cmd := dockerSwarmCommand(there, "update")
 	run := cmd.RunE
 	labels := map[string]string{"max-tasks": label.MaxTasks, "max-nodes": label.MaxNodes, "acme": label.ACME, "acme-email": label.ACMEEmail, "acme-eab": label.ACMEBinding, "http-proxies": label.HTTPProxies, "traefik-labels": label.Traefik, "volumes": label.Volume}
@@ -108,28 +84,11 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 			}
 		})
 		if len(added) > 0 {
-			there.client = labellingAPI{dockerCLI.Client(), added}
+			there.API = dockercmd.LabellingAPI{APIClient: dockerCLI.Client(), Labels: added}
 		}
 		return run(cmd, args)
 	}
 	return cmd
-}
-
-// labellingAPI adds labels to updates of the swarm.
-type labellingAPI struct {
-	client.APIClient
-	labels map[string]string
-}
-
-// SwarmUpdate implements client.APIClient.
-func (l labellingAPI) SwarmUpdate(ctx context.Context, o client.SwarmUpdateOptions) (client.SwarmUpdateResult, error) {
-	labels := maps.Clone(o.Spec.Labels)
-	if labels == nil {
-		labels = map[string]string{}
-	}
-	maps.Copy(labels, l.labels)
-	o.Spec.Labels = labels
-	return l.APIClient.SwarmUpdate(ctx, o)
 }
 
 func rotateKeysCommand(dockerCLI command.Cli) *cobra.Command {
@@ -143,10 +102,38 @@ func rotateKeysCommand(dockerCLI command.Cli) *cobra.Command {
 			if every != 0 {
 				query.Set("every", every.String())
 			}
-			_, err := newMeshClient(dockerCLI.Client()).do(cmd.Context(), http.MethodPost, "/mesh/keys/rotate", query)
+			_, err := meshapi.New(dockerCLI.Client()).Do(cmd.Context(), http.MethodPost, "/mesh/keys/rotate", query)
 			return err
 		},
 	}
 	cmd.Flags().DurationVar(&every, "every", 0, "Set the interval of the automatic rotation instead of rotating now")
+	return cmd
+}
+
+func levelCommand(dockerCLI command.Cli) *cobra.Command {
+	var hold, release bool
+	cmd := &cobra.Command{
+		Use: "level [--hold | --release]", Short: "Show the level of the swarm, or keep it from rising", Args: cli.NoArgs,
+		Long: "Show the level of the swarm, or keep it from rising. The level decides which features the swarm has. It rises when all\n" +
+			"managers have a version of meshd that supports the next one, and then they cannot go back to an earlier version. Hold\n" +
+			"the level before an upgrade to keep that possible.",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			holder, done := doctor.HeldByAdministrator, "The level is held."
+			switch {
+			case release:
+				holder, done = "", "The level is released. It rises when all managers support a higher one."
+			case !hold:
+				return nodes.ShowLevel(cmd.Context(), dockerCLI)
+			}
+			if _, err := nodes.ChangeHold(cmd.Context(), dockerCLI.Client(), func(string) string { return holder }); err != nil {
+				return err
+			}
+			fmt.Fprintln(dockerCLI.Out(), done)
+			return nil
+		},
+	}
+	cmd.Flags().BoolVar(&hold, "hold", false, "Keep the level from rising")
+	cmd.Flags().BoolVar(&release, "release", false, "Let the level rise again")
+	cmd.MarkFlagsMutuallyExclusive("hold", "release")
 	return cmd
 }

@@ -7,6 +7,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 )
 
 // fakeInitAPI records requests to create a swarm, and rejects them.
@@ -35,7 +38,7 @@ func TestInitSetsEncryptLabel(t *testing.T) {
 		{[]string{"--encrypt", "some"}, 0, ""},
 	} {
 		var f fakeInitAPI
-		cmd := initCommand(&cliWithClient{Cli: newTestCLI(t), client: &f})
+		cmd := initCommand(&dockercmd.CLI{Cli: clitest.NewCLI(t), API: &f})
 		if err := cmd.ParseFlags(append(c.args, "--advertise-addr", "192.0.2.1")); err != nil {
 			t.Fatal(err)
 		}
@@ -71,7 +74,7 @@ func (u *fakeUpdateAPI) SwarmUpdate(_ context.Context, o client.SwarmUpdateOptio
 
 func TestUpdateSetsTaskLimit(t *testing.T) {
 	var u fakeUpdateAPI
-	cmd := updateCommand(&cliWithClient{Cli: newTestCLI(t), client: &u})
+	cmd := updateCommand(&dockercmd.CLI{Cli: clitest.NewCLI(t), API: &u})
 	if err := cmd.ParseFlags([]string{"--max-tasks=500000", "--max-nodes=20000", "--task-history-limit=3"}); err != nil {
 		t.Fatal(err)
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/web"
@@ -99,7 +99,7 @@ func (d *maliciousDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func TestClusterTextIsEscapedAtTheTerminal(t *testing.T) {
 	d := &maliciousDaemon{}
-	t.Setenv(client.EnvOverrideHost, "unix://"+string(daemon(t, d.ServeHTTP)))
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, d.ServeHTTP)))
 	for _, line := range []string{
 		"node ls", "node ps n1", "node inspect --pretty n1", "service ls", "service ps s1", "service ps --no-trunc s1", "service inspect --pretty s1", "stack ls", "ps --no-trunc",
 		"events --since 1 --until 2", "doctor", "net check", "net flows", "system df -v", "service update --detach s1", "task explain t1", "secret ls", "service logs s1", "http ls",
@@ -117,7 +117,7 @@ func TestClusterTextIsEscapedAtTheTerminal(t *testing.T) {
 
 func TestConfigsAreEscapedAtTheTerminal(t *testing.T) {
 	d := &maliciousDaemon{}
-	t.Setenv(client.EnvOverrideHost, "unix://"+string(daemon(t, d.ServeHTTP)))
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, d.ServeHTTP)))
 	out, errs, err := meshctlHere(t, "", "config", "inspect", "--pretty", "c1")
 	if err != nil || !strings.Contains(out, "a:\tb\nc\\x1b[31m\n") || !strings.Contains(out, `x\nnode9`) {
 		t.Errorf("%v\n%q\n%s", err, out, errs)
@@ -130,7 +130,7 @@ func TestConfigsAreEscapedAtTheTerminal(t *testing.T) {
 // The root certificate of the swarm's internal CA is untrusted text, because any node can replace it.
 func TestRootIsEscapedAtTheTerminal(t *testing.T) {
 	d := &maliciousDaemon{}
-	t.Setenv(client.EnvOverrideHost, "unix://"+string(daemon(t, d.ServeHTTP)))
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, d.ServeHTTP)))
 	if out, errs, err := meshctlHere(t, "", "http", "root"); err != nil || out != "-----BEGIN \\x1b[31mCERTIFICATE-----\n" {
 		t.Errorf("%v\n%q\n%s", err, out, errs)
 	}
@@ -138,7 +138,7 @@ func TestRootIsEscapedAtTheTerminal(t *testing.T) {
 
 func TestOtherOutputIsExact(t *testing.T) {
 	d := &maliciousDaemon{}
-	t.Setenv(client.EnvOverrideHost, "unix://"+string(daemon(t, d.ServeHTTP)))
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, d.ServeHTTP)))
 	quoted, _ := json.Marshal(maliciousText)
 	for line, want := range map[string]string{
 		"node ls --format {{.Hostname}}": maliciousText, "node ls --format json": string(quoted), "service inspect s1": string(quoted), "node inspect n1": string(quoted),
@@ -153,26 +153,5 @@ func TestOtherOutputIsExact(t *testing.T) {
 	}
 	if c := d.updated.TaskTemplate.ContainerSpec; c == nil || c.Env[0] != "A="+maliciousText || d.updated.Labels[maliciousText] != maliciousText {
 		t.Errorf("the update changed the spec to %+v", d.updated)
-	}
-}
-
-func TestPrintable(t *testing.T) {
-	for text, want := range map[string]string{"": "", "é ü\u00a0": "é ü\u00a0", "a\tb\x00\x7f": `a\tb\x00\x7f`, maliciousText: `x\nnode9 Ready\x1b[31m\r\u009b2J`} {
-		if got := printable(text); got != want {
-			t.Errorf("%q becomes %q, want %q", text, got, want)
-		}
-	}
-	if got := printableLines("a\nb\x1b"); got != "a\nb\\x1b" {
-		t.Errorf("%q", got)
-	}
-	v := struct {
-		Any  any
-		Map  map[string][]string
-		Raw  json.RawMessage
-		Next *[]string
-	}{map[string]any{"a": "\n"}, map[string][]string{"\n": {"\n"}}, json.RawMessage("\n"), &[]string{"\n"}}
-	makePrintable(&v)
-	if got := fmt.Sprint(v.Any, v.Map, (*v.Next)[0], bytes.Count(v.Raw, []byte("\n"))); got != `map[a:\n] map[\n:[\n]]\n1` {
-		t.Errorf("%s", got)
 	}
 }

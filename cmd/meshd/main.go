@@ -20,16 +20,11 @@ import (
 
 	"github.com/meshd/meshd/cmd/version"
 	"github.com/meshd/meshd/meshd"
-	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/sockets"
 )
 
 func main() {
-	// meshd also runs as helpers that outlive the daemon, and inside the containers of the doctor and of builds.
-	helpers := map[string]func([]string) error{
-		meshd.WireGuardCommand: meshd.ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
-		meshd.DockerSocketCommand: meshd.ServeDockerSocket, meshd.GuardCommand: meshd.ServeGuard, meshd.HoldCommand: meshd.Hold,
-	}
+	helpers := meshd.Helpers()
 	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
 		if err := helpers[os.Args[1]](os.Args[2:]); err != nil {
 			fmt.Fprintln(os.Stderr, "meshd:", err)

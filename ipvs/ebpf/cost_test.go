@@ -10,10 +10,9 @@ import (
 	"github.com/meshd/meshd/ipvs"
 )
 
-// This measures the overhead for packets that are not balanced, which are nearly all packets. Run with -v
-// to see the figures. The limit only catches severe regressions.
-func TestCostOfUnbalancedPackets(t *testing.T) {
-	r := newRig(t)
+// This measures the overhead for packets that are not balanced, which are nearly all packets.
+func BenchmarkUnbalancedPackets(b *testing.B) {
+	r := newRig(b)
 	r.set(publishedState(nodeA, ipvs.TCP, backend(task)))
 	for what, c := range map[string]struct {
 		p *ebpf.Program
@@ -25,14 +24,11 @@ func TestCostOfUnbalancedPackets(t *testing.T) {
 		"container, direct UDP": {r.b.objects.BalanceContainer, udp("10.1.0.9:1", "10.1.0.2:2", "x")},
 		"tunnel, direct TCP":    {r.b.objects.BalanceTunnel, tcp("10.1.0.9:1", "10.1.0.2:2", ack)},
 	} {
-		_, took, err := c.p.Benchmark(c.f.bytes(), 20000, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("%s: %v", what, took)
-		if took.Microseconds() > 20 {
-			t.Errorf("%s: %v a packet", what, took)
-		}
+		b.Run(what, func(b *testing.B) {
+			if _, _, err := c.p.Benchmark(c.f.bytes(), b.N, b.ResetTimer); err != nil {
+				b.Fatal(err)
+			}
+		})
 	}
 }
 

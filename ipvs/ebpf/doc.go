@@ -1,7 +1,5 @@
 // Package ebpf is a load balancer in eBPF programs.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Four programs (bpf/balance.c) are in slots of the overlay's program array. They see packets
 // from containers, from other nodes, from outside, and from the node itself. Eight more
 // (bpf/local.c) are attached to the cgroup root. When a socket connects, they replace a VIP by a

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // Rig is a Balancer with a client that connects to one VIP, and backends that identify themselves.
@@ -231,7 +232,7 @@ func dead(t *testing.T, r Rig) {
 			t.Errorf("protocol %d: %v, and %v is gone", p, got, gone)
 		}
 	}
-	eventually(t, "a connection to a backend that is gone ends", func() bool {
+	eventually.True(t, "a connection to a backend that is gone ends", func() bool {
 		_, err := open.Exchange()
 		return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	})
@@ -241,7 +242,7 @@ func dead(t *testing.T, r Rig) {
 
 func moves(t *testing.T, s Session, from netip.Addr) {
 	t.Helper()
-	eventually(t, "datagrams go to another backend", func() bool {
+	eventually.True(t, "datagrams go to another backend", func() bool {
 		a, err := s.Exchange()
 		return err == nil && a != from
 	})
@@ -299,16 +300,6 @@ func thousand(t *testing.T, r Rig) {
 	}
 	set(t, r, r.State())
 	calls(t, r, ipvs.UDP, 4)
-}
-
-// eventually polls until ok returns true, for at most a minute.
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
 }
 
 var ports atomic.Uint32

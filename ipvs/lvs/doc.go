@@ -1,7 +1,5 @@
 // Package lvs balances VIPs with IPVS (Linux Virtual Server), the load balancer of the kernel, inside each container's network namespace.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // A connection from a container to a VIP passes these hooks in its namespace:
 //
 //	output, priority mangle    a rule of our nftables table marks the packet, by a map of VIPs to marks

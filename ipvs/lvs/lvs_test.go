@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ipvstest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestBehaves(t *testing.T) {
@@ -196,7 +197,7 @@ func TestContainersThatStartLater(t *testing.T) {
 	r.mu.Lock() // Run also reads late
 	*late = *made
 	r.mu.Unlock()
-	r.eventually("the new container is led", func() bool {
+	eventually.True(r.t, "the new container is led", func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		_, ok := r.synced[late.client().Addrs[0]]
@@ -288,14 +289,5 @@ func TestNamespaceWithTooManyEntriesIsEmptied(t *testing.T) {
 	r.set(r.State())
 	if _, err := r.Call(ipvs.TCP); err != nil {
 		t.Error(err)
-	}
-}
-
-func (r *rig) eventually(what string, ok func() bool) {
-	r.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("not within a minute: %s", what)
-		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/fields"
 )
 
 func TestServicesAreTranslated(t *testing.T) {
@@ -61,4 +62,9 @@ func TestContainersHaveDifferentOrder(t *testing.T) {
 			t.Errorf("%s is first for %d of 200 containers", b, first[b])
 		}
 	}
+}
+
+func TestEveryFieldIsCompared(t *testing.T) {
+	fields.Compared(t, service.equal)
+	fields.Compared(t, service.sameOptions, "weights")
 }

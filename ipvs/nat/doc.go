@@ -3,8 +3,6 @@
 // or by a hash of the client's address. Connection tracking translates all further packets. So the cost of a connection does not depend on the
 // number of services. All services share the maps, because the kernel searches all sets of a table for each set that it creates.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 //	table.go      the rules of a State; pure
 //	exprs.go      rules and maps in the kernel's format
 //	balancer.go   Set, which replaces all rules in one transaction

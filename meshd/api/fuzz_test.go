@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"flag"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
@@ -36,7 +37,9 @@ func FuzzRequests(f *testing.F) {
 	} {
 		f.Add(extra.method, extra.path, extra.query, extra.body, extra.auth)
 	}
-	checkGoroutines(f)
+	if flag.Lookup("test.fuzz").Value.String() == "" { // the fuzzing engine leaves a goroutine that waits for signals
+		checkGoroutines(f)
+	}
 	rig := apitest.New(f)
 	rig.Engine.Registry = func(w http.ResponseWriter) {
 		wire.Reply(w, http.StatusNotFound, map[string]string{"message": "no such image"})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -101,9 +102,9 @@ func untilDue(b Schedule) time.Duration {
 
 // follow writes the backups of a schedule until ctx ends.
 func (l *Schedules) follow(ctx context.Context, b Schedule) {
-	for sleep(ctx, untilDue(b)) {
+	for tick.Sleep(ctx, untilDue(b)) {
 		b.Last = l.write(ctx, b)
-		for delay := time.Duration(0); sleep(ctx, delay); delay = recordAgain {
+		for delay := time.Duration(0); tick.Sleep(ctx, delay); delay = recordAgain {
 			err := l.record(ctx, b)
 			if err == nil {
 				break
@@ -114,15 +115,6 @@ func (l *Schedules) follow(ctx context.Context, b Schedule) {
 			}
 		}
 	}
-}
-
-// sleep waits for d, and reports false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }
 
 // write writes one backup and returns the result.

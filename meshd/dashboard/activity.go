@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -46,10 +47,8 @@ func (m *Meter) Next(ctx context.Context, from *store.Store, fetch FetchFunc) (A
 		m.collect(ctx, from, fetch)
 		wait = firstInterval
 	}
-	select {
-	case <-ctx.Done():
+	if !tick.Sleep(ctx, wait) {
 		return Activity{}, ctx.Err()
-	case <-time.After(wait):
 	}
 	before := m.last
 	m.collect(ctx, from, fetch)
@@ -83,8 +82,3 @@ func (m *Meter) collect(ctx context.Context, from *store.Store, fetch FetchFunc)
 		}
 	}
 }
-
-// Ask is the former name of FetchFunc.
-//
-// Deprecated: use FetchFunc.
-type Ask = FetchFunc

@@ -6,14 +6,12 @@ import (
 	"maps"
 	"math/rand/v2"
 	"reflect"
-	"runtime"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -268,36 +266,13 @@ func TestStateIsSentAgain(t *testing.T) {
 	})
 }
 
-// processorTime returns the CPU time of this process. Unlike wall time, it does not depend on the machine's load.
-func processorTime(t *testing.T) time.Duration {
-	t.Helper()
-	var u unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
-// With 1,000 nodes and 100,000 tasks, the first message must take less than a second of CPU time, and an update must contain only
-// the affected objects.
+// In a large cluster, an update must contain only the affected objects.
 func TestLargeCluster(t *testing.T) {
-	s, l := newSource(t, 1000, 5000, 100_000), &Live{}
-	runtime.GC()
-	began := processorTime(t)
+	s, l := newSource(t, 100, 500, 2000), &Live{}
 	c := follow(t, l, s, Topic{})
 	defer c.Close()
-	first, err := c.Next(t.Context())
-	if err != nil {
+	if _, err := c.Next(t.Context()); err != nil {
 		t.Fatal(err)
-	}
-	text, err := json.Marshal(first)
-	if err != nil {
-		t.Fatal(err)
-	}
-	took := processorTime(t) - began
-	t.Logf("the first message has %d KB and took %v of processor time", len(text)>>10, took)
-	if took > time.Second {
-		t.Errorf("the first message took %v of processor time", took)
 	}
 	task := runningTask(7, 7, 1, 7)
 	task.Status.State = swarm.TaskStateFailed

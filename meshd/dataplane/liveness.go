@@ -83,8 +83,3 @@ func (l *Liveness) Run(ctx context.Context) error {
 	})
 	return g.Wait()
 }
-
-// Trouble is the former name of Err.
-//
-// Deprecated: use Err.
-func (l *Liveness) Trouble() error { return l.Err() }

@@ -88,8 +88,3 @@ func (r *Report) Trim() {
 	}
 	r.Ways = kept
 }
-
-// Way is the former name of Connection.
-//
-// Deprecated: use Connection.
-type Way = Connection

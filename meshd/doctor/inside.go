@@ -14,6 +14,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // The container runs this same program, since its image is otherwise empty. Both ends have the same version, because the node
@@ -58,7 +61,7 @@ func Inside([]string) error {
 	defer l.Close()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- tries{resolver: &net.Resolver{PreferGo: true}, port: dnsPort}.serve(l, os.Stdin, os.Stdout)
+		ended <- tries{resolver: &net.Resolver{PreferGo: true}, port: wellknown.DNSPort}.serve(l, os.Stdin, os.Stdout)
 	}()
 	select {
 	case err := <-ended:
@@ -67,8 +70,6 @@ func Inside([]string) error {
 		return errors.New("the node did not end this container in time")
 	}
 }
-
-const dnsPort = 53
 
 // tries runs the tests.
 type tries struct {
@@ -106,7 +107,7 @@ func SendWord(l net.Listener, word string) {
 func Call(ctx context.Context, addr netip.AddrPort, word string) error {
 	for {
 		err := callOnce(ctx, addr, word)
-		if err == nil || !pause(ctx) {
+		if err == nil || !tick.Sleep(ctx, tryPause) {
 			return err
 		}
 	}
@@ -139,16 +140,6 @@ func callOnce(ctx context.Context, addr netip.AddrPort, word string) error {
 
 // tryPause is the pause between attempts, since names and ports take a moment to become known.
 const tryPause = 100 * time.Millisecond
-
-// pause waits for tryPause. It returns false if ctx ends before.
-func pause(ctx context.Context) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(tryPause):
-		return true
-	}
-}
 
 // all runs all tests concurrently.
 func (t tries) all(what ContainerTests) (out ContainerResults) {
@@ -185,7 +176,7 @@ func (t tries) find(ctx context.Context, name string) error {
 		if why == nil || err == nil || ctx.Err() == nil { // keep the previous error if there was no time for an answer
 			why = err
 		}
-		if err == nil || !pause(ctx) {
+		if err == nil || !tick.Sleep(ctx, tryPause) {
 			return why
 		}
 	}

@@ -13,12 +13,15 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Reach returns the first of several machines that answers, or the reason why none does. A refusal does not count, since a
 // firewall on the path can refuse in the name of another machine.
 func Reach(ctx context.Context, machines []netip.Addr) (netip.Addr, error) {
-	return reachAny(ctx, machines, dnsPort)
+	return reachAny(ctx, machines, wellknown.DNSPort)
 }
 
 func reachAny(ctx context.Context, machines []netip.Addr, port uint16) (netip.Addr, error) {
@@ -59,7 +62,7 @@ func retry(ctx context.Context, once func(deadline time.Time) error) error {
 	const patience = time.Second
 	for {
 		err := once(time.Now().Add(patience))
-		if err == nil || errors.Is(err, unix.ECONNREFUSED) || !pause(ctx) {
+		if err == nil || errors.Is(err, unix.ECONNREFUSED) || !tick.Sleep(ctx, tryPause) {
 			return err
 		}
 	}

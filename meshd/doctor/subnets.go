@@ -4,8 +4,9 @@ import (
 	"net/netip"
 
 	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay/ipam"
+	"github.com/meshd/meshd/overlay/hostroute"
 )
 
 // Subnets reports the networks on a node whose subnets hide addresses that its machine uses, or probably do. Their containers cannot
@@ -33,9 +34,9 @@ func collision(subnet netip.Prefix, uses []machine.Use) (why string) {
 	for _, u := range uses {
 		network := netip.PrefixFrom(u.Prefix.Addr(), ipam.NetworkBits).Masked()
 		switch {
-		case !ipam.Wide(u.Prefix) && u.Prefix.Overlaps(subnet):
+		case !hostroute.Wide(u.Prefix) && u.Prefix.Overlaps(subnet):
 			return "overlaps " + u.What
-		case why == "" && u.Host && network.Addr().IsPrivate() && !ipam.Wide(network) && network.Overlaps(subnet):
+		case why == "" && u.Host && network.Addr().IsPrivate() && !hostroute.Wide(network) && network.Overlaps(subnet):
 			why = "is in " + network.String() + ", which is probably the network of " + u.What
 		}
 	}

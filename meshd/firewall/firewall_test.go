@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,8 +20,8 @@ import (
 
 func TestPortsFollowTheNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var open overlay.NodePorts
-		cfg := Config{File: filepath.Join(t.TempDir(), "nodes.json"), Open: func(p overlay.NodePorts) error { open = p; return nil }, Logger: slog.Default()}
+		var open atomic.Pointer[overlay.NodePorts]
+		cfg := Config{File: filepath.Join(t.TempDir(), "nodes.json"), Open: func(p overlay.NodePorts) error { open.Store(&p); return nil }, Logger: slog.Default()}
 		start := func() *Firewall {
 			f := New(cfg)
 			f.Join(ports.Default(), []swarm.Peer{{Addr: "10.0.0.1:2377"}})
@@ -30,15 +31,15 @@ func TestPortsFollowTheNodes(t *testing.T) {
 		check := func(when, want string) {
 			t.Helper()
 			synctest.Wait()
-			if got := fmt.Sprint(slices.SortedFunc(slices.Values(open.From), netip.Addr.Compare)); got != want {
+			if got := fmt.Sprint(slices.SortedFunc(slices.Values(open.Load().From), netip.Addr.Compare)); got != want {
 				t.Errorf("%s: open for %s, want %s", when, got, want)
 			}
 		}
 		addr := func(i byte) netip.Addr { return netip.AddrFrom4([4]byte{10, 0, 0, i}) }
 		f := start()
 		check("at the start", "[10.0.0.1]")
-		if want := []string{"2377/tcp", "7946/tcp", "7946/udp", "4789/udp"}; !slices.Equal(open.Ports, want) {
-			t.Errorf("ports %v, want %v", open.Ports, want)
+		if want := []string{"2377/tcp", "7946/tcp", "7946/udp", "4789/udp"}; !slices.Equal(open.Load().Ports, want) {
+			t.Errorf("ports %v, want %v", open.Load().Ports, want)
 		}
 		if err := f.Allow([]netip.Addr{addr(2), addr(9)}); err != nil {
 			t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/meshd/meshd/overlay/ipam"
+	"github.com/meshd/meshd/orchestrator/ipam"
 )
 
 // meshSubnets yields the default ranges for the mesh network, in order of preference.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // Routes returns the machine's routes that no network may overlap. It omits wide ones, such as default routes.

@@ -28,7 +28,7 @@ func Watch(ctx context.Context, changed func(), log *slog.Logger, files ...strin
 			if err := overlay.WatchAddrs(ctx, changed); err != nil {
 				log.Warn("cannot watch this machine's addresses", "error", err, "retry", watchRetry)
 			}
-			pause(ctx, watchRetry)
+			tick.Sleep(ctx, watchRetry)
 		}
 		return nil
 	})
@@ -44,15 +44,6 @@ func Watch(ctx context.Context, changed func(), log *slog.Logger, files ...strin
 		})
 	}
 	return g.Wait()
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }
 
 // fileState distinguishes versions of a file without reading it.

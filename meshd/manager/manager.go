@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/portcheck"
+	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
 	"github.com/meshd/meshd/orchestrator/admission"

@@ -8,8 +8,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/recall"
+	"github.com/meshd/meshd/meshd/backup/recall"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -51,10 +52,7 @@ func (m *Manager) recall(ctx context.Context) error {
 		if since > 0 && since < recallAll {
 			pause = recallFast
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		tick.Sleep(ctx, pause)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func (m *testMachine) view(read func(*store.View)) { m.Node().Manager.Store().View(read) }
@@ -38,7 +39,7 @@ func TestManagerAdvertisesAnotherPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the manager has a session with itself", func() (confirmed bool) {
+	eventually.True(t, "the manager has a session with itself", func() (confirmed bool) {
 		m.view(func(v *store.View) { confirmed = v.Node(id).AddrConfirmed })
 		return confirmed
 	})

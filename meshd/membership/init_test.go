@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestSettingsOfInitAndJoin(t *testing.T) {
@@ -41,7 +42,7 @@ func TestSettingsOfInitAndJoin(t *testing.T) {
 		if left := time.Until(machine.Node().Keeper.NotAfter()); left < time.Hour || left > 3*time.Hour {
 			t.Errorf("the certificate lasts for %v, want 2h", left)
 		}
-		eventually(t, "the node is drained and has its data address", func() (ok bool) {
+		eventually.True(t, "the node is drained and has its data address", func() (ok bool) {
 			m.view(func(v *store.View) {
 				n := v.Node(rec.NodeID)
 				ok = n.DataAddr.String() == addr && n.Spec.Availability == r.Availability
@@ -58,7 +59,7 @@ func TestSettingsOfInitAndJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 	var n *store.Network
-	eventually(t, "the network has a subnet", func() bool {
+	eventually.True(t, "the network has a subnet", func() bool {
 		m.view(func(v *store.View) { n = v.Network("net") })
 		return n.Ready
 	})

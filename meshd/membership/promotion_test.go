@@ -6,6 +6,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A promotion never completes if the other managers cannot reach the worker's port. The user then demotes the node.
@@ -29,9 +30,9 @@ func TestDemotionDuringPromotion(t *testing.T) {
 		n.Spec.Role = swarm.NodeRoleManager
 		tx.Update(n)
 	})
-	eventually(t, "the worker runs as a manager", func() bool { return worker.Node().Manager != nil })
+	eventually.True(t, "the worker runs as a manager", func() bool { return worker.Node().Manager != nil })
 	first.change(worker, demote)
-	eventually(t, "it is a worker again", func() bool {
+	eventually.True(t, "it is a worker again", func() bool {
 		n := worker.Node()
 		ended, _ := n.Ended()
 		return n.Manager == nil && !ended && n.Agent.Connected()

@@ -33,6 +33,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // testMachine is a machine with a loopback address of its own. Its daemon can be restarted.
@@ -119,7 +120,7 @@ func newManagers(t *testing.T, count int) (all []*testMachine) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "all managers have a vote", func() bool {
+	eventually.True(t, "all managers have a vote", func() bool {
 		voters := 0
 		for _, member := range all[0].Node().Manager.Members() {
 			if member.Voter {
@@ -129,15 +130,6 @@ func newManagers(t *testing.T, count int) (all []*testMachine) {
 		return voters == len(all)
 	})
 	return all
-}
-
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for until := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(until) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
 }
 
 // change changes the node of other through the manager m.
@@ -170,7 +162,7 @@ func TestRemovedManagerErasesRaft(t *testing.T) {
 	all := newManagers(t, 3)
 	all[0].change(all[2], demote)
 	all[0].change(all[2], remove)
-	eventually(t, "the raft log is erased", func() bool { return !all[2].keepsRaft() })
+	eventually.True(t, "the raft log is erased", func() bool { return !all[2].keepsRaft() })
 	if !all[0].keepsRaft() || !all[1].keepsRaft() {
 		t.Error("another manager has lost its raft log")
 	}
@@ -181,7 +173,7 @@ func TestRemovedManagerErasesRaft(t *testing.T) {
 	all[2].stop()
 	all[2].start()
 	again := all[2].Node()
-	eventually(t, "the restarted manager learns that it was removed", func() bool {
+	eventually.True(t, "the restarted manager learns that it was removed", func() bool {
 		_, err := again.Ended()
 		return errors.Is(err, agent.ErrRemoved) && !all[2].keepsRaft()
 	})
@@ -198,7 +190,7 @@ func TestManagerRemovedWhileOffErasesRaft(t *testing.T) {
 	all[0].change(all[2], demote)
 	all[0].change(all[2], remove)
 	all[2].start()
-	eventually(t, "the raft log is erased", func() bool { return !all[2].keepsRaft() })
+	eventually.True(t, "the raft log is erased", func() bool { return !all[2].keepsRaft() })
 }
 
 // A node without a valid certificate gets no session in which it would learn of its removal.
@@ -210,7 +202,7 @@ func TestManagerRemovedBeforeItsCertificateExpiredErasesRaft(t *testing.T) {
 	all[0].change(all[2], remove)
 	all[2].expireCertificate(all[0])
 	all[2].start()
-	eventually(t, "the raft log is erased", func() bool { return !all[2].keepsRaft() })
+	eventually.True(t, "the raft log is erased", func() bool { return !all[2].keepsRaft() })
 }
 
 // expireCertificate replaces the certificate on the machine's disk with one that has expired.
@@ -255,8 +247,8 @@ func TestDemotedManagerErasesRaft(t *testing.T) {
 			if c.off {
 				demoted.start()
 			}
-			eventually(t, "the raft log is erased", func() bool { return !demoted.keepsRaft() })
-			eventually(t, "the node is a worker", func() bool { return demoted.Node().Manager == nil })
+			eventually.True(t, "the raft log is erased", func() bool { return !demoted.keepsRaft() })
+			eventually.True(t, "the node is a worker", func() bool { return demoted.Node().Manager == nil })
 		})
 	}
 }
@@ -267,7 +259,7 @@ func TestRemovedManagerOfTwoErasesRaft(t *testing.T) {
 	all := newManagers(t, 2)
 	all[0].change(all[1], demote)
 	all[0].change(all[1], remove)
-	eventually(t, "the raft log is erased", func() bool { return !all[1].keepsRaft() })
+	eventually.True(t, "the raft log is erased", func() bool { return !all[1].keepsRaft() })
 }
 
 // A manager recovered with --force-new-cluster rejects the other managers, whose logs may have newer data.
@@ -289,7 +281,7 @@ func testRecoveredManagerMakesNobodyEraseRaft(t *testing.T, count int) {
 	}
 	all[1].start()
 	lost := all[1].Node()
-	eventually(t, "the lost manager learns that it was removed", func() bool {
+	eventually.True(t, "the lost manager learns that it was removed", func() bool {
 		_, err := lost.Ended()
 		return errors.Is(err, agent.ErrRemoved)
 	})
@@ -314,7 +306,7 @@ func TestRecoveredManagerDemotesNobody(t *testing.T) {
 		ListenAddr: promoted.addr, AdvertiseAddr: promoted.addr, JoinToken: token, RemoteAddrs: []string{cutOff.addr},
 	}))
 	cutOff.stop()
-	eventually(t, "the others have a leader", func() bool {
+	eventually.True(t, "the others have a leader", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		return other.Node().Manager.Barrier(ctx) == nil
@@ -323,7 +315,7 @@ func TestRecoveredManagerDemotesNobody(t *testing.T) {
 		n.Spec.Role = swarm.NodeRoleManager
 		tx.Update(n)
 	})
-	eventually(t, "the worker is a manager with a vote", func() bool {
+	eventually.True(t, "the worker is a manager with a vote", func() bool {
 		n := promoted.Node()
 		return n.Manager != nil && slices.ContainsFunc(n.Manager.Members(), func(m consensus.Member) bool {
 			return m.ID == n.Record().NodeID && m.Voter
@@ -365,7 +357,7 @@ func TestFormerManagerBecomesWorkerOfRestoredSwarm(t *testing.T) {
 		t.Fatal(err)
 	}
 	former.start()
-	eventually(t, "the former manager is a worker", func() bool { return former.Node().Manager == nil && !former.keepsRaft() })
+	eventually.True(t, "the former manager is a worker", func() bool { return former.Node().Manager == nil && !former.keepsRaft() })
 }
 
 // testFirewall returns a firewall that opens nothing.

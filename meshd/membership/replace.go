@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // start runs a node in the background and makes it the one that Node returns.
@@ -114,10 +115,8 @@ func (m *Membership) eraseRaft(old *node.Node) {
 		} else if !warned {
 			m.log.Warn("this manager was removed from the swarm, but keeps its raft log until more managers confirm it, or until \"docker swarm leave --force\"")
 		}
-		select {
-		case <-m.ctx.Done():
+		if !tick.Sleep(m.ctx, eraseRetry) {
 			return
-		case <-time.After(eraseRetry):
 		}
 	}
 }
@@ -149,10 +148,8 @@ func (m *Membership) retry(ctx context.Context, try func(context.Context) error)
 			return ctx.Err()
 		}
 		m.log.Warn("cannot restart node yet, trying again", "error", err)
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, retryPause) {
 			return ctx.Err()
-		case <-time.After(retryPause):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // When a daemon starts, it resumes the membership that is on disk. Obstacles are often temporary, for example an address that DHCP has
@@ -31,12 +32,14 @@ func (m *Membership) Resume() error {
 // Run repeats the attempt until it succeeds, and again after an unlock, until ctx ends. err is the error of Resume.
 func (m *Membership) Run(ctx context.Context, err error) error {
 	var key certs.UnlockKey
-	for pause := minResumePause; ; pause = min(2*pause, maxResumePause) {
+	backoff := tick.Backoff{Min: minResumePause, Max: maxResumePause}
+	for attempt := 1; ; attempt++ {
 		var due <-chan time.Time
 		switch {
 		case errors.Is(err, certs.ErrLocked):
 			m.log.Warn("this manager is locked, waiting for \"docker swarm unlock\"")
 		case err != nil:
+			pause := backoff.Delay(attempt)
 			m.log.Error("cannot rejoin swarm, trying again", "in", pause, "error", err)
 			due = time.After(pause)
 		}
@@ -44,7 +47,7 @@ func (m *Membership) Run(ctx context.Context, err error) error {
 		case <-ctx.Done():
 			return nil
 		case key = <-m.unlocked:
-			pause = minResumePause
+			attempt = 1
 		case <-due:
 		}
 		if err = m.tryResume(key); err == nil && m.Status().State == swarm.LocalNodeStateActive { // otherwise the node has left

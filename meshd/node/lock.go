@@ -6,6 +6,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // With autolock on, the swarm's unlock key encrypts a manager's data keys. The unlock key is only in the replicated state. After a
@@ -27,10 +28,8 @@ const lockRetry = 10 * time.Second
 // manager's own disk may contain an older unlock key, or none.
 func (n *Node) keepLock(ctx context.Context) error {
 	for n.Manager.Barrier(ctx) != nil {
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, time.Second) {
 			return nil
-		case <-time.After(time.Second):
 		}
 	}
 	for ctx.Err() == nil {

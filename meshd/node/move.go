@@ -83,7 +83,7 @@ func (n *Node) keepRaftAddress(ctx context.Context) error {
 				n.log.Warn("cannot report new address to the managers yet", "error", err, "retry", moveRetry)
 			}
 		}
-		pause(ctx, moveRetry)
+		tick.Sleep(ctx, moveRetry)
 	}
 	return nil
 }
@@ -100,12 +100,4 @@ func (n *Node) reportAddress(ctx context.Context, rec Record) error {
 		defer cancel()
 		return admission.JoinRaft(ctx, n.Client, addr, rec.AdvertiseAddr.String())
 	})
-}
-
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

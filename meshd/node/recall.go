@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/recall"
+	"github.com/meshd/meshd/meshd/backup/recall"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/overlay/tick"
@@ -32,7 +32,7 @@ const (
 
 // awaitRecall lets a restored manager find this worker while it has no session with any manager.
 func (n *Node) awaitRecall(ctx context.Context) error {
-	for lost := time.Now(); ctx.Err() == nil; pause(ctx, lostPoll) {
+	for lost := time.Now(); ctx.Err() == nil; tick.Sleep(ctx, lostPoll) {
 		if n.Agent.Connected() {
 			n.Agent.AwaitLoss(ctx)
 			lost = time.Now()
@@ -51,7 +51,7 @@ func (n *Node) listenForRecall(ctx context.Context) {
 	defer cancel()
 	go func() {
 		for ctx.Err() == nil && !n.Agent.Connected() {
-			pause(ctx, lostPoll)
+			tick.Sleep(ctx, lostPoll)
 		}
 		cancel()
 	}()

@@ -30,7 +30,7 @@ func (n *Node) awaitRole(ctx context.Context) error {
 	retry := time.NewTimer(roleRetry)
 	defer retry.Stop()
 	role := swarm.NodeRole("")
-	wait, due := roleRetry, time.Time{}
+	backoff, due := tick.Backoff{Min: roleRetry, Max: roleRetryMax}, time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,14 +45,15 @@ func (n *Node) awaitRole(ctx context.Context) error {
 		runs, certified := n.RunsAs(), n.Keeper.Identity().Role
 		switch {
 		case admission.CertRole(role) == runs && certified == runs:
-			wait, due = roleRetry, time.Time{}
+			backoff.Reset()
+			due = time.Time{}
 			retry.Reset(tick.Next(roleCheck))
 			continue
 		case runs != certs.RoleManager || certified != certs.RoleManager:
 		case time.Now().Before(due):
 			continue
 		case !n.certifiedAsWorker(ctx):
-			due, wait = time.Now().Add(wait), min(2*wait, roleRetryMax)
+			due = time.Now().Add(backoff.Next())
 			continue
 		}
 		return fmt.Errorf("%w to %s", ErrRoleChanged, role)

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Report is the result of comparing the desired state with the actual state of one node.
@@ -85,10 +86,8 @@ func (o *Observer) Check(ctx context.Context) (Report, error) {
 	if err != nil || len(report.Differences) == 0 {
 		return report, err
 	}
-	select {
-	case <-ctx.Done():
+	if !tick.Sleep(ctx, settleTime) {
 		return report, ctx.Err()
-	case <-time.After(settleTime):
 	}
 	again, err := o.compare(ctx)
 	if err != nil {

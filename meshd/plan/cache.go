@@ -2,6 +2,7 @@ package plan
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/meshd/meshd/ipvs"
@@ -14,13 +15,19 @@ import (
 //
 // It treats networks as immutable values: to change a list of services or endpoints, callers must replace it.
 type Compiler struct {
-	self string
-	// The published ports depend on the node's interfaces and publishOn.
-	interfaces []Interface
-	publishOn  string
-	nodes      map[string]node
-	parts      map[string]*part
+	local local
+	nodes map[string]node
+	parts map[string]*part
 }
+
+// local is what parts know of the Input, besides their network and the nodes. The cache compares all three as whole values, so a
+// part cannot depend on a field whose change goes unnoticed.
+type local struct {
+	Self, PublishOn string
+	Interfaces      []Interface
+}
+
+func (in Input) local() local { return local{in.Self, in.PublishOn, in.Interfaces} }
 
 // part is the cached result for one network.
 type part struct {
@@ -35,15 +42,16 @@ type part struct {
 // Compile returns the same as the function Compile. The caller must not modify the result.
 func (c *Compiler) Compile(in Input) Output {
 	nodes := nodesOf(in)
-	if c.self != in.Self || c.publishOn != in.PublishOn || !slices.EqualFunc(c.interfaces, in.Interfaces, sameInterface) {
-		c.self, c.publishOn, c.interfaces, c.parts = in.Self, in.PublishOn, in.Interfaces, nil
+	if !reflect.DeepEqual(c.local, in.local()) {
+		c.local, c.parts = in.local(), nil
 	}
 	changed := changedNodes(c.nodes, nodes)
 	parts := make(map[string]*part, len(in.Networks))
 	for _, n := range in.Networks {
+		n.Revision = 0 // a new revision alone changes no part
 		old := c.parts[n.ID]
 		if old == nil || !sameNetwork(old.from, n) || concerns(n, changed) {
-			old = makePart(in, n, old, changes{nodes, changed})
+			old = makePart(c.local, n, old, changes{nodes, changed})
 		}
 		parts[n.ID] = old
 	}
@@ -58,7 +66,7 @@ type changes struct {
 }
 
 // makePart compiles a network. It reuses what still holds of old, which may be nil.
-func makePart(in Input, n protocol.Network, old *part, c changes) *part {
+func makePart(in local, n protocol.Network, old *part, c changes) *part {
 	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), services: loadBalanced(in, n, c.nodes)}
 	if n.Ingress {
 		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)
@@ -73,11 +81,11 @@ func makePart(in Input, n protocol.Network, old *part, c changes) *part {
 	return out
 }
 
-// changedNodes returns the nodes with a difference that names or load balancers depend on.
+// changedNodes returns the nodes that were added, changed or removed.
 func changedNodes(old, now map[string]node) map[string]bool {
 	out := map[string]bool{}
 	for id, n := range now {
-		if was, ok := old[id]; !ok || was.Down != n.Down || was.away != n.away || was.replaced != n.replaced || was.DataAddr != n.DataAddr || was.Hostname != n.Hostname || !maps.Equal(was.Labels, n.Labels) {
+		if was, ok := old[id]; !ok || !sameNode(was, n) {
 			out[id] = true
 		}
 	}
@@ -89,16 +97,17 @@ func changedNodes(old, now map[string]node) map[string]bool {
 	return out
 }
 
+func sameNode(a, b node) bool { return a.nodeState == b.nodeState && maps.Equal(a.Labels, b.Labels) }
+
 // concerns reports whether the network has an endpoint on one of the nodes.
 func concerns(n protocol.Network, nodes map[string]bool) bool {
 	return len(nodes) > 0 && slices.ContainsFunc(n.Endpoints, func(e protocol.Endpoint) bool { return nodes[e.NodeID] })
 }
 
 // sameNetwork reports whether a and b have the same fields and share their lists. It does not compare
-// separate lists by value, since that costs more than it saves.
+// separate lists by value, since that costs more than it saves. DeepEqual does not read a shared list.
 func sameNetwork(a, b protocol.Network) bool {
-	return a.Name == b.Name && a.VNI == b.VNI && a.Ingress == b.Ingress &&
-		sameList(a.Services, b.Services) && sameList(a.Endpoints, b.Endpoints)
+	return sameList(a.Services, b.Services) && sameList(a.Endpoints, b.Endpoints) && reflect.DeepEqual(a, b)
 }
 
 func sameList[T any](a, b []T) bool {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/fields"
 )
 
 // TestCompilerMatchesCompile applies random changes to networks, nodes and their liveness. After each one,
@@ -114,4 +115,10 @@ func compare(a, b string) int {
 		return 1
 	}
 	return 0
+}
+
+func TestEveryFieldIsCompared(t *testing.T) {
+	fields.Compared(t, sameNetwork)
+	fields.Compared(t, sameNode)
+	fields.Compared(t, sameEndpoint)
 }

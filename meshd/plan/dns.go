@@ -10,11 +10,10 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 const (
-	// dnsPort is the port of DNS servers (RFC 1035).
-	dnsPort = 53
 	// resolverPort is the port of the node's own resolver on its mesh network address. Port 53 is left to
 	// other programs on the machine, some of which bind it on all addresses.
 	resolverPort = 7953
@@ -130,7 +129,7 @@ func nameservers(c *swarm.DNSConfig) []netip.AddrPort {
 	var out []netip.AddrPort
 	for _, a := range c.Nameservers {
 		if a.IsValid() && len(out) < maxNameservers {
-			out = append(out, netip.AddrPortFrom(a, dnsPort))
+			out = append(out, netip.AddrPortFrom(a, wellknown.DNSPort))
 		}
 	}
 	return out

@@ -69,9 +69,17 @@ type Output struct {
 // Compile returns the desired state for an input. It is deterministic.
 func Compile(in Input) Output { return new(Compiler).Compile(in) }
 
-// node is a node of the cluster with what this node derives from the input.
+// node is what names and load balancers know of a node of the cluster.
 type node struct {
-	protocol.Node
+	nodeState
+	Labels map[string]string
+}
+
+// nodeState is the part of a node that == can compare.
+type nodeState struct {
+	Hostname string
+	DataAddr netip.Addr
+	Down     bool
 	// away is true if the node is unreachable, whatever the managers report.
 	away bool
 	// replaced is true if the node is down and another node has its data address.
@@ -89,10 +97,10 @@ func nodesOf(in Input) map[string]node {
 		holders[underlay(n)]++
 	}
 	for _, n := range in.Nodes {
-		nodes[n.ID] = node{
-			Node: n, away: in.Dead[n.ID] && n.ID != in.Self,
+		nodes[n.ID] = node{Labels: n.Labels, nodeState: nodeState{
+			Hostname: n.Hostname, DataAddr: n.DataAddr, Down: n.Down, away: in.Dead[n.ID] && n.ID != in.Self,
 			replaced: n.Down && n.DataAddr.IsValid() && holders[underlay(n)] > 1,
-		}
+		}}
 	}
 	return nodes
 }
@@ -227,7 +235,7 @@ func gateway4(n protocol.Network) netip.Addr {
 }
 
 // loadBalanced returns the load-balanced services of a network: virtual IPs, or published ports on the mesh network.
-func loadBalanced(in Input, n protocol.Network, nodes map[string]node) []ipvs.Service {
+func loadBalanced(in local, n protocol.Network, nodes map[string]node) []ipvs.Service {
 	backends := backendsByService(n, nodes, in.Self)
 	var out []ipvs.Service
 	for _, svc := range n.Services {
@@ -272,7 +280,7 @@ func backendsByService(n protocol.Network, nodes map[string]node, self string) m
 		if e.State == protocol.EndpointStarting || on.Down {
 			continue
 		}
-		w := byService[e.ServiceID].on(on.Node)
+		w := byService[e.ServiceID].on(on)
 		b := ipvs.Backend{Draining: e.State == protocol.EndpointDraining || on.away || w == 0, Away: on.away, Local: e.NodeID == self}
 		if w > 1 { // a missing weight means one
 			b.Weight = w

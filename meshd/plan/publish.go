@@ -24,8 +24,6 @@ type Interface struct {
 	Addrs []netip.Addr
 }
 
-func sameInterface(a, b Interface) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }
-
 // loopback returns the address that stands for connections from the node's own processes, whatever loopback address
 // they use.
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
@@ -98,7 +96,7 @@ func CheckPublishCount(key, list string) error {
 // publishAddrs returns the addresses of the node that a port listens on. everywhere is true if it listens on all of them.
 // Invalid labels, which a manager of another version may have accepted, select nothing: a port must not be open on an address that
 // was not requested.
-func publishAddrs(in Input, labels map[string]string, port uint32) (addrs []netip.Addr, everywhere bool) {
+func publishAddrs(in local, labels map[string]string, port uint32) (addrs []netip.Addr, everywhere bool) {
 	list, given := labels[label.Publish+"."+strconv.Itoa(int(port))]
 	if !given {
 		list, given = labels[label.Publish]
@@ -113,7 +111,7 @@ func publishAddrs(in Input, labels map[string]string, port uint32) (addrs []neti
 }
 
 // selectAddrs returns the addresses of the node that a list selects.
-func selectAddrs(in Input, list string) (addrs []netip.Addr) {
+func selectAddrs(in local, list string) (addrs []netip.Addr) {
 	selectors, _ := parseSelectors(list)
 	for _, i := range in.Interfaces {
 		for _, a := range i.Addrs {
@@ -177,7 +175,7 @@ func nodeAddrs(interfaces []Interface) []netip.Addr {
 
 // published returns the services for one published port of svc: one for IPv4, and one for IPv6 if a backend has an
 // IPv6 address. If the labels select addresses of the node, there is one service for each address.
-func published(in Input, svc ipvs.Service, p swarm.PortConfig, labels map[string]string) []ipvs.Service {
+func published(in local, svc ipvs.Service, p swarm.PortConfig, labels map[string]string) []ipvs.Service {
 	if p.PublishedPort == 0 {
 		return nil
 	}
@@ -227,7 +225,7 @@ func hostModeServices(in Input, n protocol.Network, nodes map[string]node) []ipv
 		alone := protocol.Network{Services: []protocol.Service{{ID: e.ServiceID, Labels: t.Service.Labels}}, Endpoints: []protocol.Endpoint{e}}
 		own := backendsByService(alone, nodes, e.NodeID)[e.ServiceID]
 		for _, p := range hostPorts(t.Endpoint.Ports) {
-			for _, s := range published(in, ipvs.Service{Key: ipvs.Key{VNI: n.VNI}, Name: t.ServiceName, Backends: own}, p, t.Service.Labels) {
+			for _, s := range published(in.local(), ipvs.Service{Key: ipvs.Key{VNI: n.VNI}, Name: t.ServiceName, Backends: own}, p, t.Service.Labels) {
 				if i, ok := at[s.Key]; ok { // the previous task is still draining
 					out[i].Backends = append(out[i].Backends, s.Backends...)
 					continue

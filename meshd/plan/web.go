@@ -44,7 +44,7 @@ type servedTask struct {
 }
 
 // servedByHost returns the mesh network's services that are routed by host name. It omits endpoints that are still starting.
-func servedByHost(in Input, n protocol.Network, nodes map[string]node) []served {
+func servedByHost(in local, n protocol.Network, nodes map[string]node) []served {
 	var out []served
 	at := map[string]int{}
 	for _, s := range n.Services {
@@ -69,7 +69,7 @@ func servedByHost(in Input, n protocol.Network, nodes map[string]node) []served 
 		s := services[e.ServiceID]
 		w, _ := weightsOf(s.Labels) // managers of another version may have accepted invalid labels
 		t := servedTask{addr: addr, ports: httpPorts(out[i].routed, s.Ports, e.Exposed), task: web.Task{
-			ID: e.TaskID, Name: e.Name, Local: e.NodeID == in.Self, Port: defaultPort(s.Ports, e.Exposed), Weight: w.on(on.Node),
+			ID: e.TaskID, Name: e.Name, Local: e.NodeID == in.Self, Port: defaultPort(s.Ports, e.Exposed), Weight: w.on(on),
 		}}
 		t.task.Draining = e.State == protocol.EndpointDraining || on.away || t.task.Weight == 0
 		out[i].tasks = append(out[i].tasks, t)
@@ -78,7 +78,7 @@ func servedByHost(in Input, n protocol.Network, nodes map[string]node) []served 
 }
 
 // webService returns a service for the proxy, without its tasks.
-func webService(in Input, s protocol.Service) web.Service {
+func webService(in local, s protocol.Service) web.Service {
 	out := web.Service{ID: s.ID, Name: s.Name, Stack: s.Labels[LabelStack], Labels: HTTPLabels(s.Labels), Created: s.Created}
 	for l, list := range out.Labels {
 		if strings.HasSuffix(l, ".publish") {

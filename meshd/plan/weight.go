@@ -7,7 +7,6 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 // The value of label.Weight is "even", or a property of nodes, as in placement constraints, with the weight of each value:
@@ -72,7 +71,7 @@ func weightsOf(labels map[string]string) (weights, error) {
 }
 
 // on returns the weight of tasks on node n. Tasks with weight zero get no new connections.
-func (w weights) on(n protocol.Node) uint16 {
+func (w weights) on(n node) uint16 {
 	switch {
 	case w.even:
 		return 1

@@ -7,7 +7,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/meshd/meshd/overlay/gossip"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Ports are the ports on which a node listens for other nodes.
@@ -39,7 +39,7 @@ func (p Ports) InSwarm(gossip, dataPath, wireGuard uint16) Ports {
 
 // Default returns the ports of a node. They are those of Docker Swarm, and WireGuard's own.
 func Default() Ports {
-	return Ports{Control: 2377, Gossip: gossip.DefaultPort, DataPath: 4789, WireGuard: 51820}
+	return Ports{Control: wellknown.ControlPort, Gossip: wellknown.GossipPort, DataPath: wellknown.VXLANPort, WireGuard: wellknown.WireGuardPort}
 }
 
 // BesideSwarm returns the default ports of a node whose engine is in a Docker swarm, which uses the others.

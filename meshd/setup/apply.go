@@ -13,6 +13,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Setup applies steps to this machine, and undoes them.
@@ -121,10 +122,8 @@ func (s Setup) awaitLiveRestore(ctx context.Context) error {
 		if on {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, poll) {
 			return errors.Join(errors.New("the engine has not turned it on; journalctl -u docker says why"), err)
-		case <-time.After(poll):
 		}
 	}
 }

@@ -1,14 +1,14 @@
 package sockets
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/meshd/meshd/meshd/sockets/fdpass"
 )
 
 // The process that serves /var/run/docker.sock must work without the daemon too, so it accepts connections itself and hands them to
@@ -53,12 +53,7 @@ func receive(from *net.UnixConn) (net.Conn, error) {
 	if err := from.SetDeadline(time.Now().Add(handoffTime)); err != nil {
 		return nil, err
 	}
-	_, f, err := receiveFile(from)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	client, err := net.FileConn(f)
+	_, client, err := receiveOne(from, net.FileConn)
 	if err != nil {
 		return nil, err
 	}
@@ -79,32 +74,18 @@ func Hand(client *net.UnixConn, path string) error {
 	if err := to.SetDeadline(time.Now().Add(handoffTime)); err != nil {
 		return err
 	}
-	f, err := duplicate(client, "client")
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	if _, _, err := to.WriteMsgUnix([]byte{current}, unix.UnixRights(int(f.Fd())), nil); err != nil {
+	if err := fdpass.Send(to, []byte{current}, client); err != nil {
 		return err
 	}
 	_, err = io.ReadFull(to, make([]byte, 1))
 	return err
 }
 
-// receiveFile reads one byte and the file that was sent with it.
-func receiveFile(from *net.UnixConn) (word byte, f *os.File, err error) {
-	data, rights := make([]byte, 1), make([]byte, unix.CmsgSpace(4))
-	n, oob, _, _, err := from.ReadMsgUnix(data, rights)
-	if err != nil {
-		return 0, nil, err
+// receiveOne reads one byte and the socket that was sent with it.
+func receiveOne[S any](from *net.UnixConn, open func(*os.File) (S, error)) (word byte, socket S, err error) {
+	data, got, err := fdpass.Receive(from, 1, open)
+	if err != nil || len(got) != 1 {
+		return 0, socket, cmp.Or(err, errors.New("no file came over the socket"))
 	}
-	messages, err := unix.ParseSocketControlMessage(rights[:oob])
-	if err != nil || n != 1 || len(messages) != 1 {
-		return 0, nil, errors.Join(errors.New("no file came over the socket"), err)
-	}
-	fds, err := unix.ParseUnixRights(&messages[0])
-	if err != nil {
-		return 0, nil, fmt.Errorf("read the file from the socket: %w", err)
-	}
-	return data[0], os.NewFile(uintptr(fds[0]), "received"), nil
+	return data[0], got[0], nil
 }

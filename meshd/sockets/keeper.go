@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/sockets/fdpass"
 )
 
 // The keeper is this program in a second process with its own session. It listens on a second socket next to the API's, and passes the
@@ -141,14 +143,9 @@ func fetch(path string) (_ net.Listener, leads bool, err error) {
 	if err := conn.SetReadDeadline(time.Now().Add(handover)); err != nil {
 		return nil, false, err
 	}
-	word, f, err := receiveFile(conn)
+	word, l, err := receiveOne(conn, net.FileListener)
 	if err != nil {
 		return nil, false, fmt.Errorf("ask the keeper of the API's socket for it: %w", err)
-	}
-	defer f.Close()
-	l, err := net.FileListener(f)
-	if err != nil {
-		return nil, false, err
 	}
 	return kept{l.(*net.UnixListener), conn}, word == current, nil
 }
@@ -199,7 +196,7 @@ func (k keeper) run() error {
 		if now, err := os.Stat(k.path); err == nil && os.SameFile(own, now) {
 			word = current
 		}
-		if k.pass(daemon, word) == nil {
+		if fdpass.Send(daemon, []byte{word}, k.api) == nil {
 			_, _ = io.Copy(io.Discard, daemon) // returns when the daemon ends for any reason
 		}
 		daemon.Close()
@@ -251,23 +248,9 @@ func (t deadlineListener) Accept() (net.Conn, error) {
 // Close implements net.Listener.
 func (deadlineListener) Close() error { return nil }
 
-// pass sends the API's socket to a daemon.
-func (k keeper) pass(daemon *net.UnixConn, word byte) error {
-	f, err := copyOf(k.api)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	_, _, err = daemon.WriteMsgUnix([]byte{word}, unix.UnixRights(int(f.Fd())), nil)
-	return err
-}
-
 // copyOf returns a duplicate of a socket's file descriptor. l.File would make the socket blocking for all processes that have it.
-func copyOf(l *net.UnixListener) (*os.File, error) { return duplicate(l, l.Addr().String()) }
-
-// duplicate returns a duplicate of the file descriptor of a listener or connection. See copyOf.
-func duplicate(s syscall.Conn, name string) (*os.File, error) {
-	raw, err := s.SyscallConn()
+func copyOf(l *net.UnixListener) (*os.File, error) {
+	raw, err := l.SyscallConn()
 	if err != nil {
 		return nil, err
 	}
@@ -276,7 +259,7 @@ func duplicate(s syscall.Conn, name string) (*os.File, error) {
 	if err = errors.Join(cerr, err); err != nil {
 		return nil, fmt.Errorf("copy a socket: %w", err)
 	}
-	return os.NewFile(uintptr(fd), name), nil
+	return os.NewFile(uintptr(fd), l.Addr().String()), nil
 }
 
 // removeSame removes path if it still refers to the file own.

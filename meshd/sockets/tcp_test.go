@@ -288,7 +288,7 @@ func TestAPIOverTLS(t *testing.T) {
 // exchange sends as much of data as the server accepts, and returns what it receives until the server closes the connection.
 func exchange(t *testing.T, addr string, data []byte) string {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", addr, time.Second)
+	c, err := net.DialTimeout("tcp", addr, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,10 +18,11 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/ipam"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // host is one machine with real TCP, TLS and raft on disk.
@@ -32,6 +33,7 @@ type host struct {
 	client   *rpc.Client
 	store    *store.Store
 	raft     *consensus.Node
+	server   *Server
 	down     func()
 }
 
@@ -46,15 +48,6 @@ func ctx(t *testing.T) context.Context {
 	c, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
 	return c
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not in time: %s", what)
-		}
-	}
 }
 
 // start starts a manager as the daemon does.
@@ -72,7 +65,8 @@ func start(t *testing.T, k *certs.Keeper, dir, addr string) *host {
 		Store: h.store, Server: srv, Client: h.client, Fatal: func(err error) { t.Error(err) }, Logger: log,
 	})
 	noError(t, err)
-	New(Config{Store: h.store, Raft: h.raft, Client: h.client, Keeper: k, Logger: log}).Register(srv)
+	h.server = New(Config{Store: h.store, Raft: h.raft, Client: h.client, Keeper: k, Logger: log})
+	h.server.Register(srv)
 	srv.Authorize(NewAuthorizer(AuthorizerConfig{Store: h.store, Raft: h.raft, Self: h.id}))
 	noError(t, srv.Listen(addr))
 	life, end := context.WithCancel(context.Background())
@@ -141,11 +135,11 @@ func addManager(t *testing.T, at *host) *host {
 	k, err := certs.Create(filepath.Join(dir, "certs"), j.KeyPEM, j.CertPEM, j.RootPEM)
 	noError(t, err)
 	h := start(t, k, dir, addr)
-	eventually(t, "the new manager has a vote", func() bool { // on a busy machine, this may need several attempts
+	eventually.True(t, "the new manager has a vote", func() bool { // on a busy machine, this may need several attempts
 		noError(t, JoinRaft(ctx(t), h.client, at.addr, addr))
 		return slices.ContainsFunc(at.raft.Members(), func(m consensus.Member) bool { return m.ID == h.id && m.Voter })
 	})
-	eventually(t, "the new manager knows the cluster", func() bool { return h.node(h.id) != nil })
+	eventually.True(t, "the new manager knows the cluster", func() bool { return h.node(h.id) != nil })
 	return h
 }
 
@@ -174,6 +168,7 @@ func TestAddrPool(t *testing.T) {
 }
 
 func TestNewCluster(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	c := h.cluster()
 	if c.ID == "" || c.ID == store.ClusterID || c.Spec.Name != "default" || c.SubnetSize != 0 || c.DataPathPort != 4789 ||
@@ -221,6 +216,7 @@ func TestNewCluster(t *testing.T) {
 }
 
 func TestTokens(t *testing.T) {
+	t.Parallel()
 	h, foreign := newCluster(t), newCluster(t)
 	tokens := h.cluster().JoinTokens
 	c := Candidate{Description: swarm.NodeDescription{Hostname: "w"}, Addr: "192.0.2.7:2377", DataAddr: netip.MustParseAddr("::ffff:192.0.2.8")}
@@ -251,7 +247,13 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	refused(wrong, "wrong secret")
-	noError(t, store.Transact(ctx(t), h.store, h.raft, func(tx *store.Tx) error { return RotateToken(tx, swarm.NodeRoleWorker) }))
+	noError(t, store.Transact(ctx(t), h.store, h.raft, func(tx *store.Tx) error {
+		next, err := RotateTokens(tx.Cluster(), true, false)
+		if err == nil {
+			tx.Update(next)
+		}
+		return err
+	}))
 	refused(parse(t, tokens.Worker), "rotated token")
 	if now := h.cluster().JoinTokens; now.Manager != tokens.Manager || now.Worker == tokens.Worker {
 		t.Errorf("rotated the wrong token: %+v", now)
@@ -269,6 +271,7 @@ func TestTokens(t *testing.T) {
 
 // A join is repeated with the same request after its answer was lost.
 func TestRepeatedJoinCreatesOneNode(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	token := h.cluster().JoinTokens.Worker
 	_, csr, err := certs.NewRequest()
@@ -296,6 +299,7 @@ func TestRepeatedJoinCreatesOneNode(t *testing.T) {
 }
 
 func TestManagersJoinRenewAndLeave(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t)
 	second := addManager(t, first)
 	third := addManager(t, second) // through a follower
@@ -322,7 +326,7 @@ func TestManagersJoinRenewAndLeave(t *testing.T) {
 		t.Error("the rejected request changed the node")
 	}
 	second = start(t, second.keeper, second.dir, second.addr)
-	eventually(t, "the quorum is safe again", func() bool {
+	eventually.True(t, "the quorum is safe again", func() bool {
 		rest, err := first.raft.Without(ctx(t), first.id)
 		return err == nil && rest.Quorum()
 	})
@@ -345,6 +349,7 @@ func TestManagersJoinRenewAndLeave(t *testing.T) {
 
 // A node joins, cannot open its ports, and leaves again.
 func TestNodeThatNeverStartedIsRemoved(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	for _, token := range []string{h.cluster().JoinTokens.Worker, h.cluster().JoinTokens.Manager} {
 		j, err := Join(ctx(t), h.addr, parse(t, token), Candidate{Description: current()})
@@ -361,6 +366,7 @@ func TestNodeThatNeverStartedIsRemoved(t *testing.T) {
 }
 
 func TestRemovedNodeIsRefused(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	j, err := Join(ctx(t), h.addr, parse(t, h.cluster().JoinTokens.Worker), Candidate{})
 	noError(t, err)
@@ -385,6 +391,7 @@ func TestRemovedNodeIsRefused(t *testing.T) {
 }
 
 func TestDemotedManagersAreRemovedFromRaft(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t)
 	second := addManager(t, first)
 	third := addManager(t, first)
@@ -397,7 +404,7 @@ func TestDemotedManagersAreRemovedFromRaft(t *testing.T) {
 		tx.Update(&n)
 		return nil
 	}))
-	eventually(t, "the demoted manager is out of raft", func() bool { return len(first.raft.Members()) == 2 })
+	eventually.True(t, "the demoted manager is out of raft", func() bool { return len(first.raft.Members()) == 2 })
 	end()
 	noError(t, <-done)
 	// It gets a worker certificate after it has left raft.
@@ -408,6 +415,7 @@ func TestDemotedManagersAreRemovedFromRaft(t *testing.T) {
 }
 
 func TestRecover(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t)
 	second := addManager(t, first)
 	first.down()

@@ -24,6 +24,7 @@ func publishing(port uint32, protocol network.IPProtocol) *store.Service {
 
 // The routing mesh would intercept the packets for the new manager's port, but the manager would still count toward the quorum.
 func TestManagersDoNotGetPortsOfServices(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	noError(t, store.Transact(ctx(t), h.store, h.raft, func(tx *store.Tx) error {
 		tx.Create(publishing(8080, ""))

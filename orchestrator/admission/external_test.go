@@ -86,6 +86,7 @@ func loopbackCert(t *testing.T, ca *certs.CA) tls.Certificate {
 // The first external CA that signs for the swarm's root is used, even if the swarm has the root's
 // key. It receives the manager's certificate.
 func TestExternalCAsAreTriedInOrder(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	c := h.cluster()
 	ca, err := certs.ParseCA(c.RootCert, c.RootKey)
@@ -124,6 +125,7 @@ func TestExternalCAsAreTriedInOrder(t *testing.T) {
 // Earlier versions stored external CAs without a root certificate and never used them. An
 // unrelated change of the swarm must not enable them.
 func TestStoredExternalCAsAreNotUsed(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	c := h.cluster()
 	ca, err := certs.ParseCA(c.RootCert, c.RootKey)

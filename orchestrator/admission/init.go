@@ -13,10 +13,11 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/identity"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/ipam"
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // IngressVNI is the VXLAN network identifier of the ingress network. Other networks get higher
@@ -27,7 +28,6 @@ const IngressVNI = 4096
 const (
 	defaultHistory       = 5
 	defaultSubnetSize    = 24
-	defaultDataPathPort  = 4789
 	defaultSnapshotEvery = 10000
 	defaultSlowFollowers = 500
 	defaultElectionTick  = 10
@@ -172,7 +172,7 @@ func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, er
 	c.DefaultAddrPool, c.SubnetSize = addrPool(f.Request)
 	c.DataPathPort, c.GossipPort, c.WireGuardPort = uint32(f.DataPathPort), f.GossipPort, f.WireGuardPort
 	if c.DataPathPort == 0 {
-		c.DataPathPort = defaultDataPathPort
+		c.DataPathPort = wellknown.VXLANPort
 	}
 	var err error
 	if c.JoinTokens.Worker, err = certs.NewToken(c.RootCert); err == nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // otherProposer replaces the proposer of a manager's raft.
@@ -29,6 +30,7 @@ func (o otherProposer) Propose(ctx context.Context, b store.Batch) (uint64, erro
 
 // Two managers accept machines with the same hostname at the same time.
 func TestConcurrentJoinsWithSameHostname(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	server := func(p store.Proposer) *Server { return New(Config{Store: h.store, Raft: otherProposer{h.raft, p}}) }
 	machine := func(id string) *store.Node {
@@ -44,7 +46,7 @@ func TestConcurrentJoinsWithSameHostname(t *testing.T) {
 // A cluster with as many networks as it may have still lets machines join.
 func TestJoinWithManyNetworks(t *testing.T) {
 	h := store.New()
-	noError(t, store.Transact(ctx(t), h, h.Local(), func(tx *store.Tx) error {
+	noError(t, store.Transact(t.Context(), h, h.Local(), func(tx *store.Tx) error {
 		for i := range limits.Networks {
 			n := &store.Network{Ready: true}
 			n.ID, n.Spec.Name = store.NewID(), fmt.Sprintf("%063d", i)
@@ -57,7 +59,7 @@ func TestJoinWithManyNetworks(t *testing.T) {
 		return nil
 	}))
 	w, server := httptest.NewRecorder(), New(Config{Store: h})
-	rpc.Reply(w, joinReply{RootPEM: make([]byte, 64<<10), Networks: server.networksFor(ctx(t))})
+	rpc.Reply(w, joinReply{RootPEM: make([]byte, 64<<10), Networks: server.networksFor(t.Context())})
 	var reply joinReply
 	if err := json.Unmarshal(w.Body.Bytes(), &reply); err != nil || w.Code != http.StatusOK {
 		t.Fatalf("%d %.200s: %v", w.Code, w.Body, err)
@@ -75,5 +77,5 @@ func TestJoinWithManyNetworks(t *testing.T) {
 		t.Errorf("one more answer has %d networks", n)
 	}
 	done()
-	eventually(t, "networks after the others have read their answers", func() bool { return len(server.networksFor(t.Context())) > 0 })
+	eventually.True(t, "networks after the others have read their answers", func() bool { return len(server.networksFor(t.Context())) > 0 })
 }

@@ -14,6 +14,7 @@ import (
 
 // The number of nodes is limited, even with a valid join token.
 func TestNodesAreLimited(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	token := h.cluster().JoinTokens.Worker
 	limit := func(to string) {
@@ -37,6 +38,7 @@ func TestNodesAreLimited(t *testing.T) {
 
 // Certificates cost barriers and signatures, and reports cost log entries.
 func TestCallsOfKnownNodesAreLimited(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	token := h.cluster().JoinTokens.Worker
 	anonymous := rpc.NewJoinClient(parse(t, token))

@@ -7,6 +7,7 @@ import (
 )
 
 func TestOldNodesJoinOnlyAsWorkers(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	tokens := h.cluster().JoinTokens
 	if _, err := Join(ctx(t), h.addr, parse(t, tokens.Manager), Candidate{}); !errdefs.IsFailedPrecondition(err) || h.nodes() != 1 {

@@ -94,6 +94,7 @@ func expectRejected(t *testing.T, raft *countingRaft, call func() error) {
 }
 
 func TestRejectedJoinsAreLimited(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	addr, raft, log := secondPort(t, h)
 	client := rpc.NewJoinClient(parse(t, h.cluster().JoinTokens.Worker))
@@ -112,20 +113,20 @@ func TestRejectedJoinsAreLimited(t *testing.T) {
 
 // A client with a join token can register fake nodes. The rate limit keeps it from quickly filling the managers' memory and log.
 func TestNewNodesAreLimited(t *testing.T) {
+	t.Parallel()
+	const size, room = 47 << 10, 3
 	h := newCluster(t)
-	addr, _, _ := secondPort(t, h)
+	// Without a refill, the result does not depend on the speed of the machine.
+	h.server.joinLimit.SetLimit(0)
+	h.server.joinLimit.AllowN(time.Now(), joinBytesBurst-room*size-size/2)
 	token := parse(t, h.cluster().JoinTokens.Worker)
-	large := Candidate{Description: swarm.NodeDescription{Engine: swarm.EngineDescription{Labels: map[string]string{"text": strings.Repeat("x", 47<<10)}}}}
-	began, most := time.Now(), joinBytesBurst/(47<<10)
-	for joined := 0; ; joined++ {
-		_, err := Join(ctx(t), addr, token, large)
-		if errdefs.IsResourceExhausted(err) {
-			break
-		}
+	large := Candidate{Description: swarm.NodeDescription{Engine: swarm.EngineDescription{Labels: map[string]string{"text": strings.Repeat("x", size)}}}}
+	for range room {
+		_, err := Join(ctx(t), h.addr, token, large)
 		noError(t, err)
-		if allowed := most + joinBytesPerSecond/(47<<10)*int(time.Since(began).Seconds()+2); joined > allowed {
-			t.Fatalf("%d nodes have joined in %v, want at most %d", joined, time.Since(began), allowed)
-		}
+	}
+	if _, err := Join(ctx(t), h.addr, token, large); !errdefs.IsResourceExhausted(err) || h.nodes() != 1+room {
+		t.Errorf("got %v and %d nodes, want a rejection and %d", err, h.nodes(), 1+room)
 	}
 }
 
@@ -141,6 +142,7 @@ func TestNodesWithoutDescriptionAreLimited(t *testing.T) {
 }
 
 func TestRejectedRenewalsAreLimited(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	addr, raft, _ := secondPort(t, h)
 	client := rpc.NewJoinClient(parse(t, h.cluster().JoinTokens.Worker))
@@ -156,6 +158,7 @@ func TestRejectedRenewalsAreLimited(t *testing.T) {
 
 // This manager has not received the rotation yet.
 func TestTokenRotatedOnOtherManager(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	addr, raft, _ := secondPort(t, h)
 	rotated, err := RotateTokens(h.cluster(), true, false)
@@ -181,6 +184,7 @@ func TestTokenRotatedOnOtherManager(t *testing.T) {
 }
 
 func TestJoinRequestHasLimits(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	addr, _, log := secondPort(t, h)
 	for what, c := range map[string]Candidate{
@@ -204,6 +208,7 @@ func TestJoinRequestHasLimits(t *testing.T) {
 }
 
 func TestTrustHasLimits(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	noError(t, ReportTrust(ctx(t), h.client, h.addr, h.keeper))
 	err := h.client.Call(ctx(t), h.addr, pathTrust, Trust{TrustRoot: strings.Repeat("x", 1<<20)}, nil)

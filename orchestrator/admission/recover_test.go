@@ -17,6 +17,7 @@ import (
 // The manager to recover was down when another one joined. Its store does not contain that one,
 // so Recover cannot block it.
 func TestRecoveredClusterRefusesUnknownManager(t *testing.T) {
+	t.Parallel()
 	first := newCluster(t)
 	second, third := addManager(t, first), addManager(t, first)
 	second.down()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -132,7 +133,7 @@ func (s *Server) storeTrust(ctx context.Context, in Trust) (any, error) {
 	id := rpc.Peer(ctx).NodeID
 	return nil, store.Transact(ctx, s.cfg.Store, s.cfg.Raft, func(tx *store.Tx) error {
 		n := tx.Node(id)
-		if n == nil || sameTrust(n.Description.TLSInfo, in) {
+		if n == nil || reflect.DeepEqual(n.Description.TLSInfo, in) {
 			return nil
 		}
 		next := *n
@@ -140,11 +141,6 @@ func (s *Server) storeTrust(ctx context.Context, in Trust) (any, error) {
 		tx.Update(&next)
 		return nil
 	})
-}
-
-func sameTrust(a, b Trust) bool {
-	return a.TrustRoot == b.TrustRoot && bytes.Equal(a.CertIssuerPublicKey, b.CertIssuerPublicKey) &&
-		bytes.Equal(a.CertIssuerSubject, b.CertIssuerSubject)
 }
 
 // Roots is a control loop of the leader. It completes a rotation of the root certificate after

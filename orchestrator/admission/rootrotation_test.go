@@ -79,6 +79,7 @@ func (h *host) round(t *testing.T) {
 }
 
 func TestRootRotation(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	old := h.cluster()
 	self := member{h.keeper, h.client}
@@ -128,6 +129,7 @@ func TestRootRotation(t *testing.T) {
 }
 
 func TestInvalidRoots(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	mine, err := certs.NewCA()
 	noError(t, err)
@@ -168,6 +170,7 @@ func nodeCert(t *testing.T, ca *certs.CA) []byte {
 // A node that was off for longer than the lifetime of its certificate proves its identity with
 // its key.
 func TestExpiredCertificateIsRenewed(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	c := h.cluster()
 	j, err := Join(ctx(t), h.addr, parse(t, c.JoinTokens.Worker), Candidate{})
@@ -230,6 +233,7 @@ func cfssl(t *testing.T, ca *certs.CA, as func(certs.Identity) certs.Identity) *
 }
 
 func TestExternalCA(t *testing.T) {
+	t.Parallel()
 	h := newCluster(t)
 	ca, err := certs.NewCA()
 	noError(t, err)

@@ -1,11 +1,6 @@
 package admission
 
 import (
-	"fmt"
-
-	"github.com/containerd/errdefs"
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -33,17 +28,4 @@ func RotateTokens(c *store.Cluster, worker, manager bool) (*store.Cluster, error
 		next.JoinTokens.Manager, err = certs.NewToken(c.RootCert)
 	}
 	return &next, err
-}
-
-// RotateToken creates a new join token for a role.
-func RotateToken(tx *store.Tx, role swarm.NodeRole) error {
-	c := tx.Cluster()
-	if c == nil {
-		return fmt.Errorf("rotate join token: %w", errdefs.ErrNotFound)
-	}
-	next, err := RotateTokens(c, role == swarm.NodeRoleWorker, role == swarm.NodeRoleManager)
-	if err == nil {
-		tx.Update(next)
-	}
-	return err
 }

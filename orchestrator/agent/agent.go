@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
@@ -15,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Agent runs the tasks of a node.
@@ -120,10 +120,8 @@ func (a *Agent) adopt(ctx context.Context) ([]Container, error) {
 		if attempt == 1 {
 			a.log.Warn("engine unavailable, retrying", "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, a.cfg.Backoff.Delay(attempt)) {
 			return nil, fmt.Errorf("agent: engine unavailable: %w", err)
-		case <-time.After(a.cfg.Backoff.Delay(attempt)):
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // A task that publishes a port must fail if a process of the node uses the port. The error
@@ -53,7 +54,7 @@ func TestNetworkOverlapsRoute(t *testing.T) {
 // or the node could not report any task.
 func TestReportsFitRequests(t *testing.T) {
 	r := newRig(t)
-	page := strings.Repeat("<", 1<<20) // six bytes each in JSON
+	page := strings.Repeat("<", 2*protocol.MaxStatusText) // six bytes each in JSON
 	var tasks []protocol.Assignment
 	for i := range 200 {
 		a := task(fmt.Sprint("t", i), "assigned", "running")
@@ -171,7 +172,7 @@ func TestRetryWhileEngineUnavailable(t *testing.T) {
 func TestRetryPull(t *testing.T) {
 	unavailable := fmt.Errorf("No such image: x: connection refused: %w", agent.ErrImage)
 	r := newRig(t)
-	r.cfg.PullBackoff = agent.Backoff{Min: time.Hour, Max: time.Hour}
+	r.cfg.PullBackoff = tick.Backoff{Min: time.Hour, Max: time.Hour}
 	r.engine.Fail("prepare t1", unavailable)
 	r.start()
 	r.send(full(task("t1", "assigned", "running")))
@@ -205,7 +206,7 @@ func TestPullRetriesAreLimited(t *testing.T) {
 // attempts.
 func TestPullTimeout(t *testing.T) {
 	r := newRig(t)
-	r.cfg.PullBackoff = agent.Backoff{Min: time.Hour, Max: time.Hour}
+	r.cfg.PullBackoff = tick.Backoff{Min: time.Hour, Max: time.Hour}
 	r.cfg.PullTimeout = 50 * time.Millisecond
 	r.engine.Fail("prepare t1", agent.ErrRegistry)
 	r.start()

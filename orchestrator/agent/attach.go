@@ -177,10 +177,8 @@ func (a *Agent) runAttachedReporter(ctx context.Context) error {
 			continue
 		}
 		timer.Stop()
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, attachedPause) {
 			return ctx.Err()
-		case <-time.After(attachedPause):
 		}
 	}
 }

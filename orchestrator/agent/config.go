@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Config configures an Agent. Fields without a default must be set.
@@ -44,10 +46,10 @@ type Config struct {
 	Logger   *slog.Logger
 
 	// Backoff is the delay between attempts after a failure. Default 100 ms to 2 s.
-	Backoff Backoff
+	Backoff tick.Backoff
 	// PullBackoff is the delay between attempts to pull an image while its registry is
 	// unavailable. Default 1 s to 16 s.
-	PullBackoff Backoff
+	PullBackoff tick.Backoff
 	// PullTimeout limits the attempts to reach a registry that does not respond, from the first failure on.
 	// Default 15 s. An update that pauses on failure waits this long.
 	PullTimeout time.Duration
@@ -76,9 +78,8 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	c.Backoff = c.Backoff.withDefaults()
-	setDefault(&c.PullBackoff.Min, time.Second)
-	setDefault(&c.PullBackoff.Max, 16*time.Second)
+	c.Backoff = cmp.Or(c.Backoff, DefaultBackoff())
+	c.PullBackoff = cmp.Or(c.PullBackoff, tick.Backoff{Min: time.Second, Max: 16 * time.Second, Jitter: true})
 	setDefault(&c.PullTimeout, 15*time.Second)
 	setDefault(&c.DrainTimeout, 2500*time.Millisecond)
 	setDefault(&c.ReadyTimeout, 30*time.Second)
@@ -99,4 +100,9 @@ func setDefault(d *time.Duration, to time.Duration) {
 	if *d == 0 {
 		*d = to
 	}
+}
+
+// DefaultBackoff returns the default of Config.Backoff.
+func DefaultBackoff() tick.Backoff {
+	return tick.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second, Jitter: true}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // leasePoll is how often a task that waits for its lease checks whether it has arrived.
@@ -39,10 +40,8 @@ func (w *worker) awaitLease(ctx context.Context) error {
 		case reason != "" && w.status.Err != text:
 			w.publish(func(s *swarm.TaskStatus) { s.Message, s.Err = waiting, text })
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, leasePoll) {
 			return ctx.Err()
-		case <-time.After(leasePoll):
 		}
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // maxReportFailures is the number of failed reports in a row after which the agent changes to
@@ -114,10 +114,8 @@ func (a *Agent) runFlusher(ctx context.Context, addr string) error {
 			if failures++; failures == maxReportFailures || sessionLost(err) {
 				return fmt.Errorf("report statuses: %w", err)
 			}
-			select {
-			case <-ctx.Done():
+			if !tick.Sleep(ctx, a.cfg.Backoff.Delay(failures)) {
 				return ctx.Err()
-			case <-time.After(a.cfg.Backoff.Delay(failures)):
 			}
 		}
 	}

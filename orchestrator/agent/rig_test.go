@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
@@ -15,6 +16,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const self = "self"
@@ -42,8 +45,8 @@ func newRig(t *testing.T, managers ...swarm.Peer) *rig {
 		NodeID: self, Managers: managers, Client: r.managers, Runner: r.engine, Engine: r.engine, Dataplane: r.plane,
 		DataAddr: netip.MustParseAddr("192.0.2.1"), StateDir: t.TempDir(),
 		Logger:      slog.New(slog.NewTextHandler(debugLog{}, &slog.HandlerOptions{Level: slog.LevelDebug})),
-		Backoff:     agent.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
-		PullBackoff: agent.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
+		Backoff:     tick.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
+		PullBackoff: tick.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
 		AckPeriod:   20 * time.Millisecond, DrainTimeout: 200 * time.Millisecond, ReadyTimeout: 5 * time.Second,
 	}
 	t.Cleanup(func() { r.stopAgent() })
@@ -96,12 +99,14 @@ func (r *rig) send(m protocol.Message) {
 
 func (r *rig) waitFor(what string, ok func() bool) {
 	r.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("timed out waiting for: %s; log %q, engine %q", what, r.log.All(), r.engine.Events.All())
+	err := eventually.Within(time.Minute).Every(time.Millisecond).Try(func() error {
+		if !ok() {
+			return errors.New(what)
 		}
-		time.Sleep(time.Millisecond)
+		return nil
+	})
+	if err != nil {
+		r.t.Fatalf("%v; log %q, engine %q", err, r.log.All(), r.engine.Events.All())
 	}
 }
 

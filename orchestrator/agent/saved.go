@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const savedFile = "assignments.json"
@@ -105,10 +106,7 @@ func (a *Agent) runSaver(ctx context.Context) error {
 		case <-a.saves:
 		}
 		a.write()
-		select {
-		case <-ctx.Done():
-		case <-time.After(saveInterval):
-		}
+		tick.Sleep(ctx, saveInterval)
 	}
 }
 

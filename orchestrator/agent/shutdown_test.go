@@ -26,8 +26,8 @@ func (r *rig) serving() {
 
 // shutDown calls ShutDown in the background and returns a channel for its result.
 func (r *rig) shutDown(ctx context.Context) <-chan error {
-	done := make(chan error, 1)
-	go func() { done <- r.agent.ShutDown(ctx, func(context.Context) { r.log.Add("isolate") }) }()
+	a, done := r.agent, make(chan error, 1)
+	go func() { done <- a.ShutDown(ctx, func(context.Context) { r.log.Add("isolate") }) }()
 	return done
 }
 

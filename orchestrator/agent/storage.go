@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Two processes that write to one data directory corrupt it. Managers cannot prevent that, because they do not know what runs on a node that
@@ -35,10 +36,8 @@ func (w *worker) awaitStorage(ctx context.Context) error {
 		if free, err := w.claimStorage(ctx); free || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, storagePoll) {
 			return ctx.Err()
-		case <-time.After(storagePoll):
 		}
 	}
 }

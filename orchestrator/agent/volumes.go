@@ -7,10 +7,11 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // volumesRetry is the delay between attempts to report the volumes. They fail as long as a manager has an earlier version.
-var volumesRetry = Backoff{Min: time.Second, Max: 15 * time.Second}
+var volumesRetry = tick.Backoff{Min: time.Second, Max: 15 * time.Second, Jitter: true}
 
 // volumesTimeout limits an attempt. The engine waits 15 seconds for each plugin that does not respond.
 const volumesTimeout = time.Minute

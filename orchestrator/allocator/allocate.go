@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -138,7 +139,7 @@ func (al *allocations) allocatePorts(s *store.Service, spec swarm.EndpointSpec) 
 func previousPort(previous *[]swarm.PortConfig, p swarm.PortConfig) uint32 {
 	for i, h := range *previous {
 		if h.Name == p.Name && h.Protocol == p.Protocol && h.TargetPort == p.TargetPort && isIngressPort(h) &&
-			h.PublishedPort >= firstPort && h.PublishedPort <= lastPort {
+			h.PublishedPort >= limits.FirstDynamicPort && h.PublishedPort <= limits.LastDynamicPort {
 			*previous = slices.Delete(*previous, i, i+1)
 			return h.PublishedPort
 		}

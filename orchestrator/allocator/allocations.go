@@ -9,8 +9,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/ipam"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 const (
@@ -56,7 +57,7 @@ func newAllocations(c *store.Cluster) *allocations {
 		portsOf:         map[string][]port{},
 		taskPorts:       portCount{count: map[port]int{}, of: map[string][]port{}},
 		attachmentPorts: portCount{count: map[port]int{}, of: map[string][]port{}},
-		nextPort:        firstPort,
+		nextPort:        limits.FirstDynamicPort,
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -148,7 +149,7 @@ func TestPublishedPortsAvoidAttachments(t *testing.T) {
 			cl.do(func(tx *store.Tx) {
 				a := *tx.Task("one")
 				a.Status.PortStatus.Ports = nil
-				for p := uint32(firstPort); p <= last; p++ {
+				for p := uint32(limits.FirstDynamicPort); p <= last; p++ {
 					a.Status.PortStatus.Ports = append(a.Status.PortStatus.Ports, swarm.PortConfig{Protocol: "tcp", PublishedPort: p})
 				}
 				tx.Update(&a)
@@ -163,12 +164,12 @@ func TestPublishedPortsAvoidAttachments(t *testing.T) {
 			})
 			return number
 		}
-		publish(firstPort + 9)
-		if got := port("first"); got != firstPort+10 {
+		publish(limits.FirstDynamicPort + 9)
+		if got := port("first"); got != limits.FirstDynamicPort+10 {
 			t.Errorf("the first service got port %d", got)
 		}
-		publish(lastPort)
-		if got := port("second"); got < firstPort || got > lastPort {
+		publish(limits.LastDynamicPort)
+		if got := port("second"); got < limits.FirstDynamicPort || got > limits.LastDynamicPort {
 			t.Errorf("the second service got port %d", got)
 		}
 	})

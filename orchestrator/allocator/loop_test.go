@@ -14,11 +14,12 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // testCluster is a store with an allocator, in a synctest bubble.
@@ -250,7 +251,7 @@ func TestServicesAndTasks(t *testing.T) {
 			if len(e.VirtualIPs) != 3 || e.VirtualIPs[0].NetworkID != "id-ingress" || e.Spec.Mode != swarm.ResolutionModeVIP {
 				t.Errorf("endpoint %+v", e)
 			}
-			if p := e.Ports; len(p) != 2 || p[0].PublishedPort != 8080 || p[1].PublishedPort != firstPort || p[0].Protocol != "tcp" {
+			if p := e.Ports; len(p) != 2 || p[0].PublishedPort != 8080 || p[1].PublishedPort != limits.FirstDynamicPort || p[0].Protocol != "tcp" {
 				t.Errorf("ports %+v", p)
 			}
 			if e := v.Service("quiet").Endpoint; len(e.VirtualIPs) != 1 {

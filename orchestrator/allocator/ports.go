@@ -6,13 +6,8 @@ import (
 
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
-)
-
-// The range of published ports for services that do not ask for a certain one, as in Swarm.
-const (
-	firstPort = 30000
-	lastPort  = 32767
 )
 
 // port is a port that the routing mesh publishes.
@@ -82,7 +77,7 @@ func (al *allocations) setHostPorts(t *store.Task, want []port) {
 func dynamicHostPorts(t *store.Task) []port {
 	var out []port
 	for _, p := range t.Status.PortStatus.Ports {
-		if p.PublishedPort >= firstPort && p.PublishedPort <= lastPort {
+		if p.PublishedPort >= limits.FirstDynamicPort && p.PublishedPort <= limits.LastDynamicPort {
 			out = append(out, port{cmp.Or(p.Protocol, network.TCP), p.PublishedPort})
 		}
 	}
@@ -93,15 +88,15 @@ func dynamicHostPorts(t *store.Task) []port {
 // containers, unless there is no other.
 func (al *allocations) freePort(protocol network.IPProtocol) (uint32, error) {
 	for _, avoid := range []map[port]int{al.attachmentPorts.count, nil} {
-		for range lastPort - firstPort + 1 {
+		for range limits.LastDynamicPort - limits.FirstDynamicPort + 1 {
 			p := port{protocol, al.nextPort}
-			if al.nextPort++; al.nextPort > lastPort {
-				al.nextPort = firstPort
+			if al.nextPort++; al.nextPort > limits.LastDynamicPort {
+				al.nextPort = limits.FirstDynamicPort
 			}
 			if _, taken := al.ports[p]; !taken && al.taskPorts.count[p] == 0 && avoid[p] == 0 {
 				return p.number, nil
 			}
 		}
 	}
-	return 0, fmt.Errorf("no free port between %d and %d for %s", firstPort, lastPort, protocol)
+	return 0, fmt.Errorf("no free port between %d and %d for %s", limits.FirstDynamicPort, limits.LastDynamicPort, protocol)
 }

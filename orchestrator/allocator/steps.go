@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 func (l *Loop) allocateNetwork(tx *store.Tx, id string) error {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // subnetSet holds the subnets of one network. ipam.Pools chooses free ones for networks whose users name none.

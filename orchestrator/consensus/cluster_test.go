@@ -16,12 +16,13 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // marker is contained in every object that the tests store. It must not be on disk in plaintext.
 const marker = "PLAINTEXT-MARKER-OF-THE-TEST"
 
-// peer is one manager with real TCP, TLS and disk.
+// peer is one manager with real TLS and disk.
 type peer struct {
 	*Node
 	id, addr, dir string
@@ -36,16 +37,30 @@ type peer struct {
 }
 
 type cluster struct {
-	t     *testing.T
-	ca    *certs.CA
-	peers []*peer
+	t       *testing.T
+	ca      *certs.CA
+	peers   []*peer
+	network *rpctest.Network // nil for TCP
 }
 
+// newCluster returns a cluster on an in-memory network. It runs in synctest's virtual time, where a busy machine causes no election.
 func newCluster(t *testing.T, size int) *cluster {
+	t.Helper()
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // data in transit arrives
+	return newClusterOn(t, rpctest.New(), size)
+}
+
+// newTCPCluster returns a cluster in real time, for tests that need sockets, or work on the disk that takes time.
+func newTCPCluster(t *testing.T, size int) *cluster {
+	t.Helper()
+	return newClusterOn(t, nil, size)
+}
+
+func newClusterOn(t *testing.T, network *rpctest.Network, size int) *cluster {
 	t.Helper()
 	ca, err := certs.NewCA()
 	noError(t, err)
-	c := &cluster{t: t, ca: ca}
+	c := &cluster{t: t, ca: ca, network: network}
 	t.Cleanup(func() {
 		for _, p := range c.peers {
 			p.down()
@@ -68,7 +83,7 @@ func (c *cluster) add(dir string) *peer {
 	} else {
 		c.addVoter(c.peers[0], p)
 		// A single voter commits the change alone, before the new one has received anything.
-		eventually(c.t, time.Minute, p.id+" knows of its vote", func() bool {
+		eventually.True(c.t, p.id+" knows of its vote", func() bool {
 			m, _ := p.member(p.id)
 			return m.Voter
 		})
@@ -79,7 +94,7 @@ func (c *cluster) add(dir string) *peer {
 // addVoter makes p a voter. That may take several attempts.
 func (c *cluster) addVoter(lead, p *peer) {
 	c.t.Helper()
-	eventually(c.t, time.Minute, p.id+" has a vote", func() bool {
+	eventually.True(c.t, p.id+" has a vote", func() bool {
 		if err := lead.AddVoter(ctx(c.t), p.id, p.addr); err != nil {
 			c.t.Log(err)
 		}
@@ -95,16 +110,23 @@ func (c *cluster) prepare(id, dir string) *peer {
 	return &peer{id: id, addr: rpctest.FreeAddr(c.t), dir: filepath.Join(dir, "raft"), keeper: k, down: func() {}, stop: func() {}}
 }
 
+func (c *cluster) networkOf(p *peer) rpc.Network {
+	if c.network == nil {
+		return rpc.TCP()
+	}
+	return c.network.Host(p.id)
+}
+
 // start starts the node from the data on its disk.
 func (c *cluster) start(p *peer) {
 	c.t.Helper()
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", p.id)
-	srv := rpc.NewServer(rpc.Config{Keeper: p.keeper, Logger: log})
+	srv := rpc.NewServer(rpc.Config{Keeper: p.keeper, Network: c.networkOf(p), Logger: log})
 	noError(c.t, srv.Listen(p.addr))
 	life, end := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(life) }()
-	p.store, p.client = store.New(), rpc.NewClient(p.keeper)
+	p.store, p.client = store.New(), rpc.NewClient(p.keeper).Over(c.networkOf(p))
 	n, err := Open(Config{
 		Dir: p.dir, Vault: p.vault, NodeID: p.id, Addr: p.addr, Store: p.store, Server: srv, Client: p.client,
 		Fatal: func(err error) { c.t.Error(err) }, Logger: log,
@@ -112,14 +134,12 @@ func (c *cluster) start(p *peer) {
 	})
 	noError(c.t, err)
 	p.Node = n
-	ran := make(chan error, 1)
-	go func() { ran <- n.Run(life) }()
 	p.stop = func() {
 		end()
+		_ = n.Run(life) // not earlier: it would wait for the lock that Close holds in down, which stops virtual time
 		if err := <-served; err != nil {
 			c.t.Error(err)
 		}
-		<-ran
 		p.client.Close()
 		p.down, p.stop = func() {}, func() {}
 	}
@@ -133,7 +153,7 @@ func (c *cluster) start(p *peer) {
 func (c *cluster) leader(among ...*peer) *peer {
 	c.t.Helper()
 	var lead *peer
-	eventually(c.t, time.Minute, "one leader", func() bool {
+	eventually.True(c.t, "one leader", func() bool {
 		lead = nil
 		for _, p := range among {
 			if p.IsLeader() {
@@ -198,19 +218,5 @@ func noError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// eventually polls until ok returns true. Tests pause nowhere else.
-func eventually(t *testing.T, d time.Duration, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(d); ; {
-		if ok() {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", d, what)
-		}
-		time.Sleep(5 * time.Millisecond)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // crashDir is set in the process that will be killed.
@@ -19,6 +21,7 @@ const crashDir = "MESHD_TEST_CRASH_DIR"
 // A manager is killed at a random moment while it writes entries and snapshots. After a restart
 // it has all writes that it acknowledged.
 func TestKilledManagerKeepsAcknowledgedWrites(t *testing.T) {
+	t.Parallel()
 	if dir := os.Getenv(crashDir); dir != "" {
 		writeUntilKilled(t, dir)
 		return
@@ -50,7 +53,7 @@ func TestKilledManagerKeepsAcknowledgedWrites(t *testing.T) {
 // log.
 func reopen(t *testing.T, dir string) *peer {
 	t.Helper()
-	c := newCluster(t, 0)
+	c := newTCPCluster(t, 0)
 	p := c.prepare("node1", dir)
 	_, err := os.Stat(filepath.Join(p.dir, logFile))
 	fresh := os.IsNotExist(err)
@@ -59,7 +62,7 @@ func reopen(t *testing.T, dir string) *peer {
 	if fresh {
 		noError(t, p.Bootstrap())
 	}
-	eventually(t, time.Minute, "it leads and has everything", func() bool { return p.Barrier(ctx(t)) == nil })
+	eventually.True(t, "it leads and has everything", func() bool { return p.Barrier(ctx(t)) == nil })
 	return p
 }
 

@@ -16,6 +16,7 @@ import (
 
 // A manager with damaged data does not start. The error names the file and the way to repair it.
 func TestDamagedFilesAreReported(t *testing.T) {
+	t.Parallel()
 	whole := writtenDir(t)
 	noError(t, openAll(whole))
 	for name, tc := range map[string]struct {
@@ -57,6 +58,7 @@ func TestDamagedFilesAreReported(t *testing.T) {
 
 // A snapshot that was incomplete at a crash is not damage.
 func TestUnfinishedSnapshotIsRemoved(t *testing.T) {
+	t.Parallel()
 	dir := writtenDir(t)
 	unfinished := filepath.Join(dir, "snapshots", "2-99-1700000000000.tmp")
 	noError(t, os.MkdirAll(unfinished, 0o700))
@@ -69,7 +71,7 @@ func TestUnfinishedSnapshotIsRemoved(t *testing.T) {
 
 // writtenDir returns the directory of a stopped manager with a log and two snapshots.
 func writtenDir(t *testing.T) string {
-	c := newCluster(t, 1)
+	c := newTCPCluster(t, 1)
 	p := c.peers[0]
 	for i := range 20 {
 		_, err := p.Propose(ctx(t), createConfig(fmt.Sprintf("c-%d", i)))

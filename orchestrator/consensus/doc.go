@@ -31,10 +31,9 @@
 // Timing: a follower starts an election after 600 to 1200 ms without heartbeats, so there is a
 // new leader about one second after the old one fails. The leader sends ten heartbeats per 600
 // ms, from goroutines that do not use the disk. Busy CPUs delay them by tens of milliseconds.
-// Thousands of sessions can delay them past the timeouts, which package rpc makes rarer. A node that does
+// Thousands of sessions can delay them past the timeouts. A node that does
 // lose contact first asks whether it would win an election (pre-vote). It would not while the others
-// receive heartbeats, so a stalled node does not depose the leader. An idle leader sends little
-// besides heartbeats (idle.go).
+// receive heartbeats, so a stalled node does not depose the leader.
 //
 // | goroutine            | owns                          | ends with          |
 // |----------------------|-------------------------------|--------------------|

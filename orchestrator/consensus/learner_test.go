@@ -3,24 +3,30 @@ package consensus
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A manager that does not fetch the log gets no vote and does not count for the quorum. It gets
 // its vote when it has recovered.
 func TestLearnerWithoutLogGetsNoVote(t *testing.T) {
+	synctest.Test(t, testLearnerWithoutLogGetsNoVote)
+}
+
+func testLearnerWithoutLogGetsNoVote(t *testing.T) {
 	c := newCluster(t, 2)
 	late := c.prepare("late", t.TempDir())
-	srv := rpc.NewServer(rpc.Config{Keeper: late.keeper})
+	srv := rpc.NewServer(rpc.Config{Keeper: late.keeper, Network: c.networkOf(late)})
 	noError(t, srv.Listen(late.addr))
 	life, end := context.WithCancel(t.Context())
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(life) }()
 
 	var lead *peer
-	eventually(t, time.Minute, "it is a learner", func() bool {
+	eventually.True(t, "it is a learner", func() bool {
 		lead = c.leader(c.peers...)
 		short, cancel := context.WithTimeout(ctx(t), 2*time.Second)
 		defer cancel()
@@ -42,5 +48,5 @@ func TestLearnerWithoutLogGetsNoVote(t *testing.T) {
 	c.start(late)
 	c.peers = append(c.peers, late)
 	c.addVoter(lead, late)
-	eventually(t, time.Minute, "it has the new writes", func() bool { return has(late.store, "meanwhile") })
+	eventually.True(t, "it has the new writes", func() bool { return has(late.store, "meanwhile") })
 }

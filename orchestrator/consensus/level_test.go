@@ -3,6 +3,7 @@ package consensus
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -10,6 +11,10 @@ import (
 
 // After a downgrade, the newest snapshot may have a higher level, and the log may not reach back to the one before.
 func TestSnapshotOfHigherLevelIsRefused(t *testing.T) {
+	synctest.Test(t, testSnapshotOfHigherLevelIsRefused)
+}
+
+func testSnapshotOfHigherLevelIsRefused(t *testing.T) {
 	c := newCluster(t, 1)
 	p := c.leader(c.peers...)
 	propose := func(name string) {

@@ -12,9 +12,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestLargeEntriesAreCompacted(t *testing.T) {
+	synctest.Test(t, testLargeEntriesAreCompacted)
+}
+
+func testLargeEntriesAreCompacted(t *testing.T) {
 	c := newCluster(t, 0)
 	p := c.prepare("node1", t.TempDir())
 	p.snapshotBytes = 2 << 20
@@ -28,12 +33,12 @@ func TestLargeEntriesAreCompacted(t *testing.T) {
 		_, err := p.Propose(ctx(t), b)
 		noError(t, err)
 	}
-	eventually(t, time.Minute, "a short log", func() bool {
+	eventually.True(t, "a short log", func() bool {
 		first, err := p.disk.file.FirstIndex()
 		noError(t, err)
 		return first > 1
 	})
-	eventually(t, time.Minute, "the normal length after the snapshot", func() bool { return p.raft.ReloadableConfig().TrailingLogs == keepLogs })
+	eventually.True(t, "the normal length after the snapshot", func() bool { return p.raft.ReloadableConfig().TrailingLogs == keepLogs })
 	cache := p.disk.logs.(*logCache)
 	for _, l := range cache.cache {
 		if l != nil && sizeOf(l) >= largeEntry {

@@ -136,9 +136,7 @@ func Open(cfg Config) (*Node, error) {
 		Timeout:         transportTimeout,
 		Logger:          n.conf.Logger,
 	})
-	logs := &watchedLog{LogStore: d.logs}
-	peers := &idleTransport{transport: voteRetrier{n.transport}, log: logs, stop: stop}
-	n.raft, err = raft.NewRaft(n.conf, n.fsm, logs, d.stable, d.snapshots, peers)
+	n.raft, err = raft.NewRaft(n.conf, n.fsm, d.logs, d.stable, d.snapshots, voteRetrier{n.transport})
 	if err == nil {
 		n.stream.open(n.raft)
 	}

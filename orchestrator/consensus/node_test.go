@@ -11,15 +11,21 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/hashicorp/raft"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestFollowerReadsItsOwnWrites(t *testing.T) {
+	synctest.Test(t, testFollowerReadsItsOwnWrites)
+}
+
+func testFollowerReadsItsOwnWrites(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	for i, p := range c.peers {
@@ -50,6 +56,10 @@ func TestFollowerReadsItsOwnWrites(t *testing.T) {
 }
 
 func TestLeaderDiesUnderLoad(t *testing.T) {
+	synctest.Test(t, testLeaderDiesUnderLoad)
+}
+
+func testLeaderDiesUnderLoad(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	rest := c.others(lead)
@@ -80,7 +90,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 	enough := func(n int) func() bool {
 		return func() bool { mu.Lock(); defer mu.Unlock(); return len(acked) >= n }
 	}
-	eventually(t, time.Minute, "some writes", enough(20))
+	eventually.True(t, "some writes", enough(20))
 	lead.down()
 	died := time.Now()
 	next := c.leader(rest...)
@@ -88,7 +98,7 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 	mu.Lock()
 	now := len(acked)
 	mu.Unlock()
-	eventually(t, time.Minute, "writes under the new leader", enough(now+20))
+	eventually.True(t, "writes under the new leader", enough(now+20))
 	close(stop)
 	writers.Wait()
 
@@ -107,26 +117,32 @@ func TestLeaderDiesUnderLoad(t *testing.T) {
 }
 
 // The next write after the leader has stopped does not wait for an election, which would start
-// after a heartbeat timeout. On a busy machine, the test may need several attempts.
+// after a heartbeat timeout.
 func TestStopTransfersLeadership(t *testing.T) {
+	synctest.Test(t, testStopTransfersLeadership)
+}
+
+func testStopTransfersLeadership(t *testing.T) {
 	c := newCluster(t, 3)
-	eventually(t, time.Minute, "another manager is the leader immediately", func() bool {
-		lead := c.leader(c.peers...)
-		begun := time.Now()
-		lead.stop()
-		_, err := c.others(lead)[0].Propose(ctx(t), createConfig(store.NewID()))
-		took := time.Since(begun)
-		noError(t, err)
-		c.start(lead)
-		return took < heartbeatTimeout/2
-	})
+	lead := c.leader(c.peers...)
+	begun := time.Now()
+	lead.stop()
+	_, err := c.others(lead)[0].Propose(ctx(t), createConfig("next"))
+	noError(t, err)
+	if took := time.Since(begun); took >= heartbeatTimeout/2 {
+		t.Errorf("the next write succeeded after %v, want less than %v", took, heartbeatTimeout/2)
+	}
 }
 
 func TestNoQuorum(t *testing.T) {
+	synctest.Test(t, testNoQuorum)
+}
+
+func testNoQuorum(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	rest := c.others(lead)
-	eventually(t, time.Minute, "two of three would have a quorum", func() bool {
+	eventually.True(t, "two of three would have a quorum", func() bool {
 		r, err := lead.Without(ctx(t), rest[0].id)
 		return err == nil && r.Quorum()
 	})
@@ -134,7 +150,7 @@ func TestNoQuorum(t *testing.T) {
 	if r, err := lead.Without(ctx(t), rest[1].id); err != nil || r.Quorum() || r.Voters != 2 {
 		t.Errorf("one of two would not have a quorum: %+v, %v", r, err)
 	}
-	eventually(t, time.Minute, "the leader reports the dead manager", func() bool {
+	eventually.True(t, "the leader reports the dead manager", func() bool {
 		r, err := rest[1].Reachable(ctx(t))
 		return err == nil && !r[rest[0].id] && r[rest[1].id] && r[lead.id]
 	})
@@ -152,6 +168,10 @@ func TestNoQuorum(t *testing.T) {
 }
 
 func TestAllRestartFromDisk(t *testing.T) {
+	synctest.Test(t, testAllRestartFromDisk)
+}
+
+func testAllRestartFromDisk(t *testing.T) {
 	c := newCluster(t, 3)
 	for i := range 10 {
 		_, err := c.peers[i%3].Propose(ctx(t), createConfig(fmt.Sprintf("early-%d", i)))
@@ -160,6 +180,7 @@ func TestAllRestartFromDisk(t *testing.T) {
 	for _, p := range c.peers {
 		noError(t, p.Barrier(ctx(t)))
 		noError(t, p.Snapshot())
+		time.Sleep(time.Millisecond) // raft names snapshots by the time
 		noError(t, p.Snapshot())
 	}
 	_, err := c.peers[1].Propose(ctx(t), createConfig("late"))
@@ -210,6 +231,10 @@ func noPlaintext(t *testing.T, dir string) {
 }
 
 func TestLateManagerGetsSnapshot(t *testing.T) {
+	synctest.Test(t, testLateManagerGetsSnapshot)
+}
+
+func testLateManagerGetsSnapshot(t *testing.T) {
 	c := newCluster(t, 1)
 	p := c.peers[0]
 	for i := range 5 {
@@ -226,13 +251,17 @@ func TestLateManagerGetsSnapshot(t *testing.T) {
 	if n := count(q.store); n != 5 {
 		t.Errorf("the new manager has %d configs, want 5", n)
 	}
-	eventually(t, time.Minute, "two voters", func() bool { // entries after the snapshot may arrive after the barrier
+	eventually.True(t, "two voters", func() bool { // entries after the snapshot may arrive after the barrier
 		m := q.Members()
 		return len(m) == 2 && m[0].Voter && m[1].Voter
 	})
 }
 
 func TestMembers(t *testing.T) {
+	synctest.Test(t, testMembers)
+}
+
+func testMembers(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	rest := c.others(lead)
@@ -246,7 +275,7 @@ func TestMembers(t *testing.T) {
 		t.Errorf("a manager was added with the address of another: %v", err)
 	}
 	noError(t, rest[0].TransferLeadership(ctx(t)))
-	eventually(t, time.Minute, "another leader", func() bool {
+	eventually.True(t, "another leader", func() bool {
 		id, _ := lead.Leader()
 		return id != "" && id != lead.id
 	})
@@ -272,6 +301,10 @@ func TestMembers(t *testing.T) {
 }
 
 func TestForceNewCluster(t *testing.T) {
+	synctest.Test(t, testForceNewCluster)
+}
+
+func testForceNewCluster(t *testing.T) {
 	c := newCluster(t, 3)
 	_, err := c.peers[0].Propose(ctx(t), createConfig("kept"))
 	noError(t, err)
@@ -295,6 +328,10 @@ func TestForceNewCluster(t *testing.T) {
 }
 
 func TestLeaderChanges(t *testing.T) {
+	synctest.Test(t, testLeaderChanges)
+}
+
+func testLeaderChanges(t *testing.T) {
 	c := newCluster(t, 1)
 	changes, stop := c.peers[0].LeaderChanges()
 	defer stop()
@@ -304,7 +341,7 @@ func TestLeaderChanges(t *testing.T) {
 		}
 	}
 	c.peers[0].down()
-	eventually(t, time.Minute, "the subscription ends", func() bool {
+	eventually.True(t, "the subscription ends", func() bool {
 		_, ok := <-changes
 		return !ok
 	})
@@ -312,6 +349,10 @@ func TestLeaderChanges(t *testing.T) {
 
 // A former manager still has its certificate. It must not receive the log if it listens on a member's address.
 func TestFormerManagerGetsNoLog(t *testing.T) {
+	synctest.Test(t, testFormerManagerGetsNoLog)
+}
+
+func testFormerManagerGetsNoLog(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	gone := c.others(lead)[0]

@@ -3,13 +3,18 @@ package consensus
 import (
 	"strings"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // An entry that cannot be decoded would halt every manager, and halt it again after each restart.
 func TestProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
+	synctest.Test(t, testProposalsThatCannotBeDecodedAreRejected)
+}
+
+func testProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
 	c := newCluster(t, 2)
 	lead := c.leader(c.peers...)
 	follower := c.peers[0]
@@ -17,7 +22,7 @@ func TestProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
 		follower = c.peers[1]
 	}
 	var term store.Proposer
-	eventually(t, time.Minute, "the leader may propose", func() bool {
+	eventually.True(t, "the leader may propose", func() bool {
 		term = lead.AsLeader()
 		_, err := term.Propose(ctx(t), createConfig("first"))
 		return err == nil
@@ -32,6 +37,7 @@ func TestProposalsThatCannotBeDecodedAreRejected(t *testing.T) {
 			t.Errorf("%s cannot propose any more: %v", name, err)
 		}
 	}
+	synctest.Wait()
 	lead.fsm.mu.Lock()
 	defer lead.fsm.mu.Unlock()
 	if n := len(lead.fsm.proposed); n > 0 {

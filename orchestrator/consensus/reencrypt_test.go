@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // openVaulted opens a manager's data with the vault in its directory.
@@ -106,6 +107,7 @@ func ciphertexts(t *testing.T, dir string) [][]byte {
 // After a change of the unlock key, a copy of the old key file decrypts nothing on disk. No old
 // ciphertext is left, not even in free pages of the log.
 func TestOldKeyIsUselessAfterReencrypt(t *testing.T) {
+	t.Parallel()
 	dir := writtenDir(t)
 	oldKey, err := os.ReadFile(filepath.Join(dir, "raft.key"))
 	noError(t, err)
@@ -168,6 +170,7 @@ func files(t *testing.T, dir string) []string {
 // After a power loss at any step, the new unlock key opens all data, the old one opens nothing,
 // and the reencryption can be completed.
 func TestPowerLossDuringReencrypt(t *testing.T) {
+	t.Parallel()
 	dir, first, second := writtenDir(t), certs.NewUnlockKey(), certs.NewUnlockKey()
 	cuts := map[string]string{}
 	var names []string
@@ -298,7 +301,8 @@ func TestLogChangesDuringReencrypt(t *testing.T) {
 // Managers get new keys while they write, first one after the other, then all at once. After a
 // restart with the newest unlock key they have all acknowledged writes.
 func TestWritesDuringReencrypt(t *testing.T) {
-	c := newCluster(t, 0)
+	t.Parallel()
+	c := newTCPCluster(t, 0)
 	for i := range 3 {
 		p := c.prepare(fmt.Sprint("node", i+1), t.TempDir())
 		var err error
@@ -349,7 +353,7 @@ func TestWritesDuringReencrypt(t *testing.T) {
 		c.start(p)
 	}
 	for _, p := range c.peers {
-		eventually(t, time.Minute, p.id+" has all writes", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
+		eventually.True(t, p.id+" has all writes", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
 	}
 }
 
@@ -357,12 +361,13 @@ func TestWritesDuringReencrypt(t *testing.T) {
 // unlock key, and can be reencrypted. That release wrote testdata/state-v1: a snapshot and a log
 // with twelve configs in total, and the same data key in plaintext and locked.
 func TestStateOfFirstRelease(t *testing.T) {
+	t.Parallel()
 	const configs = 12
 	unlock, err := certs.ParseUnlockKey("SWMKEY-1-MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY")
 	noError(t, err)
 	for file, unlock := range map[string]certs.UnlockKey{"raft.key": nil, "raft.key.locked": unlock} {
 		t.Run(file, func(t *testing.T) {
-			c := newCluster(t, 0)
+			c := newTCPCluster(t, 0)
 			p := c.prepare("node1", t.TempDir())
 			c.peers = append(c.peers, p)
 			noError(t, os.CopyFS(p.dir, os.DirFS("testdata/state-v1")))
@@ -374,7 +379,7 @@ func TestStateOfFirstRelease(t *testing.T) {
 				p.vault, err = certs.OpenVault(p.dir, unlock, false)
 				noError(t, err)
 				c.start(p)
-				eventually(t, time.Minute, "it has everything", func() bool { return p.Barrier(ctx(t)) == nil })
+				eventually.True(t, "it has everything", func() bool { return p.Barrier(ctx(t)) == nil })
 				if n := count(p.store); n != configs || !has(p.store, "old-0") || !has(p.store, "old-11") {
 					t.Errorf("%d configs, want %d", n, configs)
 				}

@@ -4,12 +4,17 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // A seeded cluster starts with the seed's state, its log continues after the seed's index, and other managers can join.
 func TestSeed(t *testing.T) {
+	synctest.Test(t, testSeed)
+}
+
+func testSeed(t *testing.T) {
 	state := store.New()
 	state.Advance(1 << 50)
 	if _, err := state.Local().Propose(context.Background(), createConfig("restored")); err != nil {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -18,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
@@ -64,6 +66,10 @@ func isDiskFull(err error, p *peer) bool {
 // A leader with a full disk steps down, and the others continue. When there is space again, it
 // continues without loss of acknowledged writes.
 func TestLeaderWithFullDiskStepsDown(t *testing.T) {
+	synctest.Test(t, testLeaderWithFullDiskStepsDown)
+}
+
+func testLeaderWithFullDiskStepsDown(t *testing.T) {
 	c := newCluster(t, 0)
 	for range 3 {
 		c.add(smallDisk(t))
@@ -77,14 +83,14 @@ func TestLeaderWithFullDiskStepsDown(t *testing.T) {
 		noError(t, err)
 		cancel()
 	}
-	eventually(t, time.Minute, "another leads", func() bool {
+	eventually.True(t, "another leads", func() bool {
 		id, _ := other.Leader()
 		return id != "" && id != lead.id
 	})
 	// Small writes may still succeed.
-	eventually(t, time.Minute, "the manager reports the full disk", func() bool { return isDiskFull(lead.Trouble(), lead) })
+	eventually.True(t, "the manager reports the full disk", func() bool { return isDiskFull(lead.Trouble(), lead) })
 	free()
-	eventually(t, time.Minute, "it has the writes of the other managers", func() bool { return has(lead.store, "full-4") && lead.Trouble() == nil })
+	eventually.True(t, "it has the writes of the other managers", func() bool { return has(lead.store, "full-4") && lead.Trouble() == nil })
 	for _, p := range c.peers {
 		p.down()
 	}
@@ -92,7 +98,7 @@ func TestLeaderWithFullDiskStepsDown(t *testing.T) {
 		c.start(p)
 	}
 	for _, p := range c.peers {
-		eventually(t, time.Minute, p.id+" has restarted", func() bool { return p.Barrier(ctx(t)) == nil })
+		eventually.True(t, p.id+" has restarted", func() bool { return p.Barrier(ctx(t)) == nil })
 		if n := count(p.store); n != 5 {
 			t.Errorf("%s has %d configs, want 5", p.id, n)
 		}
@@ -101,11 +107,15 @@ func TestLeaderWithFullDiskStepsDown(t *testing.T) {
 
 // A single manager reports the reason, and continues when there is space again.
 func TestSingleManagerReportsFullDisk(t *testing.T) {
+	synctest.Test(t, testSingleManagerReportsFullDisk)
+}
+
+func testSingleManagerReportsFullDisk(t *testing.T) {
 	p := newCluster(t, 0).add(smallDisk(t))
 	_, err := p.Propose(ctx(t), createConfig("before"))
 	noError(t, err)
 	free := fillDisk(t, filepath.Dir(p.dir))
-	eventually(t, time.Minute, "a write fails with the reason", func() bool {
+	eventually.True(t, "a write fails with the reason", func() bool {
 		short, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := p.Propose(short, largeConfig(store.NewID()))
@@ -122,7 +132,7 @@ func TestSingleManagerReportsFullDisk(t *testing.T) {
 
 	// It also stops cleanly while it waits for space, and starts with a full disk.
 	fillDisk(t, filepath.Dir(p.dir))
-	eventually(t, time.Minute, "all writes fail", func() bool {
+	eventually.True(t, "all writes fail", func() bool {
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := p.Propose(short, largeConfig(store.NewID()))
@@ -156,6 +166,10 @@ func (b *failingLogs) StoreLog(l *raft.Log) error { return b.StoreLogs([]*raft.L
 // With disks that fail repeatedly, writes take longer, but each acknowledged write is applied
 // exactly once on all managers.
 func TestFailingDisks(t *testing.T) {
+	synctest.Test(t, testFailingDisks)
+}
+
+func testFailingDisks(t *testing.T) {
 	c := newCluster(t, 0)
 	for i := range 3 {
 		p := c.prepare(fmt.Sprintf("node%d", i+1), t.TempDir())
@@ -177,6 +191,6 @@ func TestFailingDisks(t *testing.T) {
 		cancel()
 	}
 	for _, p := range c.peers {
-		eventually(t, time.Minute, p.id+" has all writes once", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
+		eventually.True(t, p.id+" has all writes once", func() bool { return p.Barrier(ctx(t)) == nil && count(p.store) == writes })
 	}
 }

@@ -2,15 +2,23 @@ package consensus
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestStats(t *testing.T) {
+	synctest.Test(t, testStats)
+}
+
+func testStats(t *testing.T) {
 	c := newCluster(t, 3)
 	lead := c.leader(c.peers...)
 	if _, err := lead.Propose(ctx(t), createConfig("one")); err != nil {
 		t.Fatal(err)
 	}
+	synctest.Wait() // Propose may return before its time is recorded
 	want := lead.Stats()
 	if !want.Leading || want.Leader != lead.id || want.Members != 3 || want.Term == 0 || want.CommitIndex == 0 || want.CommitIndex > want.LastIndex {
 		t.Errorf("leader: %+v", want)
@@ -19,7 +27,7 @@ func TestStats(t *testing.T) {
 		t.Errorf("commits of the leader: %+v", want.Commits)
 	}
 	for _, p := range c.others(lead) {
-		eventually(t, time.Minute, "a follower has caught up", func() bool {
+		eventually.True(t, "a follower has caught up", func() bool {
 			s := p.Stats()
 			return !s.Leading && s.Leader == lead.id && s.Term == want.Term && s.AppliedIndex >= want.CommitIndex && !s.LastContact.IsZero() && s.Commits.Count == 0
 		})

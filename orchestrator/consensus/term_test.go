@@ -2,27 +2,32 @@ package consensus
 
 import (
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestTermProposerStopsAfterItsTerm(t *testing.T) {
+	synctest.Test(t, testTermProposerStopsAfterItsTerm)
+}
+
+func testTermProposerStopsAfterItsTerm(t *testing.T) {
 	c := newCluster(t, 3)
 	var lead, next *peer
 	var term store.Proposer
-	eventually(t, time.Minute, "the leader may propose", func() bool {
+	eventually.True(t, "the leader may propose", func() bool {
 		lead = c.leader(c.peers...)
 		term = lead.AsLeader()
 		_, err := term.Propose(ctx(t), createConfig("before"))
 		return err == nil
 	})
 	noError(t, lead.TransferLeadership(ctx(t)))
-	eventually(t, time.Minute, "another leader", func() bool { return !lead.IsLeader() })
+	eventually.True(t, "another leader", func() bool { return !lead.IsLeader() })
 	if _, err := term.Propose(ctx(t), createConfig("between")); err == nil {
 		t.Error("a change of an earlier term was applied by another leader")
 	}
-	eventually(t, time.Minute, "the new leader's store is complete", func() bool {
+	eventually.True(t, "the new leader's store is complete", func() bool {
 		next = c.leader(c.peers...)
 		return next.readyTerm.Load() != 0
 	})

@@ -2,14 +2,16 @@ package consensus
 
 import (
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestVotesReachARestartedPeer(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, 3)
+	c := newTCPCluster(t, 3)
 	followers := c.others(c.leader(c.peers...))
 	asker, asked := followers[0], followers[1]
 	id, addr := raft.ServerID(asked.id), raft.ServerAddress(asked.addr)
@@ -34,12 +36,15 @@ func TestVotesReachARestartedPeer(t *testing.T) {
 
 // Without a quorum, callers must not keep waiting for an election.
 func TestElectingEndsWithoutAQuorum(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testElectingEndsWithoutAQuorum)
+}
+
+func testElectingEndsWithoutAQuorum(t *testing.T) {
 	c := newCluster(t, 2)
 	lead := c.leader(c.peers...)
 	follower := c.others(lead)[0]
-	eventually(t, time.Minute, "no election with a leader", func() bool { return !lead.Electing() && !follower.Electing() })
+	eventually.True(t, "no election with a leader", func() bool { return !lead.Electing() && !follower.Electing() })
 	lead.down()
-	eventually(t, time.Minute, "an election", follower.Electing)
-	eventually(t, time.Minute, "the election is given up", func() bool { return !follower.Electing() })
+	eventually.True(t, "an election", follower.Electing)
+	eventually.True(t, "the election is given up", func() bool { return !follower.Electing() })
 }

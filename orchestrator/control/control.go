@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // MaxBatch is the approximate number of changes that a loop puts into one batch. Raft
@@ -43,11 +44,6 @@ type Loop interface {
 	Round(ctx context.Context) (again time.Time, err error)
 }
 
-const (
-	minBackoff = 20 * time.Millisecond
-	maxBackoff = 2 * time.Second
-)
-
 // Run runs the loop until ctx is done. It always returns nil.
 func Run(ctx context.Context, s *store.Store, log *slog.Logger, l Loop) error {
 	for ctx.Err() == nil {
@@ -65,7 +61,7 @@ func follow(ctx context.Context, s *store.Store, log *slog.Logger, l Loop) {
 
 // runRounds runs rounds until ctx is done or the watcher is closed.
 func runRounds(ctx context.Context, w *store.Watcher, log *slog.Logger, l Loop) {
-	backoff := minBackoff
+	backoff := tick.Backoff{Min: 20 * time.Millisecond, Max: 2 * time.Second}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -84,16 +80,16 @@ func runRounds(ctx context.Context, w *store.Watcher, log *slog.Logger, l Loop) 
 		again, err := l.Round(ctx)
 		switch {
 		case err == nil:
-			backoff = minBackoff
+			backoff.Reset()
 			rearm(timer, again)
 		case ctx.Err() != nil:
 			return
 		default:
+			pause := backoff.Next()
 			if !errors.Is(err, store.ErrSequence) {
-				log.Warn("round failed, will retry", "error", err, "in", backoff)
+				log.Warn("round failed, will retry", "error", err, "in", pause)
 			}
-			rearm(timer, time.Now().Add(backoff))
-			backoff = min(2*backoff, maxBackoff)
+			rearm(timer, time.Now().Add(pause))
 		}
 	}
 }

@@ -108,6 +108,7 @@ func TestRoundIsRepeatedAtRequestedTime(t *testing.T) {
 		}}
 		run(t, s, p)
 		<-time.After(time.Hour)
+		synctest.Wait()
 		if len(at) != 3 || at[2] != 2*time.Minute {
 			t.Fatalf("rounds at %v", at)
 		}
@@ -125,6 +126,7 @@ func TestFailedRoundsAreRetriedWithBackoff(t *testing.T) {
 		}}
 		run(t, s, p)
 		<-time.After(time.Minute)
+		synctest.Wait()
 		if p.rounds != 12 {
 			t.Fatalf("%d rounds in a minute", p.rounds)
 		}

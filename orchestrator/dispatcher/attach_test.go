@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // newAttachTestCluster returns a testCluster with a running allocator and two attachable networks.
@@ -135,7 +136,7 @@ func TestAttachFailsWithoutNetwork(t *testing.T) {
 			_, err := d.attach(t.Context(), "n1", protocol.AttachRequest{Networks: []protocol.AttachTo{{Target: "att"}}})
 			done <- err
 		}()
-		poll(t, "the request", func() bool { return len(w.attachments("n1")) == 1 })
+		eventually.True(t, "the request", func() bool { return len(w.attachments("n1")) == 1 })
 		remove(w.attachments("n1")[0])
 		if err := <-done; !errdefs.IsConflict(err) || !strings.Contains(err.Error(), "disconnected from it") {
 			t.Errorf("%s: %v", what, err)
@@ -172,7 +173,7 @@ func TestFailedAttachKeepsReleases(t *testing.T) {
 		_, err := d.attach(ctx, "n1", protocol.AttachRequest{TaskID: id, Networks: []protocol.AttachTo{{Target: "btt"}}})
 		done <- err
 	}()
-	poll(t, "the request", func() bool { return wantsNetwork(w.attachments("n1")[0], "btt") })
+	eventually.True(t, "the request", func() bool { return wantsNetwork(w.attachments("n1")[0], "btt") })
 	left := protocol.Attached{TaskID: id, Running: true, Networks: []protocol.AttachedTo{{ID: meshNet}, {ID: "btt"}}}
 	if _, err := d.reconcileAttached(t.Context(), "n1", protocol.AttachedReport{Containers: []protocol.Attached{left}}); err != nil {
 		t.Fatal(err)

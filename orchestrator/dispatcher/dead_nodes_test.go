@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func (w *testCluster) node(id string) *store.Node {
@@ -279,7 +280,7 @@ func TestDrainWaitsForRelayedAcks(t *testing.T) {
 
 	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	withdrawn := w.index()
-	poll(t, "the leader to see the drain", func() bool { i, ok := leader.cache.withdrawnIndex("w1"); return ok && i == withdrawn })
+	eventually.True(t, "the leader to see the drain", func() bool { i, ok := leader.cache.withdrawnIndex("w1"); return ok && i == withdrawn })
 	type answer struct {
 		reply protocol.DrainedReply
 		err   error
@@ -297,7 +298,7 @@ func TestDrainWaitsForRelayedAcks(t *testing.T) {
 	ack(leader, "n1", withdrawn)
 	ack(f, "n3", withdrawn)
 	ack(f, "n2", withdrawn-1)
-	poll(t, "acknowledgements of all nodes except n2", func() bool {
+	eventually.True(t, "acknowledgements of all nodes except n2", func() bool {
 		late := leader.lateForTask("w1")
 		return len(late) == 1 && late[0] == "n2"
 	})
@@ -323,14 +324,14 @@ func TestNewLeaderGetsAcks(t *testing.T) {
 	for _, node := range []string{"n2", "n3"} {
 		f.ledger.recordAck(node, map[string]uint64{userNet: 7})
 	}
-	poll(t, "the acknowledgements at the first leader", func() bool {
+	eventually.True(t, "the acknowledgements at the first leader", func() bool {
 		return first.ledger.acked("n2", userNet) == 7 && first.ledger.acked("n3", userNet) == 7
 	})
 	caller.mu.Lock()
 	caller.to = second
 	caller.mu.Unlock()
 	f.recordHeartbeat("n2") // relayed without new acknowledgements
-	poll(t, "the acknowledgements at the second leader", func() bool { return second.ledger.acked("n2", userNet) == 7 })
+	eventually.True(t, "the acknowledgements at the second leader", func() bool { return second.ledger.acked("n2", userNet) == 7 })
 	if held := second.ledger.acked("n3", userNet); held != 0 {
 		t.Errorf("the follower relayed revision %d for n3, which has no session with it", held)
 	}
@@ -342,7 +343,7 @@ func TestDrainReturnsLateNodes(t *testing.T) {
 	w.add(task("d2", "db", "n2", 12, swarm.TaskStateRunning))
 	d := w.start(Config{DrainTimeout: 100 * time.Millisecond})
 	w.set("d1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
-	poll(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex("d1"); return ok })
+	eventually.True(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex("d1"); return ok })
 	d.ledger.recordAck("n1", map[string]uint64{userNet: w.index()})
 	reply, err := d.waitDrained(context.Background(), "d1")
 	if err != nil || len(reply.Late) != 1 || reply.Late[0] != "n2" {
@@ -394,16 +395,5 @@ func TestReportsAreBatched(t *testing.T) {
 	err := d.checkReport("n3", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "w1"}}})
 	if !errdefs.IsPermissionDenied(err) {
 		t.Errorf("task of another node: %v", err)
-	}
-}
-
-func poll(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting for %s", what)
-		}
-		time.Sleep(2 * time.Millisecond)
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // lateForTask returns the nodes that may still connect to a task.
@@ -53,7 +54,7 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 	d := w.start(Config{})
 	for _, id := range []string{"tx01", "tx02"} { // of web, which all nodes know, and of db
 		w.set(id, swarm.TaskStateRunning, swarm.TaskStateShutdown)
-		poll(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex(id); return ok })
+		eventually.True(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex(id); return ok })
 		dr, withdrawn := d.newDrain(id)
 		if !withdrawn {
 			t.Fatalf("%s is not withdrawn", id)
@@ -102,7 +103,7 @@ func TestDrainsShareSubscribers(t *testing.T) {
 			tx.Update(&next)
 		}
 	})
-	poll(t, "the drains to start", func() bool { _, ok := d.cache.withdrawnIndex("d2"); return ok })
+	eventually.True(t, "the drains to start", func() bool { _, ok := d.cache.withdrawnIndex("d2"); return ok })
 	first, _ := d.newDrain("d1")
 	second, _ := d.newDrain("d2")
 	if len(first.subscribers) != 1 || len(first.subscribers[0].nodes) != 2 || &first.subscribers[0].nodes[0] != &second.subscribers[0].nodes[0] {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A node may change the status of its tasks often, but every change is written to the raft log.
@@ -67,7 +68,7 @@ func TestChangesOfContainersAreLimited(t *testing.T) {
 	if _, err := d.reconcileAttached(t.Context(), "n1", report); err != nil {
 		t.Fatal(err)
 	}
-	poll(t, "the addresses of the containers", func() bool {
+	eventually.True(t, "the addresses of the containers", func() bool {
 		all := w.attachments("n1")
 		return !slices.ContainsFunc(all, func(a *store.Task) bool { return len(a.NetworksAttachments) < 2 })
 	})

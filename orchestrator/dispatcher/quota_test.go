@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // onNetworks returns a reported container for which the node sent no attach request.
@@ -215,7 +216,7 @@ func TestReportsAreLimited(t *testing.T) {
 		a := w.attachments("n1")
 		return len(a) == 1 && a[0].Status.State == swarm.TaskStateRunning
 	}
-	poll(t, "the addresses of the attachment", allocated)
+	eventually.True(t, "the addresses of the attachment", allocated)
 	a := w.attachments("n1")[0]
 	if len(a.Spec.Networks) != 2 || len(a.Name) != protocol.MaxName || len(a.Spec.Networks[1].Aliases) > protocol.MaxAliases/10 || len(a.Status.PortStatus.Ports) != 0 {
 		t.Errorf("stored: %d networks, a name of %d bytes, %d ports", len(a.Spec.Networks), len(a.Name), len(a.Status.PortStatus.Ports))

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // serve runs the dispatcher on a real server on the loopback interface.
@@ -77,7 +78,7 @@ func TestRemoteCalls(t *testing.T) {
 		}
 	}
 	read(func(m protocol.Message) bool { return m.Tasks != nil && m.Tasks.Full })
-	poll(t, "the description", func() bool {
+	eventually.True(t, "the description", func() bool {
 		n := w.node("n2")
 		return n.Hostname() == "two" && n.Status.Addr == "192.0.2.2"
 	})
@@ -86,7 +87,7 @@ func TestRemoteCalls(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer acks.Close()
-	poll(t, "a heartbeat of n2 at the leader", func() bool {
+	eventually.True(t, "a heartbeat of n2 at the leader", func() bool {
 		if err := acks.Send(protocol.Ack{Same: true}); err != nil {
 			t.Fatal(err)
 		}
@@ -120,11 +121,11 @@ func TestRemoteCalls(t *testing.T) {
 	if err := acks.Send(protocol.Ack{Networks: map[string]uint64{userNet: revision}}); err != nil {
 		t.Fatal(err)
 	}
-	poll(t, "the acknowledgement at the leader", func() bool { return leader.ledger.acked("n2", userNet) == revision })
+	eventually.True(t, "the acknowledgement at the leader", func() bool { return leader.ledger.acked("n2", userNet) == revision })
 
 	w.set(second, swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	withdrawn := w.index()
-	poll(t, "the drain", func() bool { i, _ := leader.cache.withdrawnIndex(second); return i == withdrawn })
+	eventually.True(t, "the drain", func() bool { i, _ := leader.cache.withdrawnIndex(second); return i == withdrawn })
 	for _, n := range []string{"n1", "n3"} {
 		leader.ledger.recordAck(n, map[string]uint64{userNet: withdrawn, meshNet: withdrawn})
 	}

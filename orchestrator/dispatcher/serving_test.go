@@ -6,6 +6,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestServingWaitsForEverySubscriber(t *testing.T) {
@@ -21,7 +22,7 @@ func TestServingWaitsForEverySubscriber(t *testing.T) {
 		t.Error("a task that ran before the manager watched the store is reported as serving")
 	}
 	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateRunning)
-	poll(t, "the task to serve", func() bool { _, ok := d.cache.servingIndex("w1"); return ok })
+	eventually.True(t, "the task to serve", func() bool { _, ok := d.cache.servingIndex("w1"); return ok })
 	ack := func(node string, mesh, user uint64) {
 		d.ledger.recordAck(node, map[string]uint64{meshNet: mesh, userNet: user})
 	}
@@ -42,5 +43,5 @@ func TestServingWaitsForEverySubscriber(t *testing.T) {
 		}
 	}
 	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
-	poll(t, "the task to be withdrawn", func() bool { _, ok := d.cache.servingIndex("w1"); return !ok })
+	eventually.True(t, "the task to be withdrawn", func() bool { _, ok := d.cache.servingIndex("w1"); return !ok })
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func newRand(t *testing.T) *rand.Rand {
@@ -52,7 +53,7 @@ func (w *testCluster) start(cfg Config) *Dispatcher {
 	<-d.ready
 	if _, _, leads := cfg.Leader(); leads { // the first check of leases changes n1
 		d.wakeHeartbeats()
-		poll(w.t, "the manager status of the leader", func() bool { return w.node("n1").ManagerStatus != nil })
+		eventually.True(w.t, "the manager status of the leader", func() bool { return w.node("n1").ManagerStatus != nil })
 	}
 	return d
 }
@@ -246,7 +247,7 @@ func TestNodeShutdown(t *testing.T) {
 		t.Errorf("after the last session: %+v", w.node("n2").Status)
 	}
 	describe(false)
-	poll(t, "n2 to be ready again", func() bool {
+	eventually.True(t, "n2 to be ready again", func() bool {
 		d.recordHeartbeat("n2")
 		return w.node("n2").Status.State == swarm.NodeStateReady
 	})

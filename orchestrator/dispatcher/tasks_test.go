@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // node sends requests to a manager over TLS.
@@ -189,7 +190,7 @@ func TestMaxMessage(t *testing.T) {
 	if err == nil {
 		t.Error("a node of an earlier version was sent a message that it does not accept")
 	}
-	poll(t, "a warning", func() bool { return strings.Contains(log.String(), "is too large for the stream") })
+	eventually.True(t, "a warning", func() bool { return strings.Contains(log.String(), "is too large for the stream") })
 }
 
 type lockedBuffer struct {

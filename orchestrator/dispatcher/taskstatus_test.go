@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // call sends a request of a node to a handler, and returns the status code and body of the
@@ -269,7 +270,7 @@ func TestAcksAreLimited(t *testing.T) {
 	caller.mu.Lock()
 	caller.fail = nil
 	caller.mu.Unlock()
-	poll(t, "the acknowledgement of n2 at the leader", func() bool { return leader.ledger.acked("n2", userNet) == 7 })
+	eventually.True(t, "the acknowledgement of n2 at the leader", func() bool { return leader.ledger.acked("n2", userNet) == 7 })
 }
 
 // A task that started before its service published ports has none yet. Its node may report any, again and again, and

@@ -22,6 +22,8 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Component is a part of the leader's work, such as the scheduler.
@@ -128,10 +130,7 @@ func startTerms(ctx context.Context, cfg Config) (stop func()) {
 				return
 			}
 			cfg.Log.Error("leader components failed, will restart", "error", err, "in", cfg.Pause)
-			select {
-			case <-ctx.Done():
-			case <-time.After(cfg.Pause):
-			}
+			tick.Sleep(ctx, cfg.Pause)
 		}
 	}()
 	return func() {

@@ -44,6 +44,9 @@ const (
 	PublishedPorts = 30_000
 	// HostPorts is how many ports in mode host all tasks may have together. They are stored with each task's state.
 	HostPorts = 1_000_000
+	// FirstDynamicPort and LastDynamicPort bound the ports for services that name none. It is Swarm's range, which lies below that of
+	// client connections (ip_local_port_range). The routing mesh takes ports from its beginning, and mode host from its end.
+	FirstDynamicPort, LastDynamicPort = 30000, 32767
 	// namesPerTask is how many names the aliases and ports of all services may have for each task that the
 	// swarm may have. Every node on a network keeps those of all services there, in about 400 bytes each.
 	namesPerTask = 5

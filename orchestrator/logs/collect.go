@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Message is a line of a task, or the error that ended its log.
@@ -289,10 +290,8 @@ func (c Collector) followTask(ctx context.Context, t *store.Task, o Options, emi
 		if err == nil { // the engine does not follow a container that has not started yet
 			pause /= 10
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 	}
 }

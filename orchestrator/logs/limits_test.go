@@ -120,10 +120,11 @@ func TestMessageLimitForManyTasks(t *testing.T) {
 // must not cause a timeout of the nodes.
 func TestFollowLongLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const tasks, size, chunk = 100, 1 << 20, 16 << 10
+		const tasks, size, chunk = 10, 1 << 20, 16 << 10
+		const budget = 3 * maxItem
 		text := fmt.Sprintf(`{"Line":{"Data":%q}}`+"\n"+`{"Line":{"Data":"AAAA"}}`+"\n", strings.Repeat("AAAA", size/4))
 		var sent atomic.Int64
-		c := Collector{calls: &calls{}, largeMessages: semaphore.NewWeighted(largeMessagesLimit), Nodes: sender(func(_ context.Context, w io.Writer) {
+		c := Collector{calls: &calls{}, largeMessages: semaphore.NewWeighted(budget), Nodes: sender(func(_ context.Context, w io.Writer) {
 			for rest := text; rest != ""; {
 				n, err := io.WriteString(w, rest[:min(chunk, len(rest))])
 				sent.Add(int64(n))
@@ -145,7 +146,7 @@ func TestFollowLongLines(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if limit := int64(largeMessagesLimit/maxItem*(size+chunk) + tasks*(minItem+2*chunk)); sent.Load() > limit || sent.Load() < size {
+		if limit := int64(budget/maxItem*(size+chunk) + tasks*(minItem+2*chunk)); sent.Load() > limit || sent.Load() < size {
 			t.Errorf("%d bytes wait for the user, the limit is %d", sent.Load(), limit)
 		}
 		close(client)

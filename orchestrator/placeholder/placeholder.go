@@ -34,11 +34,6 @@ const workFactor = 16
 // their functions handle.
 var ErrTooLarge = errors.New("the result of the template is too large")
 
-// Functions returns the functions that are available in all templates.
-func Functions() template.FuncMap {
-	return (&Expander{work: MaxSpec * workFactor}).functions()
-}
-
 // Values are the values that templates can refer to. It must not have methods, because
 // templates could call them.
 type Values struct {

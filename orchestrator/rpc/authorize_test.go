@@ -102,9 +102,8 @@ func TestDemotedManager(t *testing.T) {
 
 // A manager that was removed while it was down retries indefinitely. It is logged once.
 func TestRejectedManagerIsLoggedOnce(t *testing.T) {
-	r := newRig(t)
 	var log bytes.Buffer
-	r.server.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	r := newRig(t, func(s *Server) { s.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
 	var present roles
 	present.demoted.Store(true)
 	r.server.Authorize(&present)

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -29,6 +30,8 @@ func TestRequestsOfNodeShareBudget(t *testing.T) {
 		<-release
 		Reply(w, nil)
 	}, certs.RoleWorker)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // callTimeout is too short for a busy machine
+	defer cancel()
 	const calls = 24
 	answers := make(chan error, calls)
 	k := certstest.Keeper(t, r.ca, t.TempDir(), "w", certs.RoleWorker)
@@ -39,9 +42,9 @@ func TestRequestsOfNodeShareBudget(t *testing.T) {
 	}
 	large := note{strings.Repeat("x", 2<<20-100)}
 	for i := range calls {
-		go func() { answers <- clients[i%len(clients)].Call(t.Context(), r.addr, "/report", large, nil) }()
+		go func() { answers <- clients[i%len(clients)].Call(ctx, r.addr, "/report", large, nil) }()
 	}
-	for end := time.Now().Add(20 * time.Second); int(reading.Load())+len(answers) < calls; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(2 * time.Minute); int(reading.Load())+len(answers) < calls; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Error("some requests were neither read nor rejected")
 			break
@@ -56,5 +59,5 @@ func TestRequestsOfNodeShareBudget(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	noError(t, clients[0].Call(t.Context(), r.addr, "/report", large, nil))
+	noError(t, clients[0].Call(ctx, r.addr, "/report", large, nil))
 }

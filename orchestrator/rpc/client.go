@@ -266,10 +266,7 @@ func (c *Client) dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.C
 	if err != nil {
 		return nil, &dialError{err}
 	}
-	switch cfg.NextProtos[0] {
-	case protoRaft:
-		conn = withPriority(conn)
-	case protoRPC:
+	if cfg.NextProtos[0] == protoRPC {
 		if err := watchHost(conn); err != nil {
 			conn.Close()
 			return nil, &dialError{err}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -25,8 +24,6 @@ var errTooManyBytes = errors.New("too many bytes without a certificate")
 // authenticated.
 type conn struct {
 	net.Conn
-	// data is Conn, or for raft a priorityConn. It is set before the connection is handed over.
-	data          io.ReadWriter
 	source        string
 	authenticated atomic.Bool
 	bytesLeft     atomic.Int64        // bytes that an unauthenticated caller may still send
@@ -45,9 +42,9 @@ type conn struct {
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
 	c.handshake.pause()
-	n, err := c.data.Read(b)
+	n, err := c.Conn.Read(b)
 	if n > 0 {
-		c.handshake.begin(b[:n])
+		c.handshake.resume()
 	}
 	if !c.authenticated.Load() && c.bytesLeft.Add(-int64(n)) < 0 {
 		return 0, errTooManyBytes
@@ -61,7 +58,7 @@ func (c *conn) Read(b []byte) (int, error) {
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (int, error) {
 	c.handshake.pause()
-	return c.data.Write(b)
+	return c.Conn.Write(b)
 }
 
 // countBytes counts received bytes against the caller's limit. It returns how long to wait before
@@ -150,7 +147,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		c := &conn{Conn: raw, data: raw, source: sourceOf(raw.RemoteAddr()), handshake: turn{of: l.turns}}
+		c := &conn{Conn: raw, source: sourceOf(raw.RemoteAddr()), handshake: turn{of: l.turns}}
 		c.bytesLeft.Store(maxHandshakeBytes)
 		if c.acquire(l.handshakes, c.source) {
 			return c, nil

@@ -26,8 +26,6 @@
 // Errors are transferred with their text and class (github.com/containerd/errdefs), so functions
 // such as errdefs.IsNotFound work on both sides.
 //
-// Raft's connections usually run ahead of the other work of a busy manager (priority.go).
-//
 // Callers detect a dead manager within about five seconds (liveness.go).
 //
 // | goroutine           | started by     | ends with                         |

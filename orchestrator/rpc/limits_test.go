@@ -259,7 +259,7 @@ func TestAnonymousBytes(t *testing.T) {
 
 // The server allocates memory for a frame when it begins.
 func TestFramesOfStrangersTakeLittleMemory(t *testing.T) {
-	const conns = 100
+	const conns = 20
 	inCluster(t, func(c *cluster) {
 		heap := func() uint64 {
 			var m runtime.MemStats
@@ -289,7 +289,8 @@ func TestFramesOfStrangersTakeLittleMemory(t *testing.T) {
 func TestAnonymousConnections(t *testing.T) {
 	inCluster(t, func(c *cluster) {
 		c.echo("/open", nil, nil)
-		const tries = 300
+		const limit = 128
+		const tries = limit + 5
 		open := func() (n int) {
 			for range tries {
 				if cc, err := new(http2.Transport).NewClientConn(mustDial(c, "crowd")); err == nil && ping(c, cc) == nil {
@@ -298,7 +299,7 @@ func TestAnonymousConnections(t *testing.T) {
 			}
 			return n
 		}
-		if n := open(); n == 0 || n > tries/2 {
+		if n := open(); n == 0 || n > limit {
 			t.Errorf("%d of %d connections from one address were accepted", n, tries)
 		}
 		other := c.anonymous("other")

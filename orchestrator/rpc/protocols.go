@@ -37,7 +37,7 @@ func (s *Server) tls() *tls.Config {
 		}
 		return verify(cs)
 	}
-	return cfg
+	return withTurns(cfg)
 }
 
 // httpServer returns a server that handles the TLS handshakes. It passes each connection to the
@@ -84,10 +84,7 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 		defer s.trackConn(c)()
 		calls[id.Role](hs, c, h)
 	}
-	srv.TLSNextProto[protoRaft] = func(_ *http.Server, c *tls.Conn, _ http.Handler) {
-		connOf(c).data = withPriority(connOf(c).Conn)
-		s.handOver(ctx, c, s.raft)
-	}
+	srv.TLSNextProto[protoRaft] = func(_ *http.Server, c *tls.Conn, _ http.Handler) { s.handOver(ctx, c, s.raft) }
 	srv.TLSNextProto[protoTunnel] = func(_ *http.Server, c *tls.Conn, _ http.Handler) { s.handOver(ctx, c, s.tunnels) }
 	return srv, nil
 }

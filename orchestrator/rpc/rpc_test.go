@@ -36,12 +36,16 @@ type rig struct {
 	end     func()
 }
 
-func newRig(t *testing.T) *rig {
+// newRig starts a server, after the functions in change have changed it.
+func newRig(t *testing.T, change ...func(*Server)) *rig {
 	t.Helper()
 	ca, err := certs.NewCA()
 	noError(t, err)
 	r := &rig{ca: ca, keeper: certstest.Keeper(t, ca, t.TempDir(), "m1", certs.RoleManager)}
 	r.server = NewServer(Config{Keeper: r.keeper})
+	for _, f := range change {
+		f(r.server)
+	}
 	noError(t, r.server.Listen("127.0.0.1:0"))
 	r.addr = r.server.Addr().String()
 	ctx, cancel := context.WithCancel(context.Background())

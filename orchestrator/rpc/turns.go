@@ -1,8 +1,9 @@
 package rpc
 
 import (
-	"bytes"
+	"crypto/tls"
 	"runtime"
+	"slices"
 	"sync/atomic"
 )
 
@@ -26,23 +27,40 @@ func newTurnsFor(processors int) *turns {
 	return &turns{processors: make(chan struct{}, processors), managers: make(chan struct{}, 1), others: make(chan struct{}, 1)}
 }
 
+// withTurns returns a copy of cfg whose handshakes take turns. It is for the connections of a listener.
+func withTurns(cfg *tls.Config) *tls.Config {
+	limited := cfg.Clone()
+	limited.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+		h.Conn.(*conn).handshake.begin(h.SupportedProtos) //nolint:forcetypeassert // listener only accepts this type
+		if cfg.GetConfigForClient == nil {
+			return cfg, nil
+		}
+		return cfg.GetConfigForClient(h)
+	}
+	return limited
+}
+
 // turn is the state of one handshake. It computes between a message that has arrived and the next read or write.
 type turn struct {
 	of      *turns
-	queue   chan struct{} // set at the first message
+	queue   chan struct{} // nil until the client's hello has arrived
 	working atomic.Bool
 	over    atomic.Bool // the handshake has ended
 }
 
-// begin waits for a processor. received is what was just read. The first bytes have the protocols that the client offers, in clear text.
-func (t *turn) begin(received []byte) {
-	if t.of == nil || t.over.Load() {
-		return
+// begin waits for a processor to answer the hello of a client that offers protos.
+func (t *turn) begin(protos []string) {
+	t.queue = t.of.others
+	if slices.Contains(protos, protoManager) {
+		t.queue = t.of.managers
 	}
-	if t.queue == nil {
-		if t.queue = t.of.others; bytes.Contains(received, []byte(protoManager)) {
-			t.queue = t.of.managers
-		}
+	t.resume()
+}
+
+// resume waits for a processor. It does nothing before begin and after end.
+func (t *turn) resume() {
+	if t.queue == nil || t.over.Load() {
+		return
 	}
 	t.queue <- struct{}{}
 	t.of.processors <- struct{}{}

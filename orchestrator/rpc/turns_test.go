@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"bytes"
 	"crypto/tls"
 	"log/slog"
 	"net"
@@ -79,31 +78,19 @@ func TestClosedHandshakeKeepsNoTurn(t *testing.T) {
 	})
 }
 
-// firstRead returns what a TLS server reads first from a client.
-func firstRead(t *testing.T, c *Client) []byte {
-	t.Helper()
-	near, far := net.Pipe()
-	defer far.Close()
-	go tls.Client(near, c.tls(protoRPC)).Handshake()
-	hello := make([]byte, bytes.MinRead) // crypto/tls reads at least as much
-	n, err := far.Read(hello)
-	noError(t, err)
-	return hello[:n]
-}
-
 // A manager's handshake does not queue behind those of many workers, and a flood of clients that claim to be managers does not
 // starve workers.
 func TestManagersAndOthersTakeTurns(t *testing.T) {
 	ca, err := certs.NewCA()
 	noError(t, err)
-	manager := firstRead(t, NewClient(certstest.Keeper(t, ca, t.TempDir(), "m1", certs.RoleManager)))
-	worker := firstRead(t, NewClient(certstest.Keeper(t, ca, t.TempDir(), "w1", certs.RoleWorker)))
-	for name, c := range map[string]struct{ flood, single []byte }{"manager": {worker, manager}, "worker": {manager, worker}} {
+	manager := NewClient(certstest.Keeper(t, ca, t.TempDir(), "m1", certs.RoleManager)).tls(protoRPC).NextProtos
+	worker := NewClient(certstest.Keeper(t, ca, t.TempDir(), "w1", certs.RoleWorker)).tls(protoRPC).NextProtos
+	for name, c := range map[string]struct{ flood, single []string }{"manager": {worker, manager}, "worker": {manager, worker}} {
 		synctest.Test(t, func(t *testing.T) {
 			all := newTurnsFor(1)
-			handshake := func(hello []byte) {
+			handshake := func(protos []string) {
 				own := turn{of: all}
-				own.begin(hello)
+				own.begin(protos)
 				time.Sleep(time.Second)
 				own.end()
 			}

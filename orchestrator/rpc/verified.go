@@ -30,7 +30,7 @@ type acceptResult struct {
 // ListenVerified returns a listener for connections of l that have passed the TLS handshake with
 // cfg. Until then, callers have the same limits as on the control port.
 func ListenVerified(l net.Listener, cfg *tls.Config, log *slog.Logger) net.Listener {
-	v := &verifiedListener{listener: newListener(l, log), tls: cfg, ready: make(chan acceptResult)}
+	v := &verifiedListener{listener: newListener(l, log), tls: withTurns(cfg), ready: make(chan acceptResult)}
 	v.ctx, v.end = context.WithCancel(context.Background())
 	v.handshakes.Go(v.accept)
 	return v

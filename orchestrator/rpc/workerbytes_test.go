@@ -13,8 +13,7 @@ import (
 // A worker that sends as fast as it can must not occupy its manager's CPU.
 func TestWorkerBytesPerSecond(t *testing.T) {
 	const perSecond, burst = 100 << 10, 20 << 10
-	r := newRig(t)
-	r.server.workerBytes = NewRateLimiter(perSecond, burst)
+	r := newRig(t, func(s *Server) { s.workerBytes = NewRateLimiter(perSecond, burst) })
 	take := func(w http.ResponseWriter, req *http.Request) {
 		var in note
 		if err := Read(req, &in); err != nil {
@@ -76,9 +75,8 @@ func TestWorkerBytesPerSecond(t *testing.T) {
 			}
 		})
 	}
-	start := time.Now()
-	noError(t, r.manager.Call(t.Context(), r.addr, "/report", note{strings.Repeat("x", 1<<20)}, nil))
-	if took := time.Since(start); took > 5*time.Second {
-		t.Errorf("a manager was delayed by %v", took)
-	}
+	// At a worker's rate, this call would time out.
+	slow := newRig(t, func(s *Server) { s.workerBytes = NewRateLimiter(100, burst) })
+	slow.server.Handle("/report", take, certs.RoleManager)
+	noError(t, slow.manager.Call(t.Context(), slow.addr, "/report", note{strings.Repeat("x", 5*burst)}, nil))
 }

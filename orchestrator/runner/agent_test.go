@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const testLimit = 30 * time.Second
@@ -49,15 +50,15 @@ func (f *fixture) testAgent(t *testing.T) {
 		tasks = append(tasks, a)
 	}
 	send := func(msg protocol.Message) {
-		eventually(t, testLimit, "session", func() bool { return m.Send(msg) })
+		eventually.Within(testLimit).True(t, "session", func() bool { return m.Send(msg) })
 	}
 	all := func(s swarm.TaskState) {
 		t.Helper()
 		for _, a := range tasks {
-			eventually(t, testLimit, a.Task.ID+" is "+string(s), func() bool { return m.Status(a.Task.ID).State == s })
+			eventually.Within(testLimit).True(t, a.Task.ID+" is "+string(s), func() bool { return m.Status(a.Task.ID).State == s })
 		}
 	}
-	eventually(t, testLimit, "session", func() bool { return m.Session() != "" })
+	eventually.Within(testLimit).True(t, "session", func() bool { return m.Session() != "" })
 	begin := time.Now()
 	send(protocol.Message{Heartbeat: time.Minute, Tasks: &protocol.Tasks{Full: true, Set: tasks}})
 	all(swarm.TaskStateRunning)
@@ -76,7 +77,7 @@ func (f *fixture) testAgent(t *testing.T) {
 		t.Errorf("the second agent started the task again: %+v", got)
 	}
 	send(protocol.Message{Tasks: &protocol.Tasks{Full: true}})
-	eventually(t, testLimit, "nothing is left", func() bool {
+	eventually.Within(testLimit).True(t, "nothing is left", func() bool {
 		list, err := f.List(f.ctx)
 		return err == nil && len(list) == 0
 	})

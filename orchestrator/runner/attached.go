@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/attach/netopt"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // The functions below handle containers that users have connected to cluster networks. The
@@ -244,10 +245,7 @@ func (r *Runner) followChanges(ctx context.Context) error {
 				open = false
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		tick.Sleep(ctx, time.Second)
 	}
 	return ctx.Err()
 }

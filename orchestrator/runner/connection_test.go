@@ -9,9 +9,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // The engine is replaced by a newer one that no longer supports the old API version, and then
@@ -62,7 +63,7 @@ func TestEngineVersionChange(t *testing.T) {
 			}
 			restarted <- struct{}{}
 		}
-		eventually(t, 10*time.Second, "the engine is asked in version "+version, func() bool {
+		eventually.True(t, "the engine is asked in version "+version, func() bool {
 			_, err := r.List(t.Context())
 			return err == nil && r.engine().version == version
 		})

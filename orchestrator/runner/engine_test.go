@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // testImage belongs to a registry that rejects connections at once, so that tests never access
@@ -72,7 +74,7 @@ func (e *testEngine) start(t *testing.T) {
 	if err := e.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 30*time.Second, "the engine answers", func() bool {
+	eventually.True(t, "the engine answers", func() bool {
 		_, err := e.api.Ping(context.Background(), client.PingOptions{})
 		return err == nil
 	})
@@ -127,7 +129,7 @@ func (e *testEngine) removeCgroups(t *testing.T) {
 	for _, pattern := range []string{"/sys/fs/cgroup" + e.cgroup, "/sys/fs/cgroup/*" + e.cgroup} {
 		roots, _ := filepath.Glob(pattern)
 		for _, root := range roots {
-			eventually(t, time.Minute, "cgroup "+root+" goes", func() bool {
+			eventually.True(t, "cgroup "+root+" goes", func() bool {
 				var dirs []string
 				_ = filepath.WalkDir(root, func(p string, d os.DirEntry, err error) error {
 					if err == nil && d.IsDir() {
@@ -185,16 +187,4 @@ func (e *testEngine) importImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = res.Close()
-}
-
-// eventually polls until ok, or fails the test.
-func eventually(t *testing.T, limit time.Duration, what string, ok func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(limit)
-	for !ok() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", limit, what)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
 }

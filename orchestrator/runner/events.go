@@ -9,6 +9,8 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // event is a change of a container's state.
@@ -155,8 +157,7 @@ func (h *hub) dispatch(m events.Message) {
 
 // followEvents keeps an event stream open. It reconnects after errors.
 func (r *Runner) followEvents(ctx context.Context) error {
-	const first, longest = 50 * time.Millisecond, 2 * time.Second
-	delay := first
+	backoff := tick.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
 	for {
 		// The engine sends its response before it subscribes to events. Starting a moment
 		// earlier closes that gap, and duplicate events do no harm.
@@ -169,17 +170,15 @@ func (r *Runner) followEvents(ctx context.Context) error {
 			Filters: ownContainers().Add("type", string(events.ContainerEventType)).
 				Add("event", string(events.ActionDie), string(events.ActionDestroy), string(events.ActionHealthStatus)),
 		})
-		err := r.dispatchEvents(stream, func() { delay = first })
+		err := r.dispatchEvents(stream, backoff.Reset)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+		delay := backoff.Next()
 		r.log.Warn("engine event stream interrupted", "error", convertError(err), "retry", delay)
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, delay) {
 			return ctx.Err()
-		case <-time.After(delay):
 		}
-		delay = min(2*delay, longest)
 	}
 }
 

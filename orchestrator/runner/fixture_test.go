@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const testNode = "node0000000000000000000001"
@@ -82,7 +83,7 @@ func (f *fixture) run(t *testing.T, task agent.Task) string {
 	if p, err := f.Start(f.ctx, id); err != nil || p.PID == 0 {
 		t.Fatalf("start: pid %d, %v", p.PID, err)
 	}
-	eventually(t, time.Minute, "the task handles signals", func() bool {
+	eventually.True(t, "the task handles signals", func() bool {
 		errorText := false
 		err := f.Logs(f.ctx, task.Task.ID, logs.Options{Stdout: true, Tail: -1}, func(logs.Line) error {
 			errorText = true

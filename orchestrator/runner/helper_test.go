@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // testHelper checks that nothing remains of a helper after it or its process has ended.
@@ -52,7 +52,7 @@ func (f *fixture) testHelper(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.Disconnect()
-	eventually(t, time.Minute, "the container ends and is gone", func() bool { return left() == "0 containers, 1 images" })
+	eventually.True(t, "the container ends and is gone", func() bool { return left() == "0 containers, 1 images" })
 	f.setHelper(HelperPrefix+"2", false)
 	if err := f.RemoveHelpers(f.ctx); err != nil || left() != "0 containers, 0 images" {
 		t.Errorf("left by another process: %s, %v", left(), err)

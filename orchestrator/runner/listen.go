@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/container"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // As soon as a task is running, all nodes send connections to it, but a process needs some time
@@ -73,10 +75,8 @@ func poll(ctx context.Context, timeout, first time.Duration, ok func() bool) boo
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for delay := first; !ok(); delay += delay / 4 {
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, delay) {
 			return false
-		case <-time.After(delay):
 		}
 	}
 	return true

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/attach/netopt"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // localNetwork returns a node-local network that uses the engine's driver bridge.
@@ -132,7 +133,7 @@ func (f *fixture) testLocalNetworks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, time.Minute, "networks go with their last container", func() bool {
+	eventually.True(t, "networks go with their last container", func() bool {
 		return f.PruneNetworks(f.ctx, nil) == nil && !there("lan.lanid") && !there("lan")
 	})
 	if _, err := f.engine.api.NetworkRemove(f.ctx, "cfg", client.NetworkRemoveOptions{}); err != nil {

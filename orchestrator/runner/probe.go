@@ -9,6 +9,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // The engine's defaults for health checks.
@@ -28,7 +30,7 @@ const (
 func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 	c, _, err := r.inspectContainer(ctx, id)
 	for errdefs.IsUnavailable(err) { // the engine is restarting
-		if !sleep(ctx, time.Second) {
+		if !tick.Sleep(ctx, time.Second) {
 			return
 		}
 		c, _, err = r.inspectContainer(ctx, id)
@@ -40,7 +42,7 @@ func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 	if command == nil {
 		return
 	}
-	for sleep(ctx, every) {
+	for tick.Sleep(ctx, every) {
 		if r.runCheck(ctx, id, command, c.Healthcheck.Timeout) {
 			w.set(func(w *watch) {
 				if w.health == eventNone {
@@ -110,18 +112,8 @@ func (r *Runner) runCheck(ctx context.Context, id string, command []string, time
 		if err != nil || !state.Running {
 			return err == nil && state.ExitCode == 0
 		}
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !tick.Sleep(ctx, 50*time.Millisecond) {
 			return false
 		}
-	}
-}
-
-// sleep waits for d. It returns false if ctx ends before.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

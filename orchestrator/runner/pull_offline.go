@@ -7,8 +7,8 @@ import (
 
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/registries"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // outages has the registries that the engine cannot connect to. If packets vanish, the engine needs 15 to 60 s to find that out, and each
@@ -49,12 +49,9 @@ func (o *outages) begin(ctx context.Context, image, reason string, unreachable f
 	o.current[registry] = &outage{reason, cancel}
 	o.probes.Go(func() {
 		defer cancel()
-		backoff := agent.Backoff{Min: time.Second, Max: 30 * time.Second}
+		backoff := tick.Backoff{Min: time.Second, Max: 30 * time.Second, Jitter: true}
 		for n := 1; ctx.Err() == nil && unreachable(ctx, image); n++ {
-			select {
-			case <-ctx.Done():
-			case <-time.After(backoff.Delay(n)):
-			}
+			tick.Sleep(ctx, backoff.Delay(n))
 		}
 		o.mu.Lock()
 		defer o.mu.Unlock()

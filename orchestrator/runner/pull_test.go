@@ -13,6 +13,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestSharePulls(t *testing.T) {
@@ -140,7 +141,7 @@ func TestPullErrors(t *testing.T) {
 
 func waitFor(t *testing.T, p *pulls, key string, n int) {
 	t.Helper()
-	eventually(t, testLimit, "waiters", func() bool {
+	eventually.Within(testLimit).True(t, "waiters", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return p.running[key] != nil && p.running[key].waiting == n

@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // TestEngine uses one engine for all tests, because starting an engine takes longer than the
@@ -136,7 +137,7 @@ func (f *fixture) testHealth(t *testing.T) {
 	id := f.prepare(t, task)
 	started := make(chan error, 1)
 	go func() { _, err := f.Start(f.ctx, id); started <- err }()
-	eventually(t, 20*time.Second, "the container runs", func() bool {
+	eventually.True(t, "the container runs", func() bool {
 		s, err := f.containerState(f.ctx, id)
 		return err == nil && s.Running
 	})

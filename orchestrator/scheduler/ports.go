@@ -10,16 +10,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
-)
-
-// A task that publishes a host-mode port without naming it gets one from this range. It is
-// the range of Swarm's routing mesh, which lies below the range that kernels use for client
-// connections (ip_local_port_range). Host-mode ports are taken from its end, and ports of
-// the routing mesh from its beginning.
-const (
-	firstDynamicPort = 30000
-	lastDynamicPort  = 32767
 )
 
 type hostPort struct {
@@ -92,10 +84,10 @@ func (n *node) assignPorts(req *requirements) (ports []swarm.PortConfig, ok bool
 	for _, p := range req.ports {
 		key := hostPortOf(p)
 		if key.number == 0 {
-			for key.number = cmp.Or(free[key.protocol], lastDynamicPort); key.number >= firstDynamicPort && (n.ports[key] > 0 || req.ingressPorts[key] || assigned[key]); {
+			for key.number = cmp.Or(free[key.protocol], limits.LastDynamicPort); key.number >= limits.FirstDynamicPort && (n.ports[key] > 0 || req.ingressPorts[key] || assigned[key]); {
 				key.number--
 			}
-			if free[key.protocol] = key.number; key.number < firstDynamicPort {
+			if free[key.protocol] = key.number; key.number < limits.FirstDynamicPort {
 				return nil, false
 			}
 		}
@@ -174,7 +166,7 @@ func ingressPorts(services map[string]publishedPorts) map[hostPort]bool {
 	out := map[hostPort]bool{}
 	for _, s := range services {
 		for _, p := range s.ingress {
-			if p.number >= firstDynamicPort && p.number <= lastDynamicPort {
+			if p.number >= limits.FirstDynamicPort && p.number <= limits.LastDynamicPort {
 				out[p] = true
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -34,7 +35,7 @@ type testCluster struct {
 	// realScheduler is set while a scheduler places the tasks.
 	realScheduler bool
 	// endpointsStale is set while some node does not know the endpoints of running tasks.
-	endpointsStale bool
+	endpointsStale atomic.Bool
 }
 
 func runCluster(t *testing.T, fn func(cl *testCluster)) {
@@ -46,7 +47,7 @@ func runCluster(t *testing.T, fn func(cl *testCluster)) {
 		loop := New(Config{
 			Store: s, Proposer: prop, Log: slog.New(slog.DiscardHandler),
 			Serving: func(*store.View) func(*store.Task) bool {
-				return func(*store.Task) bool { return !cl.endpointsStale }
+				return func(*store.Task) bool { return !cl.endpointsStale.Load() }
 			},
 		})
 		go func() { done <- loop.Run(ctx) }()
@@ -168,7 +169,7 @@ func (cl *testCluster) createService(mode swarm.ServiceMode, change func(*swarm.
 	switch {
 	case s.Spec.Labels[label.Schedule] != "":
 		s.JobStatus, s.Schedule = &swarm.JobStatus{}, &store.Schedule{Since: time.Now().UTC()}
-	case isJob(mode):
+	case tasklife.IsJob(mode):
 		s.JobStatus = &swarm.JobStatus{LastExecution: time.Now()}
 	}
 	cl.do(func(tx *store.Tx) {

@@ -33,6 +33,25 @@ func TestReplicaWithoutNodeDoesNotBlock(t *testing.T) {
 	}
 }
 
+func TestUpdateCompletesAfterLossOfNode(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		defer cl.startScheduler()()
+		cl.nodes(2)
+		cl.createService(replicas(2), func(s *swarm.ServiceSpec) {
+			onePerNode(s)
+			s.UpdateConfig = &swarm.UpdateConfig{Parallelism: 1, Delay: 10 * time.Second}
+		})
+		cl.advance(time.Second)
+		cl.update(forceUpdate)
+		cl.advance(5 * time.Second)
+		cl.expectUpdate(swarm.UpdateStateUpdating)
+		cl.node(cl.tasks(atVersion(1))[0].NodeID, down)
+		cl.advance(time.Minute)
+		cl.expectUpdate(swarm.UpdateStateCompleted)
+		cl.expect(1, "running", running)
+	})
+}
+
 func TestUpdateWithoutAnyNodeIsNotComplete(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
 		defer cl.startScheduler()()

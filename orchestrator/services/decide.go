@@ -140,7 +140,7 @@ func newCycle(snap snapshot) *cycle {
 	c.anyStopping = sync.OnceValue(func() bool {
 		return slices.ContainsFunc(c.tasks, func(t *store.Task) bool { return !tasklife.Wanted(t) && c.mayStillRun(t) })
 	})
-	if isJob(snap.service.Spec.Mode) {
+	if tasklife.IsJob(snap.service.Spec.Mode) {
 		// The API rejects invalid labels. A job whose schedule cannot be parsed never
 		// starts.
 		c.plan, _ = cron.Of(snap.service.Spec.Labels)

@@ -8,13 +8,12 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/cron"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // The tasks of a job run to completion. Each run of a job is an iteration. Within an
 // iteration, a slot (a replica or a node) is done when one of its tasks has completed.
 // Tasks of earlier iterations are stopped, and their successors wait until they have.
-
-func isJob(m swarm.ServiceMode) bool { return m.ReplicatedJob != nil || m.GlobalJob != nil }
 
 // reconcileJob reconciles the tasks of a job.
 func (c *cycle) reconcileJob(slots []*slot, d *decision) {
@@ -48,7 +47,7 @@ func (c *cycle) iteration() uint64 {
 // isCurrent reports whether a task belongs to the current version of the service or, for a
 // job, to the current run.
 func (c *cycle) isCurrent(t *store.Task) bool {
-	if isJob(c.service.Spec.Mode) {
+	if tasklife.IsJob(c.service.Spec.Mode) {
 		return t.JobIteration != nil && t.JobIteration.Index == c.iteration()
 	}
 	return t.SpecVersion == c.service.SpecVersion
@@ -56,7 +55,7 @@ func (c *cycle) isCurrent(t *store.Task) bool {
 
 // targetState returns the desired state of a task that should do its work now.
 func (c *cycle) targetState() swarm.TaskState {
-	if isJob(c.service.Spec.Mode) {
+	if tasklife.IsJob(c.service.Spec.Mode) {
 		return swarm.TaskStateComplete
 	}
 	return swarm.TaskStateRunning

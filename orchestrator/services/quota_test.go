@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 func job(total, atOnce uint64) swarm.ServiceMode {
@@ -33,7 +34,7 @@ func TestDecisionIsBounded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			svc := &store.Service{SpecVersion: 1}
 			svc.ID, svc.Spec.Mode = "svc", mode
-			if isJob(mode) {
+			if tasklife.IsJob(mode) {
 				svc.JobStatus = &swarm.JobStatus{LastExecution: now}
 			}
 			d := decide(snapshot{id: "svc", service: svc, specs: []*store.Spec{{ServiceID: "svc", Number: 1}}, now: now})

@@ -69,10 +69,10 @@ func (c *cycle) lastAttempt(s *slot) *store.Task {
 func (c *cycle) mayRestart(t *store.Task) bool {
 	p := c.policy()
 	switch {
-	case isJob(c.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
+	case tasklife.IsJob(c.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
 		return false
 	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
-		return isJob(c.service.Spec.Mode) // a lost node does not count as a failure of the job
+		return tasklife.IsJob(c.service.Spec.Mode) // a lost node does not count as a failure of the job
 	case p.condition == swarm.RestartPolicyConditionNone:
 		return false
 	case p.condition == swarm.RestartPolicyConditionOnFailure && t.Status.State == swarm.TaskStateComplete:

@@ -262,7 +262,7 @@ func (c *cycle) newTask(s *slot) *store.Task {
 	if s.stranded && c.stableIP() {
 		t.Standby, t.DesiredState = true, swarm.TaskStateReady
 	}
-	if isJob(c.service.Spec.Mode) {
+	if tasklife.IsJob(c.service.Spec.Mode) {
 		t.JobIteration = &swarm.Version{Index: c.iteration()}
 	}
 	t.Status = swarm.TaskStatus{Timestamp: c.now, State: swarm.TaskStateNew, Message: "created"}

@@ -187,21 +187,29 @@ func (c *cycle) updateMore(r rollout, d *decision) {
 	if r.config.Parallelism > 0 {
 		free = min(free, count(r.config.Parallelism)-r.updating)
 	}
-	// Tasks that do not run come first, because that interrupts nothing. Slots in which the new version has failed come later, in turn.
-	// The last are on nodes that take no new tasks, because they may have to wait.
-	turn := func(s *slot) time.Time {
-		if !s.running {
-			return time.Time{}
-		}
-		if n := c.nodes[s.nodeID()]; !placement.Open(n) || placement.FullDisk(n) != "" {
-			return c.now.Add(time.Hour)
-		}
-		return latest(r.started, s.newest().UpdatedAt)
-	}
-	slices.SortStableFunc(r.outdated, func(a, b *slot) int { return turn(a).Compare(turn(b)) })
-	for _, s := range r.outdated[:max(0, min(free, len(r.outdated)))] {
+	for _, s := range c.updateOrder(r)[:max(0, min(free, len(r.outdated)))] {
 		d.add(c.updateSlot(s))
 	}
+}
+
+// updateOrder returns the outdated slots. Those whose tasks do not run come first, because that interrupts nothing. Slots in which the
+// new version has failed come later, in turn. The last are on nodes that take no new tasks, because they may have to wait.
+func (c *cycle) updateOrder(r rollout) []*slot {
+	var stopped, untried, tried, blocked []*slot
+	for _, s := range r.outdated {
+		switch n := c.nodes[s.nodeID()]; {
+		case !s.running:
+			stopped = append(stopped, s)
+		case !placement.Open(n) || placement.FullDisk(n) != "":
+			blocked = append(blocked, s)
+		case s.newest().UpdatedAt.After(r.started):
+			tried = append(tried, s)
+		default:
+			untried = append(untried, s)
+		}
+	}
+	slices.SortStableFunc(tried, func(a, b *slot) int { return a.newest().UpdatedAt.Compare(b.newest().UpdatedAt) })
+	return slices.Concat(stopped, untried, tried, blocked)
 }
 
 // updateSlot returns the step that creates the new task of a slot.

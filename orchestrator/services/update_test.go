@@ -70,17 +70,17 @@ func TestUpdateWaitsForEndpointPropagation(t *testing.T) {
 		cl.nodes(3)
 		cl.createService(replicas(2), withUpdateConfig(swarm.UpdateConfig{Parallelism: 1, Order: swarm.UpdateOrderStartFirst}))
 		cl.advance(time.Second)
-		cl.endpointsStale = true
+		cl.endpointsStale.Store(true)
 		cl.update(forceUpdate)
 		cl.advance(1500 * time.Millisecond)
 		cl.expect(1, "at version 2", atVersion(2))
 		cl.expect(3, "running", running)
-		cl.endpointsStale = false
+		cl.endpointsStale.Store(false)
 		cl.advance(500 * time.Millisecond)
 		cl.expect(2, "at version 2", atVersion(2))
 		cl.expect(2, "running", running)
 
-		cl.endpointsStale = true
+		cl.endpointsStale.Store(true)
 		cl.update(forceUpdate)
 		cl.advance(3 * time.Second)
 		cl.expect(2, "at version 3", atVersion(3)) // both, two seconds apart

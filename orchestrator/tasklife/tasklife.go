@@ -127,3 +127,6 @@ func Problem(s swarm.TaskStatus) string {
 	}
 	return s.Err
 }
+
+// IsJob reports whether a service is a job, whose tasks run to completion.
+func IsJob(m swarm.ServiceMode) bool { return m.ReplicatedJob != nil || m.GlobalJob != nil }

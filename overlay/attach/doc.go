@@ -2,8 +2,6 @@
 // over HTTP on a unix socket in the engine's plugin directory (docs.docker.com/engine/extend/plugins_network;
 // the calls are described in libnetwork's docs/remote.md).
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // CreateEndpoint has the container's address. Join must return the name of an interface in the node's
 // namespace. The engine moves it into the container, renames it, and sets address, MAC and default route. The
 // container's namespace may not exist yet at Join.

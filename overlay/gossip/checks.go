@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // check probes a machine over TCP with sign, pings its daemon over UDP, and sends the result to the loop. unanswered is set if the
@@ -20,7 +22,7 @@ func (g *Gossip) check(ctx context.Context, m Member, sign func(context.Context,
 	var tries sync.WaitGroup
 	for i := range checkTries {
 		tries.Go(func() {
-			wait(tctx, time.Duration(i)*checkTime/checkTries)
+			tick.Sleep(tctx, time.Duration(i)*checkTime/checkTries)
 			if i == 1 && unanswered && tctx.Err() == nil {
 				g.reportMissedProbe(m.ID)
 			}
@@ -38,14 +40,6 @@ func (g *Gossip) check(ctx context.Context, m Member, sign func(context.Context,
 	select {
 	case g.results <- result{id: m.ID, silent: !answered.Load(), udpReplied: heard}:
 	case <-ctx.Done():
-	}
-}
-
-// wait waits for d, or until ctx ends.
-func wait(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }
 

@@ -9,9 +9,6 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// DefaultPort is the TCP and UDP port of gossip, the same as Swarm's.
-const DefaultPort = 7946
-
 // ErrKey means that a key is not KeySize bytes long.
 var ErrKey = errors.New("gossip: key has the wrong length")
 

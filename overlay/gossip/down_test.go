@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // members returns nodes with the given names. Managers consider those in capitals down.
@@ -21,7 +23,7 @@ func members(names string) []Member {
 	for i, name := range strings.Fields(names) {
 		out = append(out, Member{
 			ID:      strings.ToLower(name),
-			Addr:    netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), DefaultPort),
+			Addr:    netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), wellknown.GossipPort),
 			GivenUp: name != strings.ToLower(name),
 		})
 	}

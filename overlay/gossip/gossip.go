@@ -194,8 +194,3 @@ func signal(c chan struct{}) {
 	default:
 	}
 }
-
-// Trouble is the former name of Err.
-//
-// Deprecated: use Err.
-func (g *Gossip) Trouble() error { return g.Err() }

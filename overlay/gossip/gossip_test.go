@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // limit is the timeout of every wait. Machines that run tests are slow and shared.
@@ -32,7 +34,7 @@ func TestDaemonRestart(t *testing.T) {
 	c.tune = quick
 	c.startAll()
 	c.stop(2)
-	c.eventually(limit, "the others no longer know it", func() error {
+	eventually.Within(limit).NoError(c.t, "the others no longer know it", func() error {
 		for i, n := range c.running() {
 			if alive(n.memberlist())[c.all[2].ID] {
 				return fmt.Errorf("node %d still has it", i)
@@ -62,7 +64,7 @@ func TestLeaving(t *testing.T) {
 	}
 	c.nodes[2] = n
 	c.killMachine(2)
-	c.eventually(limit, "the others no longer know it", func() error {
+	eventually.Within(limit).NoError(c.t, "the others no longer know it", func() error {
 		for i, n := range c.running() {
 			if alive(n.memberlist())[c.all[2].ID] {
 				return fmt.Errorf("node %d still has it", i)
@@ -110,7 +112,7 @@ func TestMostNodesLostAtOnce(t *testing.T) {
 	for _, i := range []int{1, 2, 3} {
 		c.setDead(i, true) // as if this node's cable were unplugged
 	}
-	c.eventually(limit, "three nodes are lost", func() error {
+	eventually.Within(limit).NoError(c.t, "three nodes are lost", func() error {
 		for _, n := range c.running() {
 			if len(alive(n.memberlist())) != 2 {
 				return errors.New("not yet")
@@ -127,7 +129,7 @@ func TestMostNodesLostAtOnce(t *testing.T) {
 		return nil
 	})
 	c.start(1, key(1))
-	c.eventually(limit, "with one back, the remaining two are down", func() error {
+	eventually.Within(limit).NoError(c.t, "with one back, the remaining two are down", func() error {
 		for _, i := range []int{0, 4} { // node 1 has never reached them
 			if down := c.nodes[i].Down(); len(down) != 2 || down[c.all[1].ID] {
 				return fmt.Errorf("node %d considers %v down", i, down)
@@ -175,7 +177,7 @@ func TestNoPortWithoutKey(t *testing.T) {
 	if err := n.SetKeys([][]byte{key(1)}); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually(limit, "it listens", func() error {
+	eventually.Within(limit).NoError(c.t, "it listens", func() error {
 		conn, err := net.Dial("tcp", c.all[0].Addr.String())
 		if err == nil {
 			conn.Close()
@@ -245,7 +247,7 @@ func TestPortInUseIsRetried(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually(limit, "the port is taken when it is free", func() error {
+	eventually.Within(limit).NoError(c.t, "the port is taken when it is free", func() error {
 		if n.memberlist() == nil {
 			return errors.New("not yet")
 		}

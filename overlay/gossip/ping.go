@@ -5,7 +5,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"time"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // ErrNotOpen means that gossip does not listen yet.
@@ -23,10 +24,8 @@ func (g *Gossip) Ping(ctx context.Context, id string, addr netip.AddrPort) error
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, probeTimeout) {
 			return err
-		case <-time.After(probeTimeout):
 		}
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // cluster is a number of nodes on loopback addresses, with real sockets. The test decides which machines are
@@ -95,7 +97,7 @@ func (c *cluster) startAll() {
 func (c *cluster) waitComplete() {
 	c.t.Helper()
 	running := c.running()
-	c.eventually(time.Minute, "all nodes know each other", func() error {
+	eventually.Within(time.Minute).NoError(c.t, "all nodes know each other", func() error {
 		for i, n := range running {
 			if known := n.Alive(); len(known) != len(running) {
 				return fmt.Errorf("node %d knows %v, which is not all %d", i, known, len(running))
@@ -156,7 +158,7 @@ func (c *cluster) reach(ctx context.Context, addr netip.AddrPort) bool {
 func (c *cluster) waitDown(limit time.Duration, want ...int) time.Duration {
 	c.t.Helper()
 	start := time.Now()
-	c.eventually(limit, fmt.Sprintf("all consider %v down", want), func() error {
+	eventually.Within(limit).NoError(c.t, fmt.Sprintf("all consider %v down", want), func() error {
 		for i, n := range c.running() {
 			down := n.Down()
 			if len(down) != len(want) {
@@ -171,23 +173,6 @@ func (c *cluster) waitDown(limit time.Duration, want ...int) time.Duration {
 		return nil
 	})
 	return time.Since(start)
-}
-
-func (c *cluster) eventually(limit time.Duration, what string, check func() error) {
-	c.t.Helper()
-	deadline := time.Now().Add(limit)
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("%s: not within %v: %v", what, limit, err)
-		}
-		<-tick.C
-	}
 }
 
 // always fails the test unless a condition holds for a while.

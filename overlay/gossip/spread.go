@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // spread broadcasts membership updates immediately, until ctx ends. Memberlist would hold them until its next tick, but it
@@ -23,7 +25,7 @@ func (g *Gossip) spread(ctx context.Context) error {
 		if list := g.memberlist(); list != nil {
 			pingSome(list, g.cfg.NodeID)
 		}
-		wait(ctx, spreadPause)
+		tick.Sleep(ctx, spreadPause)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestUpdatesDoNotWaitForTicks(t *testing.T) {
@@ -20,7 +22,7 @@ func TestUpdatesDoNotWaitForTicks(t *testing.T) {
 		t.Fatal("memberlist sent the news without a tick")
 	}
 	signal(n.updates)
-	c.eventually(10*time.Second, "others have heard the news", func() error {
+	eventually.Within(10*time.Second).NoError(c.t, "others have heard the news", func() error {
 		for _, other := range c.nodes[1:] {
 			if !announcing(other.memberlist(), leavingMeta)[n.cfg.NodeID] {
 				return errors.New("one has not")

@@ -20,6 +20,9 @@ import (
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
+
+	"github.com/meshd/meshd/overlay/wellknown"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // encode returns a message of memberlist.
@@ -96,7 +99,7 @@ func TestStreamLimitPerAddress(t *testing.T) {
 	for range maxPerOther + extra {
 		conns = append(conns, dialFrom(t, "127.80.0.1", c.all[0].Addr))
 	}
-	c.eventually(limit, "the streams beyond the limit are closed", func() error {
+	eventually.Within(limit).NoError(c.t, "the streams beyond the limit are closed", func() error {
 		open := 0
 		for _, conn := range conns {
 			conn.SetReadDeadline(time.Now().Add(time.Millisecond))
@@ -208,13 +211,13 @@ func TestStateOfLargeClusters(t *testing.T) {
 		g := newGate()
 		members := make([]Member, n)
 		for i := range members {
-			members[i] = Member{ID: fmt.Sprintf("%025d", i), Addr: netip.AddrPortFrom(netip.IPv6Loopback(), DefaultPort)}
+			members[i] = Member{ID: fmt.Sprintf("%025d", i), Addr: netip.AddrPortFrom(netip.IPv6Loopback(), wellknown.GossipPort)}
 		}
 		g.list(members)
 		values := []any{stateHeader{Nodes: max(n, 1000)}}
 		for i := range max(n, 1000) {
 			values = append(values, nodeState{
-				Name: fmt.Sprintf("%025d", i), Addr: net.IPv6loopback, Port: DefaultPort, Meta: []byte(leavingMeta),
+				Name: fmt.Sprintf("%025d", i), Addr: net.IPv6loopback, Port: wellknown.GossipPort, Meta: []byte(leavingMeta),
 				Incarnation: 1 << 30, Vsn: []byte{1, 5, 2, 0, 0, 0},
 			})
 		}
@@ -394,7 +397,7 @@ func TestForgedLeave(t *testing.T) {
 			c.announce(to, about, math.MaxUint32, true)
 		}
 	}
-	c.eventually(limit, "all nodes have received it", func() error {
+	eventually.Within(limit).NoError(c.t, "all nodes have received it", func() error {
 		for i, n := range c.running() {
 			if said := announcing(n.memberlist(), leavingMeta); len(said) != len(c.all)-1 {
 				return fmt.Errorf("node %d has received it for %v", i, said)

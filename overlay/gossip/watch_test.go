@@ -14,6 +14,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestWatched(t *testing.T) {
@@ -71,7 +73,7 @@ func TestWatchersNoticeDeath(t *testing.T) {
 	c := newCluster(t, 12)
 	c.tune = func(m *memberlist.Config) { m.ProbeInterval, m.GossipInterval = time.Hour, time.Hour }
 	c.startAll()
-	c.eventually(limit, "all nodes watch others", func() error {
+	eventually.Within(limit).NoError(c.t, "all nodes watch others", func() error {
 		for _, n := range c.nodes {
 			if len(n.watchedMembers()) != watchers {
 				return os.ErrNotExist

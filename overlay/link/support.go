@@ -6,6 +6,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // InTemporaryNamespace runs fn in a temporary network namespace.
@@ -25,7 +27,7 @@ func InTemporaryNamespace(fn func() error) error {
 // CanTunnel returns an error if the kernel has no VXLAN.
 func CanTunnel() error {
 	return inNamespace(func(h *netlink.Handle) error {
-		return h.LinkAdd(&netlink.Vxlan{LinkAttrs: netlink.LinkAttrs{Name: VXLANName}, FlowBased: true, Port: 4789})
+		return h.LinkAdd(&netlink.Vxlan{LinkAttrs: netlink.LinkAttrs{Name: VXLANName}, FlowBased: true, Port: wellknown.VXLANPort})
 	})
 }
 

@@ -8,6 +8,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // EngineResolver is the address of the Docker Engine's DNS server in every container. The engine writes it to /etc/resolv.conf, and
@@ -64,7 +66,7 @@ func redirectQueries(ns *os.File, own, resolver netip.Addr, setFields bool) erro
 		add := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, address []expr.Any, port uint32, rest ...[]expr.Any) {
 			chain := c.AddChain(&nftables.Chain{Name: name, Table: t, Type: kind, Hooknum: hook, Priority: &priority})
 			for _, number := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
-				c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(address, portOf(number, port, dnsPort), slices.Concat(rest...))})
+				c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(address, portOf(number, port, wellknown.DNSPort), slices.Concat(rest...))})
 			}
 		}
 		add("server", nftables.ChainTypeNAT, nftables.ChainHookOutput, *nftables.ChainPriorityNATDest-10, // before the engine's rules

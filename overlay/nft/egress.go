@@ -12,6 +12,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // The chains of the main table: the first translates addresses, the others filter. See addQueries for two
@@ -31,16 +33,6 @@ type Egress struct {
 	// which another name server on the node may use.
 	Resolver uint16
 }
-
-// Masquerade lists the subnets that the main table masquerades. It omits an IP version whose table is missing
-// or differs from what Put creates.
-func Masquerade() ([]netip.Prefix, error) {
-	w, err := EgressOf()
-	return Prefixes(w.Subnets), err
-}
-
-// Put is PutEgress for a resolver at port 53.
-func Put(subnets []netip.Prefix) error { return PutEgress(Egress{Key(subnets), dnsPort}) }
 
 // EgressOf reads the configuration of the main table. It omits the subnets of an IP version whose table is
 // missing or differs from what PutEgress creates.
@@ -237,9 +229,6 @@ func Prefixes(key string) []netip.Prefix {
 	return out
 }
 
-// dnsPort is where containers send DNS queries (RFC 1035).
-const dnsPort = 53
-
 // addQueries redirects containers' queries from port 53 of the node's address to the port of its resolver, and
 // the answers back, packet by packet. Port 53 of the node remains free for its own name servers and for
 // published ports.
@@ -255,13 +244,13 @@ func (w Egress) addQueries(c *nftables.Conn, t *nftables.Table, subnets []netip.
 	for _, s := range subnets {
 		for _, protocol := range w.protocols() {
 			comment := userdata.AppendString(nil, userdata.TypeComment, w.queryComment(protocol, s))
-			asks := append(portOf(protocol, destinationPort, dnsPort), from(hostDevices)...)
+			asks := append(portOf(protocol, destinationPort, wellknown.DNSPort), from(hostDevices)...)
 			asks = append(append(asks, within(s, destination4, destination6)...), &expr.Notrack{})
 			answers := append(portOf(protocol, sourcePort, w.Resolver), to(hostDevices)...)
 			answers = append(append(answers, within(s, source4, source6)...), &expr.Notrack{})
-			if w.Resolver != dnsPort {
+			if w.Resolver != wellknown.DNSPort {
 				asks = append(asks, setPort(protocol, destinationPort, w.Resolver)...)
-				answers = append(answers, setPort(protocol, sourcePort, dnsPort)...)
+				answers = append(answers, setPort(protocol, sourcePort, wellknown.DNSPort)...)
 			}
 			c.AddRule(&nftables.Rule{Table: t, Chain: in, Exprs: asks, UserData: comment})
 			c.AddRule(&nftables.Rule{Table: t, Chain: out, Exprs: answers, UserData: comment})
@@ -279,7 +268,7 @@ func dropForeignQuery(protocol byte, resolver uint16, subnet netip.Prefix) []exp
 
 // protocols returns the IP protocols whose queries need rules.
 func (w Egress) protocols() []byte {
-	if w.Resolver == dnsPort {
+	if w.Resolver == wellknown.DNSPort {
 		return []byte{unix.IPPROTO_UDP}
 	}
 	return []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Arrival says which packets of a peer this node has accepted.
@@ -116,10 +117,7 @@ func exchange(ctx context.Context, local netip.Addr, taps []tap, send map[netip.
 			for round := 0; ctx.Err() == nil; round++ {
 				send(round, false)
 				send(round, true)
-				select {
-				case <-ctx.Done():
-				case <-time.After(sendInterval):
-				}
+				tick.Sleep(ctx, sendInterval)
 			}
 			return nil
 		})

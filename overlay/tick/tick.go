@@ -1,5 +1,6 @@
 // Package tick aligns the daemon's periodic work to reduce wakeups. An idle node spends more CPU time on waking up than on the work
 // itself. All components therefore run at multiples of their interval, so that one wakeup serves them all.
+// The package also has the pauses between retries: Sleep and Backoff.
 //
 // This package is internal to meshd. Other modules should not import it.
 package tick
@@ -19,15 +20,15 @@ func Next(interval time.Duration) time.Duration {
 }
 
 // Wait waits until the next multiple of interval. It returns false if ctx ends first. Unlike Every, it works with testing/synctest.
-func Wait(ctx context.Context, interval time.Duration) bool {
-	timer := time.NewTimer(Next(interval))
-	defer timer.Stop()
+func Wait(ctx context.Context, interval time.Duration) bool { return Sleep(ctx, Next(interval)) }
+
+// Sleep waits for d, or until ctx ends. It returns false if ctx has ended.
+func Sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
+	case <-time.After(d):
 	}
+	return ctx.Err() == nil
 }
 
 // Every calls f at each multiple of interval until ctx ends. It uses a timerfd, which wakes one thread per tick. A Go runtime timer

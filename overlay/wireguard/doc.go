@@ -1,7 +1,5 @@
 // Package wireguard manages this node's WireGuard keys and the devices that encrypt packets between nodes.
 //
-// This package is internal to meshd. Other modules should not import it.
-//
 // Each key has its own device (DeviceName). Keys are numbered by epochs, which the managers count, and packets
 // travel between devices of the same epoch. During a rotation a node has two keys and two devices. Each pair
 // of nodes switches when a handshake has shown that both have the new key.

@@ -25,13 +25,16 @@ type folderRule struct {
 // folderRules returns the rules. The first one that matches a folder applies.
 func folderRules() []folderRule {
 	return []folderRule{
+		{"overlay/wellknown", nil, "the control plane imports it too"},
+		{"overlay/tick", nil, "the control plane and the HTTP proxy import it too"},
 		{"overlay", nil, "the data plane takes plain values, so that it can be used and tested without the control plane"},
 		{"dns", nil, "the resolver takes plain tables and does not depend on how they are computed"},
 		{"ipvs", nil, "load balancers handle addresses and ports, not services or tasks"},
 		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
-		{"orchestrator", []string{"certs", "overlay/ipam", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick"}, "the control plane does not handle links, packets or resolvers; ipam is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, and tick only knows the time"},
-		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
-		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
+		{"orchestrator", []string{"certs", "overlay/hostroute", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; hostroute is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, wellknown only names ports, and tick only knows the time"},
+		{"meshd/sockets/fdpass", nil, "the HTTP proxy imports it too"},
+		{"meshd/web/proxy", []string{"meshd/sockets/fdpass", "meshd/web", "orchestrator/label", "overlay/tick"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
+		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label", "overlay/tick"}, "certificates are for host names, whatever is served there"},
 		{"meshd/web/route", []string{"meshd/web", "orchestrator/label"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
 		{"meshd/plan", []string{"meshd/web", "orchestrator", "overlay", "dns", "ipvs"}, "the plan is a pure function from cluster state to the state of the data plane"},
 		{"meshd/api/spec", []string{"meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/web", "orchestrator", "overlay"}, "requests are validated by pure functions"},
@@ -40,6 +43,7 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/rollout", []string{"orchestrator"}, "a deploy is judged by the control plane's own rules for tasks and nodes"},
 		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
+		{"test/eventually", nil, "the tests of every package import it"},
 		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
 	}
 }
@@ -68,6 +72,7 @@ func libraryRules() []libraryRule {
 		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
 		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
 		{module + "/meshd/web/proxy", []string{"cmd/meshd-http"}, "nodes that serve no HTTP do not load the proxy's code"},
+		{"github.com/compose-spec/compose-go", []string{"cmd/meshctl/compose"}, "one package knows the formats of stack files"},
 		{"filippo.io/age", []string{"meshd/backup", "cmd/meshctl/importer"}, "one package knows the format of backups; the other encrypts what it keeps nowhere"},
 		{"github.com/minio", []string{"meshd/backup"}, "one package knows object stores"},
 		{"github.com/docker/cli", []string{"cmd/meshctl"}, "the daemon must not depend on a command-line program"},
@@ -107,9 +112,10 @@ func TestRules(t *testing.T) {
 	}{
 		{file{folder: "overlay/link", imports: []string{module + "/orchestrator/store"}}, 1, 0},
 		{file{folder: "overlay", imports: []string{module + "/overlay/link"}}, 0, 0},
-		{file{folder: "orchestrator/allocator", imports: []string{module + "/overlay/ipam", module + "/overlay"}}, 1, 0},
+		{file{folder: "orchestrator/allocator", imports: []string{module + "/overlay/hostroute", module + "/overlay"}}, 1, 0},
 		{file{folder: "meshd/plan", imports: []string{module + "/meshd"}}, 1, 0},
 		{file{folder: "meshd", imports: []string{module + "/cmd/meshd"}}, 1, 0},
+		{file{folder: "dns", imports: []string{module + "/test/eventually"}}, 1, 0},
 		{file{folder: "helpers"}, 1, 0},
 		{file{folder: "overlay", imports: []string{"github.com/vishvananda/netlink/nl"}}, 0, 1},
 		{file{folder: "overlay", test: true, imports: []string{"github.com/vishvananda/netlink"}}, 0, 0},
@@ -133,6 +139,9 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
+		if withinAny(folder, []string{"test/eventually", "test/example", "test/fields"}) && (f.test || slices.Contains(f.imports, "testing")) {
+			continue
+		}
 		if ours && !withinAny(folder, append(rule.may, rule.folder)) {
 			problems = append(problems, f.path+" imports "+folder+": "+rule.reason)
 		}
@@ -177,14 +186,14 @@ func TestPackageComments(t *testing.T) {
 	}
 }
 
-// Other modules may import five packages. Below them the layout follows the architecture, which a folder internal would hide.
+// Other modules may import only the public packages. The layout follows the architecture, which a folder internal would hide.
 func TestOtherPackagesAreInternal(t *testing.T) {
 	const notice = "This package is internal to meshd."
 	for _, f := range goFiles(t) {
 		if f.comment == "" || f.main || f.test || within(f.folder, "test") || !strings.HasPrefix(f.comment, "Package ") {
 			continue
 		}
-		importable := slices.Contains([]string{"meshd", "overlay", "dns", "ipvs", "certs"}, f.folder)
+		importable := slices.Contains(publicPackages(), f.folder)
 		if strings.Contains(f.comment, notice) == importable {
 			t.Errorf("%s: only the comments of packages that are not importable say %q, and all of them do", f.path, notice)
 		}

@@ -17,6 +17,9 @@
 //	                same services on Docker Swarm and on meshd
 //	bench turnover  calls by host name that are lost while a service changes:
 //	                with Traefik on Docker Swarm and with meshd
+//
+// With -base, swarm and net also measure another build of meshd, and fail if this
+// one is worse by more than the noise of the run.
 package main
 
 import (
@@ -26,6 +29,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -61,9 +65,10 @@ type benchmark struct {
 	run             func(context.Context, *lab.Lab) error
 }
 
-func run(ctx context.Context) (err error) {
+func run(ctx context.Context) error {
 	rounds := flag.Int("rounds", 7, "number of measurements per figure")
 	meshd := flag.String("meshd", "bin/meshd", "path of the daemon to measure")
+	base := flag.String("base", "", "swarm, net: directory with meshd and meshd-http of a build to compare with")
 	image := flag.String("image", "build/sample.tar", "image of the containers")
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
 	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
@@ -90,6 +95,23 @@ func run(ctx context.Context) (err error) {
 	if !ok {
 		return errors.New("name a benchmark: create, net, encryption, failover, swarm or turnover")
 	}
+	if *base == "" {
+		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
+	}
+	if flag.Arg(0) != "swarm" && flag.Arg(0) != "net" || *rounds < minRounds {
+		return fmt.Errorf("-base needs the benchmark swarm or net, and at least %d rounds", minRounds)
+	}
+	return measure.inLab(ctx, "benchbase", filepath.Join(*base, "meshd"), *image, func(ctx context.Context, l *lab.Lab) error {
+		options.base = l
+		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
+	})
+}
+
+// inLab calls use with a new lab that runs the given daemon and has the image, and then removes the lab.
+func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use func(context.Context, *lab.Lab) error) (err error) {
+	if _, err := os.Stat(meshd); err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "meshd-bench")
 	if err != nil {
 		return err
@@ -99,23 +121,23 @@ func run(ctx context.Context) (err error) {
 	if flag.Arg(0) == "net" || flag.Arg(0) == "encryption" {
 		there = "--direct-routing=off"
 	}
-	runs, err := flagged(dir, *meshd, there)
+	runs, err := flagged(dir, meshd, there)
 	if err != nil {
 		return err
 	}
-	name := labname.Of("bench")
+	name := labname.Of(purpose)
 	if err := labname.Clear(ctx, name); err != nil {
 		return err
 	}
-	l, err := lab.Up(ctx, lab.Options{Name: name, Nodes: measure.nodes, Managers: measure.managers, Meshd: runs, Progress: os.Stderr})
+	l, err := lab.Up(ctx, lab.Options{Name: name, Nodes: b.nodes, Managers: b.managers, Meshd: runs, Progress: os.Stderr})
 	defer func() {
 		err = errors.Join(err, lab.Down(context.WithoutCancel(ctx), name, os.Stderr))
 	}()
 	if err != nil {
 		return err
 	}
-	if err := l.Load(ctx, *image); err != nil {
+	if err := l.Load(ctx, image); err != nil {
 		return err
 	}
-	return measure.run(ctx, l)
+	return use(ctx, l)
 }

@@ -48,6 +48,7 @@ type netOptions struct {
 	rounds, services int
 	sample           string
 	meshd, image     string
+	base             *lab.Lab // runs the build to compare with, or is nil
 }
 
 // way is a path through the network: a client and the address that it calls.
@@ -113,6 +114,9 @@ func (b *netBench) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if ways, err = b.withBase(ctx, ways); err != nil {
+		return err
+	}
 	plain, stopPlain, err := b.plainWays()
 	defer func() { err = errors.Join(err, stopPlain()) }()
 	if err != nil {
@@ -142,11 +146,35 @@ func (b *netBench) run(ctx context.Context) (err error) {
 		ways = append(ways, more...)
 	}
 	b.print(ways, results)
-	page, err := os.ReadFile(benchmarksPage)
-	if err != nil {
-		return err
+	t := newTable(baseName, ourName)
+	for _, w := range ways {
+		for _, m := range b.modes {
+			t.setBuilds(w.name+", "+m.unit, results[m.unit+w.name+ofBase], results[m.unit+w.name])
+		}
 	}
-	return b.regressions(ways, results, string(page))
+	return t.compareBuilds(os.Stdout)
+}
+
+// ofBase ends the names of the paths through the base build.
+const ofBase = ", " + baseName
+
+// withBase returns the paths of deploy, each followed by the same path through the base build if there is one.
+func (b *netBench) withBase(ctx context.Context, ways []way) (both []way, err error) {
+	if b.base == nil {
+		return ways, nil
+	}
+	base, err := newNetBench(ctx, b.base, b.netOptions, nil)
+	if err != nil {
+		return nil, err
+	}
+	same, err := base.deploy(ctx)
+	for i, w := range same {
+		both = append(both, ways[i])
+		if len(w.against) > 0 { // bare paths are only references
+			both = append(both, way{name: w.name + ofBase, node: w.node, pid: w.pid, target: w.target, lab: b.base})
+		}
+	}
+	return both, err
 }
 
 // serveOn runs the server on a node itself, at one of its addresses, until stop is called.

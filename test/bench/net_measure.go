@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 )
 
 // measure measures the paths alternately, so that other load on the machine affects all of them alike.
 func (b *netBench) measure(ctx context.Context, ways []way, results map[string][]float64) error {
+	ways = slices.Clone(ways)
 	for round := range b.rounds + 1 {
 		for _, w := range ways {
 			for _, m := range b.modes {
@@ -28,6 +30,7 @@ func (b *netBench) measure(ctx context.Context, ways []way, results map[string][
 				}
 			}
 		}
+		slices.Reverse(ways) // a measurement may affect the next
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 )
 
-// rival is one of the two systems that are compared, Docker Swarm or meshd. Both have clusters with one manager and the same number of workers,
+// rival is one of the systems that are compared, Docker Swarm or a build of meshd. All have clusters with one manager and the same number of workers,
 // run the same services on the same kind of network, and are controlled through the same API.
 type rival struct {
 	*netBench
@@ -32,7 +32,7 @@ type rival struct {
 }
 
 // Names of the rivals.
-const dockerSwarm, ourName = "Docker Swarm", "meshd"
+const dockerSwarm, ourName, baseName = "Docker Swarm", "meshd", "base"
 
 type rivalOptions struct {
 	netOptions
@@ -40,7 +40,7 @@ type rivalOptions struct {
 	figures string // names of steps, separated by commas; all if empty
 }
 
-// benchSwarm prints a table of all figures. Each is measured with one rival and then with the other.
+// benchSwarm prints a table of all figures. Each is measured with one rival after the other.
 func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 	steps, err := chooseSteps(o.figures)
 	if err != nil {
@@ -52,10 +52,18 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 		return err
 	}
 	rivals := []*rival{
-		{netBench: theirs, name: dockerSwarm, daemons: []string{lab.Engine, "containerd"}},
 		{netBench: ours, name: ourName, daemons: []string{lab.Engine, "containerd", lab.Meshd}},
+		{netBench: theirs, name: dockerSwarm, daemons: []string{lab.Engine, "containerd"}},
 	}
-	t := newTable(rivals[0].name, rivals[1].name, created(one), created(o.tasks), created(many))
+	if o.base != nil {
+		base, err := newNetBench(ctx, o.base, o.netOptions, nil)
+		if err != nil {
+			return err
+		}
+		// The builds are at both ends, so that they swap places after each round.
+		rivals = append(rivals, &rival{netBench: base, name: baseName, daemons: rivals[0].daemons})
+	}
+	t := newTable(dockerSwarm, ourName, created(one), created(o.tasks), created(many))
 	vips := hasIPVS()
 	for _, r := range rivals {
 		r.vips, r.tasks = vips, o.tasks
@@ -73,15 +81,7 @@ func benchSwarm(ctx context.Context, l *lab.Lab, o rivalOptions) (err error) {
 	}
 	t.print(os.Stdout)
 	printBare(os.Stdout, t, rivals[0].bareRows())
-	page, err := os.ReadFile(benchmarksPage)
-	if err != nil {
-		return err
-	}
-	version, err := ours.api.ServerVersion(ctx, client.ServerVersionOptions{})
-	if err != nil {
-		return err
-	}
-	return t.regressions(publishedRatios(string(page), version.Version, os.Getenv(slowness.Variable) != ""))
+	return t.compareBuilds(os.Stdout)
 }
 
 // hasIPVS reports whether the kernel has IPVS, which Docker Swarm needs for virtual addresses and the routing mesh.

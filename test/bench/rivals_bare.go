@@ -37,7 +37,8 @@ func bareKinds() []bareKind {
 // bareEngines does what the rivals do with their services, through the engines' own API. The results estimate the engine's
 // share of a task's time. They are no strict lower bound, since they include the work of the engine's bridge driver.
 func bareEngines(ctx context.Context, rivals []*rival, t *table) error {
-	ours := rivals[slices.IndexFunc(rivals, func(r *rival) bool { return r.name == ourName })]
+	// The builds take turns, because this work makes the daemons grow.
+	ours := rivals[slices.IndexFunc(rivals, func(r *rival) bool { return r.name != dockerSwarm })]
 	c, err := newCreator(ctx, ours.lab)
 	if err != nil {
 		return err

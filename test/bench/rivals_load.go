@@ -45,7 +45,7 @@ func (r *rival) note(t *table, w way, m mode) error {
 // idleTime is how long the idle daemons are measured.
 const idleTime = 10 * time.Second
 
-// idle measures memory and CPU time of the idle daemons, of both rivals at the same time.
+// idle measures memory and CPU time of the idle daemons, of all rivals at the same time.
 func idle(ctx context.Context, rivals []*rival, t *table) error {
 	time.Sleep(settle)
 	before, err := useOf(rivals)

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
@@ -277,19 +278,8 @@ func (s *scene) stop() error {
 
 // until waits for a condition. After a timeout, it returns the last error.
 func (s *scene) until(what string, check func() error) error {
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
-	defer cancel()
-	tick := time.NewTicker(25 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%s: not within %v: %w", what, patience, err)
-		case <-tick.C:
-		}
+	if err := eventually.Within(patience).Every(25 * time.Millisecond).Try(check); err != nil {
+		return fmt.Errorf("%s: %w", what, err)
 	}
+	return nil
 }

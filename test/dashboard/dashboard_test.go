@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // TestDashboard runs all subtests against one cluster. Those that cause failures come last.
@@ -133,11 +134,7 @@ func runs(args ...string) bool {
 
 func waitFor(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !done(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("not true in time:", what)
-		}
-	}
+	eventually.Within(patience).Every(50*time.Millisecond).True(t, what, done)
 }
 
 func testActions(s *scene, p *page) {

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ipvstest"
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // behaving implements ipvstest.Rig with a client on the first node and backends on both nodes.
@@ -143,7 +144,7 @@ func (b *behaving) stays(s ipvstest.Session, what string) {
 // ends waits until a connection is reset.
 func (b *behaving) ends(s ipvstest.Session, what string) {
 	b.t.Helper()
-	b.eventually("reset of a connection "+what, func() bool {
+	eventually.True(b.t, "reset of a connection "+what, func() bool {
 		_, err := s.Exchange()
 		return errors.Is(err, unix.ECONNRESET) || errors.Is(err, unix.EPIPE)
 	})
@@ -151,7 +152,7 @@ func (b *behaving) ends(s ipvstest.Session, what string) {
 
 func (b *behaving) ledInside(c *task) {
 	b.t.Helper()
-	b.eventually("IPVS is set up in a container", func() bool {
+	eventually.True(b.t, "IPVS is set up in a container", func() bool {
 		b.settle()
 		return b.hasIPVS(c)
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // Machines behind the nodes' default route may have addresses in the subnet of an overlay network, even those of its containers and its
@@ -34,7 +35,7 @@ func TestOutsideAddressesInAnOverlaySubnet(t *testing.T) {
 			}
 			reaches := func(who, ns, from, to, server string) {
 				t.Helper()
-				l.eventually(fmt.Sprintf("%s reaches %s at %s", who, server, to), func() bool {
+				eventually.True(l.t, fmt.Sprintf("%s reaches %s at %s", who, server, to), func() bool {
 					s, err := dial(ns, "tcp", from, to)
 					if err != nil {
 						return false

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // Tasks whose networks are all internal answer clients of their published ports. They cannot connect to outside addresses or to published ports themselves.
@@ -49,7 +51,7 @@ func (l *lab) clientIsAnswered() {
 			}
 			to := netip.AddrPortFrom(addr, published).String()
 			answered := map[string]bool{}
-			l.eventually(fmt.Sprintf("%s at %s reaches every task", network, to), func() bool {
+			eventually.True(l.t, fmt.Sprintf("%s at %s reaches every task", network, to), func() bool {
 				s, err := call(l.client, network, to, 2000)
 				if err != nil {
 					l.t.Logf("%s at %s: %v", network, to, err)

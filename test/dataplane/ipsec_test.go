@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // The host's IPsec policies apply to answers of published ports, as they do to packets of its processes. A policy that blocks packets to a client blocks its
@@ -39,7 +41,7 @@ func TestIPsecPoliciesSeeAnswers(t *testing.T) {
 					l.check(err)
 					defer open.Close()
 					l.sh("ip", "-n", n.ns, "xfrm", "policy", "add", "src", own.String(), "dst", client, "dir", "out", "action", "block")
-					l.eventually("the policy blocks answers", func() bool {
+					eventually.True(l.t, "the policy blocks answers", func() bool {
 						l.check(open.SetDeadline(time.Now().Add(patience / 2)))
 						return open.mirrors(network, []byte("x")) != nil
 					})
@@ -89,7 +91,7 @@ func TestPublishedPortThroughIPsec(t *testing.T) {
 		delete(l.out, only)
 		l.settle()
 		for _, network := range []string{"tcp4", "udp4"} {
-			l.eventually("answers by "+network, func() bool {
+			eventually.True(l.t, "answers by "+network, func() bool {
 				_, err := call(l.client, network, n.published(), 1)
 				return err == nil
 			})

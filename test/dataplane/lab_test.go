@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -296,15 +295,3 @@ func (l *lab) check(err error) {
 
 // in runs f on a thread in the namespace. Sockets that f opens stay in it.
 func in(ns string, f func() error) error { return machines.InNetns(ns, f) }
-
-// eventually waits until ok returns true, at most a minute.
-func (l *lab) eventually(what string, ok func() bool) {
-	l.t.Helper()
-	deadline := time.Now().Add(time.Minute)
-	for !ok() {
-		if time.Now().After(deadline) {
-			l.t.Fatalf("timeout: %s", what)
-		}
-		time.Sleep(10 * time.Millisecond) //nolint:forbidigo // the polling interval
-	}
-}

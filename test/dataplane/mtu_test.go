@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // mtu sets the MTU of a machine's own interface. The other end of the link keeps a large MTU, so packets that are too long for the machine are lost without a
@@ -90,7 +92,7 @@ func TestLongAnswersFitTheClientsLink(t *testing.T) {
 					l.check(s.SetDeadline(time.Now().Add(patience / 4)))
 					return s.mirrors("udp", bytes.Repeat([]byte("x"), 1350)) == nil
 				}
-				l.eventually("answers of 1350 bytes arrive", arrives)
+				eventually.True(l.t, "answers of 1350 bytes arrive", arrives)
 				if err := connected.echo("tcp", transfer); err != nil {
 					t.Errorf("TCP from %s: %v", only.ns, err)
 				}

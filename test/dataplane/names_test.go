@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/dns"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const gateway = "10.255.0.1"
@@ -74,7 +75,7 @@ func TestKernelAnswersRepeatedQueries(t *testing.T) {
 			}
 		}
 		l.name(c, "10.0.1.10")
-		l.eventually("the resolver answers", func() bool { _, err := lookUpName(c, "web", moment); return err == nil })
+		eventually.True(l.t, "the resolver answers", func() bool { _, err := lookUpName(c, "web", moment); return err == nil })
 		for i := range byte(5) {
 			web := netip.AddrFrom4([4]byte{10, 0, 1, 20 + i}).String()
 			l.name(c, web)
@@ -93,13 +94,13 @@ func TestKernelAnswersRepeatedQueries(t *testing.T) {
 		l.check(process.Signal(syscall.SIGCONT))
 
 		l.nodes[0].kill()
-		l.eventually("the kernel does not answer without a resolver", func() bool { _, err := lookUpName(c, "web", moment); return err != nil })
+		eventually.True(l.t, "the kernel does not answer without a resolver", func() bool { _, err := lookUpName(c, "web", moment); return err != nil })
 		l.start(l.nodes[0])
 		if got, err := lookUpName(c, "web", moment); err == nil {
 			t.Errorf("before the new resolver knows any names, web is %v", got)
 		}
 		l.name(c, "10.0.1.12")
-		l.eventually("the new resolver answers", func() bool { _, err := lookUpName(c, "web", moment); return err == nil })
+		eventually.True(l.t, "the new resolver answers", func() bool { _, err := lookUpName(c, "web", moment); return err == nil })
 		repeat("10.0.1.12")
 		l.check(l.nodes[0].cmd.Process.Signal(syscall.SIGSTOP))
 		is("10.0.1.12")

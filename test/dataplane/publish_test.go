@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const (
@@ -58,7 +59,7 @@ func TestPublishedOnChosenAddresses(t *testing.T) {
 		l.secondLink()
 		l.publishOn()
 		l.serve(far.ns, taskPort)
-		l.eventually("published ports are open on the second device", func() bool {
+		eventually.True(l.t, "published ports are open on the second device", func() bool {
 			s, err := call(l.client, "tcp4", secondNode+":8080", 1)
 			return err == nil && s.seen.Addr() == netip.MustParseAddr(secondClient)
 		})
@@ -167,7 +168,7 @@ func TestPublishedPortFromPlainContainers(t *testing.T) {
 		}
 		plain := l.plain(l.nodes[0])
 		l.settle()
-		l.eventually("published ports are open on the bridge", func() bool {
+		eventually.True(l.t, "published ports are open on the bridge", func() bool {
 			_, err := call(plain, "tcp4", l.nodes[0].published(), 1)
 			return err == nil
 		})

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"syscall"
 	"testing"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // each runs a test with both ways of attaching programs (tcx and clsact), and with virtual IPs translated in sockets and in packets.
@@ -133,7 +135,7 @@ func TestVIPConnectionsOutliveProcessAndDraining(t *testing.T) {
 		t.Helper()
 		for i, s := range streams {
 			from := s.rounds.Load()
-			l.eventually(fmt.Sprintf("stream %d continues", i), func() bool { return s.failed.Load() > 0 || s.rounds.Load() > from+3 })
+			eventually.True(l.t, fmt.Sprintf("stream %d continues", i), func() bool { return s.failed.Load() > 0 || s.rounds.Load() > from+3 })
 		}
 	}
 	for range 2 {

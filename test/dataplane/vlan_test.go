@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // onVLAN gives the first node and the client an address on a VLAN of their link, and returns the node's. If bridged is true, the node's address is on a bridge over
@@ -58,7 +59,7 @@ func TestPublishedPortOnVLANs(t *testing.T) {
 			}
 			for _, a := range addrs {
 				to := net.JoinHostPort(a.String(), strconv.Itoa(published))
-				l.eventually("published ports are open on the device of "+to, func() bool {
+				eventually.True(l.t, "published ports are open on the device of "+to, func() bool {
 					_, err := call(l.client, "udp4", to, 1)
 					return err == nil
 				})

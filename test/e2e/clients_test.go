@@ -134,7 +134,7 @@ func testCompletion(t *testing.T, c *cluster) {
 
 // testStacks deploys a stack with one client and manages it with another. Both must create exactly the same objects.
 func testStacks(t *testing.T, c *cluster) {
-	const file, more = "../../cmd/meshctl/testdata/format3.yaml", "../../cmd/meshctl/testdata/specification.yaml"
+	const file, more = "../../cmd/meshctl/compose/testdata/format3.yaml", "../../cmd/meshctl/compose/testdata/specification.yaml"
 	c.env = append(c.env, "KEY=sesame")
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "outside")
 	for _, official := range clients(t) {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/labname"
 )
 
@@ -257,19 +258,8 @@ func (c *cluster) eventually(what string, check func() error) {
 func (c *cluster) within(limit time.Duration, what string, check func() error) {
 	c.t.Helper()
 	start := time.Now()
-	tick := time.NewTicker(slowness.Stretch(200 * time.Millisecond))
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			c.t.Logf("%s after %.1fs", what, time.Since(start).Seconds())
-			return
-		}
-		if time.Since(start) > limit {
-			c.t.Fatalf("%s: not within %v: %v", what, limit, err)
-		}
-		<-tick.C
-	}
+	eventually.Within(limit).Every(slowness.Stretch(200*time.Millisecond)).NoError(c.t, what, check)
+	c.t.Logf("%s after %.1fs", what, time.Since(start).Seconds())
 }
 
 // running waits until a service has n running tasks according to a node.

@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/labname"
 )
 
@@ -214,12 +215,5 @@ func (w *walk) events(began time.Time) error {
 
 // until repeats a check until it succeeds. After the time limit, it returns the last error.
 func until(limit time.Duration, check func() error) error {
-	deadline := time.Now().Add(limit)
-	for {
-		err := check()
-		if err == nil || time.Now().After(deadline) {
-			return err
-		}
-		time.Sleep(limit / 500)
-	}
+	return eventually.Within(limit).Every(limit / 500).Try(check)
 }

@@ -39,6 +39,7 @@ func TestCluster(t *testing.T) {
 		name string
 		run  func(*testing.T, *cluster)
 	}{
+		{"engine", testEngine},
 		{"nodes", testNodes},
 		{"bad input", testBadInput},
 		{"service", testService},
@@ -63,6 +64,15 @@ func TestCluster(t *testing.T) {
 		if !t.Run(step.name, func(t *testing.T) { step.run(t, c.sub(t)) }) {
 			return // later steps build on earlier ones
 		}
+	}
+}
+
+// testEngine checks that the lab has the image store that test/run.sh wants to test.
+func testEngine(t *testing.T, c *cluster) {
+	got := c.mustDocker("node1", "info", "--format", "{{.ServerVersion}} with {{.Driver}}")
+	t.Log("Engine", got)
+	if want := os.Getenv("MESHD_TEST_STORAGE"); !strings.HasSuffix(got, want) {
+		t.Errorf("the nodes have Engine %s, want the storage driver %s", got, want)
 	}
 }
 

@@ -25,21 +25,13 @@ const levelOneRelease = "8b1f74e5"
 // buildRelease builds the daemons of a commit of this repository, unless they exist, and returns the path of meshd.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
-	root := filepath.Dir(binDir(t))
-	dir := filepath.Join(root, "build", commit)
-	if isFile(filepath.Join(dir, "meshd")) && isFile(filepath.Join(dir, "meshd-http")) {
-		return filepath.Join(dir, "meshd")
+	build := exec.CommandContext(t.Context(), "../build-revision.sh", commit)
+	build.Stderr = os.Stderr
+	dir, err := build.Output()
+	if err != nil {
+		t.Fatalf("build %s: %v", commit, err)
 	}
-	if exec.Command("git", "-C", root, "cat-file", "-e", commit+"^{commit}").Run() != nil {
-		t.Skipf("SKIPPED: this checkout does not have commit %s; try git fetch --unshallow", commit)
-	}
-	const script = `git -C "$1" archive "$2" | tar -x && go build -o "$3/" ./cmd/meshd ./cmd/meshd-http`
-	build := exec.CommandContext(t.Context(), "sh", "-c", script, "sh", root, commit, dir)
-	build.Dir, build.Env = t.TempDir(), append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", commit, err, out)
-	}
-	return filepath.Join(dir, "meshd")
+	return filepath.Join(strings.TrimSpace(string(dir)), "meshd")
 }
 
 // upgraded is a lab of three managers that begins with an earlier release. Its node4 is removed.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
+	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/labname"
 )
 
@@ -163,21 +164,7 @@ func (b *bed) imports(args ...string) string {
 // eventually waits until check succeeds.
 func (b *bed) eventually(what string, check func() error) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
-	defer cancel()
-	tick := time.NewTicker(slowness.Stretch(100 * time.Millisecond))
-	defer tick.Stop()
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			b.t.Fatalf("%s: not within %v: %v", what, patience, err)
-		case <-tick.C:
-		}
-	}
+	eventually.Within(patience).Every(slowness.Stretch(100*time.Millisecond)).NoError(b.t, what, check)
 }
 
 // addresses returns the addresses of the nodes by name.

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -110,6 +111,9 @@ type Probe struct {
 func Start(l *lab.Lab, s Spec) (*Probe, error) {
 	args := s.command()
 	cmd := exec.Command(args[0], args[1:]...)
+	// Linux shares processors between sessions first (sched(7), "autogroup"). In the test's session, all clients together would get
+	// as much time as one daemon of a lab, and time out by themselves.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err

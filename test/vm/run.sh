@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# Runs the tests in the table "tests" with other kernels, each kernel in its own virtual machine, and a lab with two nodes. If this machine cannot run virtual
-# machines, the script prints why and succeeds. If CI is set, it fails instead.
+# Runs the tests in the table "tests" with other kernels, each kernel in its own virtual machine. If this machine cannot run virtual machines, the script prints
+# why and succeeds. If CI is set, it fails instead.
+#   run.sh test       the rows of make test
+#   run.sh test-vm    all rows, and a lab with two nodes
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-. test/gotest.sh
 exec </dev/null
-export NO_SKIPS=1
+target=${1:?usage: run.sh test|test-vm}
 
 # without prints why this machine cannot run virtual machines, and exits.
 without() {
@@ -24,39 +25,33 @@ bin/vm -kernel 6.12 sh -c 'exit 7' 2>/dev/null
 status=$?
 [ $status -eq 7 ] || { echo "a program in the virtual machine exited with status 7, but the host received $status" >&2; exit 1; }
 
-binaries=$(mktemp -d)
+rows=$(sed -nE "s/^(test|$target) +//p" test/vm/tests | tr -s ' ')
+binaries=$(mktemp -d -p "$PWD/build")
 trap 'rm -rf "$binaries"' EXIT
-for package in $(awk '/^[0-9]/ { print $2 }' test/vm/tests | sort -u); do
-	go test -c -ldflags='-s -w' -o "$binaries/${package//\//_}.test" "$package" || exit 1
+compile() { go test -c -vet=off -ldflags='-s -w' -o "$binaries/${1//\//_}.test" "$1" || exit 1; }
+for package in $(cut -d ' ' -f 2 <<<"$rows" | sort -u); do
+	compile "$package"
 done
 
-# under runs the rows for one kernel, all in one machine. A row that fails there runs once more, in a machine of its own. The output starts
-# with the kernel, because the others run at the same time.
+# under runs rows in one machine with the given kernel and number of processors. Each line of the output starts with the kernel, because others run at the same time.
 under() {
-	local kernel=$1 log=$binaries/$1.log line=0 row arguments failed=0
-	bin/vm -kernel "$kernel" -processors 1 -timeout 25m test/vm/rows.sh "$kernel" "$binaries" 2>&1 | tee "$log" | grep --line-buffered -v '^=== '
-	while read -r row package arguments; do
-		line=$((line + 1))
-		[ "$row" = "$kernel" ] && ! grep -q "^row $line: ok" "$log" || continue
-		echo "again: $package $arguments"
-		# shellcheck disable=SC2086
-		tests pkgname "$package" -count=1 -timeout 20m -exec "$PWD/bin/vm -kernel $kernel -processors 1 -timeout 20m" $arguments || failed=1
-		echo "Linux $kernel: $package $arguments: ran a second time, alone" >>"${FLAKY:-/dev/null}"
-	done <test/vm/tests
-	return $failed
+	bin/vm -kernel "$1" -processors "$2" -timeout 25m test/vm/rows.sh "$binaries" "${@:3}" 2>&1 | sed -u "/^=== /d; s/^/Linux $1: /"
 }
 
 # Most tests are sequential, so that two machines with one processor each are faster than one machine with two.
 failed=0 running=()
-for kernel in $(sed -n 's/^\([0-9][^ ]*\).*/\1/p' test/vm/tests | sort -u); do
+for kernel in $(cut -d ' ' -f 1 <<<"$rows" | sort -u); do
 	[ -e "build/vm/$kernel/vmlinuz" ] || { printf '\nSKIPPED: no test ran on Linux %s: its package could not be downloaded\n\n' "$kernel" >&2; continue; }
-	under "$kernel" 2>&1 | sed -u "s/^/Linux $kernel: /" & # with pipefail, the status is that of under
+	mapfile -t own < <(sed -n "s/^$kernel //p" <<<"$rows")
+	under "$kernel" 1 "${own[@]}" &
 	running+=($!)
 done
 for job in "${running[@]}"; do
 	wait "$job" || failed=1
 done
 
-echo "Linux 6.12: a lab with two nodes, each with its own Docker Engine, and the IPVS of this kernel (two minutes)"
-tests standard-verbose ./test/e2e -count=1 -timeout 25m -run=TestKernelsBalancer -exec "$PWD/bin/vm -kernel 6.12 -timeout 25m" || failed=1
+if [ "$target" = test-vm ]; then
+	compile ./test/e2e
+	under 6.12 2 "./test/e2e -run=TestKernelsBalancer" || failed=1
+fi
 exit $failed

@@ -12,6 +12,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// weighContainers gives the containers of a lab ten times the usual share of the processors. They have one cgroup, and
+// would together get no more than each of the lab's daemons, which have a session each (sched(7), "autogroup").
+func weighContainers(lab string) {
+	for root, file := range map[string]struct{ name, weight string }{
+		"/sys/fs/cgroup":     {"cpu.weight", "1000"},
+		"/sys/fs/cgroup/cpu": {"cpu.shares", "10240"}, // cgroup v1
+	} {
+		if _, err := os.Stat(filepath.Join(root, "cgroup.procs")); err != nil {
+			continue
+		}
+		// The lab also works if the kernel has no such controller.
+		dir := filepath.Join(root, labCgroup(lab))
+		_ = os.Mkdir(dir, 0o755)
+		_ = os.WriteFile(filepath.Join(dir, file.name), []byte(file.weight), 0)
+	}
+}
+
 // removeCgroups removes the tree with this name from every hierarchy. The processes have ended,
 // but the kernel may need a moment to remove them from the cgroups.
 func removeCgroups(ctx context.Context, name string) error {

@@ -33,6 +33,7 @@ func (l *Lab) startDaemons(ctx context.Context, r record, n nodeRecord) error {
 	if err != nil {
 		return err
 	}
+	weighContainers(r.Name)
 	group, ctx := errgroup.WithContext(ctx)
 	if !r.EngineSwarm || r.Beside {
 		if err := l.startDaemon(ctx, n.Name, Meshd, meshdCommand(r, n)); err != nil {

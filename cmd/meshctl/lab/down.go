@@ -66,7 +66,7 @@ func (l *Lab) removeProcesses(ctx context.Context, r record) error {
 			return err
 		}
 	}
-	return removeCgroups(ctx, filepath.Dir(cgroupParent(l.name, "x")))
+	return removeCgroups(ctx, labCgroup(l.name))
 }
 
 // removeDir removes a directory. It first unmounts everything below, so that it does not delete

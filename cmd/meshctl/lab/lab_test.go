@@ -18,6 +18,8 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // TestMain contains four programs: the tests, a node's init, a substitute for meshd that only
@@ -165,15 +167,6 @@ func reaches(l *Lab, from, addr string) error {
 	return nil
 }
 
-func eventually(t *testing.T, try func() error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	if err := poll(ctx, try); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func states(t *testing.T, l *Lab) string {
 	t.Helper()
 	infos, err := l.Ls(t.Context())
@@ -211,9 +204,8 @@ func TestNodesAreIsolated(t *testing.T) {
 			}
 		}
 	}
-	began := time.Now()
-	if err := reaches(l, "node1", "192.0.2.99"); err == nil || time.Since(began) > 900*time.Millisecond {
-		t.Errorf("the outside world must be refused at once; after %v: %v", time.Since(began), err)
+	if err := reaches(l, "node1", "192.0.2.99"); err == nil || strings.Contains(err.Error(), "timeout") {
+		t.Errorf("the outside world must be refused at once: %v", err)
 	}
 	var exit *exec.ExitError
 	if _, err := output(l, "node1", "sh", "-c", "exit 7"); !errors.As(err, &exit) || exit.ExitCode() != 7 {
@@ -264,7 +256,7 @@ func TestKillStopAndStart(t *testing.T) {
 		if err := l.Start(t.Context(), "node1"); err != nil {
 			t.Fatalf("start after %s: %v", way.name, err)
 		}
-		eventually(t, func() error { return reaches(l, "node2", address) })
+		eventually.Within(time.Minute).Every(pollEvery).NoError(t, "the node is reachable", func() error { return reaches(l, "node2", address) })
 		if got := volumes(); len(got) != before+1 {
 			t.Errorf("after %s and start the engine has %v, %d before", way.name, got, before)
 		}
@@ -380,7 +372,7 @@ func TestPartitionAndHeal(t *testing.T) {
 	if err := l.Heal(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() error { return reaches(l, "node1", infos[2].Address) })
+	eventually.Within(time.Minute).Every(pollEvery).NoError(t, "the node is reachable", func() error { return reaches(l, "node1", infos[2].Address) })
 }
 
 func TestTwoLabs(t *testing.T) {

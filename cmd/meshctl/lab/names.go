@@ -46,7 +46,9 @@ func containerdSocket(lab, node string) string {
 	return filepath.Join(runDir(lab, node), "containerd.sock")
 }
 
-func cgroupParent(lab, node string) string { return "/meshd-" + lab + "/" + node }
+func cgroupParent(lab, node string) string { return labCgroup(lab) + "/" + node }
+
+func labCgroup(lab string) string { return "/meshd-" + lab }
 
 // splitGroups splits arguments such as "node1,node2" "node3".
 func splitGroups(args []string) [][]string {

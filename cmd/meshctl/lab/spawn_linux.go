@@ -68,7 +68,8 @@ func daemonEnv() []string {
 		"DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1",
 	}
 	for _, kv := range os.Environ() {
-		if strings.HasPrefix(kv, "MESHD_") || strings.HasPrefix(kv, "GOCOVERDIR=") || strings.HasPrefix(kv, "GOTRACEBACK=") || strings.HasPrefix(kv, "GOGC=") {
+		name, _, _ := strings.Cut(kv, "=")
+		if strings.HasPrefix(name, "MESHD_") || slices.Contains([]string{"GOCOVERDIR", "GOTRACEBACK", "GOGC", "GORACE"}, name) {
 			env = append(env, kv)
 		}
 	}

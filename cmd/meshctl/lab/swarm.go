@@ -11,16 +11,12 @@ import (
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-const (
-	swarmTimeout = 90 * time.Second
-	controlPort  = "2377"
-	// besidePort is the control port of meshd beside a Docker swarm.
-	besidePort = "2378"
-)
+const swarmTimeout = 90 * time.Second
 
 // swarmBuilder creates a swarm through the API, as a user would: init on the first node, join on the
 // others. The API is meshd's, or that of the engines for a Docker swarm.
@@ -32,9 +28,9 @@ type swarmBuilder struct {
 }
 
 func (l *Lab) newSwarmBuilder(r record) swarmBuilder {
-	f := swarmBuilder{Lab: l, record: r, client: l.MeshdClient, port: controlPort}
+	f := swarmBuilder{Lab: l, record: r, client: l.MeshdClient, port: fmt.Sprint(ports.Default().Control)}
 	if r.Beside {
-		f.port = besidePort
+		f.port = fmt.Sprint(ports.BesideSwarm().Control)
 	} else if r.EngineSwarm {
 		f.client = l.EngineClient
 	}

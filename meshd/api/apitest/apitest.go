@@ -195,8 +195,3 @@ func (fakeObserver) Trace(_ context.Context, from, to string) (observe.Trace, er
 	}
 	return observe.Trace{From: from, To: to}, nil
 }
-
-// Answer is the former name of Response.
-//
-// Deprecated: use Response.
-type Answer = Response

@@ -6,13 +6,12 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -32,7 +31,7 @@ func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.
 	c.Store().View(func(v *store.View) {
 		for _, o := range v.Services() {
 			if !f.MatchPrefix("id", o.ID) || !f.MatchPrefix("name", o.Spec.Name) || !f.MatchLabels("label", o.Spec.Labels) ||
-				!f.Match("mode", spec.ModeName(o.Spec.Mode)) || !f.Match("runtime", "container") {
+				!f.Match("mode", deploy.ModeName(o.Spec.Mode)) || !f.Match("runtime", "container") {
 				continue
 			}
 			item := view.Service(v, o)
@@ -100,23 +99,7 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 		if err := spec.CheckNodePorts(tx.View, &want, nil, h.Ports); err != nil {
 			return err
 		}
-		next := want
-		if o := tx.ServiceByName(next.Name); o != nil {
-			return fault.New(http.StatusConflict, "name conflicts with an existing object: service %s already exists", next.Name)
-		}
-		if err := spec.CheckObjectCount("service", len(tx.Services()), limits.Services); err != nil {
-			return err
-		}
-		if err := spec.Resolve(tx.View, &next, ""); err != nil {
-			return err
-		}
-		o := &store.Service{Service: swarm.Service{ID: id, Spec: next}, SpecVersion: 1}
-		if err := updateJob(o, nil, time.Now().UTC()); err != nil {
-			return err
-		}
-		tx.Create(o)
-		tx.Create(&store.Spec{ServiceID: id, Number: 1, Template: next.TaskTemplate, RegistryAuth: auth})
-		return nil
+		return deploy.Change{Spec: want, Auth: auth}.Create(tx, id, spec.Admit, time.Now().UTC())
 	})
 	if err != nil {
 		return err

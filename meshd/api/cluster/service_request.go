@@ -79,7 +79,7 @@ func (h *Handlers) checkLocalNetworks(ctx context.Context, c member.Control, wan
 			return err
 		})
 		if err == nil || fault.Of(err).Status != http.StatusNotFound {
-			continue // spec.Resolve reports errors other than an unknown network
+			continue // spec.Admit reports errors other than an unknown network
 		}
 		local, err := h.Engine.Network(ctx, a.Target)
 		switch {

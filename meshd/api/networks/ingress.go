@@ -8,9 +8,9 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // checkIngressUnused returns an error if the ingress network cannot be removed.

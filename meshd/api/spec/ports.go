@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -83,14 +84,11 @@ func checkConflict(p, used publishedPort, other *store.Service) error {
 	return nil
 }
 
-// Nodes choose a port in this range for ports in mode host without a number.
-const firstDynamicPort, lastDynamicPort = 30000, 32767
-
 // checkTaskPorts returns an error if a node has chosen one of the requested ingress ports for a task.
 func checkTaskPorts(v *store.View, requested map[hostPort][]publishedPort, selfID string) error {
 	dynamic := map[hostPort]bool{}
 	for port, all := range requested {
-		if port.port >= firstDynamicPort && port.port <= lastDynamicPort {
+		if port.port >= limits.FirstDynamicPort && port.port <= limits.LastDynamicPort {
 			dynamic[port] = slices.ContainsFunc(all, func(p publishedPort) bool { return p.mode == swarm.PortConfigPublishModeIngress })
 		}
 	}
@@ -199,16 +197,6 @@ func reservedPorts(v *store.View, gossip uint32) map[hostPort]string {
 		}
 	}
 	return out
-}
-
-// HostPorts returns the ports in mode host of a spec.
-func HostPorts(spec swarm.ServiceSpec) []swarm.PortConfig {
-	if spec.EndpointSpec == nil {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(spec.EndpointSpec.Ports), func(p swarm.PortConfig) bool {
-		return p.PublishMode != swarm.PortConfigPublishModeHost
-	})
 }
 
 // portsOf returns the published ports of a service: those in its spec, and those that the allocator has assigned.

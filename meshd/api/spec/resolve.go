@@ -10,13 +10,28 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
-// Resolve replaces the names of networks in a spec by their IDs, and checks the spec against the other objects of
+// Admit is the deploy.Admit for specs that ValidateService or ValidateUpdate has accepted.
+func Admit(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
+	if old == nil {
+		if err := CheckObjectCount("service", len(v.Services()), limits.Services); err != nil {
+			return err
+		}
+		return resolve(v, spec, "")
+	}
+	if err := CheckNewViolations(spec, old); err != nil {
+		return err
+	}
+	return resolve(v, spec, old.ID)
+}
+
+// resolve replaces the names of networks in a spec by their IDs, and checks the spec against the other objects of
 // the swarm. It copies slices before it changes them, so that a transaction can call it again with the same spec.
-func Resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
+func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := volumes.CheckServiceLabel(v, spec.Labels); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // Limits of Docker.
@@ -227,18 +228,5 @@ func validatePort(p swarm.PortConfig) error {
 	return nil
 }
 
-// ModeName returns the name of a service's mode, such as "replicated".
-func ModeName(m swarm.ServiceMode) string {
-	switch {
-	case m.Global != nil:
-		return "global"
-	case m.ReplicatedJob != nil:
-		return "replicated-job"
-	case m.GlobalJob != nil:
-		return "global-job"
-	}
-	return "replicated"
-}
-
 // IsJob reports whether a service is a job, whose tasks run to completion.
-func IsJob(m swarm.ServiceMode) bool { return m.ReplicatedJob != nil || m.GlobalJob != nil }
+func IsJob(m swarm.ServiceMode) bool { return tasklife.IsJob(m) }

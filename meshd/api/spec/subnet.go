@@ -11,9 +11,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // minHostBits is the minimum number of host bits in a subnet. The subnet then has addresses for the gateway and one

@@ -11,11 +11,11 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // minCertExpiry is the minimum lifetime of node certificates. Nodes renew them after half of it.

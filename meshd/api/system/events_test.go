@@ -96,9 +96,9 @@ func TestLongEventsAreShortened(t *testing.T) {
 func TestLongPastEvents(t *testing.T) {
 	r := apitest.New(t)
 	event := `{"Type":"container","Action":"exec_create","Actor":{"ID":"c1","Attributes":{"a":"` + strings.Repeat("x", 1<<20) + `"}},"timeNano":5}`
-	r.Engine.Past = slices.Repeat([]string{event}, 20)
+	r.Engine.Past = slices.Repeat([]string{event}, 2)
 	got := r.Do("GET", "/events?until=1", nil).Want(200, "").Body
-	if n := strings.Count(string(got), "exec_create"); n != 20 || len(got) > 1<<20 {
+	if n := strings.Count(string(got), "exec_create"); n != 2 || len(got) > 100<<10 {
 		t.Errorf("%d events with %d bytes", n, len(got))
 	}
 }

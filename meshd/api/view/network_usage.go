@@ -5,9 +5,9 @@ import (
 
 	"github.com/moby/moby/api/types/network"
 
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // Usage returns how many addresses of a network are in use and how many are free. As with the

@@ -6,8 +6,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/ipam"
 )
 
 // Swarm returns the cluster in Docker's format, with the join tokens but without the CA's key.

@@ -9,6 +9,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // bindingWait is how long an order waits for the secret of the binding, which reaches a node after its name.
@@ -29,7 +30,7 @@ func bindAccount(issuer *certmagic.ACMEIssuer, w Want) {
 		if len(w.Binding) > 0 {
 			return a, err
 		}
-		wait(ctx, nil, bindingWait) // the secret's arrival cancels this order and starts another, without a backoff
+		tick.Sleep(ctx, bindingWait) // the secret's arrival cancels this order and starts another, without a backoff
 		return a, fmt.Errorf("secret %s for external account binding has not reached this node", w.ACME.Binding)
 	}
 }

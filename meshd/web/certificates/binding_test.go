@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A CA that requires external account binding issues a certificate with the right key only. No key gets into the log.
@@ -46,7 +47,7 @@ func TestExternalAccountBinding(t *testing.T) {
 		{"wrong", wrong, "verification error"},
 	} {
 		set(c.secret, c.key)
-		until(t, "the problem "+c.want, func() bool { return strings.Contains(problemOf(p, "shop.example"), c.want) })
+		eventually.True(t, "the problem "+c.want, func() bool { return strings.Contains(problemOf(p, "shop.example"), c.want) })
 		fmt.Fprintln(log, problemOf(p, "shop.example"))
 	}
 	logged := func() string {
@@ -56,9 +57,9 @@ func TestExternalAccountBinding(t *testing.T) {
 	const registering = "registering account with ACME server"
 	before := strings.Count(logged(), registering)
 	set("right", "") // the name arrives before the secret
-	until(t, "an order that waits for the secret", func() bool { return strings.Count(logged(), registering) > before })
+	eventually.True(t, "an order that waits for the secret", func() bool { return strings.Count(logged(), registering) > before })
 	set("right", right)
-	until(t, "the certificate", func() bool { return p.Ready("shop.example") })
+	eventually.True(t, "the certificate", func() bool { return p.Ready("shop.example") })
 	if text := logged(); strings.Contains(text, right) || strings.Contains(text, wrong) {
 		t.Errorf("a key is in the log or in a problem:\n%s", text)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // A wildcard certificate is ordered with a DNS-01 challenge, and the record is removed afterwards.
@@ -24,12 +25,12 @@ func TestWildcard(t *testing.T) {
 		return zone
 	}
 	p.Set(Want{ACME: a.ACME, Order: map[string]*DNS{"*.example": secret(names.Key), "*.sub.example": secret("d3Jvbmc=")}})
-	until(t, "the certificate", func() bool { return p.Ready("shop.example") })
+	eventually.True(t, "the certificate", func() bool { return p.Ready("shop.example") })
 	if leaf := served(t, p, "shop.example").Leaf; leaf.VerifyHostname("other.example") != nil {
 		t.Errorf("the certificate is for %s", leaf.DNSNames)
 	}
-	until(t, "the record is removed", func() bool { return len(names.Texts()) == 0 })
-	until(t, "an error for the wrong key", func() bool { return strings.Contains(problemOf(p, "*.sub.example"), "update DNS zone example.") })
+	eventually.True(t, "the record is removed", func() bool { return len(names.Texts()) == 0 })
+	eventually.True(t, "an error for the wrong key", func() bool { return strings.Contains(problemOf(p, "*.sub.example"), "update DNS zone example.") })
 }
 
 // delegatedZone delegates the challenges of a domain to another name, and returns the credentials for that.
@@ -53,13 +54,13 @@ func TestDelegation(t *testing.T) {
 	p, zone := n.provider(t), delegatedZone(t, names, "shop.test")
 	p.Set(Want{ACME: certificatestest.Start(t, names, 1, 1).ACME, Order: map[string]*DNS{"shop.test": zone, "*.shop.test": zone}})
 	for _, host := range []string{"shop.test", "eu.shop.test"} {
-		until(t, "the certificate for "+host, func() bool { return p.Ready(host) })
+		eventually.True(t, "the certificate for "+host, func() bool { return p.Ready(host) })
 		leaf, v := served(t, p, host).Leaf, p.Validity(host)
 		if !strings.Contains(leaf.Issuer.CommonName, "Pebble") || !v.NotBefore.Equal(leaf.NotBefore) || !v.NotAfter.Equal(leaf.NotAfter) {
 			t.Errorf("%s: validity %v by %s, want %v to %v by Pebble", host, v, leaf.Issuer, leaf.NotBefore, leaf.NotAfter)
 		}
 	}
-	until(t, "the records are removed", func() bool { return len(names.Texts()) == 0 })
+	eventually.True(t, "the records are removed", func() bool { return len(names.Texts()) == 0 })
 }
 
 func FuzzParseDNS(f *testing.F) {

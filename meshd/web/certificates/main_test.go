@@ -82,16 +82,6 @@ func (n *node) provider(t *testing.T, pauses ...time.Duration) *Provider {
 	return p
 }
 
-// until waits for a condition.
-func until(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("not in time: ", what)
-		}
-	}
-}
-
 // served returns the certificate that a client of a host name gets.
 func served(t *testing.T, p *Provider, host string) *tls.Certificate {
 	t.Helper()

@@ -41,7 +41,11 @@ func (p *Provider) maintain(ctx context.Context, n *name) {
 		if !n.isReady() {
 			pause = min(pause, pollInterval)
 		}
-		wait(ctx, n.changed, pause)
+		select {
+		case <-n.changed:
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -128,15 +132,4 @@ func (p *Provider) order(ctx context.Context, n *name, old *tls.Certificate) err
 	}
 	defer p.stored([]string{failureKey(n.text)})
 	return p.report(ctx, n, conditions, err)
-}
-
-// wait blocks until signal fires, pause has elapsed or ctx is done.
-func wait(ctx context.Context, signal <-chan struct{}, pause time.Duration) {
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-signal:
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // store saves files as another node does.
@@ -50,16 +51,16 @@ func TestOneNodeOrders(t *testing.T) {
 			certmagic.StorageKeys.SiteCert(issuer, name): pair[:at], certmagic.StorageKeys.SitePrivateKey(issuer, name): pair[at:],
 			certmagic.StorageKeys.SiteMeta(issuer, name): []byte(`{"sans":["` + name + `"]}`),
 		})
-		until(t, name+" has the certificate of another node", func() bool { return p.Ready(strings.Replace(name, "*", "any", 1)) })
+		eventually.True(t, name+" has the certificate of another node", func() bool { return p.Ready(strings.Replace(name, "*", "any", 1)) })
 	}
 	n.store(t, map[string][]byte{path.Join(failureDir, "bad.test"): []byte(`{"Text": "no address"}`)})
-	until(t, "the problem of another node is known", func() bool { return problemOf(p, "bad.test") == "no address" })
+	eventually.True(t, "the problem of another node is known", func() bool { return problemOf(p, "bad.test") == "no address" })
 	if orders.Load() != 0 {
 		t.Error("a certificate was ordered while another node does that")
 	}
 
 	close(n.orderLock)
-	until(t, "this node orders, and stores why it fails", func() bool {
+	eventually.True(t, "this node orders, and stores why it fails", func() bool {
 		f := p.loadFailure(t.Context(), "bad.test")
 		return orders.Load() > 0 && f != nil && f.Count > 0 && strings.HasPrefix(problemOf(p, "bad.test"), f.Text+"; next attempt at ")
 	})
@@ -89,8 +90,8 @@ func TestFailedOrders(t *testing.T) {
 		return 0
 	}
 	p.Set(want("bad.example"))
-	until(t, "two failures", func() bool { return failures(p) == 2 })
-	until(t, "the second failure in the storage", func() bool { // Stop does not wait for that
+	eventually.True(t, "two failures", func() bool { return failures(p) == 2 })
+	eventually.True(t, "the second failure in the storage", func() bool { // Stop does not wait for that
 		f := p.loadFailure(t.Context(), "bad.example")
 		return f != nil && f.Count == 2
 	})
@@ -102,7 +103,7 @@ func TestFailedOrders(t *testing.T) {
 	close(second.orderLock)
 	p = second.provider(t, time.Millisecond, time.Hour)
 	p.Set(want("bad.example", "new.example"))
-	until(t, "another certificate", func() bool { return p.Ready("new.example") })
+	eventually.True(t, "another certificate", func() bool { return p.Ready("new.example") })
 	if p.Ready("bad.example") || failures(p) != 2 {
 		t.Errorf("a node that takes over does not wait: %d failures", failures(p))
 	}
@@ -112,7 +113,7 @@ func TestFailedOrders(t *testing.T) {
 	close(third.orderLock)
 	p = third.provider(t, time.Millisecond)
 	p.Set(want("bad.example"))
-	until(t, "the certificate after the pause", func() bool { return p.Ready("bad.example") })
+	eventually.True(t, "the certificate after the pause", func() bool { return p.Ready("bad.example") })
 	if problem := problemOf(p, "bad.example"); problem != "" {
 		t.Error("a problem remains: ", problem)
 	}
@@ -128,14 +129,14 @@ func TestRenewal(t *testing.T) {
 	a, b := renews.provider(t), follows.provider(t)
 	a.Set(want)
 	b.Set(want)
-	until(t, "the certificate", func() bool { return a.Ready(host) })
+	eventually.True(t, "the certificate", func() bool { return a.Ready(host) })
 	follows.changes <- []string{certmagic.StorageKeys.SiteMeta(web.Internal, host)}
-	until(t, "the certificate on the other node", func() bool { return b.Ready(host) })
+	eventually.True(t, "the certificate on the other node", func() bool { return b.Ready(host) })
 	old := served(t, b, host)
 
 	if _, err := a.Renew(t.Context(), host); err != nil {
 		t.Fatal(err)
 	}
 	follows.changes <- []string{certmagic.StorageKeys.SiteMeta(web.Internal, host)}
-	until(t, "the renewed certificate on the other node", func() bool { return !bytes.Equal(served(t, b, host).Certificate[0], old.Certificate[0]) })
+	eventually.True(t, "the renewed certificate on the other node", func() bool { return !bytes.Equal(served(t, b, host).Certificate[0], old.Certificate[0]) })
 }

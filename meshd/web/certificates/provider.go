@@ -5,7 +5,6 @@
 package certificates
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -13,6 +12,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -59,6 +59,13 @@ type Want struct {
 	Order map[string]*DNS
 	// Own holds the user-supplied certificates, by host name or wildcard.
 	Own map[string]*Own
+}
+
+// settings returns w without its host names, and with nil for empty data.
+func (w Want) settings() Want {
+	w.Order, w.Own = nil, nil
+	w.Binding, w.ACME.Roots = append([]byte(nil), w.Binding...), append([]byte(nil), w.ACME.Roots...)
+	return w
 }
 
 // state is a Want together with its issuers and orders. It is immutable.
@@ -143,16 +150,14 @@ func (p *Provider) Set(w Want) {
 
 // fillIssuances fills next.issuances. It reuses the entries of before if the ACME settings are unchanged.
 func (p *Provider) fillIssuances(next, before *state) {
-	same := before.ACME.Directory == next.ACME.Directory && before.ACME.Email == next.ACME.Email && bytes.Equal(before.ACME.Roots, next.ACME.Roots) &&
-		before.ACME.Binding == next.ACME.Binding && bytes.Equal(before.Binding, next.Binding) &&
-		before.HTTPPort == next.HTTPPort && before.HTTPSPort == next.HTTPSPort
+	same := reflect.DeepEqual(before.settings(), next.settings())
 	used := append(slices.Collect(maps.Values(next.Order)), nil) // the nil entry also solves challenges for other nodes' orders
 	for _, dns := range used {
 		if same {
 			next.issuances[dns] = before.issuances[dns]
 		}
 		if next.issuances[dns] == nil {
-			next.issuances[dns] = p.newIssuance(next.Want, dns)
+			next.issuances[dns] = p.newIssuance(next.settings(), dns)
 		}
 	}
 }
@@ -287,8 +292,3 @@ func (p *Provider) Root(ctx context.Context) string {
 	}
 	return internalAuthority{p.storage}.rootPEM(ctx)
 }
-
-// Answer is the former name of ServeChallenge.
-//
-// Deprecated: use ServeChallenge.
-func (p *Provider) Answer(w http.ResponseWriter, r *http.Request) bool { return p.ServeChallenge(w, r) }

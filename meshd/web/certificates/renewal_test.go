@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // scene is a node that orders from Pebble.
@@ -62,13 +63,13 @@ func TestRenewalWithAnotherEmail(t *testing.T) {
 	s := newScene(t, time.Hour)
 	s.adviceInterval = 200 * time.Millisecond
 	s.want(host)
-	until(t, "the certificate", func() bool { return s.Ready(host) })
+	eventually.True(t, "the certificate", func() bool { return s.Ready(host) })
 	old := served(t, s.Provider, host)
-	until(t, "the end of the order", func() bool { return len(s.slots) == 0 })
+	eventually.True(t, "the end of the order", func() bool { return len(s.slots) == 0 })
 	s.ca.Email = "new@shop.example"
 	s.want(host)
 	s.ca.AskForRenewal(t, old.Leaf)
-	until(t, "the renewal", func() bool { return !same(served(t, s.Provider, host), old) })
+	eventually.True(t, "the renewal", func() bool { return !same(served(t, s.Provider, host), old) })
 }
 
 // A node gets the challenges of an order that another node places, while a service has its ports.
@@ -79,12 +80,12 @@ func TestBackoffEndsWhenPortsAreFree(t *testing.T) {
 	entry.SetPortHolder("service traefik")
 	s.names.Hide(true)
 	s.want(host)
-	until(t, "a failure", func() bool { return s.loadFailure(t.Context(), host) != nil })
+	eventually.True(t, "a failure", func() bool { return s.loadFailure(t.Context(), host) != nil })
 	s.names.Hide(false)
 	entry.SetPortHolder("")
-	until(t, "the notice to other nodes", func() bool { return s.node.Exists(t.Context(), freedFile) })
+	eventually.True(t, "the notice to other nodes", func() bool { return s.node.Exists(t.Context(), freedFile) })
 	s.node.changes <- []string{freedFile}
-	until(t, "the certificate", func() bool { return s.Ready(host) })
+	eventually.True(t, "the certificate", func() bool { return s.Ready(host) })
 }
 
 func TestImportedCertificatesAreRenewed(t *testing.T) {
@@ -108,13 +109,13 @@ func TestImportedCertificatesAreRenewed(t *testing.T) {
 			return verify(t, s.Provider, "due.example", roots) == nil && verify(t, s.Provider, "a.due.example", roots) == nil && verify(t, s.Provider, "fresh.example", fresh) == nil
 		}
 	}
-	until(t, "the imported certificates", serves(due))
+	eventually.True(t, "the imported certificates", serves(due))
 	// This order was waiting for its lock during the import.
 	if err := s.order(t.Context(), s.state.Load().names["fresh.example"], nil); err != nil || !s.node.Exists(t.Context(), importKey("fresh.example")) {
 		t.Fatal("want the order dropped and the imported certificate kept:", err)
 	}
 	s.SetPortHolder("")
-	until(t, "the renewal of those that are due", serves(s.ca.Roots(t)))
+	eventually.True(t, "the renewal of those that are due", serves(s.ca.Roots(t)))
 	add(time.Hour, "the swarm has ordered one already", "due.example")
 }
 
@@ -122,7 +123,7 @@ func TestImportedCertificatesAreRenewed(t *testing.T) {
 func TestHostOfFailingWildcard(t *testing.T) {
 	s := newScene(t, time.Hour)
 	s.want("*.failing.example", "a.failing.example")
-	until(t, "a certificate for the host", func() bool { return s.Ready("a.failing.example") })
+	eventually.True(t, "a certificate for the host", func() bool { return s.Ready("a.failing.example") })
 }
 
 func rootOf(t *testing.T, p *Provider) *x509.CertPool {
@@ -137,7 +138,7 @@ func TestWildcardCoversHosts(t *testing.T) {
 	p := n.provider(t)
 	hosts := []string{"*.shop.test", "a.shop.test", "b.shop.test", "deep.a.shop.test", "shop.test"}
 	p.Set(wanting(ca, 0, hosts...))
-	until(t, "the certificates", func() bool { return len(p.Ordered()) == len(hosts) })
+	eventually.True(t, "the certificates", func() bool { return len(p.Ordered()) == len(hosts) })
 	if out, err := p.Renew(t.Context(), "A.shop.test."); err != nil || out[0].Host != hosts[0] {
 		t.Errorf("renewed %v, %v, want the wildcard", out, err)
 	}
@@ -172,7 +173,7 @@ func TestPrivateNames(t *testing.T) {
 	}
 	p.SetPortHolder("another program")
 	close(n.orderLock)
-	until(t, "the certificate", func() bool { return verify(t, p, "nas.lan", rootOf(t, p)) == nil })
+	eventually.True(t, "the certificate", func() bool { return verify(t, p, "nas.lan", rootOf(t, p)) == nil })
 	if p.Trusted("nas.lan") {
 		t.Error("HTTP redirects to a certificate that clients do not trust")
 	}
@@ -183,7 +184,7 @@ func TestRotateRoot(t *testing.T) {
 	close(n.orderLock)
 	p := n.provider(t, time.Millisecond)
 	p.Set(wanting(ca, 0, "a.test", "later.test"))
-	until(t, "the certificates", func() bool { return len(p.Ordered()) == 2 })
+	eventually.True(t, "the certificates", func() bool { return len(p.Ordered()) == 2 })
 	p.Set(wanting(ca, 0, "a.test"))
 	old := rootOf(t, p)
 	if _, err := p.RotateRoot(t.Context()); err != nil {
@@ -193,7 +194,7 @@ func TestRotateRoot(t *testing.T) {
 		t.Error("want a certificate of the new root only:", err)
 	}
 	p.Set(wanting(ca, 0, "later.test"))
-	until(t, "a new certificate for a host that had no route", func() bool { return verify(t, p, "later.test", rootOf(t, p)) == nil })
+	eventually.True(t, "a new certificate for a host that had no route", func() bool { return verify(t, p, "later.test", rootOf(t, p)) == nil })
 }
 
 // A node that dies during a renewal leaves the new key with the old certificate.
@@ -202,9 +203,9 @@ func TestInterruptedRenewal(t *testing.T) {
 	close(n.orderLock)
 	p := n.provider(t, time.Millisecond)
 	p.Set(wanting(web.ACME{Directory: web.Internal}, 0, "a.test"))
-	until(t, "the certificate", func() bool { return p.Ready("a.test") })
+	eventually.True(t, "the certificate", func() bool { return p.Ready("a.test") })
 	old := served(t, p, "a.test")
 	other, _ := certificatestest.Certificate(t, "a.test")
 	n.store(t, map[string][]byte{certmagic.StorageKeys.SitePrivateKey(web.Internal, "a.test"): other})
-	until(t, "a new certificate", func() bool { return !same(served(t, p, "a.test"), old) })
+	eventually.True(t, "a new certificate", func() bool { return !same(served(t, p, "a.test"), old) })
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/caddyserver/certmagic"
 	"go.uber.org/zap"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // All nodes learn of a new host at the same time. If each tried to order its certificate, they would queue on the same lock.
@@ -172,7 +174,7 @@ func (p *Provider) clean(ctx context.Context) {
 		if err = errors.Join(err, p.cleanFailures(ctx)); err != nil && ctx.Err() == nil {
 			p.logger.Warn("expired certificates not removed", zap.Error(err))
 		}
-		wait(ctx, nil, cleanInterval)
+		tick.Sleep(ctx, cleanInterval)
 		if ctx.Err() != nil {
 			return
 		}

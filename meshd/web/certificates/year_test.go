@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 var day = flag.Duration("certificates.day", 0, "run TestYear with days of this length, such as 500ms")
@@ -39,7 +40,7 @@ func TestYear(t *testing.T) {
 	}
 	close(nodes[0].orderLock)
 	set()
-	until(t, "the first certificates", func() bool {
+	eventually.True(t, "the first certificates", func() bool {
 		replicate()
 		return len(running[0].Ordered())+len(running[1].Ordered())+len(last.Ordered()) == 3*len(hosts)
 	})

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const deadline = 30 * time.Second
@@ -43,7 +45,7 @@ func start(t testing.TB, std *http.Server) string {
 		if err := s.Shutdown(t.Context()); err != nil && t.Context().Err() == nil {
 			t.Error(err)
 		}
-		until(t, "all connections are closed", func() bool { return open.Load() == 0 })
+		eventually.True(t, "all connections are closed", func() bool { return open.Load() == 0 })
 	})
 	return l.Addr().String()
 }
@@ -62,16 +64,6 @@ func listen(t testing.TB) net.Listener {
 		t.Fatal(err)
 	}
 	return l
-}
-
-func until(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(deadline); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Error("not in time:", what)
-			return
-		}
-	}
 }
 
 func dial(t testing.TB, addr string) *net.TCPConn {

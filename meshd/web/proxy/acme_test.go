@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func portNumber(t *testing.T, address string) int {
@@ -68,9 +69,9 @@ func testOrder(t *testing.T, a *certificatestest.Authority, orders, asked *node)
 			return count == len(names)
 		}
 	}
-	until(t, "certificates", ready(orders))
+	eventually.True(t, "certificates", ready(orders))
 	asked.put(state)
-	until(t, "certificates on the other node", ready(asked))
+	eventually.True(t, "certificates on the other node", ready(asked))
 	roots := a.Roots(t)
 	for _, n := range []*node{orders, asked} {
 		for _, name := range names {

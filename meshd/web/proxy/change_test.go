@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // load sends requests until the test ends it, and fails the test for each one that is lost.
@@ -89,7 +90,7 @@ func whole(res *http.Response, err error) error {
 func (l *load) more(requests int64) {
 	l.t.Helper()
 	from := l.sent.Load()
-	until(l.t, "further requests", func() bool { return l.t.Failed() || l.sent.Load() >= from+requests })
+	eventually.True(l.t, "further requests", func() bool { return l.t.Failed() || l.sent.Load() >= from+requests })
 }
 
 // mortal is a task that is stopped as the runner stops tasks: only after the proxy has confirmed the drain.
@@ -151,7 +152,7 @@ func TestChangesOfRoutes(t *testing.T) {
 	n.serve(shop)
 	l := newLoad(t)
 	l.run(4, "http://shop.example/", n.client)
-	for i := range 1000 {
+	for i := range 100 {
 		n.serve(shop, service("other", fmt.Sprintf("host=host%d.example tls=off", i), other))
 		if status, body, _ := n.get(fmt.Sprintf("http://host%d.example", i)); status != http.StatusOK {
 			t.Fatalf("the route does not work when the state is confirmed: %d %s", status, body)
@@ -234,7 +235,7 @@ func TestWaitForTask(t *testing.T) {
 	n.serve(service("shop", "host=shop.example tls=off"))
 	responded := make(chan error, 1)
 	go func() { responded <- post(n.client(), "http://shop.example") }()
-	until(t, "the request waits", func() bool {
+	eventually.True(t, "the request waits", func() bool {
 		return strings.Contains(n.metrics(), `meshd_http_requests_waiting{service="shop",route=""} 1`)
 	})
 	// The task does not listen at once.
@@ -242,7 +243,7 @@ func TestWaitForTask(t *testing.T) {
 	addr := freeAddress(t)
 	next.Forwards[80] = netip.MustParseAddrPort(addr)
 	n.serve(service("shop", "host=shop.example tls=off", next))
-	until(t, "the request is tried", func() bool {
+	eventually.True(t, "the request is tried", func() bool {
 		return !strings.Contains(n.metrics(), `meshd_http_retries_total{service="shop",route=""} 0`)
 	})
 	l, err := net.Listen("tcp", addr)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestLimitsOfClients(t *testing.T) {
@@ -84,7 +85,7 @@ func TestWebSocketsCount(t *testing.T) {
 		t.Errorf("%d connections count, want 1", n)
 	}
 	conn.Close()
-	until(t, "no connection counts", func() bool { return connections() == 0 })
+	eventually.True(t, "no connection counts", func() bool { return connections() == 0 })
 }
 
 // deaf is a socket that drops everything it receives, as if its source address were spoofed. It counts QUIC Retry packets.
@@ -128,10 +129,13 @@ func TestForgedHandshakes(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
+	cheap := &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}, CurvePreferences: []tls.CurveID{tls.X25519}}
 	for range maxHandshakes + 10 {
 		all.Go(func() {
-			_, _ = transport.Dial(ctx, to, &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}}, nil) // fails
+			for ctx.Err() == nil { // a busy proxy drops packets
+				_, _ = transport.Dial(ctx, to, cheap, nil) // times out
+			}
 		})
 	}
-	until(t, "new clients have to prove their address", func() bool { return from.retries.Load() > 0 })
+	eventually.True(t, "new clients have to prove their address", func() bool { return from.retries.Load() > 0 })
 }

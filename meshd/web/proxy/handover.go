@@ -11,10 +11,12 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/meshd/sockets/fdpass"
 	"github.com/meshd/meshd/meshd/web"
 )
 
@@ -93,22 +95,13 @@ func (p *Proxy) handOver(to *net.UnixConn) error {
 		return err
 	}
 	out := handoverState{PID: os.Getpid(), Secure: p.certs.Ordered(), State: p.view.Load().state}
-	var fds []int
+	var sockets []syscall.Conn // they stay open, since p.mu is held
 	for b, l := range p.listeners {
-		if l.tcp == nil {
-			continue
+		if l.tcp != nil {
+			sockets, out.Bindings = append(sockets, l.tcp), append(out.Bindings, b)
 		}
-		raw, err := l.tcp.SyscallConn()
-		if err != nil {
-			return err
-		}
-		// The descriptor stays valid: p.mu is held, so the listener cannot be closed.
-		if err := raw.Control(func(fd uintptr) { fds = append(fds, int(fd)) }); err != nil {
-			return err
-		}
-		out.Bindings = append(out.Bindings, b)
 	}
-	if _, _, err := to.WriteMsgUnix([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: meshd-http\r\n\r\n"), unix.UnixRights(fds...), nil); err != nil {
+	if err := fdpass.Send(to, []byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: meshd-http\r\n\r\n"), sockets...); err != nil {
 		return err
 	}
 	if err := json.NewEncoder(to).Encode(out); err != nil {
@@ -141,13 +134,11 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	if _, err := io.WriteString(conn, "POST /handover HTTP/1.1\r\nHost: proxy\r\nContent-Length: 0\r\n\r\n"); err != nil {
 		return nil, err
 	}
-	const maxSockets = 253 // the kernel's limit per message
-	first, rights := make([]byte, 4<<10), make([]byte, unix.CmsgSpace(4*maxSockets))
-	n, rn, _, _, err := conn.ReadMsgUnix(first, rights)
+	first, sockets, err := fdpass.Receive(conn, 4<<10, net.FileListener)
 	if err != nil {
 		return nil, err
 	}
-	head, rest, found := bytes.Cut(first[:n], []byte("\r\n\r\n"))
+	head, rest, found := bytes.Cut(first, []byte("\r\n\r\n"))
 	if !found || !bytes.HasPrefix(head, []byte("HTTP/1.1 101 ")) {
 		return nil, fmt.Errorf("its response is %q", head)
 	}
@@ -155,8 +146,11 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	if err := json.NewDecoder(io.MultiReader(bytes.NewReader(rest), conn)).Decode(&in); err != nil {
 		return nil, err
 	}
-	if err := p.adopt(in.Bindings, rights[:rn]); err != nil {
-		return nil, err
+	if len(sockets) != len(in.Bindings) {
+		return nil, fmt.Errorf("%d sockets came for %d addresses", len(sockets), len(in.Bindings))
+	}
+	for i, b := range in.Bindings {
+		p.listeners[b] = &listener{tcp: sockets[i].(*net.TCPListener)}
 	}
 	p.set(ctx, in.State)
 	loading, cancel := context.WithTimeout(ctx, loadTime) // the storage may have lost some
@@ -174,35 +168,6 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 		_, _ = conn.Write([]byte{'\n'}) // fails if the old process has exited
 		conn.Close()
 	}, nil
-}
-
-// adopt creates listeners from the file descriptors in a socket control message.
-func (p *Proxy) adopt(bindings []binding, rights []byte) error {
-	messages, err := unix.ParseSocketControlMessage(rights)
-	if err != nil {
-		return err
-	}
-	var fds []int
-	for i := range messages {
-		some, err := unix.ParseUnixRights(&messages[i])
-		if err != nil {
-			return err
-		}
-		fds = append(fds, some...)
-	}
-	if len(fds) != len(bindings) {
-		return fmt.Errorf("%d sockets came for %d addresses", len(fds), len(bindings))
-	}
-	for i, b := range bindings {
-		f := os.NewFile(uintptr(fds[i]), b.Address)
-		l, err := net.FileListener(f)
-		f.Close()
-		if err != nil {
-			return err
-		}
-		p.listeners[b] = &listener{tcp: l.(*net.TCPListener)}
-	}
-	return nil
 }
 
 // listenControl opens the control socket. It atomically replaces the socket of an earlier process, so that meshd always finds one.

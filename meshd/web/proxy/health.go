@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -80,10 +82,7 @@ func (h *health) run(ctx context.Context, b *backend) {
 			}
 			h.mu.Unlock()
 		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-		}
+		tick.Sleep(ctx, wait)
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // The tests run this program again with proxyCommand, so that the proxy is a separate process.
@@ -101,7 +102,9 @@ func (n *node) start(version string) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_ = cmd.Wait()
+		if _ = cmd.Wait(); cmd.ProcessState.ExitCode() == 66 { // the status of the race detector
+			n.t.Error("the proxy has a data race")
+		}
 	}()
 	n.t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
@@ -112,18 +115,8 @@ func (n *node) start(version string) {
 			_ = cmd.Process.Kill()
 		}
 	})
-	until(n.t, "the proxy answers", func() bool { return n.status().Version == version })
+	eventually.True(n.t, "the proxy answers", func() bool { return n.status().Version == version })
 	n.running = ended
-}
-
-// until waits for a condition.
-func until(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(deadline); !holds(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("not in time: ", what)
-		}
-	}
 }
 
 func (n *node) status() (s web.Status) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // stagingVariable has the URLs of a CA and of its staging CA, which a proxy process then treats like those of Let's Encrypt.
@@ -54,7 +55,7 @@ func TestRetryWithStaging(t *testing.T) {
 	names.Hide(true)
 	asked.put(web.State{ACME: ca.ACME, Services: []web.Service{service("other", "host=other.example tls=off")}})
 	orders.put(web.State{ACME: ca.ACME, Services: []web.Service{service("shop", "host=a.example", newMortal(t, "shop").Task)}})
-	until(t, "a failure", func() bool { _, err := os.Stat(storage + "/failures/a.example"); return err == nil })
+	eventually.True(t, "a failure", func() bool { _, err := os.Stat(storage + "/failures/a.example"); return err == nil })
 	if problem := orders.renew("a.example"); !strings.Contains(problem, staging.Directory) {
 		t.Fatalf("want a failure at the staging CA: %q", problem)
 	}
@@ -95,13 +96,13 @@ func TestNoOrderWithoutPorts(t *testing.T) {
 	for _, l := range others {
 		l.Close()
 	}
-	until(t, "the proxy listens", func() bool { return n.status().Listeners[0].Problem == "" })
+	eventually.True(t, "the proxy listens", func() bool { return n.status().Listeners[0].Problem == "" })
 	if files, _ := filepath.Glob(n.storage + "/*"); len(files) > 0 {
 		t.Error("an order has begun:", files)
 	}
 	s.Published = nil
 	n.put(s)
-	until(t, "the certificate", func() bool { return n.status().Routes[0].Certificate == web.CertificateReady })
+	eventually.True(t, "the certificate", func() bool { return n.status().Routes[0].Certificate == web.CertificateReady })
 }
 
 // A CDN passes the challenge on over HTTPS, where the host has no certificate yet.
@@ -124,5 +125,5 @@ func TestChallengeOverHTTPS(t *testing.T) {
 	defer cdn.Close()
 	port := portNumber(t, l.Addr().String())
 	n.put(web.State{ACME: certificatestest.Start(t, certificatestest.NewDNS(t), port, port).ACME, Services: []web.Service{service("shop", "host=a.example")}})
-	until(t, "the certificate", func() bool { return n.status().Routes[0].Certificate == web.CertificateReady })
+	eventually.True(t, "the certificate", func() bool { return n.status().Routes[0].Certificate == web.CertificateReady })
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // raw sends text on a new connection, and returns the status and body of the response.
@@ -91,7 +92,7 @@ func TestProxyProtocolForTasks(t *testing.T) {
 	n.put(web.State{Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}, Services: []web.Service{
 		service("shop", "host=shop.example tls=off protocol=proxy health=/", web.Task{ID: "task", Forwards: map[uint16]netip.AddrPort{80: netip.MustParseAddrPort(l.Addr().String())}}),
 	}})
-	until(t, "the task passes its health check", func() bool { return n.status().Routes[0].Tasks[0].Healthy })
+	eventually.True(t, "the task passes its health check", func() bool { return n.status().Routes[0].Tasks[0].Healthy })
 	for _, from := range []string{"192.0.2.7:1", "192.0.2.8:2"} {
 		a := netip.MustParseAddrPort(from)
 		if _, body := n.raw(fmt.Sprintf("PROXY TCP4 %s 203.0.113.1 %d 80\r\nGET / HTTP/1.1\r\nHost: shop.example\r\n\r\n", a.Addr(), a.Port())); body != from {

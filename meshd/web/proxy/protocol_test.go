@@ -21,6 +21,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // HTTP/1.1, HTTP/2 and HTTP/3 reach the same service.
@@ -248,7 +249,7 @@ func TestAccessLog(t *testing.T) {
 		return string(text)
 	}
 	n.get("http://shop.example/?q=%22", "User-Agent: a \"quote\" \\")
-	until(t, "a line in the log", func() bool { return strings.HasSuffix(read(), "\n") })
+	eventually.True(t, "a line in the log", func() bool { return strings.HasSuffix(read(), "\n") })
 	line := read()
 	for _, want := range []string{"127.0.0.1 - - [", `] "GET /?q=%22 HTTP/1.1" 200 5 "-" "a \x22quote\x22 \x5c" shop.example shop.1 0.0`} {
 		if !strings.Contains(line, want) {
@@ -258,7 +259,7 @@ func TestAccessLog(t *testing.T) {
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "a new file", func() bool { _, err := os.Stat(path); return err == nil })
+	eventually.True(t, "a new file", func() bool { _, err := os.Stat(path); return err == nil })
 	n.get("http://shop.example/second")
-	until(t, "a line in the new file", func() bool { return strings.Contains(read(), "/second") })
+	eventually.True(t, "a line in the new file", func() bool { return strings.Contains(read(), "/second") })
 }

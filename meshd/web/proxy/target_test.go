@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestStickySessions(t *testing.T) {
@@ -102,9 +103,9 @@ func TestHealth(t *testing.T) {
 			return count == want
 		}
 	}
-	until(t, "both tasks are healthy", healthy(2))
+	eventually.True(t, "both tasks are healthy", healthy(2))
 	ill.Store(true)
-	until(t, "one task fails", healthy(1))
+	eventually.True(t, "one task fails", healthy(1))
 	for range 20 {
 		if _, body, _ := n.get("http://shop.example/"); body != "two" {
 			t.Fatal(body)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/traefik"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 var traefikProgram = flag.String("traefik.compare", "", "the Traefik program that has to give the responses of testdata/traefik.txt too")
@@ -64,7 +65,7 @@ func TestLabelsMeanTheSameInTraefik(t *testing.T) {
 	}
 	t.Cleanup(func() { cmd.Wait() })
 	for _, url := range []string{"http://a.example/", "https://a.example/"} {
-		until(t, "Traefik has read the labels", func() bool { return slices.Contains(responseWords(n, url), "200") })
+		eventually.True(t, "Traefik has read the labels", func() bool { return slices.Contains(responseWords(n, url), "200") })
 	}
 	table.check(n, ">")
 }
@@ -147,7 +148,7 @@ func (table *traefikTable) check(n *node, marks string) {
 		}
 		request, want, _ := strings.Cut(line[2:], " => ")
 		var got []string
-		until(n.t, "there is a certificate for "+request, func() bool {
+		eventually.True(n.t, "there is a certificate for "+request, func() bool {
 			got = responseWords(n, request)
 			return got != nil && !slices.Contains(got, "Retry-After=10")
 		})

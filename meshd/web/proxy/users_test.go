@@ -7,6 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
+
+	"github.com/meshd/meshd/meshd/web/route"
 )
 
 // A client cannot try more passwords by sending them at the same time.
@@ -15,6 +18,7 @@ func TestManyPasswordsAtATime(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	u.logins = newLimiter(route.Rate{Requests: maxLogins, Per: 24 * time.Hour}) // allows no further attempt during the test
 	var tried atomic.Int64
 	var all sync.WaitGroup
 	for i := range 10 * maxLogins {

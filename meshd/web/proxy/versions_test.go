@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // versionClient is a client that speaks one major version of HTTP.
@@ -202,7 +203,7 @@ func TestProtocolsOfTasks(t *testing.T) {
 		service("any", shop+"path=/any protocol=https task-verify=off", mirrorTask(t, "any", inner, false)),
 	}})
 	for i := range 4 {
-		until(t, "the tasks pass their health checks", func() bool { return n.status().Routes[i].Tasks[0].Healthy })
+		eventually.True(t, "the tasks pass their health checks", func() bool { return n.status().Routes[i].Tasks[0].Healthy })
 	}
 	n.eachVersion(roots, func(t *testing.T, c versionClient) {
 		for path, want := range map[string]string{"/h2c": "HTTP/2.0", "/host": "HTTP/1.1", "/name": "HTTP/2.0", "/any": "HTTP/1.1"} {
@@ -239,7 +240,7 @@ func TestUntrustedTasks(t *testing.T) {
 		}})
 	}
 	serve("task-ca=cert", app, mirrorTask(t, "other", other, false), mirrorTask(t, "plain", nil, false))
-	until(t, "a request has tried an untrusted task", func() bool {
+	eventually.True(t, "a request has tried an untrusted task", func() bool {
 		if got, _ := (versionClient{n.client(), t, 1}).call("http://shop.example/", "body"); got != "200 HTTP/2.0 body" {
 			t.Fatal("want the response of the trusted task, got ", got)
 		}
@@ -253,9 +254,9 @@ func TestUntrustedTasks(t *testing.T) {
 		"task-ca=missing":                     "secret missing",
 	} {
 		serve("health=/ task-verify=off", app) // its connection must not be used afterwards
-		until(t, "the task is healthy", func() bool { return n.status().Routes[0].Tasks[0].Healthy })
+		eventually.True(t, "the task is healthy", func() bool { return n.status().Routes[0].Tasks[0].Healthy })
 		serve("health=/ "+labels, app)
-		until(t, labels+" is reported", func() bool { return strings.Contains(n.status().Routes[0].Problem, want) })
+		eventually.True(t, labels+" is reported", func() bool { return strings.Contains(n.status().Routes[0].Problem, want) })
 		if n.status().Routes[0].Tasks[0].Healthy {
 			t.Errorf("%s: the task passes its health check", labels)
 		}

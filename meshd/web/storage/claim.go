@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/storage/message"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // claim requests, renews and releases locks until ctx ends.
 func (s *Storage) claim(ctx context.Context) {
 	defer s.releaseAll(ctx)
-	for pause := (backoff{}); ctx.Err() == nil; {
+	for pause := backoff(); ctx.Err() == nil; {
 		req, released := s.locks.request(time.Now())
 		if len(req.Claims)+len(req.Release) == 0 {
 			s.lockErr.Store(nil)
@@ -39,16 +40,13 @@ func (s *Storage) claim(ctx context.Context) {
 			}
 			s.locks.apply(req, reply, released, began)
 			s.lockErr.Store(nil)
-			pause = backoff{}
+			pause.Reset()
 		case !interrupted:
 			s.lockErr.Store(&err)
 			s.log.Debug("locks not renewed", "error", err)
-			pause.wait(ctx)
+			tick.Sleep(ctx, pause.Next())
 		}
-		select {
-		case <-time.After(requestPause - time.Since(began)):
-		case <-ctx.Done():
-		}
+		tick.Sleep(ctx, requestPause-time.Since(began))
 	}
 }
 

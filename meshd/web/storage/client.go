@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/storage/message"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // errRetry means that meshd or the managers cannot handle a request at the moment.
@@ -78,22 +78,9 @@ func (s *Storage) post(ctx context.Context, path string, in, out any) error {
 	return nil
 }
 
-// backoff is a pause that doubles, from firstPause to maxPause.
-type backoff struct{ pause time.Duration }
-
-const firstPause, maxPause = 100 * time.Millisecond, 5 * time.Second
-
-// wait sleeps for the next pause. It returns false if ctx is done first.
-func (b *backoff) wait(ctx context.Context) bool {
-	b.pause = min(max(2*b.pause, firstPause), maxPause)
-	t := time.NewTimer(b.pause/2 + rand.N(b.pause/2)) // jitter, so that nodes do not retry in step
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+// backoff returns the pauses between attempts to reach meshd.
+func backoff() tick.Backoff {
+	return tick.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second, Jitter: true}
 }
 
 // maxBehind is the number of consecutive errBehind results after which the replica is reloaded in full. It must then be from
@@ -103,7 +90,7 @@ const maxBehind = 4
 // watch keeps the replica up to date until ctx is done.
 func (s *Storage) watch(ctx context.Context) {
 	behind := 0
-	for pause := (backoff{}); ; {
+	for pause := backoff(); ; {
 		began := time.Now()
 		err := s.follow(ctx)
 		s.watchErr.Store(&err)
@@ -113,10 +100,10 @@ func (s *Storage) watch(ctx context.Context) {
 		if behind == maxBehind {
 			s.files.forceResync()
 		}
-		if time.Since(began) > maxPause {
-			pause = backoff{}
+		if time.Since(began) > pause.Max {
+			pause.Reset()
 		}
-		if !pause.wait(ctx) {
+		if !tick.Sleep(ctx, pause.Next()) {
 			return
 		}
 		s.log.Debug("certificate storage disconnected", "error", err)

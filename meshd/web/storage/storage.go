@@ -30,6 +30,7 @@ import (
 	"github.com/caddyserver/certmagic"
 
 	"github.com/meshd/meshd/meshd/web/storage/message"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Storage is the cluster's certificate storage. It is safe for concurrent use.
@@ -142,13 +143,13 @@ func (s *Storage) write(ctx context.Context, req message.WriteRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	var reply message.WriteReply
-	for pause := (backoff{}); ; {
+	for pause := backoff(); ; {
 		err := s.post(ctx, message.PathWrite, req, &reply)
 		if err == nil {
 			s.settle(ctx, reply.Index)
 			return nil
 		}
-		if !errors.Is(err, errRetry) || !pause.wait(ctx) {
+		if !errors.Is(err, errRetry) || !tick.Sleep(ctx, pause.Next()) {
 			return fmt.Errorf("store %s in the swarm: %w", req.Key, err)
 		}
 	}

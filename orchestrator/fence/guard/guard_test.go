@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // TestMain also runs the test binary as the guard, and as a container's process that prints its signals and ignores them.
@@ -50,7 +52,7 @@ func newContainer(t *testing.T) *container {
 	for _, root := range []string{"/sys/fs/cgroup/freezer", "/sys/fs/cgroup"} { // versions 1 and 2
 		c.cgroup = filepath.Join(root, "meshd-test-"+c.id+".scope")
 		if _, err := os.Stat(filepath.Join(root, "cgroup.procs")); err == nil && os.Mkdir(c.cgroup, 0o755) == nil {
-			t.Cleanup(func() { waitFor(t, "the cgroup is removed", func() bool { return os.Remove(c.cgroup) == nil }) })
+			t.Cleanup(func() { eventually.True(t, "the cgroup is removed", func() bool { return os.Remove(c.cgroup) == nil }) })
 			return c
 		}
 	}
@@ -96,7 +98,7 @@ func newGuard(t *testing.T) *Guard {
 	g := New(filepath.Join(t.TempDir(), "fence"))
 	t.Cleanup(func() {
 		must(t, g.Set(nil))
-		waitFor(t, "the guard has exited", func() bool { return len(processes(g)) == 0 })
+		eventually.True(t, "the guard has exited", func() bool { return len(processes(g)) == 0 })
 	})
 	return g
 }
@@ -117,15 +119,6 @@ func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-func waitFor(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timeout waiting until %s", what)
-		}
 	}
 }
 
@@ -174,7 +167,7 @@ func TestPausedContainerIsKilled(t *testing.T) {
 func TestGuardExitsWhenAllContainersHaveEnded(t *testing.T) {
 	c, g := newContainer(t), newGuard(t)
 	must(t, g.Set([]Lease{{Container: c.id, Stop: 1, Kill: 1, Started: true}}))
-	waitFor(t, "the guard has exited", func() bool { return len(processes(g)) == 0 })
+	eventually.True(t, "the guard has exited", func() bool { return len(processes(g)) == 0 })
 }
 
 func TestOneGuardRunsAndIsReplaced(t *testing.T) {
@@ -194,9 +187,9 @@ func TestOneGuardRunsAndIsReplaced(t *testing.T) {
 	if len(first) != 1 {
 		t.Fatalf("processes %v run, want one", first)
 	}
-	waitFor(t, "the guard has its name", func() bool { return procFile(first[0], "comm") == processName+"\n" })
+	eventually.True(t, "the guard has its name", func() bool { return procFile(first[0], "comm") == processName+"\n" })
 	must(t, unix.Kill(first[0], unix.SIGKILL))
-	waitFor(t, "another guard runs", func() bool {
+	eventually.True(t, "another guard runs", func() bool {
 		must(t, next.Set(leases))
 		pids := processes(g)
 		return len(pids) == 1 && pids[0] != first[0]

@@ -10,6 +10,7 @@
 package rpctest
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -166,13 +167,13 @@ func (n *Network) forward(from, to string, in, out net.Conn) {
 	under := make(chan []byte, window)
 	go func() {
 		defer close(under)
+		b := make([]byte, chunk)
 		for {
-			b := make([]byte, chunk)
 			k, err := in.Read(b)
 			if err != nil {
 				return
 			}
-			under <- b[:k]
+			under <- bytes.Clone(b[:k])
 		}
 	}()
 	var err error

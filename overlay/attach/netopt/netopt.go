@@ -1,8 +1,6 @@
 // Package netopt declares the options and labels of the Docker Engine's networks, endpoints and containers that belong to the cluster.
 // orchestrator/runner and meshd/api set them through the engine, and overlay/attach reads them in the engine's network driver. It has no
 // dependencies, so that all of them can import it.
-//
-// This package is internal to meshd. Other modules should not import it.
 package netopt
 
 import "strings"

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/meshd/meshd/cmd/meshctl/dashboard"
+	"github.com/meshd/meshd/cmd/meshctl/loginproxy"
 )
 
 func main() {
@@ -50,7 +50,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, _, err := dashboard.OwnCertificate(filepath.Join(dir, "cert.pem")); err != nil {
+	if _, _, err := loginproxy.OwnCertificate(filepath.Join(dir, "cert.pem")); err != nil {
 		return err
 	}
 	all, err := start(ctx, dir, *meshd, *tools, backend)

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // Waiting lock requests use memory on the leader that other requests from the same manager also need.
@@ -130,7 +131,7 @@ func watchFiles(t *testing.T, s *Server) (r *reader, ended chan struct{}) {
 	running := make(chan error)
 	go func() { running <- s.Run(ctx) }()
 	t.Cleanup(func() { cancel(); <-running })
-	poll(t, "the feed", func() bool { return s.feed.current() != nil })
+	eventually.True(t, "the feed", func() bool { return s.feed.current() != nil })
 	r, ended = &reader{ResponseRecorder: httptest.NewRecorder()}, make(chan struct{})
 	req := httptest.NewRequest(http.MethodPost, "/", strings.NewReader("{}"))
 	req = req.WithContext(rpc.WithPeer(ctx, certs.Identity{NodeID: "worker", Role: certs.RoleWorker}))
@@ -138,17 +139,8 @@ func watchFiles(t *testing.T, s *Server) (r *reader, ended chan struct{}) {
 		defer close(ended)
 		s.handleWatch(r, req)
 	}()
-	poll(t, "the first files", func() bool { return r.lines.Load() == 2 })
+	eventually.True(t, "the first files", func() bool { return r.lines.Load() == 2 })
 	return r, ended
-}
-
-func poll(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !done(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timeout: %s", what)
-		}
-	}
 }
 
 func awaitEnd(t *testing.T, ended <-chan struct{}) {
@@ -175,7 +167,7 @@ func TestSlowNodesAreDisconnected(t *testing.T) {
 			}
 		})
 	}
-	poll(t, "the changes", func() bool { return s.feed.current().before > maxUnsent })
+	eventually.True(t, "the changes", func() bool { return s.feed.current().before > maxUnsent })
 	reading.Unlock()
 	awaitEnd(t, ended)
 	if n := r.lines.Load(); n > files/2 {
@@ -195,7 +187,7 @@ func TestNodesThatLeftGetNoFiles(t *testing.T) {
 		})
 	}
 	put("one")
-	poll(t, "a change", func() bool { return r.lines.Load() == 3 })
+	eventually.True(t, "a change", func() bool { return r.lines.Load() == 3 })
 	storetest.Do(t, st, p, func(tx *store.Tx) { tx.Remove(tx.Node("worker")) })
 	put("two")
 	awaitEnd(t, ended)

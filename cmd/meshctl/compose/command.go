@@ -1,0 +1,172 @@
+package compose
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/streams"
+	"github.com/moby/moby/client"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+)
+
+// Command returns Docker's `stack`. `deploy` and `config` get the Compose files as this
+// package loads them: with Docker's loader, or, if that fails, according to the Compose
+// Specification. Names, labels and the order of creation are Docker's.
+func Command(dockerCLI command.Cli) *cobra.Command {
+	there := &stackCLI{CLI: dockercmd.CLI{Cli: dockerCLI}}
+	stack := dockercmd.Find(dockercmd.All(there), "stack")
+	for _, name := range []string{"deploy", "config"} {
+		cmd := dockercmd.Find(stack.Commands(), name)
+		run := cmd.RunE
+		cmd.RunE = func(cmd *cobra.Command, args []string) error {
+			return there.run(cmd, args, run)
+		}
+	}
+	return stack
+}
+
+// stackCLI replaces the input, output and client of Docker's commands.
+type stackCLI struct {
+	dockercmd.CLI
+	in  *streams.In
+	out *streams.Out
+}
+
+// In implements command.Cli.
+func (s *stackCLI) In() *streams.In {
+	if s.in == nil {
+		return s.Cli.In()
+	}
+	return s.in
+}
+
+// Out implements command.Cli.
+func (s *stackCLI) Out() *streams.Out {
+	if s.out == nil {
+		return s.Cli.Out()
+	}
+	return s.out
+}
+
+// run loads the Compose files and passes the result to Docker's command.
+func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Command, []string) error) error {
+	flag := cmd.Flags().Lookup("compose-file")
+	files := flag.Value.(pflag.SliceValue)
+	source := composeSource{names: files.GetSlice(), stack: strings.Join(args, "")}
+	if raw, err := cmd.Flags().GetBool("skip-interpolation"); err == nil {
+		source.raw = raw
+	}
+	if err := source.read(s.Cli.In()); err != nil {
+		return err
+	}
+	if len(source.names) == 0 {
+		return docker(cmd, args)
+	}
+	it, err := source.load(cmd.Context())
+	if err != nil {
+		return source.addLocation(err)
+	}
+	defer it.close()
+	if cmd.Name() != "config" {
+		if err := it.pruneForSwarm(); err != nil {
+			return source.addLocation(err)
+		}
+	}
+	source.warn(s.Err(), it.ignored)
+	text, err := it.yaml(!source.raw)
+	if err != nil {
+		return err
+	}
+	if cmd.Name() != "config" {
+		if err := source.check(text); err != nil {
+			return source.addLocation(err)
+		}
+	}
+	if err := files.Replace([]string{"-"}); err != nil {
+		return err
+	}
+	s.in = streams.NewIn(io.NopCloser(bytes.NewReader(text)))
+	s.API = &stackClient{APIClient: s.Cli.Client(), stack: source.stack, more: it.additions}
+	if cmd.Name() != "config" {
+		return source.addLocation(docker(cmd, args))
+	}
+	var out bytes.Buffer
+	s.out = streams.NewOut(&out)
+	if err := docker(cmd, args); err != nil {
+		return err
+	}
+	_, err = io.WriteString(s.Cli.Out(), it.restoreOrigins(out.String()))
+	return err
+}
+
+// warn prints warnings about settings that have no effect or change.
+func (s *composeSource) warn(w io.Writer, ignored []string) {
+	for _, text := range s.allFiles() {
+		for _, warning := range text.warnings {
+			fmt.Fprintln(w, "Warning: "+terminal.Printable(warning))
+		}
+	}
+	if len(ignored) > 0 {
+		slices.Sort(ignored)
+		fmt.Fprintf(w, "Ignoring unsupported options: %s\n\n", terminal.Printable(strings.Join(slices.Compact(ignored), ", ")))
+	}
+}
+
+// stackClient applies the additions to the objects that Docker's command creates.
+type stackClient struct {
+	client.APIClient
+	stack string
+	more  additions
+}
+
+// ServiceCreate implements client.APIClient.
+func (c *stackClient) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
+	if add := c.more.services[c.local(o.Spec.Name)]; add != nil {
+		add(&o.Spec)
+	}
+	return c.APIClient.ServiceCreate(ctx, o)
+}
+
+// ServiceUpdate implements client.APIClient.
+func (c *stackClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
+	if add := c.more.services[c.local(o.Spec.Name)]; add != nil {
+		add(&o.Spec)
+	}
+	return c.APIClient.ServiceUpdate(ctx, id, o)
+}
+
+// NetworkCreate implements client.APIClient.
+func (c *stackClient) NetworkCreate(ctx context.Context, name string, o client.NetworkCreateOptions) (client.NetworkCreateResult, error) {
+	add := c.more.networks[name]
+	if add == nil {
+		add = c.more.networks[c.local(name)]
+	}
+	if add != nil {
+		add(&o)
+	}
+	return c.APIClient.NetworkCreate(ctx, name, o)
+}
+
+// local returns a name without the stack's prefix.
+func (c *stackClient) local(name string) string { return strings.TrimPrefix(name, c.stack+"_") }
+
+// environ returns the environment of this process for Compose files.
+func environ() map[string]string {
+	env := map[string]string{}
+	for _, e := range os.Environ() {
+		if name, value, ok := strings.Cut(e, "="); ok && name != "" {
+			env[name] = value
+		}
+	}
+	return env
+}

@@ -1,0 +1,50 @@
+package diagnose
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api"
+)
+
+// Explain prints which nodes could run a task.
+func Explain(ctx context.Context, w io.Writer, c meshapi.Client, task string) error {
+	var e api.Explanation
+	if err := c.Get(ctx, "/mesh/tasks/"+url.PathEscape(task)+"/explain", nil, &e); err != nil {
+		return err
+	}
+	return printExplanation(w, e)
+}
+
+func printExplanation(w io.Writer, e api.Explanation) error {
+	terminal.MakePrintable(&e)
+	on := "on no node"
+	for _, n := range e.Nodes {
+		if n.NodeID == e.NodeID {
+			on = "on " + n.Hostname
+		}
+	}
+	_, err := fmt.Fprintf(w, "%s\n%s %s, desired state %s: %s\n", e.Name, e.Status.State, on, e.DesiredState, e.Status.Message)
+	if err == nil && e.Status.Err != "" {
+		_, err = fmt.Fprintf(w, "%s\n", e.Status.Err)
+	}
+	if err != nil {
+		return err
+	}
+	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	fmt.Fprintln(t, "\nNODE\tSUITABLE\tREASON")
+	for _, n := range e.Nodes {
+		could := "yes"
+		if len(n.Reasons) > 0 {
+			could = "no"
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\n", n.Hostname, could, strings.Join(n.Reasons, "; "))
+	}
+	return t.Flush()
+}

@@ -1,0 +1,126 @@
+package dockercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/cmd/meshctl/rollout"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+)
+
+// AwaitResults replaces the waiting of Docker's commands that change services. Docker's own succeeds after a rollback, and never ends if
+// tasks keep failing. there must be the CLI of these commands.
+func AwaitResults(there *CLI, all []*cobra.Command) {
+	for group, names := range map[string][]string{"service": {"create", "update", "scale", "rollback"}, "stack": {"deploy"}} {
+		for _, name := range names {
+			awaitResult(there, Find(Find(all, group).Commands(), name))
+		}
+	}
+}
+
+// AddTimeoutFlag adds --timeout to a command that waits for services.
+func AddTimeoutFlag(cmd *cobra.Command) *time.Duration {
+	return cmd.Flags().Duration("timeout", 0, "Wait at most this long for the result (default: as long as there is progress)")
+}
+
+// awaitResult lets Docker's command run detached, and then waits for the services that it has changed.
+func awaitResult(there *CLI, cmd *cobra.Command) {
+	run, timeout, flags := cmd.RunE, AddTimeoutFlag(cmd), cmd.Flags()
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case *timeout < 0:
+			return errors.New("--timeout must not be negative")
+		case *timeout > 0 && flags.Changed("detach") && isSet(cmd, "detach"):
+			return errors.New("--timeout cannot be combined with --detach, which does not wait")
+		}
+		api := &deployClient{
+			APIClient: there.Cli.Client(), createWarnings: io.Discard,
+			wait:    !isSet(cmd, "detach") || flags.Changed("timeout") && !flags.Changed("detach"),
+			resolve: flags.Changed("image") && !isSet(cmd, "no-resolve-image"),
+		}
+		if cmd.Name() == "deploy" {
+			api.createWarnings = there.Err()
+		}
+		there.API = api
+		flags.Lookup("timeout").Changed = false // "update --rollback" refuses flags that it does not know
+		if api.wait {
+			if err := flags.Set("detach", "true"); err != nil {
+				return err
+			}
+		}
+		err := run(cmd, args)
+		if len(api.changes) == 0 || err != nil && cmd.Name() != "scale" { // scale goes on with its other arguments
+			return err
+		}
+		var out io.Writer = there.Out()
+		if isSet(cmd, "quiet") {
+			out = io.Discard
+		}
+		return errors.Join(err, rollout.Waiter{
+			API: api, Timeout: *timeout,
+			Progress: func(line string) { fmt.Fprintln(out, terminal.Printable(line)) },
+			Warn:     func(line string) { fmt.Fprintln(there.Err(), "Warning: "+terminal.Printable(line)) },
+		}.Wait(cmd.Context(), api.changes))
+	}
+}
+
+// isSet reports whether a command has a boolean flag with the value true.
+func isSet(cmd *cobra.Command, flag string) bool {
+	on, err := cmd.Flags().GetBool(flag)
+	return err == nil && on
+}
+
+// deployClient records the changes that Docker's commands make to services.
+type deployClient struct {
+	client.APIClient
+	wait bool
+	// resolve makes updates look up the image's digest. "service update" of docker/cli 29 does not pass that option on.
+	resolve bool
+	// createWarnings gets the warnings about new services, which "stack deploy" would drop.
+	createWarnings io.Writer
+	changes        []rollout.Change
+}
+
+// ServiceCreate implements client.APIClient.
+func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
+	r, err := c.APIClient.ServiceCreate(ctx, o)
+	if err == nil {
+		c.record(ctx, r.ID, o.Spec, false)
+	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintln(c.createWarnings, warning)
+	}
+	return r, err
+}
+
+// ServiceUpdate implements client.APIClient.
+func (c *deployClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
+	o.QueryRegistry = o.QueryRegistry || c.resolve
+	r, err := c.APIClient.ServiceUpdate(ctx, id, o)
+	if err == nil {
+		c.record(ctx, id, o.Spec, o.Rollback == "previous")
+	}
+	return r, err
+}
+
+// record reads the service back at once, because another command may change it while the rest of a stack is deployed.
+func (c *deployClient) record(ctx context.Context, id string, sent swarm.ServiceSpec, rollback bool) {
+	if !c.wait {
+		return
+	}
+	change := rollout.Change{ID: id, Name: sent.Name, Rollback: rollback}
+	if container := sent.TaskTemplate.ContainerSpec; container != nil && !rollback {
+		change.Image = container.Image // Docker's client has added the tag and the digest in place
+	}
+	if found, err := c.ServiceInspect(ctx, id, client.ServiceInspectOptions{}); err == nil { // the wait tries again
+		change.Name, change.Stored = found.Service.Spec.Name, &found.Service
+	}
+	c.changes = append(c.changes, change)
+}

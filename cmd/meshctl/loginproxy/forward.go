@@ -1,0 +1,99 @@
+package loginproxy
+
+import (
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"path"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/wire"
+)
+
+// PagePath is the path of the page in the API.
+const PagePath = "/mesh/dashboard/"
+
+// requestHeaders are the browser headers that are forwarded to the API. All others, such as Cookie and Origin, are dropped.
+var requestHeaders = []string{"Accept", "Accept-Encoding", "Content-Type", "If-Modified-Since", "If-None-Match", "Last-Event-Id", "User-Agent", "X-Registry-Auth"}
+
+// servePage serves the page's static files, which need no login. It requires a file extension, which excludes the data endpoints
+// under PagePath.
+func (s *Server) servePage(w http.ResponseWriter, r *http.Request) error {
+	if r.URL.Path != "/" && path.Ext(r.URL.Path) == "" {
+		return fault.New(http.StatusNotFound, "page not found")
+	}
+	end, err := s.pages.take(r.Context(), sourceOf(s.address(r)))
+	if err != nil {
+		return err
+	}
+	defer end()
+	s.forward(w, r, &url.URL{Path: PagePath + r.URL.Path[1:]}, func(res *http.Response) {
+		if res.Header.Get("Content-Security-Policy") != "" {
+			w.Header().Del("Content-Security-Policy")
+		}
+		if res.Header.Get("Cache-Control") != "" {
+			w.Header().Del("Cache-Control")
+		}
+	})
+	return nil
+}
+
+// serveAPI forwards a request of a logged-in user to a path of the API.
+func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target string) error {
+	to := &url.URL{Path: target, RawQuery: r.URL.RawQuery}
+	if u.Role != Admin {
+		if err := limitViewer(r, to); err != nil {
+			return err
+		}
+		if !isStream(to.Path) {
+			end, err := s.reads.take(r.Context(), u.Name)
+			if err != nil {
+				return err
+			}
+			defer end()
+		}
+	}
+	if r.Method != http.MethodGet {
+		body, err := wire.ReadBody(w, r)
+		if err != nil {
+			return err
+		}
+		r = wire.WithBody(r, body)
+	}
+	s.forward(w, r, to, func(res *http.Response) {
+		if r.Method != http.MethodGet {
+			s.Log.Info("change", "user", u.Name, "method", r.Method, "path", target, "status", res.StatusCode)
+		}
+	})
+	return nil
+}
+
+// forward proxies a request to the API and streams the response. It first passes the response to answered, which may change the
+// headers already set on w.
+func (s *Server) forward(w http.ResponseWriter, r *http.Request, to *url.URL, answered func(*http.Response)) {
+	to.Scheme, to.Host = "http", "meshd"
+	proxy := httputil.ReverseProxy{
+		Transport:     s.api,
+		FlushInterval: -1,
+		Rewrite: func(p *httputil.ProxyRequest) {
+			p.Out.URL, p.Out.Host, p.Out.Header = to, to.Host, http.Header{}
+			for _, name := range requestHeaders {
+				if values := p.In.Header.Values(name); len(values) > 0 {
+					p.Out.Header[name] = values
+				}
+			}
+		},
+		ModifyResponse: func(res *http.Response) error {
+			answered(res)
+			res.Header.Del("Set-Cookie")
+			for name := range w.Header() { // this server's headers take precedence
+				res.Header.Del(name)
+			}
+			return nil
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			wire.ReplyError(w, fault.New(http.StatusBadGateway, "the dashboard cannot reach the cluster: %v", err))
+		},
+	}
+	proxy.ServeHTTP(w, r)
+}

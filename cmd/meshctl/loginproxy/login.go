@@ -1,0 +1,207 @@
+package loginproxy
+
+import (
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/wire"
+)
+
+// maxLogin is the maximum size of a login request's body, in bytes.
+const maxLogin = 4 << 10
+
+// serveSession handles /session: GET returns the user, POST logs in, and DELETE logs out.
+func (s *Server) serveSession(w http.ResponseWriter, r *http.Request) error {
+	switch r.Method {
+	case http.MethodGet:
+		err := s.withSession(r, func(_ *http.Request, u User) error { return s.describe(w, u) })
+		if errors.Is(err, errNoSession) {
+			return s.askForLogin(w)
+		}
+		return err
+	case http.MethodPost:
+		return s.login(w, r)
+	case http.MethodDelete:
+		s.sessions.end(s.token(r))
+		s.setCookie(w, r, "")
+		w.WriteHeader(http.StatusNoContent)
+		return nil
+	}
+	return fault.New(http.StatusMethodNotAllowed, "use GET, POST or DELETE")
+}
+
+// describe writes the session's user, role and cluster name.
+func (s *Server) describe(w http.ResponseWriter, u User) error {
+	wire.Reply(w, http.StatusOK, struct {
+		User    string `json:"user"`
+		Role    Role   `json:"role"`
+		Cluster string `json:"cluster"`
+	}{u.Name, u.Role, s.Cluster})
+	return nil
+}
+
+// noLogin explains how to reopen a single-user dashboard.
+const noLogin = "this dashboard opens with a link that works once: stop \"meshctl dashboard\", start it again, and open the new link"
+
+// askForLogin responds to a request without a session. The response indicates whether password login is available.
+func (s *Server) askForLogin(w http.ResponseWriter) error {
+	text := errNoSession.Error()
+	if s.Users == nil {
+		text = noLogin
+	}
+	wire.Reply(w, http.StatusUnauthorized, struct {
+		Message string `json:"message"`
+		Login   bool   `json:"login"`
+	}{text, s.Users != nil})
+	return nil
+}
+
+func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
+	if s.Users == nil {
+		return fault.New(http.StatusForbidden, noLogin)
+	}
+	var ask struct{ User, Password string }
+	r.Body = http.MaxBytesReader(w, r.Body, maxLogin)
+	if err := wire.DecodeBody(w, r, &ask); err != nil {
+		return err
+	}
+	addr, name := s.address(r), fmt.Sprintf("%.64s", ask.User) // the name is untrusted, so log at most the length of a valid one
+	if wait := s.attempts.take(addr, ask.User); wait > 0 {
+		s.rejectLog.Do(func() { s.Log.Warn("too many login attempts", "user", name, "address", addr) })
+		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
+		return fault.New(http.StatusTooManyRequests, "too many login attempts: try again in %d seconds", int(math.Ceil(wait.Seconds())))
+	}
+	u, err := s.authenticate(r, ask.User, ask.Password)
+	if errors.Is(err, errWrongPassword) {
+		s.Log.Warn("login rejected", "user", name, "address", addr)
+		return fault.New(http.StatusUnauthorized, "%v", errWrongPassword)
+	}
+	if err != nil {
+		s.Log.Error("login failed", "user", name, "error", err)
+		return fault.New(http.StatusInternalServerError, "the login failed: see the log of the dashboard")
+	}
+	s.Log.Info("login", "user", u.Name, "role", u.Role, "address", addr)
+	s.setCookie(w, r, s.sessions.start(u))
+	return s.describe(w, u)
+}
+
+// authenticate verifies one password at a time, so that logins cannot occupy all CPUs.
+func (s *Server) authenticate(r *http.Request, name, password string) (User, error) {
+	select {
+	case s.hashing <- struct{}{}:
+		defer func() { <-s.hashing }()
+		return s.Users.authenticate(name, password)
+	case <-r.Context().Done():
+		return User{}, r.Context().Err()
+	}
+}
+
+// valid reports whether a user's role and password are unchanged since the login.
+func (s *Server) valid(u User) bool {
+	if s.Users == nil {
+		return true
+	}
+	now, err := s.Users.find(u.Name)
+	return err == nil && now == u
+}
+
+// address returns the address of the browser.
+func (s *Server) address(r *http.Request) netip.Addr {
+	if s.External != nil { // the proxy appended the last entry
+		chain := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
+		if addr, err := netip.ParseAddr(strings.TrimSpace(chain[len(chain)-1])); err == nil {
+			return addr
+		}
+	}
+	host, _, _ := net.SplitHostPort(r.RemoteAddr)
+	addr, _ := netip.ParseAddr(host)
+	return addr
+}
+
+// withSession calls serve if the request has a valid session, and returns an error otherwise.
+func (s *Server) withSession(r *http.Request, serve func(*http.Request, User) error) error {
+	r, u, done, err := s.sessions.begin(s.token(r), r)
+	if err != nil {
+		return err
+	}
+	defer done()
+	return serve(r, u)
+}
+
+// cookieName returns the name of the session cookie. The name includes the port, because browsers send cookies to all ports of a
+// host and other dashboards may listen there. With the "__Host-" prefix, browsers accept the cookie only from this host over TLS.
+func (s *Server) cookieName(r *http.Request) (name string, secure bool) {
+	_, port, _ := net.SplitHostPort(r.Host)
+	name = "meshd-dashboard" + port
+	if r.TLS != nil || s.External != nil {
+		return "__Host-" + name, true
+	}
+	return name, false
+}
+
+// token returns the token of the request's session, or "".
+func (s *Server) token(r *http.Request) string {
+	name, _ := s.cookieName(r)
+	c, err := r.Cookie(name)
+	if err != nil {
+		return ""
+	}
+	return c.Value
+}
+
+// setCookie gives the browser the token of its session. An empty token removes the cookie.
+func (s *Server) setCookie(w http.ResponseWriter, r *http.Request, token string) {
+	name, secure := s.cookieName(r)
+	c := &http.Cookie{Name: name, Value: token, Path: "/", Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode}
+	if token == "" {
+		c.MaxAge = -1
+	}
+	http.SetCookie(w, c)
+}
+
+// linkParameter is the query parameter that holds the one-time token.
+const linkParameter = "token"
+
+// link holds the one-time token that opens a single-user dashboard.
+type link struct {
+	mu    sync.Mutex
+	token string
+}
+
+// take reports whether token is valid, and invalidates it if so.
+func (l *link) take(token string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.token == "" || subtle.ConstantTimeCompare([]byte(token), []byte(l.token)) != 1 {
+		return false
+	}
+	l.token = ""
+	return true
+}
+
+// Link returns the query of the URL that opens a dashboard without a login. It works once.
+func (s *Server) Link() string {
+	s.link.mu.Lock()
+	defer s.link.mu.Unlock()
+	s.link.token = rand.Text()
+	return "?" + linkParameter + "=" + s.link.token
+}
+
+// openLink starts a session if the one-time token is valid. It redirects to remove the token from the browser's address bar.
+func (s *Server) openLink(w http.ResponseWriter, r *http.Request) error {
+	if s.Users == nil && s.link.take(r.URL.Query().Get(linkParameter)) {
+		s.setCookie(w, r, s.sessions.start(User{Name: s.Owner, Role: Admin}))
+	}
+	http.Redirect(w, r, "./", http.StatusSeeOther)
+	return nil
+}

@@ -1,0 +1,206 @@
+package loginproxy
+
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/crypto/bcrypt"
+)
+
+func TestLinkOpensOnce(t *testing.T) {
+	s, address := newAPI(t).serve(t, func(*Config) {})
+	link := "/" + s.Link()
+	mine, other := newBrowser(t, address), newBrowser(t, address)
+	if status, _ := mine.call("GET", link, ""); status != http.StatusSeeOther {
+		t.Errorf("the link: status %d", status)
+	}
+	if c := mine.cookie; c == nil || !c.HttpOnly || c.SameSite != http.SameSiteStrictMode {
+		t.Errorf("cookie %v", c)
+	}
+	if status, text := mine.call("GET", "/session", ""); status != 200 || text != `{"user":"me","role":"admin","cluster":"node1"}`+"\n" {
+		t.Errorf("session: %d %s", status, text)
+	}
+	other.call("GET", link, "")
+	other.call("GET", "/?token=", "")
+	if status, text := other.call("GET", "/session", ""); other.cookie != nil || status != 401 || !strings.Contains(text, `"login":false`) {
+		t.Errorf("the link works twice: %d %s", status, text)
+	}
+	if status := other.login("me", ""); status != 403 {
+		t.Errorf("login without users: status %d", status)
+	}
+}
+
+func TestLogin(t *testing.T) {
+	users := team(t)
+	_, address := newAPI(t).serve(t, func(c *Config) { c.Users = users })
+	b := newBrowser(t, address)
+	for _, c := range []struct {
+		name, password string
+		want           int
+	}{{"ann", "wrong", 401}, {"nobody", password, 401}, {"", "", 401}, {"ann", strings.Repeat("x", maxLogin), 413}, {"vic", password, 200}} {
+		if got := b.login(c.name, c.password); got != c.want {
+			t.Errorf("%q: status %d, want %d", c.name, got, c.want)
+		}
+	}
+	if status, text := b.call("GET", "/session", ""); status != 200 || !strings.Contains(text, `"user":"vic","role":"viewer"`) {
+		t.Errorf("session: %d %s", status, text)
+	}
+	old := b.cookie
+	if status, _ := b.call("DELETE", "/session", ""); status != 204 || b.cookie.MaxAge >= 0 {
+		t.Errorf("logout: %d, cookie %v", status, b.cookie)
+	}
+	b.cookie = old
+	if status, _ := b.call("GET", "/api/services", ""); status != 401 {
+		t.Errorf("after the logout: status %d", status)
+	}
+}
+
+func TestLoginAttemptsAreLimited(t *testing.T) {
+	_, address := newAPI(t).serve(t, func(c *Config) { c.Users = team(t) })
+	b := newBrowser(t, address)
+	for range LoginBurst {
+		if status := b.login("ann", "wrong"); status != 401 {
+			t.Fatal("status", status)
+		}
+	}
+	res := b.send("POST", "/session", `{"user":"ann","password":"`+password+`"}`)
+	res.Body.Close()
+	if res.StatusCode != 429 || res.Header.Get("Retry-After") != "10" {
+		t.Errorf("after %d attempts: status %d, Retry-After %q", LoginBurst, res.StatusCode, res.Header.Get("Retry-After"))
+	}
+}
+
+func TestAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAttempts()
+		exhaust := func(addr, name string) (n int) {
+			for a.take(netip.MustParseAddr(addr), name) == 0 {
+				n++
+			}
+			return n
+		}
+		if n := exhaust("2001:db8::1", "ann"); n != LoginBurst {
+			t.Errorf("%d attempts in a row", n)
+		}
+		if n := exhaust("2001:db8::ffff", "bob"); n != 0 {
+			t.Errorf("%d more attempts from the same network", n)
+		}
+		if n := exhaust("2001:db8:1::1", "ann"); n != LoginBurst {
+			t.Errorf("one address locked a user out: %d attempts from another", n)
+		}
+		time.Sleep(LoginInterval)
+		if n := exhaust("2001:db8::1", "ann"); n != 1 {
+			t.Errorf("%d attempts after %v", n, LoginInterval)
+		}
+		tried := 0
+		for i := range 10 {
+			tried += exhaust(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}).String(), "cat")
+		}
+		if tried != LoginBurst*namesFactor {
+			t.Errorf("%d attempts for a name from many addresses", tried)
+		}
+	})
+}
+
+func TestSessionsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		known := true
+		s := &sessions{idle: SessionIdle, total: SessionTotal, valid: func(User) bool { return known }, byToken: map[string]*session{}}
+		try := func(token string) error {
+			_, _, done, err := s.begin(token, &http.Request{})
+			if err == nil {
+				done()
+			}
+			return err
+		}
+		used, idle := s.start(User{Name: "ann"}), s.start(User{Name: "ann"})
+		open, _, done, err := s.begin(s.start(User{Name: "wall"}), &http.Request{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer done()
+		for range 11 {
+			time.Sleep(SessionIdle)
+			if err := try(used); err != nil {
+				t.Fatal("in use:", err)
+			}
+		}
+		s.dropEnded()
+		if !errors.Is(try(idle), errNoSession) || open.Context().Err() != nil {
+			t.Error("an idle session goes on, or one with an open page has ended")
+		}
+		time.Sleep(SessionIdle + time.Second)
+		s.dropEnded()
+		if !errors.Is(try(used), errNoSession) || open.Context().Err() == nil || len(s.byToken) != 0 {
+			t.Error("sessions go on after", SessionTotal)
+		}
+		removed := s.start(User{Name: "ann"})
+		known = false
+		if !errors.Is(try(removed), errNoSession) {
+			t.Error("the session of a removed user goes on")
+		}
+	})
+}
+
+func TestRequestsOfAUserAreLimited(t *testing.T) {
+	s := &sessions{idle: SessionIdle, total: SessionTotal, valid: func(User) bool { return true }, byToken: map[string]*session{}}
+	tokens := []string{s.start(User{Name: "ann"}), s.start(User{Name: "ann"})}
+	for i := range MaxRequests + 1 {
+		_, _, _, err := s.begin(tokens[i%2], &http.Request{})
+		if (err != nil) != (i == MaxRequests) {
+			t.Errorf("request %d: %v", i+1, err)
+		}
+	}
+	if _, _, _, err := s.begin(s.start(User{Name: "bob"}), &http.Request{}); err != nil {
+		t.Error("another user:", err)
+	}
+}
+
+func TestUsers(t *testing.T) {
+	u := NewUsers(t.TempDir() + "/new/users")
+	for _, c := range []struct {
+		name     string
+		role     Role
+		password string
+	}{{"a:b", Admin, password}, {"", Admin, password}, {"ann", "root", password}, {"ann", Admin, "short"}, {"ann", Admin, strings.Repeat("x", MaxPassword+1)}} {
+		if err := u.Set(c.name, c.role, c.password); err == nil {
+			t.Errorf("%q, role %q, %d characters: accepted", c.name, c.role, len(c.password))
+		}
+	}
+	if err := errors.Join(u.Set("vic", Viewer, password), u.Set("ann", Viewer, "another password"), u.Set("ann", Admin, password)); err != nil {
+		t.Fatal(err)
+	}
+	all, err := u.List()
+	if err != nil || len(all) != 2 || all[0].Name != "ann" || all[0].Role != Admin || strings.Contains(all[0].hash, password) {
+		t.Errorf("%v %v", all, err)
+	}
+	if info, err := os.Stat(u.path); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("%v %v", info.Mode(), err)
+	}
+	if got, err := u.authenticate("ann", password); err != nil || got != all[0] {
+		t.Errorf("ann cannot log in: %v", err)
+	}
+	if err := u.Remove("ann"); err != nil || u.Remove("ann") == nil {
+		t.Error("remove:", err)
+	}
+	os.WriteFile(u.path, []byte("ann:boss:x\n"), 0o600)
+	if _, err := u.List(); err == nil || !strings.Contains(err.Error(), "users:1:") {
+		t.Error("a wrong line:", err)
+	}
+}
+
+// The decoy hash must have the same cost as a real one, so that timing does not reveal which user names exist.
+func TestDecoy(t *testing.T) {
+	hash, _ := bcrypt.GenerateFromPassword([]byte(password), 7)
+	fake := []byte(decoy(string(hash)))
+	cost, err := bcrypt.Cost(fake)
+	if err != nil || cost != 7 || !errors.Is(bcrypt.CompareHashAndPassword(fake, []byte(password)), bcrypt.ErrMismatchedHashAndPassword) {
+		t.Errorf("cost %d, %v", cost, err)
+	}
+}

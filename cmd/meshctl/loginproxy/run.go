@@ -1,0 +1,166 @@
+package loginproxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/user"
+	"path/filepath"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/moby/moby/client"
+	desktop "github.com/pkg/browser"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+)
+
+// Options contains the flags of dashboard.
+type Options struct {
+	Listen, External string
+	Cert, Key        string
+	Dir              string
+	NoBrowser        bool
+}
+
+// UsersIn returns the users in a directory.
+func UsersIn(dir string) *Users {
+	return NewUsers(filepath.Join(dir, "users"))
+}
+
+// Run serves the dashboard until ctx ends.
+func Run(ctx context.Context, dockerCLI command.Cli, o Options) error {
+	c, err := dashboardConfig(ctx, dockerCLI)
+	if err != nil {
+		return err
+	}
+	if o.Listen == "" {
+		if o.Cert != "" || o.External != "" {
+			return errors.New("--tls-cert and --external-url are for teams: add --listen")
+		}
+		return serveSingleUser(ctx, dockerCLI, c, o.NoBrowser)
+	}
+	return serveMultiUser(ctx, dockerCLI, c, o)
+}
+
+// dashboardConfig returns what both kinds of dashboards need. It fails if the connected node has none.
+func dashboardConfig(ctx context.Context, dockerCLI command.Cli) (Config, error) {
+	api := dockerCLI.Client()
+	info, err := api.Info(ctx, client.InfoOptions{})
+	if err != nil {
+		return Config{}, err
+	}
+	if !info.Info.Swarm.ControlAvailable {
+		return Config{}, fmt.Errorf("%s is not a manager of a swarm: connect to one with --host, such as ssh://root@manager", info.Info.Name)
+	}
+	if _, err := meshapi.New(api).Do(ctx, http.MethodGet, PagePath, nil); err != nil {
+		return Config{}, fmt.Errorf("meshd on %s serves no dashboard, it may be an older version: %w", info.Info.Name, err)
+	}
+	return Config{
+		Dial: api.Dialer(),
+		FindTask: func(ctx context.Context, ref string) (client.APIClient, string, error) {
+			task, err := meshapi.RunningTask(ctx, api, ref)
+			if err != nil {
+				return nil, "", err
+			}
+			engine, err := meshapi.NodeClient(api, task.NodeID)
+			return engine, task.Status.ContainerStatus.ContainerID, err
+		},
+		Cluster: info.Info.Name,
+		Log:     slog.New(slog.NewTextHandler(dockerCLI.Err(), nil)),
+	}, nil
+}
+
+// serveSingleUser serves the user who started the command.
+func serveSingleUser(ctx context.Context, dockerCLI command.Cli, c Config, noBrowser bool) error {
+	c.Log, c.Owner = slog.New(slog.DiscardHandler), "you"
+	if me, err := user.Current(); err == nil {
+		c.Owner = me.Username
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	server := New(c)
+	link := "http://" + l.Addr().String() + "/" + server.Link()
+	fmt.Fprintln(dockerCLI.Out(), link)
+	fmt.Fprintln(dockerCLI.Err(), "The link works once. Ctrl+C ends the dashboard.")
+	if !noBrowser && hasBrowser() {
+		desktop.Stdout, desktop.Stderr = dockerCLI.Err(), dockerCLI.Err()
+		go desktop.OpenURL(link) //nolint:errcheck // the user has the link; some browsers run until they are closed
+	}
+	return server.Serve(ctx, l)
+}
+
+// hasBrowser reports whether a browser could open a window. Browsers refuse to work as root.
+func hasBrowser() bool {
+	return os.Geteuid() != 0 && cmp.Or(os.Getenv("WAYLAND_DISPLAY"), os.Getenv("DISPLAY")) != ""
+}
+
+// serveMultiUser serves the users in the directory.
+func serveMultiUser(ctx context.Context, dockerCLI command.Cli, c Config, o Options) error {
+	c.Users = UsersIn(o.Dir)
+	if all, err := c.Users.List(); err != nil || len(all) == 0 {
+		return cmp.Or(err, errors.New("nobody could log in: add a user with \"meshctl dashboard user add --role admin NAME\""))
+	}
+	var err error
+	if c.External, err = externalURL(o.External); err != nil {
+		return err
+	}
+	if c.TLS, err = o.encryption(dockerCLI); err != nil {
+		return err
+	}
+	l, err := net.Listen("tcp", o.Listen)
+	if err != nil {
+		return err
+	}
+	scheme := "http"
+	if c.TLS != nil {
+		scheme = "https"
+	}
+	fmt.Fprintln(dockerCLI.Out(), cmp.Or(o.External, scheme+"://"+reachable(l.Addr())))
+	return New(c).Serve(ctx, l)
+}
+
+// externalURL parses the URL of a proxy. An empty text is none.
+func externalURL(text string) (*url.URL, error) {
+	if text == "" {
+		return nil, nil
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Scheme != "https" || u.Host == "" {
+		return nil, fmt.Errorf("--external-url %s: write the proxy's address as in https://dashboard.example.com; passwords need TLS", text)
+	}
+	return u, nil
+}
+
+// encryption returns the configuration for TLS, or nil if there is a proxy or the address is on this machine only.
+func (o Options) encryption(dockerCLI command.Cli) (*tls.Config, error) {
+	if o.Cert != "" {
+		return FileCertificate(o.Cert, o.Key)
+	}
+	if o.External != "" || IsLoopback(o.Listen) {
+		return nil, nil
+	}
+	encryption, fingerprint, err := OwnCertificate(filepath.Join(o.Dir, "certificate.pem"))
+	if err == nil {
+		fmt.Fprintln(dockerCLI.Err(), "Browsers warn of the certificate. Its SHA-256 fingerprint is", fingerprint)
+	}
+	return encryption, err
+}
+
+// reachable returns the address of a listener, with this machine's name if it listens on all addresses.
+func reachable(a net.Addr) string {
+	tcp, ok := a.(*net.TCPAddr)
+	host, err := os.Hostname()
+	if !ok || !tcp.IP.IsUnspecified() || err != nil {
+		return a.String()
+	}
+	return net.JoinHostPort(host, fmt.Sprint(tcp.Port))
+}

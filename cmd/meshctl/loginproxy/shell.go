@@ -1,0 +1,98 @@
+package loginproxy
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/coder/websocket"
+	"github.com/coder/websocket/wsjson"
+	"github.com/google/shlex"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+)
+
+const (
+	// maxInput is the maximum size of a message from the browser, such as pasted text, in bytes.
+	maxInput = 1 << 20
+	// pingInterval keeps proxies from closing an idle terminal's connection.
+	pingInterval = 20 * time.Second
+)
+
+// serveShell runs a command in a task and connects it to a terminal in the browser.
+func (s *Server) serveShell(w http.ResponseWriter, r *http.Request, u User) error {
+	if u.Role != Admin {
+		return fault.New(http.StatusForbidden, "viewers of this dashboard may not run commands: ask one of its admins")
+	}
+	query := r.URL.Query()
+	command, err := shlex.Split(query.Get("command"))
+	if err != nil {
+		return fault.Invalid("command: %v", err)
+	}
+	socket, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // Server.check has verified the origin
+	if err != nil {
+		return nil //nolint:nilerr // Accept has answered
+	}
+	socket.SetReadLimit(maxInput)
+	s.Log.Info("shell", "user", u.Name, "task", query.Get("task"), "command", command)
+	s.connect(r.Context(), socket, query, command)
+	return nil
+}
+
+// connect runs the command until it exits or the browser disconnects. The last message carries the exit status or an error.
+func (s *Server) connect(ctx context.Context, socket *websocket.Conn, query url.Values, command []string) {
+	ctx, cancel := context.WithCancel(ctx)
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer cancel()
+	defer socket.CloseNow() //nolint:errcheck // it may be closed already
+	var last any
+	if t, err := s.start(ctx, query, command); err != nil {
+		last = map[string]string{"error": err.Error()}
+	} else {
+		background.Go(func() { t.readInput(ctx, socket) })
+		background.Go(func() { keepAlive(ctx, socket) })
+		last = t.copyOutput(ctx, socket)
+	}
+	if wsjson.Write(ctx, socket, last) == nil {
+		_ = socket.Close(websocket.StatusNormalClosure, "") // waits for the browser, which may have disconnected
+	}
+}
+
+// start starts the command for a terminal of the size in the query.
+func (s *Server) start(ctx context.Context, query url.Values, command []string) (*terminal, error) {
+	engine, container, err := s.FindTask(ctx, query.Get("task"))
+	if err != nil {
+		return nil, err
+	}
+	return newTerminal(ctx, engine, container, command, terminalSize{Cols: number(query.Get("cols")), Rows: number(query.Get("rows"))})
+}
+
+// number parses a numeric query parameter. It returns zero if text is not a number.
+func number(text string) uint {
+	n, _ := strconv.ParseUint(text, 10, 16)
+	return uint(n)
+}
+
+// keepAlive pings the browser, and disconnects it if no pong arrives within writeTimeout.
+func keepAlive(ctx context.Context, socket *websocket.Conn) {
+	tick := time.NewTicker(pingInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+			answer, cancel := context.WithTimeout(ctx, writeTimeout)
+			err := socket.Ping(answer)
+			cancel()
+			if err != nil {
+				_ = socket.CloseNow() // it may be closed already
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package loginproxy
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/meshd/meshd/certs/durable"
+)
+
+// Role determines what a user may do.
+type Role string
+
+// The roles of users.
+const (
+	Admin  Role = "admin"  // everything that the API allows
+	Viewer Role = "viewer" // see viewerPaths
+)
+
+// Limits of password length, in bytes. bcrypt uses at most 72 bytes.
+const (
+	MinPassword = 12
+	MaxPassword = 72
+)
+
+// hashCost makes a hash take about a quarter of a second.
+const hashCost = 12
+
+// User is a user of the dashboard.
+type User struct {
+	Name string
+	Role Role
+	hash string
+}
+
+// Users is a file with a line for each user: name, role and the bcrypt hash of the password, separated by colons. It is read for each
+// request, so that changes take effect immediately.
+type Users struct{ path string }
+
+// NewUsers returns the users in a file, which may not exist yet.
+func NewUsers(path string) *Users { return &Users{path} }
+
+// userName matches valid names.
+var userName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._@-]{0,63}$`)
+
+// Set adds a user, or replaces the role and password of an existing one.
+func (u *Users) Set(name string, role Role, password string) error {
+	switch {
+	case !userName.MatchString(name):
+		return fmt.Errorf("%q is not a valid name: use up to 64 letters, digits, and . _ @ -", name)
+	case role != Admin && role != Viewer:
+		return fmt.Errorf("there is no role %q: use %s or %s", role, Admin, Viewer)
+	case len(password) < MinPassword || len(password) > MaxPassword:
+		return fmt.Errorf("the password has %d characters: use %d to %d", len(password), MinPassword, MaxPassword)
+	}
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), hashCost)
+	if err != nil {
+		return err
+	}
+	return u.replace(name, User{name, role, string(hash)})
+}
+
+// Remove removes a user.
+func (u *Users) Remove(name string) error {
+	if _, err := u.find(name); err != nil {
+		return err
+	}
+	return u.replace(name)
+}
+
+// replace rewrites the file, replacing the entry for name with the given users.
+func (u *Users) replace(name string, with ...User) error {
+	all, err := u.List()
+	if err != nil {
+		return err
+	}
+	all = append(slices.DeleteFunc(all, func(have User) bool { return have.Name == name }), with...)
+	slices.SortFunc(all, func(a, b User) int { return cmp.Compare(a.Name, b.Name) })
+	var text bytes.Buffer
+	for _, user := range all {
+		fmt.Fprintf(&text, "%s:%s:%s\n", user.Name, user.Role, user.hash)
+	}
+	if err := os.MkdirAll(filepath.Dir(u.path), 0o700); err != nil {
+		return err
+	}
+	return durable.WriteFile(u.path, text.Bytes())
+}
+
+// List returns all users in file order. Set and Remove sort the file by name.
+func (u *Users) List() ([]User, error) {
+	text, err := os.ReadFile(u.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var all []User
+	number := 0
+	for line := range strings.Lines(string(text)) {
+		number++
+		if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
+			continue
+		}
+		fields := strings.Split(line, ":")
+		if len(fields) != 3 || fields[1] != string(Admin) && fields[1] != string(Viewer) {
+			return nil, fmt.Errorf("%s:%d: not a user: write name:role:hash, or use \"meshctl dashboard user add\"", u.path, number)
+		}
+		all = append(all, User{fields[0], Role(fields[1]), fields[2]})
+	}
+	return all, nil
+}
+
+// errNoUser is returned for an unknown user name.
+var errNoUser = errors.New("no such user")
+
+func (u *Users) find(name string) (User, error) {
+	all, err := u.List()
+	if err != nil {
+		return User{}, err
+	}
+	i := slices.IndexFunc(all, func(have User) bool { return have.Name == name })
+	if i < 0 {
+		return User{}, fmt.Errorf("%w: %s", errNoUser, name)
+	}
+	return all[i], nil
+}
+
+// errWrongPassword is the error of authenticate for a wrong name or password.
+var errWrongPassword = errors.New("wrong name or password")
+
+// authenticate returns the user with this name and password. It takes equally long for unknown names.
+func (u *Users) authenticate(name, password string) (User, error) {
+	all, err := u.List()
+	if err != nil || len(all) == 0 {
+		return User{}, cmp.Or(err, errWrongPassword)
+	}
+	i := slices.IndexFunc(all, func(have User) bool { return have.Name == name })
+	hash := decoy(all[0].hash)
+	if i >= 0 {
+		hash = all[i].hash
+	}
+	if bcrypt.CompareHashAndPassword([]byte(hash), []byte(password)) != nil || i < 0 {
+		return User{}, errWrongPassword
+	}
+	return all[i], nil
+}
+
+// decoy returns a hash that has the same cost as hash but matches no password.
+func decoy(hash string) string {
+	const salted = len("$2a$12$") + 22
+	return hash[:min(len(hash), salted)] + strings.Repeat(".", 31)
+}

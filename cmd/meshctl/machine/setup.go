@@ -1,0 +1,127 @@
+// Package machine sets up and checks the machine that meshctl runs on, and watches meshd's unit. It needs Linux with systemd.
+//
+// This package is internal to meshd. Other modules should not import it.
+package machine
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli"
+	"github.com/docker/cli/cli/command"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/setup"
+	"github.com/meshd/meshd/meshd/sockets"
+)
+
+// Setup shows what has to change on this machine, and changes it.
+func Setup(ctx context.Context, dockerCLI command.Cli, s setup.Setup, o setup.Options, dryRun, yes bool) error {
+	machine, findings, err := setup.Inspect(ctx, o)
+	if err != nil {
+		return err
+	}
+	if n := printProblems(dockerCLI.Out(), findings); n > 0 {
+		return cli.StatusError{StatusCode: 1, Status: fmt.Sprintf("%d problems to solve first, nothing was changed", n)}
+	}
+	steps, err := setup.Plan(machine, o)
+	if err != nil {
+		return err
+	}
+	out := dockerCLI.Out()
+	if len(steps) == 0 {
+		fmt.Fprintln(out, "Nothing to change on this machine.")
+		return nil
+	}
+	fmt.Fprintln(out, "To change on this machine:")
+	for _, step := range steps {
+		fmt.Fprintln(out, "-", step.Title)
+		for _, note := range step.Notes {
+			fmt.Fprintln(out, "  Note:", note)
+		}
+	}
+	if dryRun {
+		return nil
+	}
+	if !yes {
+		if err := terminal.Confirm(dockerCLI); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintln(out, "Changing:")
+	return s.Apply(ctx, steps)
+}
+
+// Join lets the machine join a swarm, or says how to go on.
+func Join(ctx context.Context, dockerCLI command.Cli, join client.SwarmJoinOptions) error {
+	if len(join.RemoteAddrs) == 0 {
+		fmt.Fprintln(dockerCLI.Out(), `This machine is ready. Next: "meshctl swarm init" for a new swarm, or "meshctl swarm join".`)
+		return nil
+	}
+	if _, err := dockerCLI.Client().SwarmJoin(ctx, join); err != nil {
+		return err
+	}
+	fmt.Fprintln(dockerCLI.Out(), "This machine is ready and has joined the swarm.")
+	return nil
+}
+
+// printProblems prints what setup cannot solve, and returns how many problems there are.
+func printProblems(out io.Writer, findings []doctor.Finding) int {
+	n := 0
+	for _, f := range findings {
+		if f.Level == doctor.Problem {
+			n++
+			fmt.Fprintf(out, "%s: %s\n    %s\n", f.Check, f.Says, f.Advice)
+		}
+	}
+	return n
+}
+
+// Undo restores what Setup has changed.
+func Undo(ctx context.Context, dockerCLI command.Cli, s setup.Setup, onlySocket bool) error {
+	if onlySocket {
+		return ignoreNothingToUndo(dockerCLI, s.Undo(ctx, setup.OnlyDockerSocket))
+	}
+	info, err := dockerCLI.Client().Info(ctx, client.InfoOptions{})
+	if err == nil && info.Info.Swarm.LocalNodeState != swarm.LocalNodeStateInactive && info.Info.Swarm.LocalNodeState != "" {
+		return errors.New("this machine is in a swarm: leave it first (meshctl swarm leave)")
+	}
+	return ignoreNothingToUndo(dockerCLI, s.Undo(ctx, setup.All))
+}
+
+// ignoreNothingToUndo prints a notice and returns nil if there was nothing to undo.
+func ignoreNothingToUndo(dockerCLI command.Cli, err error) error {
+	if errors.Is(err, setup.ErrNothing) {
+		fmt.Fprintln(dockerCLI.Out(), "Nothing to undo:", err)
+		return nil
+	}
+	return err
+}
+
+// engineSocket is the default socket of the local engine. It is used if meshd does not answer.
+const engineSocket = "/var/run/docker.sock"
+
+// Examine runs the checks that do not need meshd.
+func Examine(ctx context.Context, why error) doctor.Reports {
+	name, _ := os.Hostname()
+	meshd := doctor.Finding{Check: "meshd", Level: doctor.Problem, Says: why.Error(), Advice: "start it: systemctl start meshd; its log: journalctl -u meshd"}
+	if _, reason, failed := strings.Cut(why.Error(), sockets.Failed); failed {
+		meshd.Says, meshd.Advice = "it has failed: "+reason, "remove the cause; systemd keeps starting meshd, with the flags in /etc/default/meshd"
+	}
+	if errors.Is(why, fs.ErrPermission) {
+		meshd.Level, meshd.Advice = doctor.Unseen, "run it as root on this machine: the socket is root's"
+	}
+	findings := []doctor.Finding{meshd}
+	flags, _ := setup.ReadFlags() // the defaults are a good guess
+	findings = append(findings, doctor.Machine(ctx, doctor.Config{Engine: engineSocket, BesideSwarm: flags.BesideSwarm(), Ports: flags.Ports(), Free: true})...)
+	return doctor.Reports{Reports: []doctor.Report{{Hostname: name, Time: time.Now(), Findings: findings}}}
+}

@@ -1,0 +1,94 @@
+package machine
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/meshd/meshd/meshd/sockets"
+)
+
+// UnitWatch connects to a socket that systemd holds for meshd, where clients wait until a daemon answers. A daemon that fails says why
+// (sockets.Standby), but not one that crashes or cannot be executed.
+type UnitWatch struct {
+	socket string
+	// interval is the pause between two looks at the unit while the socket is silent.
+	interval time.Duration
+	// output runs a program and returns what it prints, or nothing if it fails.
+	output func(ctx context.Context, args ...string) string
+}
+
+// NewUnitWatch returns a UnitWatch for meshd's socket.
+func NewUnitWatch(socket string) UnitWatch {
+	return UnitWatch{socket, 500 * time.Millisecond, func(ctx context.Context, args ...string) string {
+		out, _ := exec.CommandContext(ctx, args[0], args[1:]...).Output()
+		return string(out)
+	}}
+}
+
+// UnitError says why systemd cannot keep meshd running.
+type UnitError struct{ reason string }
+
+func (e UnitError) Error() string { return sockets.Failed + e.reason + "\nSee journalctl -u meshd" }
+
+// Dial connects when a daemon answers. It returns a UnitError if the daemon fails again and again.
+func (u UnitWatch) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	var d net.Dialer
+	probe, err := d.DialContext(ctx, "unix", u.socket)
+	if err != nil {
+		return nil, err
+	}
+	defer probe.Close()
+	if err := u.await(ctx, probe); err != nil {
+		return nil, err
+	}
+	return d.DialContext(ctx, "unix", u.socket)
+}
+
+// await waits for any reaction on a connection.
+func (u UnitWatch) await(ctx context.Context, conn net.Conn) error {
+	// One restart is ordinary, for example after a kill.
+	const hopeless = 2
+	_, _ = io.WriteString(conn, "OPTIONS * HTTP/1.0\r\n\r\n") // Go's server answers that without a handler
+	for before := -1; ctx.Err() == nil; {
+		_ = conn.SetReadDeadline(time.Now().Add(u.interval))
+		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return nil
+		}
+		restarts, err := strconv.Atoi(strings.TrimSpace(u.output(ctx, "systemctl", "show", "--property=NRestarts", "--value", "meshd.service")))
+		switch {
+		case err != nil: // no systemd
+		case before < 0 || restarts < before: // "systemctl restart" resets the number
+			before = restarts
+		case restarts >= before+hopeless:
+			return UnitError{lastFailure(u.output(ctx, "journalctl", "--unit=meshd.service", "--lines=2000", "--output=cat", "--quiet"))}
+		}
+	}
+	return ctx.Err()
+}
+
+// lastFailure returns the lines of the unit's log that say why its last run has ended.
+func lastFailure(log string) string {
+	const enough = 4
+	end := strings.LastIndex(log, "\nmeshd.service: Failed with result")
+	if end < 0 {
+		return "systemd restarts it again and again"
+	}
+	run := log[:end]
+	if start := strings.LastIndex(run, "\nStarting "); start >= 0 {
+		_, run, _ = strings.Cut(run[start+1:], "\n")
+	}
+	lines := strings.Split(run, "\n")
+	// The stack traces that follow these lines would hide them.
+	if i := slices.IndexFunc(lines, func(l string) bool { return strings.HasPrefix(l, "panic: ") || strings.HasPrefix(l, "fatal error: ") }); i >= 0 {
+		return lines[i]
+	}
+	return strings.Join(lines[max(0, len(lines)-enough):], "\n")
+}

@@ -1,0 +1,117 @@
+// Package meshapi is the client of meshd's own part of the API. It also finds tasks and reaches the engines of their nodes.
+//
+// This package is internal to meshd. Other modules should not import it.
+package meshapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/input"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+)
+
+// Client sends requests to meshd's own part of the API.
+type Client struct{ http *http.Client }
+
+// Dialer is the part of a Docker client that connects to the daemon.
+type Dialer interface {
+	Dialer() func(context.Context) (net.Conn, error)
+}
+
+// New returns a client that connects like Docker's client d.
+func New(d Dialer) Client {
+	dial := d.Dialer()
+	return Client{&http.Client{Transport: &http.Transport{
+		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		DisableKeepAlives: true,
+	}}}
+}
+
+// Get sends a GET request and decodes the answer. Errors contain the daemon's message.
+func (c Client) Get(ctx context.Context, path string, query url.Values, out any) error {
+	body, err := c.Do(ctx, http.MethodGet, path, query)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, out)
+}
+
+// Post sends in as JSON, and decodes the answer into out unless that is nil.
+func (c Client) Post(ctx context.Context, path string, in, out any) error {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	answer, err := c.Send(ctx, http.MethodPost, path, nil, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	defer answer.Close()
+	if out == nil {
+		return nil
+	}
+	return json.NewDecoder(io.LimitReader(answer, maxResponse)).Decode(out)
+}
+
+// maxResponse is the maximum size of a response in bytes. The largest lists the connections of a
+// node. Each needs about 300 bytes, so three million fit.
+const maxResponse = 1 << 30
+
+// Do sends a request and returns the body of the answer.
+func (c Client) Do(ctx context.Context, method, path string, query url.Values) ([]byte, error) {
+	answer, err := c.Send(ctx, method, path, query, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Close()
+	return input.ReadAtMost(answer, "the answer of meshd", maxResponse)
+}
+
+// Send sends a request with a body, which may be nil, and returns the body of the answer. The caller closes it.
+func (c Client) Send(ctx context.Context, method, path string, query url.Values, body io.Reader) (io.ReadCloser, error) {
+	u := url.URL{Scheme: "http", Host: "meshd", Path: path, RawQuery: query.Encode()}
+	req, err := http.NewRequestWithContext(ctx, method, u.String(), body)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("cannot connect to meshd: %w", err)
+	}
+	if resp.StatusCode/100 == 2 {
+		return resp.Body, nil
+	}
+	defer resp.Body.Close()
+	text, err := input.ReadAtMost(resp.Body, "the answer of meshd", maxResponse)
+	if err != nil {
+		return nil, err
+	}
+	var refusal struct{ Message string }
+	if json.Unmarshal(text, &refusal) != nil || refusal.Message == "" {
+		return nil, fmt.Errorf("meshd returned %s: is it an older version, or Docker Engine's own socket?", resp.Status)
+	}
+	return nil, errors.New(terminal.Printable(refusal.Message))
+}
+
+// NodesPath is the path below which a manager forwards requests to a node.
+const NodesPath = "/mesh/nodes/"
+
+// NodeClient returns a client for the engine of a node.
+func NodeClient(here client.APIClient, node string) (client.APIClient, error) {
+	dial := here.Dialer()
+	return client.New(
+		client.WithHost("tcp://meshd"+NodesPath+url.PathEscape(node)),
+		client.WithDialContext(func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }),
+		client.WithAPIVersion(here.ClientVersion()),
+	)
+}

@@ -1,0 +1,46 @@
+package meshapi
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+)
+
+// taskList is an API with the tasks of one service.
+type taskList []swarm.Task
+
+func (l taskList) TaskList(context.Context, client.TaskListOptions) (client.TaskListResult, error) {
+	return client.TaskListResult{Items: append([]swarm.Task(nil), l...)}, nil
+}
+
+func (taskList) Info(context.Context, client.InfoOptions) (client.SystemInfoResult, error) {
+	return client.SystemInfoResult{}, nil
+}
+
+func TestNewestTask(t *testing.T) {
+	task := func(id string, slot, age int) swarm.Task {
+		return swarm.Task{ID: id, Slot: slot, Meta: swarm.Meta{CreatedAt: time.Unix(int64(1000-age), 0)}}
+	}
+	api := taskList{task("old", 2, 9), task("new", 2, 1), task("other", 1, 0)}
+	for ref, want := range map[string]string{"web.2": "new", "web.1": "other", "web.3": "web.3", "old": "old", "web.2.old": "web.2.old"} {
+		if got, err := NewestTask(t.Context(), api, ref); err != nil || got != want {
+			t.Errorf("%s: got %q, %v; want %q", ref, got, err, want)
+		}
+	}
+}
+
+func TestDaemonErrorsAreShown(t *testing.T) {
+	for body, want := range map[string]string{`{"message":"no container x"}`: "no container x", "page not found": "is it an older version"} {
+		s := clitest.Daemon(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, http.StatusNotFound) })
+		if err := New(s).Get(t.Context(), "/mesh/net/trace", nil, nil); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", body, err)
+		}
+	}
+}

@@ -1,0 +1,95 @@
+package meshapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+)
+
+// tasks is the part of the client that is needed to find a task.
+type tasks interface {
+	TaskList(ctx context.Context, options client.TaskListOptions) (client.TaskListResult, error)
+	Info(ctx context.Context, options client.InfoOptions) (client.SystemInfoResult, error)
+}
+
+// RunningTask finds a task by service, by service and slot, or by ID.
+func RunningTask(ctx context.Context, api tasks, ref string) (swarm.Task, error) {
+	service, slot, numbered := cutSlot(ref)
+	for _, try := range []struct {
+		filter, value string
+		slot          int
+	}{{"service", ref, 0}, {"service", service, slot}, {"id", ref, 0}} {
+		if try.value == service && !numbered {
+			continue
+		}
+		found, err := api.TaskList(ctx, client.TaskListOptions{
+			Filters: client.Filters{}.Add("desired-state", "running").Add(try.filter, try.value),
+		})
+		if errdefs.IsNotFound(err) {
+			continue
+		}
+		if err != nil {
+			return swarm.Task{}, err
+		}
+		running := slices.DeleteFunc(found.Items, func(t swarm.Task) bool {
+			return try.slot != 0 && t.Slot != try.slot || t.Status.State != swarm.TaskStateRunning ||
+				t.Status.ContainerStatus == nil || t.Status.ContainerStatus.ContainerID == ""
+		})
+		if len(running) > 0 {
+			return preferLocal(ctx, api, running), nil
+		}
+		if try.filter == "service" && try.slot == 0 {
+			break
+		}
+	}
+	return swarm.Task{}, fmt.Errorf("no running task or service %s: meshctl service ps shows the reason", ref)
+}
+
+// cutSlot splits a reference such as "web.2".
+func cutSlot(ref string) (service string, slot int, ok bool) {
+	i := strings.LastIndexByte(ref, '.')
+	if i <= 0 {
+		return "", 0, false
+	}
+	slot, err := strconv.Atoi(ref[i+1:])
+	return ref[:i], slot, err == nil && slot > 0
+}
+
+// preferLocal returns the task on the connected node, or the one in the lowest slot.
+func preferLocal(ctx context.Context, api tasks, running []swarm.Task) swarm.Task {
+	self := ""
+	if info, err := api.Info(ctx, client.InfoOptions{}); err == nil {
+		self = info.Info.Swarm.NodeID
+	}
+	distance := func(t swarm.Task) int {
+		if t.NodeID == self {
+			return 0
+		}
+		return 1
+	}
+	return slices.MinFunc(running, func(a, b swarm.Task) int { return cmp.Or(distance(a)-distance(b), a.Slot-b.Slot) })
+}
+
+// NewestTask returns the ID of the newest task of a slot for names such as web.2, which service ps shows, and other references as they are.
+func NewestTask(ctx context.Context, api tasks, ref string) (string, error) {
+	service, slot, numbered := cutSlot(ref)
+	if !numbered {
+		return ref, nil
+	}
+	found, err := api.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service)})
+	if err != nil && !errdefs.IsNotFound(err) {
+		return "", err
+	}
+	inSlot := slices.DeleteFunc(found.Items, func(t swarm.Task) bool { return t.Slot != slot })
+	if len(inSlot) == 0 {
+		return ref, nil
+	}
+	return slices.MaxFunc(inSlot, func(a, b swarm.Task) int { return a.CreatedAt.Compare(b.CreatedAt) }).ID, nil
+}

@@ -1,0 +1,99 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/docker/cli/cli"
+	"github.com/docker/cli/cli/command"
+	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/nodes"
+)
+
+// extendNode adds commands to Docker's `node`.
+func extendNode(dockerCLI command.Cli, all []*cobra.Command) {
+	node := dockercmd.Find(all, "node")
+	upgrade := nodeUpgrade(dockerCLI)
+	upgrade.ValidArgsFunction = dockercmd.SiblingCompletion(node, "inspect")
+	dockercmd.ShowVersions(dockerCLI, dockercmd.Find(node.Commands(), "ls"))
+	node.AddCommand(nodeAdd(dockerCLI), nodeAllow(dockerCLI), upgrade)
+}
+
+func nodeAdd(dockerCLI command.Cli) *cobra.Command {
+	var o nodes.AddOptions
+	cmd := &cobra.Command{
+		Use:   "add [OPTIONS] [USER@]HOST [[USER@]HOST...]",
+		Short: "Set up other machines over ssh, and let them join the swarm",
+		Long: "Set up other machines over ssh, and let them join the swarm. Each needs a Docker Engine, and a user that is root or may\n" +
+			"use sudo without a password. With --package, meshd is installed or upgraded there first. Then \"meshctl setup --yes\"\n" +
+			"runs there, see its --help. Run this command on a manager.",
+		Args: cli.RequiresMinArgs(1),
+		RunE: func(cmd *cobra.Command, hosts []string) error {
+			return nodes.Add(cmd.Context(), dockerCLI, hosts, o)
+		},
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	cmd.Flags().StringVar(&o.Package, "package", "", "`File` or URL of the .deb or .rpm of meshd to install there")
+	cmd.Flags().BoolVar(&o.Manager, "manager", false, "Add them as managers")
+	cmd.Flags().BoolVar(&o.BesideSwarm, "beside-swarm", false, "Let meshd work there beside a Docker swarm (default if it does so on this manager)")
+	return cmd
+}
+
+func nodeAllow(dockerCLI command.Cli) *cobra.Command {
+	return &cobra.Command{
+		Use:   "allow ADDRESS [ADDRESS...]",
+		Short: "Open this node's firewall for a machine that is about to join",
+		Long: "Open this node's firewall for a machine that is about to join. meshd opens its ports only for the nodes of the swarm.\n" +
+			"This adds an IP address for an hour, or until meshd restarts. Once the machine has joined, it needs no exception.",
+		Args: cli.RequiresMinArgs(1),
+		RunE: func(cmd *cobra.Command, addrs []string) error {
+			if err := nodes.Allow(cmd.Context(), dockerCLI.Client(), addrs); err != nil {
+				return err
+			}
+			_, err := fmt.Fprintf(dockerCLI.Out(), "This node accepts %s for an hour, unless a rule of your firewall denies it.\n", strings.Join(addrs, ", "))
+			return err
+		},
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+}
+
+func nodeUpgrade(dockerCLI command.Cli) *cobra.Command {
+	var pkg, user string
+	cmd := &cobra.Command{
+		Use:   "upgrade --package FILE [NODE...]",
+		Short: "Upgrade meshd on one node after the other, over ssh",
+		Long: "Upgrade meshd on one node after the other, over ssh. Managers come first and the leader is the last of them, because newer\n" +
+			"managers understand older workers, not the reverse. The next node follows when the upgraded one is back in the swarm. If one\n" +
+			"does not come back within a minute, the upgrade ends there. Tasks and connections go on. Without a NODE, all nodes are\n" +
+			"upgraded; those that are down make it fail before it begins. This node needs no ssh.\n\n" +
+			"The level of the swarm is held until all nodes are upgraded, so that they can go back. See \"meshctl swarm level --help\".",
+		RunE: func(cmd *cobra.Command, refs []string) error {
+			return nodes.Upgrade(cmd.Context(), dockerCLI, refs, pkg, user)
+		},
+	}
+	cmd.Flags().StringVar(&pkg, "package", "", "`File` or URL of the .deb or .rpm of the version to install")
+	cmd.Flags().StringVar(&user, "user", "root", "`User` on the other nodes: root, or one who may use sudo without a password")
+	if err := cmd.MarkFlagRequired("package"); err != nil {
+		panic(err) // the flag is defined above
+	}
+	return cmd
+}
+
+// shutdownCommand returns the command that meshd-shutdown.service runs.
+func shutdownCommand(dockerCLI command.Cli) *cobra.Command {
+	return &cobra.Command{
+		Use: "shutdown", Short: "Stop this node's tasks gracefully, before the machine shuts down", Args: cli.NoArgs,
+		Long: "Stop this node's tasks gracefully, before the machine shuts down. Other nodes take them over. Each task is stopped\n" +
+			"after no node sends it new connections. The command returns when all tasks have stopped.\n\n" +
+			"The node gets no tasks until its meshd is started again. meshd-shutdown.service runs this command when the machine\n" +
+			"reboots or powers off.",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			_, err := meshapi.New(dockerCLI.Client()).Do(cmd.Context(), http.MethodPost, "/mesh/shutdown", nil)
+			return err
+		},
+	}
+}

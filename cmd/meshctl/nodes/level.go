@@ -1,0 +1,66 @@
+package nodes
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// ShowLevel prints the level of the swarm.
+func ShowLevel(ctx context.Context, dockerCLI command.Cli) error {
+	var l doctor.ClusterLevel
+	if err := meshapi.New(dockerCLI.Client()).Get(ctx, "/mesh/level", nil, &l); err != nil {
+		// A manager that knows the swarm and not this request is of the first level.
+		s, serr := dockerCLI.Client().SwarmInspect(ctx, client.SwarmInspectOptions{})
+		if serr != nil || !strings.Contains(err.Error(), "not found") {
+			return err
+		}
+		l = doctor.ClusterLevel{Level: 1, Supported: 1, HeldBy: s.Swarm.Spec.Labels[label.HoldLevel]}
+	}
+	terminal.MakePrintable(&l)
+	fmt.Fprintf(dockerCLI.Out(), "Level:      %d\nSupported:  %d\n", l.Level, l.Supported)
+	if l.HeldBy != "" {
+		fmt.Fprintln(dockerCLI.Out(), "Held by:   ", l.HeldBy)
+	}
+	if l.Obstacle != "" {
+		fmt.Fprintln(dockerCLI.Out(), "To rise:   ", l.Obstacle)
+	}
+	return nil
+}
+
+// holdAttempts limits how often ChangeHold tries again after another client has changed the swarm.
+const holdAttempts = 5
+
+// ChangeHold replaces the holder of the level by the result of change, and returns that. The empty string is nobody. It uses
+// only Docker's API, so that it works with managers of all versions.
+func ChangeHold(ctx context.Context, api client.SwarmAPIClient, change func(holder string) string) (holder string, err error) {
+	for range holdAttempts {
+		var s client.SwarmInspectResult
+		if s, err = api.SwarmInspect(ctx, client.SwarmInspectOptions{}); err != nil {
+			return "", err
+		}
+		spec := s.Swarm.Spec
+		if holder = change(spec.Labels[label.HoldLevel]); holder == spec.Labels[label.HoldLevel] {
+			return holder, nil
+		}
+		spec.Labels = map[string]string{}
+		maps.Copy(spec.Labels, s.Swarm.Spec.Labels)
+		if spec.Labels[label.HoldLevel] = holder; holder == "" {
+			delete(spec.Labels, label.HoldLevel)
+		}
+		_, err = api.SwarmUpdate(ctx, client.SwarmUpdateOptions{Version: s.Swarm.Version, Spec: spec})
+		if err == nil || !strings.Contains(err.Error(), "out of sequence") {
+			break
+		}
+	}
+	return holder, err
+}

@@ -1,0 +1,200 @@
+package nodes
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// Upgrade installs a package on the nodes in refs, or on all nodes, one after the other.
+func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, pkg, user string) error {
+	api := dockerCLI.Client()
+	file, err := readPackage(ctx, pkg)
+	if err != nil {
+		return err
+	}
+	nodes, err := nodesToUpgrade(ctx, api, refs)
+	if err != nil {
+		return err
+	}
+	info, err := api.Info(ctx, client.InfoOptions{})
+	if err != nil {
+		return err
+	}
+	return upgradeAll(ctx, api, dockerCLI.Out(), nodes, func(n swarm.Node) (string, error) {
+		return upgrade(ctx, api, n, n.ID == info.Info.Swarm.NodeID, user, path.Ext(pkg), file)
+	})
+}
+
+// stillHeld is the end of messages after which the level of the swarm remains held.
+const stillHeld = `The level of the swarm stays held, so that nodes can go back. "meshctl swarm level --release" lets it rise`
+
+// upgradeAll upgrades nodes while it holds the level of the swarm. install returns the version that a node has afterwards.
+func upgradeAll(ctx context.Context, api client.APIClient, out io.Writer, nodes []swarm.Node, install func(swarm.Node) (string, error)) error {
+	_, err := ChangeHold(ctx, api, func(holder string) string { return cmp.Or(holder, doctor.HeldByUpgrade) })
+	if err != nil {
+		return fmt.Errorf("hold the level of the swarm: %w", err)
+	}
+	var version string
+	for i, n := range nodes {
+		fmt.Fprintf(out, "%s (%d of %d): ", n.Description.Hostname, i+1, len(nodes))
+		if version, err = install(n); err != nil {
+			fmt.Fprintln(out, "failed")
+			return fmt.Errorf("upgrade ended at node %s, %d of %d nodes are upgraded: %w\n%s", n.Description.Hostname, i, len(nodes), err, stillHeld)
+		}
+		fmt.Fprintln(out, "upgraded")
+	}
+	if err := releaseAfterUpgrade(ctx, api, out, nodes, version); err != nil {
+		return fmt.Errorf("the nodes are upgraded, but: %w\n%s", err, stillHeld)
+	}
+	return nil
+}
+
+// releaseAfterUpgrade releases the hold of an upgrade, unless nodes other than the upgraded ones have another version.
+func releaseAfterUpgrade(ctx context.Context, api client.APIClient, out io.Writer, upgraded []swarm.Node, version string) error {
+	all, err := api.NodeList(ctx, client.NodeListOptions{})
+	if err != nil {
+		return err
+	}
+	var left []string
+	for _, n := range all.Items {
+		done := slices.ContainsFunc(upgraded, func(u swarm.Node) bool { return u.ID == n.ID })
+		if has := n.Description.Engine.Labels[label.Version]; !done && (has == "" || has != version) {
+			left = append(left, n.Description.Hostname)
+		}
+	}
+	if len(left) > 0 {
+		slices.Sort(left)
+		fmt.Fprintf(out, "Not upgraded yet: %s\n%s\n", strings.Join(left, ", "), stillHeld)
+		return nil
+	}
+	holder, err := ChangeHold(ctx, api, func(holder string) string {
+		if holder == doctor.HeldByUpgrade {
+			return ""
+		}
+		return holder
+	})
+	if err == nil && holder != "" {
+		fmt.Fprintln(out, stillHeld)
+	}
+	return err
+}
+
+// nodesToUpgrade returns the nodes in the order in which they are upgraded. All have to be ready.
+func nodesToUpgrade(ctx context.Context, api client.APIClient, refs []string) ([]swarm.Node, error) {
+	var nodes []swarm.Node
+	if len(refs) == 0 {
+		all, err := api.NodeList(ctx, client.NodeListOptions{})
+		if err != nil {
+			return nil, err
+		}
+		nodes = all.Items
+	}
+	for _, ref := range refs {
+		n, err := api.NodeInspect(ctx, ref, client.NodeInspectOptions{})
+		if err != nil {
+			return nil, err
+		}
+		nodes = append(nodes, n.Node)
+	}
+	var errs error
+	for _, n := range nodes {
+		if !isReadyAgain(n) {
+			errs = errors.Join(errs, fmt.Errorf("node %s is %s: bring it back, remove it, or name the nodes to upgrade", n.Description.Hostname, n.Status.State))
+		}
+	}
+	sortForUpgrade(nodes)
+	return slices.CompactFunc(nodes, func(a, b swarm.Node) bool { return a.ID == b.ID }), errs
+}
+
+// sortForUpgrade sorts managers before workers, and the leader last among the managers.
+func sortForUpgrade(nodes []swarm.Node) {
+	rank := func(n swarm.Node) int {
+		switch {
+		case n.ManagerStatus == nil:
+			return 2
+		case n.ManagerStatus.Leader:
+			return 1
+		}
+		return 0
+	}
+	slices.SortFunc(nodes, func(a, b swarm.Node) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Description.Hostname, b.Description.Hostname), cmp.Compare(a.ID, b.ID))
+	})
+}
+
+// isReadyAgain reports whether a node works and, if it is a manager, the others reach it.
+func isReadyAgain(n swarm.Node) bool {
+	return n.Status.State == swarm.NodeStateReady && (n.ManagerStatus == nil || n.ManagerStatus.Reachability == swarm.ReachabilityReachable)
+}
+
+// upgradeTime bounds the wait for a node after its upgrade.
+const upgradeTime = time.Minute
+
+// waitForSwarm is run on the node after the installation. Its daemon is ready before the node is back in the swarm.
+const waitForSwarm = `n=0
+until [ "$(root meshctl info --format '{{.Swarm.LocalNodeState}}{{.Swarm.Error}}' 2>/dev/null)" = active ]; do
+	n=$((n + 1))
+	[ $n -lt 60 ] || { echo "meshd is not back in the swarm, see: journalctl -u meshd" >&2; exit 1; }
+	sleep 1
+done
+meshctl --version || true # the first release has no such flag
+`
+
+// VersionLine matches the answer to --version.
+var VersionLine = regexp.MustCompile(`(?m)^meshctl version (\S+),`)
+
+// upgrade installs the package on a node, and returns its version when the node is back.
+func upgrade(ctx context.Context, api client.APIClient, n swarm.Node, here bool, user, ext string, file []byte) (version string, err error) {
+	c := exec.CommandContext(ctx, "sh", "-c", installScript(ext)+waitForSwarm)
+	if !here {
+		c = exec.CommandContext(ctx, "ssh", "--", user+"@"+n.Status.Addr, installScript(ext)+waitForSwarm)
+	}
+	c.Stdin = bytes.NewReader(file)
+	out, err := c.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %s", err.Error(), strings.TrimSpace(string(out))) // meshctl would not print an exec.ExitError
+	}
+	if m := VersionLine.FindSubmatch(out); m != nil {
+		version = string(m[1])
+	}
+	return version, awaitReady(ctx, api, n)
+}
+
+// awaitReady waits until the managers see a node as ready.
+func awaitReady(ctx context.Context, api client.APIClient, n swarm.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, upgradeTime)
+	defer cancel()
+	for {
+		now, err := api.NodeInspect(ctx, n.ID, client.NodeInspectOptions{})
+		if err == nil && isReadyAgain(now.Node) {
+			return nil
+		}
+		var unreachable net.Error // this node's own daemon has restarted
+		if err != nil && !errors.As(err, &unreachable) && ctx.Err() == nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return errors.New("the managers do not see it as ready again")
+		case <-time.After(500 * time.Millisecond):
+		}
+	}
+}

@@ -1,0 +1,112 @@
+// Package volumes prints the volumes of all nodes and releases them, for `meshctl volume`.
+//
+// This package is internal to meshd. Other modules should not import it.
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/docker/go-units"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api"
+)
+
+// volumeRow is a volume on a node.
+type volumeRow struct {
+	terminal.NoHeader
+	Name, Node, Size, Services, Notes string
+}
+
+// Print prints the volumes of all nodes.
+func Print(dockerCLI command.Cli, format string, list []api.Volume) error {
+	rows := make([]formatter.SubContext, 0, len(list))
+	for _, v := range list {
+		row := volumeRow{Name: v.Name, Node: v.Hostname, Size: "N/A", Services: strings.Join(v.Services, ", "), Notes: volumeNotes(v)}
+		if v.Size != nil {
+			row.Size = units.HumanSizeWithPrecision(float64(*v.Size), 3)
+		}
+		rows = append(rows, &row)
+	}
+	header := formatter.SubHeaderContext{"Name": "VOLUME NAME", "Node": "NODE", "Size": "SIZE", "Services": "SERVICES", "Notes": "NOTES"}
+	return terminal.WriteRows(dockerCLI.Out(), format, "table {{.Name}}\t{{.Node}}\t{{.Size}}\t{{.Services}}\t{{.Notes}}", header, rows)
+}
+
+func volumeNotes(v api.Volume) string {
+	var notes []string
+	if v.NodeState != swarm.NodeStateReady {
+		notes = append(notes, "node is "+string(v.NodeState))
+	}
+	if len(v.Removed) > 0 {
+		notes = append(notes, strings.Join(v.Removed, ", ")+" was removed")
+	}
+	if v.Remote {
+		notes = append(notes, "not on the node's disk")
+	}
+	if v.Released {
+		notes = append(notes, "released")
+	}
+	if len(v.Others) > 0 {
+		notes = append(notes, "other copy on "+strings.Join(v.Others, ", "))
+	}
+	return strings.Join(notes, "; ")
+}
+
+// Release releases the copies of a volume after a confirmation.
+func Release(ctx context.Context, dockerCLI command.Cli, name, node string, yes bool) error {
+	release := func(query url.Values) (copies []api.Volume, err error) {
+		body, err := meshapi.New(dockerCLI.Client()).Do(ctx, http.MethodPost, "/mesh/volumes/"+url.PathEscape(name)+"/release", query)
+		if err != nil {
+			return nil, err
+		}
+		err = json.Unmarshal(body, &copies)
+		return copies, err
+	}
+	copies, err := release(url.Values{"node": {node}, "dry-run": {"1"}})
+	if err != nil {
+		return err
+	}
+	for _, c := range copies {
+		fmt.Fprintln(dockerCLI.Out(), terminal.Printable(releaseWarning(c)))
+	}
+	if !yes {
+		if err := terminal.Confirm(dockerCLI); err != nil {
+			return err
+		}
+	}
+	for _, c := range copies { // only those that the user has seen
+		if _, err := release(url.Values{"node": {c.NodeID}}); err != nil {
+			return err
+		}
+	}
+	_, err = fmt.Fprintln(dockerCLI.Out(), terminal.Printable(name))
+	return err
+}
+
+// releaseWarning says what happens if a copy is released.
+func releaseWarning(c api.Volume) string {
+	text := fmt.Sprintf("The data in volume %s stays on node %s (%s). Tasks of %s may then start with ",
+		c.Name, c.Hostname, c.NodeState, cmp.Or(strings.Join(c.Services, ", "), "any service"))
+	switch {
+	case len(c.Others) > 0:
+		text += "the separate copy on " + strings.Join(c.Others, " or ") + "."
+	case len(c.Stale) > 0:
+		text += "an EMPTY volume, or with the OLD copy that you released on " + strings.Join(c.Stale, " or ") + ". To prevent that, first remove that copy there."
+	default:
+		text += "an EMPTY volume."
+	}
+	if c.NodeState == swarm.NodeStateDown {
+		text += " If the node is only cut off, the old task runs there until it returns."
+	}
+	return text
+}

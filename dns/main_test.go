@@ -1,0 +1,14 @@
+package dns
+
+import (
+	"testing"
+
+	"github.com/meshd/meshd/test/example"
+)
+
+func TestMain(m *testing.M) {
+	example.Hide()
+	m.Run()
+}
+
+func TestExample(t *testing.T) { example.Run(t) }

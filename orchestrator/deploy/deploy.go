@@ -1,0 +1,98 @@
+// Package deploy stores new and changed services: their specs, the versions of their task templates, and the runs of jobs. It works
+// inside the caller's transaction. Package services then creates and replaces the tasks.
+//
+// This package is internal to meshd. Other modules should not import it.
+package deploy
+
+import (
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// Change is what a service should become. It can be applied again if a transaction is repeated.
+type Change struct {
+	// Spec must be valid and normalized.
+	Spec swarm.ServiceSpec
+	// Rollback makes Update use the service's previous spec instead of Spec.
+	Rollback bool
+	// Auth holds registry credentials. If it is empty, Update keeps those of the current spec, or with PreviousAuth those of the previous one.
+	Auth         string
+	PreviousAuth bool
+}
+
+// Admit checks a spec against the other objects of the swarm, and resolves its references. It may replace the spec's lists and maps, but
+// not modify them. old is nil for a new service. The caller supplies it, because the control plane does not know the rules for HTTP routes.
+type Admit func(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error
+
+// Create stores a new service and the first version of its task template.
+func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) error {
+	if tx.ServiceByName(ch.Spec.Name) != nil {
+		return errdefs.ErrAlreadyExists.WithMessage("name conflicts with an existing object: service " + ch.Spec.Name + " already exists")
+	}
+	s := &store.Service{Service: swarm.Service{ID: id, Spec: ch.Spec}, SpecVersion: 1}
+	if err := admit(tx.View, &s.Spec, nil); err != nil {
+		return err
+	}
+	if err := updateJob(s, nil, now); err != nil {
+		return err
+	}
+	tx.Create(s)
+	tx.Create(&store.Spec{ServiceID: id, Number: 1, Template: s.Spec.TaskTemplate, RegistryAuth: ch.Auth})
+	return nil
+}
+
+// Update stores the service with its new and its previous spec, and a new version of the task template if necessary.
+func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.Time) error {
+	want := ch.Spec
+	next := *old
+	next.UpdateStatus = nil
+	if ch.Rollback {
+		if old.PreviousSpec == nil {
+			return errdefs.ErrInvalidArgument.WithMessage("service " + old.ID + " does not have a previous spec")
+		}
+		want = *old.PreviousSpec
+		if !tasklife.IsJob(want.Mode) { // a job starts a new run instead of a rolling update
+			next.UpdateStatus = &swarm.UpdateStatus{
+				State: swarm.UpdateStateRollbackStarted, StartedAt: &now, Message: "manually requested rollback",
+			}
+		}
+	}
+	switch {
+	case want.Name != old.Spec.Name:
+		return errdefs.ErrNotImplemented.WithMessage("renaming services is not supported")
+	case ModeName(want.Mode) != ModeName(old.Spec.Mode):
+		return errdefs.ErrNotImplemented.WithMessage("service mode change is not allowed")
+	}
+	if err := admit(tx.View, &want, old); err != nil {
+		return err
+	}
+	previous := old.Spec
+	next.Spec, next.PreviousSpec = want, &previous
+	if u := old.UpdateStatus; u != nil && u.CompletedAt == nil && equalJSON(want, old.Spec) {
+		next.PreviousSpec = old.PreviousSpec // a repeated deploy must not make the unfinished version the one to roll back to
+	}
+	if err := updateJob(&next, old, now); err != nil {
+		return err
+	}
+	ch.applyTemplate(tx, old, &next)
+	tx.Update(&next)
+	return nil
+}
+
+// ModeName returns the name of a service's mode, such as "replicated".
+func ModeName(m swarm.ServiceMode) string {
+	switch {
+	case m.Global != nil:
+		return "global"
+	case m.ReplicatedJob != nil:
+		return "replicated-job"
+	case m.GlobalJob != nil:
+		return "global-job"
+	}
+	return "replicated"
+}

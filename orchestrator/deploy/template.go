@@ -1,0 +1,97 @@
+package deploy
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"math"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// applyTemplate stores a new version of the task template if it has changed, which replaces all tasks. So do
+// new ports in mode host, because the choice of a task's node depends on them, and the first or last port in mode
+// ingress on network bridge, because the tasks' default route does. If only the credentials have changed,
+// it adds them to the current version for later tasks, and running tasks stay.
+func (ch Change) applyTemplate(tx *store.Tx, old, next *store.Service) {
+	current := tx.Spec(old.ID, old.SpecVersion)
+	auth := ch.Auth
+	if auth == "" {
+		auth = storedAuth(tx.View, old, ch.PreviousAuth)
+	}
+	if current == nil || !sameTasks(&old.Spec, &next.Spec) {
+		current = interruptedVersion(tx.View, old, &next.Spec)
+	}
+	if current != nil {
+		next.SpecVersion = current.Number
+		if auth != current.RegistryAuth {
+			fresh := *current
+			fresh.RegistryAuth = auth
+			tx.Update(&fresh)
+		}
+		return
+	}
+	next.SpecVersion = nextSpecNumber(tx.View, old.ID)
+	tx.Create(&store.Spec{ServiceID: old.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate, RegistryAuth: auth})
+}
+
+// sameTasks reports whether tasks of one spec can stay under the other.
+func sameTasks(a, b *swarm.ServiceSpec) bool {
+	return equalJSON(a.TaskTemplate, b.TaskTemplate) && slices.Equal(agent.HostPorts(a.EndpointSpec), agent.HostPorts(b.EndpointSpec)) &&
+		(!protocol.OnBridge(b.TaskTemplate) || protocol.UsesIngress(a.EndpointSpec) == protocol.UsesIngress(b.EndpointSpec))
+}
+
+// interruptedVersion returns the version that an unfinished update was replacing, if want returns to it. Its tasks can then stay.
+// Otherwise it returns nil.
+func interruptedVersion(v *store.View, s *store.Service, want *swarm.ServiceSpec) *store.Spec {
+	u := s.UpdateStatus
+	if u == nil || u.CompletedAt != nil || s.PreviousSpec == nil || !sameTasks(s.PreviousSpec, want) {
+		return nil
+	}
+	return previousVersion(v, s, s.SpecVersion)
+}
+
+// previousVersion returns the newest version below a number that has the template of the service's previous spec, or nil.
+func previousVersion(v *store.View, s *store.Service, below uint64) (found *store.Spec) {
+	for _, o := range v.SpecsOf(s.ID) {
+		if o.Number < below && equalJSON(o.Template, s.PreviousSpec.TaskTemplate) && (found == nil || o.Number > found.Number) {
+			found = o
+		}
+	}
+	return found
+}
+
+// nextSpecNumber returns the number for the next version of a service's task template. It is higher than all
+// existing numbers. The service's current number may be lower after a rollback.
+func nextSpecNumber(v *store.View, serviceID string) uint64 {
+	var highest uint64
+	for _, o := range v.SpecsOf(serviceID) {
+		highest = max(highest, o.Number)
+	}
+	return highest + 1
+}
+
+// storedAuth returns the registry credentials that the client sent with the current or the previous spec, or "".
+func storedAuth(v *store.View, s *store.Service, previous bool) string {
+	version := v.Spec(s.ID, s.SpecVersion)
+	if previous && s.PreviousSpec != nil {
+		version = cmp.Or(previousVersion(v, s, math.MaxUint64), version)
+	}
+	if version == nil {
+		return ""
+	}
+	return version.RegistryAuth
+}
+
+// equalJSON reports whether two specs are equal. It compares them as JSON, because a missing list
+// and an empty list have the same meaning.
+func equalJSON[T any](a, b T) bool {
+	x, errX := json.Marshal(a)
+	y, errY := json.Marshal(b)
+	return errX == nil && errY == nil && bytes.Equal(x, y)
+}

@@ -1,0 +1,13 @@
+// Package wellknown has the default port numbers. It has no dependencies, so that the data plane and the control plane can import it.
+//
+// This package is internal to meshd. Other modules should not import it.
+package wellknown
+
+// The ports between nodes are those of Docker Swarm and of WireGuard's own tools.
+const (
+	ControlPort   = 2377
+	GossipPort    = 7946
+	VXLANPort     = 4789
+	WireGuardPort = 51820
+	DNSPort       = 53
+)

@@ -1,0 +1,17 @@
+#!/usr/bin/env bash
+# Builds meshd and meshd-http of a revision of this repository, unless they exist, and prints their directory.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+revision=${1:?usage: $0 REVISION}
+commit=$(git rev-parse --quiet --verify --short=8 "$revision^{commit}") ||
+	{ echo "this checkout does not have the revision $revision; if it is shallow, run git fetch --unshallow" >&2; exit 1; }
+dir=$PWD/build/$commit
+if [ ! -x "$dir/meshd" ] || [ ! -x "$dir/meshd-http" ]; then
+	echo "building $revision in build/$commit" >&2
+	source=$(mktemp -d)
+	trap 'rm -rf "$source"' EXIT
+	git archive "$commit" | tar -x -C "$source"
+	CGO_ENABLED=0 go build -C "$source" -o "$dir/" ./cmd/meshd ./cmd/meshd-http
+fi
+echo "$dir"

@@ -1,0 +1,30 @@
+#!/usr/bin/env bash
+# Runs a command for which apt knows the packages of one suite of Debian, and no others. The machine's own package lists are not changed.
+#
+#	suite.sh bookworm test/unpack.sh FOLDER PACKAGE...
+set -euo pipefail
+suite=${1:?usage: suite.sh SUITE COMMAND...}
+state=$(realpath -m "$(dirname "${BASH_SOURCE[0]}")/../build/debs/$suite")
+keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+[ -e $keyring ] && command -v apt-get >/dev/null || { echo "suite.sh: packages of Debian $suite need apt-get and the package debian-archive-keyring" >&2; exit 1; }
+
+mkdir -p "$state/lists/partial"
+exec 9>"$state/lock"
+flock 9
+{
+	echo "deb [signed-by=$keyring] http://deb.debian.org/debian $suite main"
+	[ "$suite" = testing ] || echo "deb [signed-by=$keyring] http://security.debian.org/debian-security $suite-security main"
+} >"$state/sources.list"
+cat >"$state/apt.conf" <<END
+Dir::Etc::sourcelist "$state/sources.list";
+Dir::Etc::sourceparts "-";
+Dir::State::lists "$state/lists";
+Dir::State::status "/dev/null";
+Dir::Cache "$state";
+Acquire::Languages "none";
+Acquire::AllowReleaseInfoChange "true"; // testing gets a new code name with each release
+APT::Sandbox::User "root";
+END
+export APT_CONFIG=$state/apt.conf
+apt-get -q --error-on=any update >/dev/null || { echo "suite.sh: cannot download the package lists of Debian $suite" >&2; exit 1; }
+exec "${@:2}"
