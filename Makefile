@@ -1,14 +1,17 @@
 # make demo: a cluster on this machine, with an app on it.   make test: every test.   Both set up what is missing.
 
-# Go's usual place, for shells that do not have it in their PATH.
-export PATH := $(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
+# The compiler of the eBPF programs, and Go's usual place, for shells that do not have it in their PATH.
+export PATH := $(CURDIR)/build/clang:$(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
 .PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
-demo: setup build voting-images
+# Says what is missing before it builds anything.
+demo: go-is-there
+	@test/setup.sh lab $(if $(wildcard build/voting/databases.tar),,images)
+	@$(MAKE) --no-print-directory build voting-images
 	@test/demo/demo.sh
 
 # Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.
@@ -60,13 +63,16 @@ registry: build/registry/usr/bin/docker-registry
 build/registry/usr/bin/docker-registry: test/unpack.sh
 	@echo "unpacking docker-registry below build/registry"
 	@test/unpack.sh build/registry docker-registry
+	@touch $@
 
 # Debian's Prometheus for the tests of deploy/monitoring, unpacked only, too. In the lab it runs in a container, with its C library.
+# promtool is a package of its own since Debian 13.
 prometheus: build/prometheus/usr/bin/prometheus
 
 build/prometheus/usr/bin/prometheus: test/unpack.sh
 	@echo "unpacking Prometheus below build/prometheus"
-	@test/unpack.sh build/prometheus prometheus libc6
+	@test/unpack.sh build/prometheus prometheus $$(apt-cache pkgnames promtool) libc6
+	@touch $@
 
 # A server with the S3 protocol for tests of backups, from its source. It is no dependency of this module.
 object-store: build/s3/versitygw
@@ -87,11 +93,14 @@ traefik:
 	[ -x "$${TRAEFIK:-build/bench/conda/bin/traefik}" ] || micromamba create -q -y -p "$(CURDIR)/build/bench/conda" -c conda-forge traefik
 
 setup:
-	@test/setup.sh
+	@test/setup.sh lab tests
 
 # What test/lint.sh needs: clang for the eBPF programs, and golangci-lint from its source. It is no dependency of this module.
-linters: build/lint/golangci-lint
-	@test/setup.sh linters
+linters: build/lint/golangci-lint build/clang/clang-14
+
+build/clang/clang-14: test/clang.sh
+	@echo "unpacking clang of Debian 12 below build/clang"
+	@test/clang.sh
 
 build/lint/golangci-lint: Makefile | go-is-there
 	@echo "building golangci-lint, $@ (the first time takes some minutes)"
@@ -107,6 +116,12 @@ pictures: setup browser build
 
 test: setup build
 	@test/run.sh
+
+# Makes GOALS in a clone of HEAD on a minimal Debian 13, to show that they set up all that they need.
+GOALS ?= demo demo-down test
+.PHONY: test-fresh
+test-fresh: go-is-there
+	@test/fresh.sh make $(GOALS)
 
 # PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults: about 40 minutes. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
 test-apps: setup build apps-images
@@ -237,8 +252,8 @@ build/old-engine/dockerd: test/engine.sh
 	@echo "unpacking the Docker Engine of Debian 12 below build/old-engine"
 	@test/engine.sh bookworm build/old-engine
 
-# Needs the clang version that the go:generate lines name. go build does not need clang.
-generate: go-is-there
+# Compiles the eBPF programs. go build does not need clang.
+generate: go-is-there build/clang/clang-14
 	go generate ./...
 
 go-is-there:

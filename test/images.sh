@@ -9,6 +9,9 @@ mkdir "$out"
 # Not for a container with one process: what installs, starts at boot, rotates logs; and PostgreSQL's compiler, which takes 100 MB.
 unneeded='^(adduser|debconf.*|perl.*|libperl.*|systemd.*|libsystemd-shared.*|passwd|postgresql-(common|client-common).*|ssl-cert|lsb-.*|ucf|logrotate|cron.*|init-system-helpers|dpkg|tar|libllvm.*|libz3.*|sysvinit-utils|util-linux.*|mount|login|netbase|locales.*|python3.*|libpython.*|openssl|sensible-utils|gcc-.*-base|media-types|cdebconf|install-info|.*-perl|whiptail|lib(elogind|debian-installer|newt|slang|gdbm|semanage|sepol).*)$'
 
+# need_lists downloads the package lists if there are none, as in a new container.
+need_lists() { apt-cache show postgresql >/dev/null 2>&1 || apt-get -q update >/dev/null; }
+
 # closure lists what packages need, and a shell with the usual tools. What is virtual has no archive.
 closure() {
 	# shellcheck disable=SC2046 # one package a word
@@ -21,6 +24,7 @@ closure() {
 root() {
 	local to=$1
 	shift
+	need_lists
 	# shellcheck disable=SC2046 # one package a word
 	"$(dirname "${BASH_SOURCE[0]}")/unpack.sh" "$to" $(closure "$@")
 	mkdir -p "$to"/{tmp,run/postgresql,etc,proc,sys,dev,data,var/lib/postgresql}
@@ -46,6 +50,7 @@ image() {
 # postgres_root is like root, and adds PostgreSQL. Its programs are in /usr/lib/postgresql/bin.
 postgres_root() {
 	local version
+	need_lists
 	version=$(apt-cache depends postgresql | sed -n 's/.*Depends: postgresql-\([0-9]*\)$/\1/p' | head -n 1)
 	root "$@" "postgresql-$version"
 	ln -s "$version/bin" "$1/usr/lib/postgresql/bin"

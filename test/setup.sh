@@ -1,68 +1,99 @@
 #!/usr/bin/env bash
-# Installs the programs that the lab needs and this machine lacks, from the packages of Debian or Ubuntu. Prints what it installs and why. It does nothing if
-# nothing is missing, and it does not stop or disable anything. With the argument "browser" it also installs Chromium for the tests of the dashboard.
+# Installs the programs that this machine lacks, from the packages of Debian or Ubuntu, and prints what it installs and why. On other distributions it
+# lists them and fails. It does nothing if nothing is missing, and it does not stop or disable anything.
+#
+#	setup.sh GROUP...    groups of the table below, or "images" for images that are made from packages
 set -euo pipefail
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
+groups=" ${*:?usage: setup.sh GROUP...} "
 
-# program, package, why
+# group, program or file, package, why
 needs="
-dockerd   docker.io  each node of the lab runs a Docker Engine
-docker    docker-cli the official client, which controls the cluster
-iptables  iptables   the Docker Engine uses it in containers
-ip        iproute2   to inspect the network namespaces of the lab
-ethtool   ethtool    to test network cards without offloads
-nft       nftables   to inspect the packet filters of the lab
-socat     socat      to connect test machines by a VPN
-curl      curl       to call services from outside of the cluster
-python3-docker python3-docker to control the cluster with the SDK for Python
+lab     dockerd              docker.io         each node of the lab runs a Docker Engine
+lab     docker               docker-cli        the official client, which controls the cluster
+lab     iptables             iptables          the Docker Engine uses it in containers
+lab     ps                   procps            for docker top, and for sysctl
+lab     ip                   iproute2          to inspect the network namespaces of the lab
+lab     nft                  nftables          to inspect the packet filters of the lab
+lab     curl                 curl              to call services from outside of the cluster
+tests   ethtool              ethtool           to test network cards without offloads
+tests   socat                socat             to connect test machines by a VPN
+tests   openssl              openssl           the examples make passwords with it
+tests   ssh-keygen           openssh-client    to test access over ssh
+tests   python3-docker       python3-docker    to control the cluster with the SDK for Python
+tests   gcc                  gcc               Go's race detector needs a C compiler
+tests   /usr/include/stdio.h libc6-dev         Go's race detector needs the C library
+browser chromium             chromium          the tests of the dashboard look at its pages
+browser npm                  npm               builds and checks the dashboard's scripts
+vm      qemu-system-x86_64   qemu-system-x86   runs tests on other kernels
+vm      virtiofsd            virtiofsd         shares this machine's files with virtual machines
+vm      modprobe             kmod              finds the modules of other kernels
+vm      xz                   xz-utils          unpacks the modules of other kernels
+hosts   systemd-nspawn       systemd-container boots test machines
+debian  debootstrap          debootstrap       installs Debian in a directory
 "
-[ "${1:-}" != browser ] || needs+="chromium chromium the tests of the dashboard look at its pages
-npm npm builds and checks the dashboard's scripts
-"
-[ "${1:-}" != linters ] || needs+="clang-14 clang-14 compiles the eBPF programs, to compare them with the files that are built in
-llvm-strip-14 llvm-14 removes debug information from them
-bpf_helpers.h libbpf-dev has the headers that they include
-"
+# In Debian 12 and some releases of Ubuntu, these packages are parts of others.
+declare -A part_of=([docker-cli]=docker.io [virtiofsd]=qemu-system-common)
 
 # there reports whether a program is installed. The SDK is a module of the distribution's own Python.
 there() {
 	case $1 in
 	python3-docker) /usr/bin/python3 -c 'import docker' 2>/dev/null ;;
-	*.h) [ -e "/usr/include/bpf/$1" ] ;;
+	virtiofsd) [ -x /usr/libexec/virtiofsd ] || [ -x /usr/lib/qemu/virtiofsd ] ;;
+	/*) [ -e "$1" ] ;;
 	*) command -v "$1" >/dev/null ;;
 	esac
 }
+wanted() { [[ $groups == *" $1 "* ]]; }
+available() { [[ $(LC_ALL=C apt-cache policy "$1") == *Candidate:\ [0-9]* ]]; }
 
-missing=() packages=() reasons=()
-while read -r program package why; do
-	[ -n "$program" ] || continue
-	there "$program" && continue
-	missing+=("$program") packages+=("$package") reasons+=("$package: $why")
+missing=() packages=() reasons=() for_images=()
+while read -r group program package why; do
+	wanted "$group" && ! there "$program" || continue
+	missing+=("$program") packages+=("$package") reasons+=("$why")
 done <<<"$needs"
+! wanted images || for_images=(redis-server postgresql)
 
-if [ ${#missing[@]} -eq 0 ]; then
-	[ "$(id -u)" -eq 0 ] || { echo "setup: the lab needs root (namespaces, Docker Engines); run this as root" >&2; exit 1; }
-	exit 0
-fi
-if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
-	echo "setup: missing: ${missing[*]}. On Debian or Ubuntu as root 'make setup' installs them; elsewhere install your distribution's packages of Docker Engine and client, iptables, iproute2, nftables and curl." >&2
-	exit 1
-fi
+# obstacles prints all that this script cannot set up by itself.
+obstacles() {
+	[ "$(id -u)" -eq 0 ] || echo "setup: the lab needs root (namespaces, Docker Engines); run this as root"
+	[ ! -e /etc/debian_version ] || return 0
+	if [ ${#missing[@]} -ne 0 ]; then
+		echo "setup: only packages of Debian and Ubuntu are installed automatically. Install these programs yourself:"
+		for i in "${!missing[@]}"; do echo "  ${missing[i]}: ${reasons[i]}"; done
+		! wanted lab || cat <<END
+setup: these packages have all that the lab needs:
+  Fedora: dnf install moby-engine docker-cli iptables-nft procps-ng iproute nftables curl
+  Arch:   pacman -S --needed docker iptables procps-ng iproute2 nftables curl
+END
+	fi
+	! wanted images || cat <<'END'
+setup: the images of Redis and PostgreSQL are made from packages of Debian or Ubuntu. Make them once in a Debian container:
+  docker run --rm -v "$PWD:/src:z" -w /src golang:trixie make voting-images
+END
+}
+said=$(obstacles)
+[ -z "$said" ] || { echo "$said" >&2; exit 1; }
+[ ${#missing[@]} -ne 0 ] || wanted images || exit 0
 
 export DEBIAN_FRONTEND=noninteractive
 log=$(mktemp)
 trap 'rm -f "$log"' EXIT
 
 echo "setup: reading the package lists"
-# A broken entry in the machine's package sources may not matter. If it does, the installation fails.
+# A broken entry in the machine's package sources may not matter. If it does, a package is not available.
 apt-get -q update >"$log" 2>&1 || { tail -n 5 "$log" >&2; echo "setup: apt-get update failed; continuing with the existing package lists" >&2; }
-# In Debian 12, docker.io contains the client. Later releases have a separate package.
-if ! apt-cache show docker-cli >/dev/null 2>&1; then
-	packages=("${packages[@]/#docker-cli/docker.io}") reasons=("${reasons[@]/#docker-cli/docker.io}")
-fi
+for i in "${!packages[@]}"; do
+	whole=${part_of[${packages[i]}]:-}
+	[ -z "$whole" ] || available "${packages[i]}" || packages[i]=$whole
+done
+for package in "${packages[@]}" "${for_images[@]}"; do
+	available "$package" || { echo "setup: this machine's package sources do not have $package. On Ubuntu, run: add-apt-repository universe" >&2; exit 1; }
+done
+[ ${#missing[@]} -ne 0 ] || exit 0
 
 echo "setup: installing from this distribution's packages:"
-printf '  %s\n' "${reasons[@]}"
+for i in "${!packages[@]}"; do echo "  ${packages[i]}: ${reasons[i]}"; done
 if ! apt-get -q install -y --no-install-recommends "${packages[@]}" </dev/null 2>&1 | tee "$log" | sed -un 's/^\(Setting up [^ ]*\).*/  \1/p'; then
 	tail -n 20 "$log" >&2
 	echo "setup: apt-get could not install ${packages[*]} (its last lines are above)" >&2

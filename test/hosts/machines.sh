@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs Debian 12 machines with systemd and their own Docker Engines on this machine. They are systemd-nspawn containers with a shared base, connected to one bridge.
+# Runs Debian machines with systemd and their own Docker Engines on this machine. They are systemd-nspawn containers with a shared base, connected to one bridge.
 # Clients use the network namespace NAME, with the addresses 10.91.0.254 and fd91::254. Machine I has 10.91.0.I and fd91::I.
-#   machines.sh base                build the base once (some minutes; build/hosts/base)
+#   machines.sh base                build the base once (some minutes; build/hosts/base-RELEASE); DEBIAN=12 or 13 selects the release
 #   machines.sh up NAME N [UPLINK]  start N machines; uplink.sh lists the kinds of uplinks
 #   machines.sh sh NAME I CMD       run a command in machine I
 #   machines.sh pid NAME I          print the process ID of the init of machine I
@@ -11,18 +11,24 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 PATH=$PATH:/usr/sbin:/sbin
 dir=$PWD/build/hosts
-base=$dir/base
+release=${DEBIAN:-12}
+base=$dir/base-$release
 packages=docker.io,iptables,procps,ufw,firewalld,dnsmasq,nftables,iproute2,dbus,openssh-server,systemd,systemd-sysv,ca-certificates
+case $release in
+12) suite=bookworm ;;
+13) suite=trixie packages+=,docker-cli ;;
+*) echo "machines.sh: DEBIAN must be 12 or 13" >&2; exit 2 ;;
+esac
 
 build_base() {
 	[ ! -e "$base/done" ] || return 0
-	command -v debootstrap >/dev/null && command -v systemd-nspawn >/dev/null ||
-		DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends systemd-container debootstrap </dev/null >/dev/null
-	echo "machines.sh: building a Debian 12 with its Docker Engine and firewalls (some minutes)" >&2
+	test/setup.sh debian hosts >&2
+	echo "machines.sh: building a Debian $release with its Docker Engine and firewalls (some minutes)" >&2
 	rm -rf "$base"
 	mkdir -p "$dir"
-	debootstrap --variant=minbase --include=ca-certificates bookworm "$base" >/dev/null
+	debootstrap --variant=minbase --include=ca-certificates $suite "$base" >/dev/null
 	cp -a /etc/apt/apt.conf.d/. "$base/etc/apt/apt.conf.d/" # for example a proxy
+	echo force-unsafe-io >"$base/etc/dpkg/dpkg.cfg.d/unsafe-io"
 	cp /etc/resolv.conf "$base/etc/resolv.conf"
 	printf '#!/bin/sh\nexit 101\n' >"$base/usr/sbin/policy-rc.d" # packages must not start services during the installation
 	chmod +x "$base/usr/sbin/policy-rc.d"

@@ -94,7 +94,8 @@ func (m machine) boot(ctx context.Context, command []string) (int, error) {
 
 // processor is the emulated processor. The kernel would use the features that are switched off, but they are slow to emulate: copying by bytes (erms), a fifth level of
 // page tables (la57), and protection keys and flags that change with each copy from user space. The verifier of eBPF programs takes half the time without them.
-const processor = "max,-erms,-la57,-smap,-smep,-pku"
+// Linux 6.1 and 5.10 corrupt their memory if the processor has fsrm without erms.
+const processor = "max,-erms,-fsrm,-la57,-smap,-smep,-pku"
 
 // noHardening has the kernel parameters that switch off hardening which is slow to emulate. Without random addresses, qemu can reuse its translation of a program
 // for the next process, and a command takes two thirds of the time.
@@ -122,11 +123,21 @@ func (m machine) arguments(k kernel, scratch string) []string {
 	}
 }
 
+// virtiofsd returns the file server, which is in no PATH, and its options. Up to version 7, qemu came with a different one.
+func virtiofsd() (program string, options []string) {
+	const standalone = "/usr/libexec/virtiofsd"
+	if _, err := os.Stat(standalone); err != nil {
+		return "/usr/lib/qemu/virtiofsd", []string{"-o", "source=/", "-o", "cache=always", "-o", "sandbox=chroot"}
+	}
+	// The guest's overlay cannot enter mounts such as /tmp if they are announced.
+	return standalone, []string{"--shared-dir=/", "--cache=always", "--sandbox=none", "--no-announce-submounts", "--inode-file-handles=never"}
+}
+
 // shareRoot serves this machine's files to one guest until stop is called. The guest does not write to them: its
 // changes go to an overlay in its memory.
 func shareRoot(ctx context.Context, socket string) (stop func(), err error) {
-	const program = "/usr/lib/qemu/virtiofsd" // path of the Debian package, which is in no PATH
-	serve := exec.CommandContext(ctx, program, "--socket-path="+socket, "-o", "source=/", "-o", "cache=always", "-o", "sandbox=chroot")
+	program, options := virtiofsd()
+	serve := exec.CommandContext(ctx, program, append(options, "--socket-path="+socket)...)
 	var said strings.Builder
 	serve.Stderr = &said
 	if err := serve.Start(); err != nil {
