@@ -203,7 +203,7 @@ func (a *Agent) sessionRequest(ctx context.Context) protocol.SessionRequest {
 	}
 	r := protocol.SessionRequest{
 		Description: a.describe(ctx), DataAddr: a.cfg.DataAddr, Direct: a.cfg.Direct, Stopping: a.stopping.Load(),
-		MaxMessage: rpc.MaxMessage, Parts: true, NodesDigest: a.cluster.knownNodes(),
+		MaxMessage: rpc.MaxMessage, Parts: true, Files: true, NodesDigest: a.cluster.knownNodes(),
 	}
 	if a.cfg.Keys != nil {
 		r.Keys = a.cfg.Keys()
@@ -215,11 +215,15 @@ func (a *Agent) sessionRequest(ctx context.Context) protocol.SessionRequest {
 // for the next one. ctx is the context of the agent, because the tasks that a message starts
 // outlive the session.
 func (a *Agent) receive(ctx context.Context, stream Stream, onMessage func(protocol.Message, time.Duration)) error {
-	timeout := firstMessageTimeout
+	timeout, files := firstMessageTimeout, protocol.Files{}
 	for {
 		var m protocol.Message
 		if err := stream.Next(&m); err != nil {
 			return fmt.Errorf("session: %w", err)
+		}
+		if files.Receive(m); m.File != nil {
+			onMessage(m, max(timeout, firstMessageTimeout)) // as for the parts of a large message
+			continue
 		}
 		if m.Heartbeat > 0 {
 			timeout = 3 * m.Heartbeat

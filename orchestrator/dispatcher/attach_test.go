@@ -200,7 +200,7 @@ func TestReportedAttachments(t *testing.T) {
 	}
 	endpoint := func() (e protocol.Endpoint, found bool) {
 		w.store.View(func(v *store.View) {
-			for _, n := range Networks(v, "n1") {
+			for _, n := range sentNetworks(v, "n1") {
 				for _, e = range n.Endpoints {
 					if found = found || n.ID == "att"; found {
 						return

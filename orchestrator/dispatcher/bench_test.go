@@ -2,7 +2,9 @@ package dispatcher
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -74,7 +76,7 @@ func BenchmarkFanOut(b *testing.B) {
 					if m == nil || len(m.Networks) != 1 {
 						b.Errorf("%s: %+v", s.node, m)
 					}
-					data, err := s.encode(m)
+					data, err := s.common.encode(*m)
 					if err != nil {
 						b.Error(err)
 					}
@@ -85,4 +87,27 @@ func BenchmarkFanOut(b *testing.B) {
 		wg.Wait()
 	}
 	b.ReportMetric(float64(sent.Load())/float64(rounds*nodes), "bytes/node")
+}
+
+// BenchmarkEncode measures what each session spends on a snapshot of 2,000 endpoints, and what it would with encoding/json alone.
+func BenchmarkEncode(b *testing.B) {
+	var change protocol.NetworkChange
+	for i := range 2000 {
+		id := store.NewID()
+		change.Endpoints = append(change.Endpoints, protocol.Endpoint{TaskID: id, ServiceID: id, NodeID: id, Slot: i, Name: id, Addrs: []netip.Addr{netip.IPv6Loopback()}})
+	}
+	m := protocol.Message{Networks: []protocol.NetworkChange{change}}
+	common := commonParts{share(protocol.Message{}), []*shared[protocol.NetworkChange]{share(change)}}
+	text, _ := json.Marshal(m)
+	for name, encode := range map[string]func(){
+		"shared":     func() { common.encode(m) },
+		"RawMessage": func() { json.Marshal(json.RawMessage(text)) },
+		"Marshal":    func() { json.Marshal(m) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				encode()
+			}
+		})
+	}
 }

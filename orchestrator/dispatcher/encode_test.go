@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http/httptest"
-	"runtime"
+	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -20,7 +22,7 @@ import (
 // checkEncoding checks that a message assembled from shared parts equals one that was encoded as a whole.
 func checkEncoding(t *testing.T, s *session, m *protocol.Message) {
 	t.Helper()
-	parts, err := s.encode(m)
+	parts, err := s.common.encode(*m)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,36 +41,6 @@ func checkEncoding(t *testing.T, s *session, m *protocol.Message) {
 	}
 	if n := bytes.Count(line, []byte("\n")); n != 1 || parts.Size() != len(line) {
 		t.Fatalf("%d lines of %d bytes, and the size is said to be %d", n, len(line), parts.Size())
-	}
-}
-
-// Secrets and configs are encoded while they are sent. A task may have 44 MiB of them.
-func TestLargeFilesAreSent(t *testing.T) {
-	file := func(size int) []byte {
-		data := make([]byte, size)
-		rand.Read(data)
-		return data
-	}
-	var first, second protocol.Assignment
-	for _, size := range []int{0, 1, largeFile - 1, largeFile, largeFile + 1, 1 << 20} {
-		first.Configs = append(first.Configs, swarm.Config{ID: "c", Spec: swarm.ConfigSpec{Data: file(size)}})
-		first.Secrets = append(first.Secrets, swarm.Secret{ID: "s", Spec: swarm.SecretSpec{Data: file(size)}})
-	}
-	second.Configs = first.Configs[2:4]
-	m := &protocol.Message{Tasks: &protocol.Tasks{Set: []protocol.Assignment{first, {}, second}}}
-	s := newSession("n", 0, nil)
-	checkEncoding(t, s, m)
-	m.Networks = []protocol.NetworkChange{{From: 7}, {From: 8}}
-	checkEncoding(t, s, m)
-	checkEncoding(t, s, &protocol.Message{Networks: m.Networks})
-	checkEncoding(t, s, &protocol.Message{})
-	m.Tasks.Set = m.Tasks.Set[:1]
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	s.encode(m)
-	runtime.ReadMemStats(&after)
-	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 1<<20 {
-		t.Errorf("%d bytes were allocated to encode files of 2 MiB", allocated)
 	}
 }
 
@@ -101,14 +73,94 @@ func TestChangesAreEncodedOnce(t *testing.T) {
 			}
 		})
 	}
-	partOf := func(s *session) *shared[lists] { return s.common.networks[len(s.common.networks)-1] }
+	partOf := func(s *session) *shared[protocol.NetworkChange] { return s.common.networks[len(s.common.networks)-1] }
 	next(sessions)
 	w.add(task("t8", "web", "n8", 20, swarm.TaskStateRunning))
 	next(sessions[:3])
 	w.add(task("t9", "web", "n9", 21, swarm.TaskStateRunning))
 	next(sessions)
 	first, late := partOf(sessions[0]), partOf(sessions[3])
-	if partOf(sessions[1]) != first || partOf(sessions[2]) != first || late == first || len(first.value.endpoints) != 1 || len(late.value.endpoints) != 2 {
-		t.Errorf("parts %p, %p, %p with %d endpoints, and %p with %d", first, partOf(sessions[1]), partOf(sessions[2]), len(first.value.endpoints), late, len(late.value.endpoints))
+	if partOf(sessions[1]) != first || partOf(sessions[2]) != first || late == first || len(first.value.Endpoints) != 1 || len(late.value.Endpoints) != 2 {
+		t.Errorf("parts %p, %p, %p with %d endpoints, and %p with %d", first, partOf(sessions[1]), partOf(sessions[2]), len(first.value.Endpoints), late, len(late.value.Endpoints))
+	}
+}
+
+func share[T any](value T) *shared[T] {
+	return new(sharedChanges[T]).get(0, 0, func() T { return value })
+}
+
+// withLists returns a value in which each list has count elements.
+func withLists[T any](count int) (out T) {
+	v := reflect.ValueOf(&out).Elem()
+	for _, f := range reflect.VisibleFields(v.Type()) {
+		if f.Type.Kind() == reflect.Slice && f.Name != "Networks" && f.Name != "Subnets" { // never shared
+			v.FieldByIndex(f.Index).Set(reflect.MakeSlice(f.Type, count, count))
+		}
+	}
+	return out
+}
+
+// Every list of the protocol can be shared and extended, also one that is added later.
+func TestAllListsCanBeShared(t *testing.T) {
+	for _, common := range []int{0, 1, 200} {
+		for _, own := range []int{0, 1, 200} {
+			s := &session{common: commonParts{roster: share(withLists[protocol.Message](common))}}
+			m := withLists[protocol.Message](common + own)
+			for range 3 {
+				checkEncoding(t, s, &m)
+				m.Networks = append(m.Networks, withLists[protocol.NetworkChange](common+own))
+				s.common.networks = append(s.common.networks, share(withLists[protocol.NetworkChange](common)))
+			}
+		}
+	}
+}
+
+// Large files precede their tasks, once for all of them. Nodes of 8b1f74e5 get them within the tasks.
+func TestLargeFilesAreSent(t *testing.T) {
+	w := newTestCluster(t)
+	var spec swarm.ContainerSpec
+	var want [][]byte
+	w.change(func(tx *store.Tx) {
+		for _, size := range []int{1, 16 << 10, 400 << 10} {
+			id, data := fmt.Sprint(size), make([]byte, 2*size)
+			rand.Read(data)
+			s, c := &store.Secret{}, &store.Config{}
+			s.ID, s.Spec.Name, s.Spec.Data = id, id, data[:size]
+			c.ID, c.Spec.Name, c.Spec.Data = "c"+id, id, data[size:]
+			tx.Create(s)
+			tx.Create(c)
+			want = append(want, data)
+			spec.Secrets = append(spec.Secrets, &swarm.SecretReference{SecretID: id})
+			spec.Configs = append(spec.Configs, &swarm.ConfigReference{ConfigID: c.ID})
+		}
+		for _, id := range []string{"a", "b"} {
+			tx.Create(service(id, userNet))
+			tx.Create(&store.Spec{ServiceID: id, Number: 1, Template: swarm.TaskSpec{ContainerSpec: &spec}})
+			tx.Create(task(id+"1", id, "n2", id[0], swarm.TaskStateAssigned))
+			tx.Create(task(id+"2", id, "n2", id[0]+2, swarm.TaskStateAssigned))
+		}
+	})
+	n := w.serveNode(Config{}, "n2")
+	for _, wantApart := range []int{2 * 416 << 10, 0} {
+		var set []protocol.Assignment
+		files, apart := protocol.Files{}, 0
+		err := n.session(protocol.SessionRequest{MaxMessage: rpc.MaxMessage, Parts: true, Files: wantApart > 0}, func(m protocol.Message) bool {
+			if files.Receive(m); m.File != nil {
+				apart += len(m.File.Data)
+			} else if m.Tasks != nil {
+				set = m.Tasks.Set
+			}
+			return m.Tasks == nil
+		})
+		if err = errors.Join(err, protocol.Complete(set)); err != nil || apart != wantApart || len(set) != 4 || len(files) > 0 {
+			t.Fatalf("%d of 4 tasks, %d of %d bytes in messages of their own, %d files left: %v", len(set), apart, wantApart, len(files), err)
+		}
+		for _, a := range set {
+			for i := range want {
+				if !bytes.Equal(slices.Concat(a.Secrets[i].Spec.Data, a.Configs[i].Spec.Data), want[i]) {
+					t.Errorf("%d bytes apart: task %s has wrong data in secret or config %d", apart, a.Task.ID, i)
+				}
+			}
+		}
 	}
 }

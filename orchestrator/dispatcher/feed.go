@@ -36,7 +36,7 @@ type feed struct {
 		tasksOf map[string]map[string]bool
 	}
 	changed changeLog[key]
-	shared  sharedChanges[lists]
+	shared  sharedChanges[protocol.NetworkChange]
 	// sortedKeys has all keys of current in the order of their IDs, or is nil if that is not known.
 	sortedKeys []key
 }
@@ -199,21 +199,21 @@ func (f *feed) behindSince(held uint64) time.Time {
 }
 
 // since returns the changes after a position of the log, which reaches back that far.
-func (f *feed) since(position uint64) *shared[lists] {
-	return f.shared.get(position, f.changed.Position(), func() (l lists) {
+func (f *feed) since(position uint64) *shared[protocol.NetworkChange] {
+	return f.shared.get(position, f.changed.Position(), func() (c protocol.NetworkChange) {
 		for _, k := range f.changed.Since(position) {
-			f.describe(k, &l)
+			f.describe(k, &c)
 		}
-		return l
-	}, encodeLists)
+		return c
+	})
 }
 
 // snapshot returns a change that builds the network from nothing.
-func (f *feed) snapshot() *shared[lists] {
-	return f.shared.get(everything, f.changed.Position(), f.collect, encodeLists)
+func (f *feed) snapshot() *shared[protocol.NetworkChange] {
+	return f.shared.get(everything, f.changed.Position(), f.collect)
 }
 
-func (f *feed) collect() (l lists) {
+func (f *feed) collect() (c protocol.NetworkChange) {
 	if f.sortedKeys == nil {
 		for id := range f.current.services {
 			f.sortedKeys = append(f.sortedKeys, key{id: id})
@@ -223,28 +223,28 @@ func (f *feed) collect() (l lists) {
 		}
 		slices.SortFunc(f.sortedKeys, func(a, b key) int { return cmp.Compare(a.id, b.id) })
 	}
-	l.services = make([]protocol.Service, 0, len(f.current.services))
-	l.endpoints = make([]protocol.Endpoint, 0, len(f.current.endpoints))
+	c.Services = make([]protocol.Service, 0, len(f.current.services))
+	c.Endpoints = make([]protocol.Endpoint, 0, len(f.current.endpoints))
 	for _, k := range f.sortedKeys {
-		f.describe(k, &l)
+		f.describe(k, &c)
 	}
-	return l
+	return c
 }
 
 // describe adds the current state of a service or endpoint to a change.
-func (f *feed) describe(k key, l *lists) {
+func (f *feed) describe(k key, c *protocol.NetworkChange) {
 	if k.endpoint {
 		if e, ok := f.current.endpoints[k.id]; ok {
-			l.endpoints = append(l.endpoints, e)
+			c.Endpoints = append(c.Endpoints, e)
 		} else {
-			l.endpointsGone = append(l.endpointsGone, k.id)
+			c.EndpointsGone = append(c.EndpointsGone, k.id)
 		}
 		return
 	}
 	if s, ok := f.current.services[k.id]; ok {
-		l.services = append(l.services, s)
+		c.Services = append(c.Services, s)
 	} else {
-		l.servicesGone = append(l.servicesGone, k.id)
+		c.ServicesGone = append(c.ServicesGone, k.id)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/tick"
 )
@@ -15,10 +14,9 @@ import (
 // for that, because gossip detects it; only its tasks are replaced later.
 const nodesPerPeriod = 1500
 
-// heartbeat is the heartbeat message of all sessions. It is encoded once.
+// heartbeat is the heartbeat message of all sessions.
 type heartbeat struct {
 	message          *protocol.Message
-	encoded          rpc.Encoded
 	lease, downAfter time.Duration
 }
 
@@ -39,8 +37,7 @@ func (d *Dispatcher) scaleHeartbeat(nodes int, requested time.Duration) {
 		return
 	}
 	m := &protocol.Message{Heartbeat: period}
-	encoded, _ := rpc.Encode(m) // cannot fail for a number
-	d.heartbeat.Store(&heartbeat{m, encoded, lease, downAfter})
+	d.heartbeat.Store(&heartbeat{m, lease, downAfter})
 }
 
 // period returns the current heartbeat period.

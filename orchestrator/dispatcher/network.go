@@ -3,7 +3,6 @@ package dispatcher
 import (
 	"fmt"
 	"net/netip"
-	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -56,16 +55,6 @@ func networksOf(v *store.View, nodeID string) []*store.Network {
 			}
 			out, seen[n.ID] = append(out, n), true
 		}
-	}
-	return out
-}
-
-// Networks returns the networks that a node must know, with everything it must know of them.
-func Networks(v *store.View, nodeID string) []protocol.Network {
-	var out []protocol.Network
-	for _, change := range newSession(nodeID, v.Index(), nil).next(v, newCache(time.Now)).Networks {
-		n, _ := change.Apply(protocol.Network{})
-		out = append(out, n)
 	}
 	return out
 }

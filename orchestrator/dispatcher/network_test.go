@@ -72,7 +72,7 @@ func TestNetworksOfNodes(t *testing.T) {
 		"n3": {with([]protocol.Service{webOnMesh}, web1, web2)},
 	} {
 		w.store.View(func(v *store.View) {
-			if diff := cmp.Diff(want, Networks(v, node), cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
+			if diff := cmp.Diff(want, sentNetworks(v, node), cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
 				cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmpopts.EquateEmpty()); diff != "" {
 				t.Errorf("%s (-want +got):\n%s", node, diff)
 			}

@@ -3,6 +3,7 @@ package dispatcher
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -37,6 +38,16 @@ func expectedNetworks(v *store.View, nodeID string) []protocol.Network {
 	var out []protocol.Network
 	for _, n := range networksOf(v, nodeID) {
 		out = append(out, expectedNetwork(v, n, nodeID))
+	}
+	return out
+}
+
+// sentNetworks returns the networks in the first message of a session.
+func sentNetworks(v *store.View, nodeID string) []protocol.Network {
+	var out []protocol.Network
+	for _, change := range newSession(nodeID, v.Index(), nil).next(v, newCache(time.Now)).Networks {
+		n, _ := change.Apply(protocol.Network{})
+		out = append(out, n)
 	}
 	return out
 }

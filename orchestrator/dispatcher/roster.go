@@ -115,7 +115,7 @@ func (r *roster) since(position uint64) (m *shared[protocol.Message], ok bool) {
 	if position != 0 && !r.changed.Reaches(position) {
 		return nil, false
 	}
-	return r.shared.get(position, r.changed.Position(), func() protocol.Message { return r.collect(position) }, encodeRoster), true
+	return r.shared.get(position, r.changed.Position(), func() protocol.Message { return r.collect(position) }), true
 }
 
 // first returns the first message of a session. If digest is a recent one, it has only the nodes that changed since. All nodes
@@ -130,7 +130,7 @@ func (r *roster) first(digest string) *shared[protocol.Message] {
 		m := r.withSettings(r.collect(position))
 		m.NodesKept = true
 		return m
-	}, encodeRoster)
+	})
 }
 
 // withSettings returns a message with all parts of the roster other than nodes.

@@ -3,6 +3,7 @@ package dispatcher
 import (
 	"context"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -37,8 +38,8 @@ type session struct {
 	// maxMessage is the size of the largest message that the node accepts, in bytes. Zero means no
 	// limit.
 	maxMessage int
-	// acceptsParts is SessionRequest.Parts.
-	acceptsParts bool
+	// acceptsParts and acceptsFiles are SessionRequest.Parts and Files.
+	acceptsParts, acceptsFiles bool
 	// fences is set if the node can run fenced tasks.
 	fences   bool
 	networks map[string]subscription
@@ -197,8 +198,7 @@ func (s *session) next(v *store.View, c *cache) *protocol.Message {
 	m.Networks, m.NetworksGone = s.nextNetworks(v, c, p)
 	m.Tunnels = s.takeTunnels()
 	s.started = true
-	if m.Tasks == nil && len(m.Nodes)+len(m.NodesGone)+len(m.Managers)+len(m.GossipKeys)+
-		len(m.Networks)+len(m.NetworksGone)+len(m.Tunnels) == 0 && m.Trust == nil && m.Encryption == nil {
+	if reflect.ValueOf(&m).Elem().IsZero() {
 		s.common = commonParts{}
 		return nil
 	}
@@ -214,11 +214,25 @@ func (s *session) nextRoster(v *store.View, c *cache) (m *shared[protocol.Messag
 	return m, position, true
 }
 
-// encode returns the last message of next in JSON.
-func (s *session) encode(m *protocol.Message) (rpc.Parts, error) {
+// send sends the last message of next, or a heartbeat.
+func (s *session) send(to *rpc.Sender, m protocol.Message) error {
 	common := s.common
+	if common.roster == nil {
+		return to.Send(m)
+	}
 	s.common = commonParts{} // the node may stay connected for months
-	return common.encode(m)
+	if s.acceptsFiles {
+		for _, part := range protocol.CutFiles(m.Tasks) {
+			if err := to.Send(protocol.Message{File: &part}); err != nil {
+				return err
+			}
+		}
+	}
+	parts, err := common.encode(m)
+	if err != nil {
+		return err
+	}
+	return to.SendParts(parts)
 }
 
 // requiredNetworks returns the networks that the node must know: the mesh network first, then those

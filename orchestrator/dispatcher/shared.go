@@ -10,9 +10,8 @@ import (
 
 // shared is a part of messages of several sessions.
 type shared[T any] struct {
-	value T
-	// encoded returns the value in JSON, in pieces that messages are put together from.
-	encoded func() ([][]byte, error)
+	value   T
+	encoded func() ([]encodedField, error)
 }
 
 // sharedChanges has the changes from earlier positions of a log to its newest one, for as long as any session uses them.
@@ -25,7 +24,7 @@ type sharedChanges[T any] struct {
 const everything = ^uint64(0)
 
 // get returns the change between two positions. It calls collect if no session has it.
-func (s *sharedChanges[T]) get(from, to uint64, collect func() T, encode func(T) ([][]byte, error)) *shared[T] {
+func (s *sharedChanges[T]) get(from, to uint64, collect func() T) *shared[T] {
 	if s.to != to || s.since == nil {
 		s.to, s.since = to, map[uint64]weak.Pointer[shared[T]]{}
 	}
@@ -33,7 +32,7 @@ func (s *sharedChanges[T]) get(from, to uint64, collect func() T, encode func(T)
 		return known
 	}
 	value := collect()
-	out := &shared[T]{value, sync.OnceValues(func() ([][]byte, error) { return encode(value) })}
+	out := &shared[T]{value, sync.OnceValues(func() ([]encodedField, error) { return encodeFields(value) })}
 	s.since[from] = weak.Make(out)
 	return out
 }

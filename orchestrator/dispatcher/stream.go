@@ -3,7 +3,6 @@ package dispatcher
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -47,7 +46,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	d.recordHeartbeat(node)
 	sender := rpc.NewSender(w)
 	sender.Limit = min(max(req.MaxMessage, rpc.MinMaxMessage), rpc.MaxMessage)
-	s.maxMessage, s.acceptsParts, s.nodesDigest = sender.Limit, req.Parts, req.NodesDigest
+	s.maxMessage, s.acceptsParts, s.acceptsFiles, s.nodesDigest = sender.Limit, req.Parts, req.Files, req.NodesDigest
 	s.fences = fence.Supported(req.Description)
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
@@ -62,19 +61,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 		defer close(done)
 		d.keepDescribed(ctx, report{node: node, description: &req, from: from, own: node == d.cfg.NodeID})
 	}()
-	err = d.stream(ctx, s, func(m *protocol.Message) (err error) {
-		if beat := d.heartbeat.Load(); m == beat.message {
-			err = sender.SendEncoded(beat.encoded)
-		} else if parts, encErr := s.encode(m); encErr != nil {
-			err = encErr
-		} else {
-			err = sender.SendParts(parts)
-		}
-		if err != nil {
-			return fmt.Errorf("send to node %s: %w", node, err)
-		}
-		return nil
-	})
+	err = d.stream(ctx, s, func(m *protocol.Message) error { return s.send(sender, *m) })
 	cancel(err)
 	<-done
 	if errdefs.IsResourceExhausted(err) {

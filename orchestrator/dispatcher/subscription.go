@@ -35,6 +35,8 @@ func newOwnTasks() *ownTasks {
 // mesh network. A task that moved to the feed is not gone for the node, and a task that the feed
 // dropped may still be the node's own.
 func (o *ownTasks) refresh(v *store.View, n *store.Network, f *feed, nodeID string, tasks map[string]bool, c *protocol.NetworkChange) {
+	c.Services, c.Endpoints = slices.Clip(c.Services), slices.Clip(c.Endpoints) // other sessions append to them, too
+	c.ServicesGone, c.EndpointsGone = slices.Clip(c.ServicesGone), slices.Clip(c.EndpointsGone)
 	services := map[string]bool{}
 	for id := range tasks {
 		old, had := o.endpoints[id]
@@ -106,15 +108,7 @@ type sessionState struct {
 // networkChange is a change of a network for one session. Its lists start with those of common.
 type networkChange struct {
 	protocol.NetworkChange
-	common *shared[lists]
-}
-
-func newNetworkChange(common *shared[lists]) (c networkChange) {
-	l := common.value
-	c.common = common
-	c.Services, c.Endpoints = slices.Clip(l.services), slices.Clip(l.endpoints)
-	c.ServicesGone, c.EndpointsGone = slices.Clip(l.servicesGone), slices.Clip(l.endpointsGone)
-	return c
+	common *shared[protocol.NetworkChange]
 }
 
 // update returns the change that brings a node's copy of a network up to date, and the subscription
@@ -134,10 +128,12 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 	// A change from revision 0 would be one from nothing.
 	incremental := old.feed == f && old.revision > 0 && f.changed.Reaches(old.position)
 	if incremental {
-		change = newNetworkChange(f.since(old.position))
-		change.From = old.revision
+		change.common = f.since(old.position)
 	} else {
-		change, next.own = newNetworkChange(f.snapshot()), nil
+		change.common, next.own = f.snapshot(), nil
+	}
+	if change.NetworkChange = change.common.value; incremental {
+		change.From = old.revision
 	}
 	if n.Spec.Ingress {
 		next.refreshOwn(v, n, nodeID, state.pending.tasks, &change.NetworkChange)

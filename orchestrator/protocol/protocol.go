@@ -52,6 +52,8 @@ type SessionRequest struct {
 	// Parts says that the node supports full sets of tasks in several messages (Tasks.Later), and
 	// references between assignments (Assignment.Like).
 	Parts bool `json:",omitempty"`
+	// Files says that the node supports Message.File.
+	Files bool `json:",omitempty"`
 	// NodesDigest is the last Message.NodesDigest that the node has applied. A manager that knows it
 	// sends only the nodes that changed since.
 	NodesDigest string `json:",omitempty"`
@@ -83,6 +85,8 @@ type Message struct {
 	Trust *Trust `json:",omitempty"`
 	// Tasks changes the tasks that are assigned to this node.
 	Tasks *Tasks `json:",omitempty"`
+	// File is data of a large secret or config of the next Tasks. A message with it has no other field.
+	File *FilePart `json:",omitempty"`
 	// Networks has changes of networks. With a full set of tasks, it has all networks of the node,
 	// each as a snapshot.
 	Networks []NetworkChange `json:",omitempty"`
