@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/rpc"
 )
 
@@ -53,7 +54,7 @@ func OpenStandalone(cfg Config, addr netip.AddrPort, k *certs.Keeper) (*Standalo
 	s.managerPart, err = manager.Open(manager.Config{
 		NodeID: s.id.NodeID, ListenAddr: addr.String(), Addr: addr.String(),
 		RaftDir: raftDir, Keeper: k, Vault: vault, Client: s.client, Logger: cfg.Logger,
-		HostResponds: dispatcher.HostProbe(cfg.ports().Gossip),
+		HostResponds: liveness.HostProbe(cfg.ports().Gossip),
 	})
 	if err != nil {
 		return nil, err

@@ -31,7 +31,7 @@ func supportedFields() []support {
 		warned("swarm.Raft LogEntriesForSlowFollowers", `{"Raft":{"LogEntriesForSlowFollowers":5}}`, "Followers has no effect"),
 		warned("swarm.Raft ElectionTick", `{"Raft":{"ElectionTick":5}}`, "ElectionTick has no effect"),
 		warned("swarm.Raft HeartbeatTick", `{"Raft":{"HeartbeatTick":5}}`, "HeartbeatTick has no effect"),
-		effective("swarm.Dispatcher HeartbeatPeriod", "dispatcher.TestHeartbeatPeriodOfTheSwarm"),
+		effective("swarm.Dispatcher HeartbeatPeriod", "liveness.TestHeartbeatPeriodOfTheSwarm"),
 		effective("swarm.CAConfig NodeCertExpiry", "membership.TestSettingsOfInitAndJoin"),
 		effective("swarm.CAConfig ForceRotate", "admission.TestRootRotation"),
 		effective("swarm.CAConfig SigningCACert SigningCAKey ExternalCAs.URL ExternalCAs.CACert ExternalCAs.Options", "admission.TestInitWithExternalCA"),

@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/journal"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/stats"
@@ -84,7 +85,7 @@ type Config struct {
 	// Network is for simulations. The default is TCP.
 	Network rpc.Network
 
-	// HostResponds reports whether a machine answers at an address. See dispatcher.Config.
+	// HostResponds reports whether a machine answers at an address. See liveness.Config.
 	HostResponds func(context.Context, netip.Addr) bool
 }
 
@@ -112,14 +113,14 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.admission.Register(mgr.server)
 	mgr.authorizer = admission.NewAuthorizer(admission.AuthorizerConfig{Store: mgr.store, Raft: raft, Self: cfg.NodeID, Managers: cfg.Managers})
 	mgr.server.Authorize(mgr.authorizer)
-	mgr.dispatcher = dispatcher.New(dispatcher.Config{
+	mgr.dispatcher = dispatcher.New(dispatcher.Config{Barrier: raft.Barrier, Electing: raft.Electing, Config: liveness.Config{
 		Store: mgr.store, Proposer: raft, NodeID: cfg.NodeID, Caller: cfg.Client, Logger: cfg.Logger,
 		Leader: func() (string, string, bool) {
 			id, addr := raft.Leader()
 			return id, addr, raft.IsLeader()
 		},
-		Barrier: raft.Barrier, Electing: raft.Electing, Members: mgr.memberAddrs, HostResponds: cfg.HostResponds,
-	})
+		Members: mgr.memberAddrs, HostResponds: cfg.HostResponds,
+	}})
 	mgr.dispatcher.Register(mgr.server)
 	leader := func() string { _, addr := raft.Leader(); return addr }
 	mgr.fence = fence.NewServer(fence.Config{Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Log: cfg.Logger})

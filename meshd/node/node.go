@@ -27,7 +27,7 @@ import (
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/orchestrator/dispatcher"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/tunnel"
@@ -170,7 +170,7 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 	n.Manager, err = manager.Open(manager.Config{
 		NodeID: n.record.NodeID, ListenAddr: n.record.ListenAddr, Addr: n.record.AdvertiseAddr.String(), Managers: n.record.Managers,
 		RaftDir: n.cfg.Dir.Raft(), Keeper: n.Keeper, Vault: n.Vault, Client: n.Client, Version: n.cfg.Version, Logger: n.log,
-		HostResponds: dispatcher.HostProbe(n.cfg.Ports.Gossip),
+		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip),
 	})
 	return err
 }

@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -219,5 +220,48 @@ func TestTaskWaitsForUnassignedContainers(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// configLogger logs the configs with which containers are created.
+type configLogger struct {
+	agent.Runner
+	r *rig
+}
+
+func (l configLogger) Prepare(ctx context.Context, t agent.Task) (string, error) {
+	for _, c := range t.Configs {
+		l.r.log.Add("config " + string(c.Spec.Data))
+	}
+	return l.Runner.Prepare(ctx, t)
+}
+
+// A session that breaks within a file leaves no trace, whichever version the next manager has.
+func TestSessionBreaksWithinAFile(t *testing.T) {
+	for _, next := range []struct {
+		parts  []string
+		inline string // as from managers of 8b1f74e5
+	}{{parts: []string{"who", "le"}}, {inline: "whole"}} {
+		r := newRig(t)
+		r.cfg.Runner = configLogger{r.engine, r}
+		r.start()
+		r.send(full(task("t1", "assigned", "running")))
+		r.waitForState("t1", swarm.TaskStateRunning)
+		sendPart := func(data string) {
+			r.send(protocol.Message{File: &protocol.FilePart{Key: "config/c", Data: []byte(data)}})
+		}
+		sendPart("who")
+		r.managers.SetDown("m1:2377", true)
+		r.managers.SetDown("m1:2377", false)
+		for _, data := range next.parts {
+			sendPart(data)
+		}
+		t2 := task("t2", "assigned", "running")
+		t2.Task.Slot, t2.Configs = 2, []swarm.Config{{ID: "c", Spec: swarm.ConfigSpec{Data: []byte(next.inline)}}}
+		r.send(full(task("t1", "running", "running"), t2))
+		r.waitForState("t2", swarm.TaskStateRunning)
+		if r.log.Index("config whole") < 0 || r.engine.Events.Index("stop t1") >= 0 {
+			t.Errorf("%+v: log %q, engine %q; want t2 with the whole config, and t1 untouched", next, r.log.All(), r.engine.Events.All())
+		}
 	}
 }

@@ -49,7 +49,9 @@ func (d *Dispatcher) attach(ctx context.Context, node string, req protocol.Attac
 	if err := checkRequest(req); err != nil {
 		return protocol.AttachReply{}, err
 	}
-	if !d.knows(node) { // it must not learn of networks
+	var known bool
+	d.cfg.Store.View(func(v *store.View) { known = v.Node(node) != nil })
+	if !known { // it must not learn of networks
 		return protocol.AttachReply{}, errUnknownNode(node)
 	}
 	var local []protocol.LocalTo

@@ -34,7 +34,7 @@ func (d *Dispatcher) handleAttached(w http.ResponseWriter, r *http.Request) {
 }
 
 func (d *Dispatcher) reconcileAttached(ctx context.Context, node string, report protocol.AttachedReport) (reply protocol.AttachedReply, err error) {
-	d.recordHeartbeat(node)
+	d.liveness.Heartbeat(node)
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	if err := d.containerLimit.Wait(ctx, node, max(len(report.Containers), 1)); err != nil {

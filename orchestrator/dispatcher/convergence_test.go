@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -67,7 +68,7 @@ func networkText(t *testing.T, n protocol.Network) string {
 func TestRevisions(t *testing.T) {
 	const node, steps = "n1", 400
 	w := newTestCluster(t)
-	d := w.start(Config{Coalesce: time.Millisecond})
+	d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
 	a := connect(t, d, node)
 	rng := newRand(t)
 	history := map[string]map[uint64][]string{meshNet: {}, userNet: {}}

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/identity"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -22,23 +23,6 @@ const describeRetry = time.Second
 
 // conflictRetry is the time before a description is stored again that conflicts with another node.
 const conflictRetry = 5 * time.Second
-
-// Status messages of a node that shuts down, and after it has.
-const (
-	stoppingMessage = "the machine is shutting down"
-	stoppedMessage  = "the machine was shut down"
-)
-
-// withStopped returns a node that has announced its shutdown as down. It returns nil if the node is
-// down already or has announced none.
-func withStopped(n *store.Node) *store.Node {
-	if n == nil || !n.Stopping || n.Status.State == swarm.NodeStateDown {
-		return nil
-	}
-	next := *n
-	next.Status.State, next.Status.Message = swarm.NodeStateDown, stoppedMessage
-	return &next
-}
 
 // applyDescriptions updates node objects from the descriptions that nodes sent.
 func applyDescriptions(tx *store.Tx, descriptions map[string]report) {
@@ -88,7 +72,7 @@ func applyDescription(nodes []*store.Node, n *store.Node, r report) (next *store
 	out.Direct, out.Keys, out.Stopping = req.Direct, d.Keys, req.Stopping
 	switch {
 	case req.Stopping:
-		out.Status.State, out.Status.Message = swarm.NodeStateDisconnected, stoppingMessage
+		out.Status.State, out.Status.Message = swarm.NodeStateDisconnected, liveness.StoppingMessage
 	case d.Conflict != "" || identity.IsConflict(n.Status.Message):
 		out.Status.Message = d.Conflict
 	}

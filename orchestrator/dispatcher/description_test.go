@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/identity"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -98,7 +99,7 @@ func TestConcurrentRenames(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	other := New(Config{Store: w.store, Proposer: storetest.Interrupted(w.proposer, func() { rename(d, "n2") }), Leader: d.cfg.Leader})
+	other := New(Config{Config: liveness.Config{Store: w.store, Proposer: storetest.Interrupted(w.proposer, func() { rename(d, "n2") }), Leader: d.cfg.Leader}})
 	done := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { done <- other.recordReports(ctx) }()

@@ -1,84 +1,37 @@
 package dispatcher
 
 import (
+	"cmp"
 	"context"
-	"log/slog"
-	"net/http"
-	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Config holds the dependencies and settings of a Dispatcher. Store, Proposer, Leader and Caller
-// must be set.
+// Config holds the dependencies and settings of a Dispatcher. It shares most of them with the liveness.Monitor that it runs.
 type Config struct {
-	Store    *store.Store
-	Proposer store.Proposer
-	// Leader returns the current leader, and whether it is this manager. nodeID and addr are empty
-	// if there is no leader.
-	Leader func() (nodeID, addr string, isMe bool)
-	// NodeID is the ID of this manager's node.
-	NodeID string
-	// Caller sends requests to other managers.
-	Caller Caller
+	liveness.Config
 	// Barrier waits until Store has every write that was acknowledged before the call. If it is
 	// nil, Store is always up to date.
 	Barrier func(ctx context.Context) error
 	// Electing reports whether the managers are electing a leader. It may be nil.
 	Electing func() bool
-	// Members returns the control addresses of the managers by node ID, from raft's configuration.
-	// If it is nil, the addresses in the node objects stay as they are.
-	Members func() map[string]string
-	// HostResponds reports whether a host responds although its node sends no heartbeats. Such a node is
-	// marked down only after DaemonGrace more. If it is nil, hosts are not probed.
-	HostResponds func(ctx context.Context, addr netip.Addr) bool
-	// Heartbeat is the heartbeat period that agents are told, and the longest time without a
-	// message on a session. Default 1 s.
-	Heartbeat time.Duration
-	// Lease is how long a node stays up without a heartbeat. Default 3 s. Both grow in large clusters; see
-	// nodesPerPeriod.
-	Lease time.Duration
-	// Relay is how often followers report to the leader, and how often the leader checks
-	// leases that are about to expire. Default 250 ms.
-	Relay time.Duration
-	// Coalesce is the minimum time between two messages of a session, and between two batches of
-	// reports. Default 20 ms.
-	Coalesce time.Duration
 	// DrainTimeout limits the wait for acknowledgements of a drain. Default 2 s.
 	DrainTimeout time.Duration
-	Logger       *slog.Logger
-	// Clock returns the time for leases. Default time.Now.
-	Clock func() time.Time
-}
-
-// Caller sends a request to a manager. An error that the manager returns keeps its errdefs class.
-type Caller interface {
-	Call(ctx context.Context, addr, path string, in, out any) error
-}
-
-// Router registers HTTP handlers. *rpc.Server implements it.
-type Router interface {
-	Handle(path string, h http.HandlerFunc, roles ...certs.Role)
 }
 
 // Dispatcher is the manager's side of all node sessions.
 type Dispatcher struct {
-	cfg     Config
-	cache   *cache
-	ledger  *ledger
-	reports chan report
-	// reachesLeader is true while this manager leads or can reach the leader.
-	reachesLeader atomic.Bool
-	// heartbeatWake wakes runHeartbeats before its next tick.
-	heartbeatWake chan struct{}
+	cfg      Config
+	cache    *cache
+	liveness *liveness.Monitor
+	reports  chan report
 	// startSlots and sendSlots limit the sessions that send their first message, and any other one.
 	startSlots, sendSlots slots
 	// attachLocks serializes the requests of a node that create attachments.
@@ -94,7 +47,6 @@ type Dispatcher struct {
 	// warnings.
 	sessionLimit, attachLimit, containerLimit, statusLimit, logLimit, changeLimit, warningLimit *rpc.RateLimiter
 
-	heartbeat atomic.Pointer[heartbeat]
 	// ready is closed when the dispatcher watches the store.
 	ready chan struct{}
 
@@ -106,23 +58,12 @@ type Dispatcher struct {
 
 // New returns a Dispatcher. It handles sessions only while Run runs.
 func New(cfg Config) *Dispatcher {
-	defaultTo(&cfg.Heartbeat, protocol.DefaultHeartbeat)
-	defaultTo(&cfg.Lease, 3*time.Second)
-	defaultTo(&cfg.Relay, 250*time.Millisecond)
-	defaultTo(&cfg.Coalesce, 20*time.Millisecond)
-	defaultTo(&cfg.DrainTimeout, 2*time.Second)
-	if cfg.Clock == nil {
-		cfg.Clock = time.Now
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.SetDefaults()
+	cfg.DrainTimeout = cmp.Or(cfg.DrainTimeout, 2*time.Second)
 	d := &Dispatcher{
 		cfg:            cfg,
 		cache:          newCache(cfg.Clock),
-		ledger:         newLedger(2 * cfg.Relay),
 		reports:        make(chan report, 256),
-		heartbeatWake:  make(chan struct{}, 1),
 		startSlots:     newStartSlots(),
 		sendSlots:      newSendSlots(),
 		sessionLimit:   rpc.NewRateLimiter(sessionsPerSecond, sessionsBurst),
@@ -135,18 +76,12 @@ func New(cfg Config) *Dispatcher {
 		ready:          make(chan struct{}),
 		sessions:       map[string]*session{},
 	}
-	d.scaleHeartbeat(0, store.DefaultHeartbeat)
+	d.liveness = liveness.New(cfg.Config, d)
 	return d
 }
 
-func defaultTo(d *time.Duration, v time.Duration) {
-	if *d <= 0 {
-		*d = v
-	}
-}
-
 // Register adds the dispatcher's routes.
-func (d *Dispatcher) Register(r Router) {
+func (d *Dispatcher) Register(r liveness.Router) {
 	r.Handle(protocol.PathSession, d.handleSession, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathStatus, d.handleStatus, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAcks, d.handleAcks, certs.RoleManager, certs.RoleWorker)
@@ -154,9 +89,8 @@ func (d *Dispatcher) Register(r Router) {
 	r.Handle(protocol.PathDrained, d.handleDrained, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAttach, d.handleAttach, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAttached, d.handleAttached, certs.RoleManager, certs.RoleWorker)
-	r.Handle(pathRelay, d.handleRelay, certs.RoleManager)
 	r.Handle(pathRelayDrained, d.handleRelayDrained, certs.RoleManager)
-	r.Handle(pathReaches, d.handleReaches, certs.RoleManager)
+	d.liveness.Register(r)
 }
 
 // Run serves sessions until ctx ends. Then it ends all sessions and returns nil. It may be called
@@ -165,7 +99,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return d.watchStore(ctx) })
 	g.Go(func() error { return d.recordReports(ctx) })
-	g.Go(func() error { return d.runHeartbeats(ctx) })
+	g.Go(func() error { return d.liveness.Run(ctx) })
 	err := g.Wait()
 	d.mu.Lock()
 	d.stopped = true
@@ -208,17 +142,16 @@ func (d *Dispatcher) sessionCount() int {
 	return len(d.sessions)
 }
 
-func (d *Dispatcher) hasSession(node string) bool {
+// sessionOf returns the session of a node, or nil if it has none.
+func (d *Dispatcher) sessionOf(node string) *session {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.sessions[node] != nil
+	return d.sessions[node]
 }
 
 // Invite implements tunnel.Sessions.
 func (d *Dispatcher) Invite(node string, t protocol.Tunnel) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	s := d.sessions[node]
+	s := d.sessionOf(node)
 	if s != nil {
 		s.invite(t)
 	}
@@ -234,9 +167,18 @@ func (d *Dispatcher) forEachSession(fn func(*session)) {
 	}
 }
 
-func (d *Dispatcher) wakeHeartbeats() {
-	select {
-	case d.heartbeatWake <- struct{}{}:
-	default:
-	}
+// Nodes implements liveness.Sessions.
+func (d *Dispatcher) Nodes() (ids []string) {
+	d.forEachSession(func(s *session) { ids = append(ids, s.node) })
+	return ids
+}
+
+// Disconnect implements liveness.Sessions.
+func (d *Dispatcher) Disconnect(count int) {
+	d.forEachSession(func(s *session) {
+		if count > 0 {
+			s.cancel(errCutOff)
+			count--
+		}
+	})
 }

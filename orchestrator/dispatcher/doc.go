@@ -1,6 +1,6 @@
 // Package dispatcher is the manager's side of package protocol. Every manager serves the sessions
-// of the nodes that connected to it, from its own replica of the store. Only leases and drains need
-// the leader.
+// of the nodes that connected to it, from its own replica of the store. Only drains need the leader.
+// It passes heartbeats and acknowledgements to package liveness, which judges whether nodes are alive.
 //
 // This package is internal to meshd. Other modules should not import it.
 //
@@ -16,7 +16,7 @@
 //
 // What many sessions send is collected and encoded once (shared.go, encode.go). If a manager has many sessions, changes of
 // others wait until a session gets several together (urgency.go). A node that comes from another manager gets only the
-// nodes that changed meanwhile (digest.go).
+// nodes that changed meanwhile (digest.go). The number of sessions that send at once is limited (slots.go).
 //
 // # Revisions
 //
@@ -25,15 +25,6 @@
 // network, so a new session may use any index up to the newest applied commit. Revisions of
 // different managers can therefore be compared. A node that moves to a manager that lags ignores
 // revisions older than its own.
-//
-// # Leases
-//
-// Every request of a node is a heartbeat (ledger.go). Followers relay heartbeats and
-// acknowledgements to the leader (relay.go), which updates the node objects (dead_nodes.go). A follower
-// that cannot reach the leader ends its sessions only if other managers can (cutoff.go). The number
-// of sessions that send at once is limited (slots.go), and large clusters have a longer heartbeat
-// period (heartbeat_period.go). Before the leader marks a node as down it probes the host (probe.go), so
-// that a restart of the daemon does not move tasks.
 //
 // # Trust
 //
@@ -48,9 +39,9 @@
 // |----------------------------|---------------------------------------|----------------|
 // | Run: watchStore            | the watcher of the store              | ctx of Run     |
 // | Run: recordReports         | the reports that wait to be stored    | ctx of Run     |
-// | Run: runHeartbeats         | heartbeatState                        | ctx of Run     |
+// | Run: liveness.Monitor.Run  | the leases                            | ctx of Run     |
 // | session, one per request   | what the session has sent             | request or Run |
 //
 // Lock order: nodeLocks (held while a change is proposed), the store's lock, cache.commitMu,
-// cache.mu. No other lock is taken while Dispatcher.mu, ledger.mu or session.mu is held.
+// cache.mu. No other lock is taken while Dispatcher.mu or session.mu is held.
 package dispatcher

@@ -2,16 +2,23 @@ package dispatcher
 
 import (
 	"context"
+	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 )
+
+// pathRelayDrained forwards a drain request to the leader.
+const pathRelayDrained = "/v1/relay/drained"
 
 // drainPoll is how often a drain checks whether nodes that it waits for went down.
 const drainPoll = 50 * time.Millisecond
@@ -25,7 +32,7 @@ func (d *Dispatcher) waitDrained(ctx context.Context, task string) (protocol.Dra
 	defer poll.Stop()
 	var dr drain
 	for withdrawn := false; ; {
-		acked := d.ledger.nextAck() // taken before the check, so that no acknowledgement is missed
+		acked := d.liveness.NextAck() // taken before the check, so that no acknowledgement is missed
 		if !withdrawn {
 			dr, withdrawn = d.newDrain(task)
 		}
@@ -108,7 +115,7 @@ func (d *Dispatcher) lateNodes(dr drain) []string {
 
 // behind reports whether a node is up and has not acknowledged a revision of a network yet.
 func (d *Dispatcher) behind(v *store.View, node, network string, revision uint64) bool {
-	return d.ledger.acked(node, network) < revision && mayConnect(v.Node(node))
+	return d.liveness.Acked(node, network) < revision && mayConnect(v.Node(node))
 }
 
 // subscriberSet has the nodes that know a network.
@@ -177,4 +184,73 @@ func subscribers(v *store.View, n *store.Network) []string {
 		}
 	}
 	return out
+}
+
+// handleDrained answers when no node opens new connections to the task any more.
+func (d *Dispatcher) handleDrained(w http.ResponseWriter, r *http.Request) {
+	var req protocol.DrainedRequest
+	if err := rpc.Read(r, &req); err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	peer := rpc.Peer(r.Context())
+	d.liveness.Heartbeat(peer.NodeID)
+	if !store.IsID(req.TaskID) { // checked here, because the ID of an unknown task is sent to the leader
+		rpc.Fail(w, rpc.Errorf(errdefs.ErrInvalidArgument, "invalid ID of a task: %.100q", req.TaskID))
+		return
+	}
+	one := protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: req.TaskID}}}
+	if err := d.checkReport(peer.NodeID, one); err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	unlock, err := d.drainLocks.lock(r.Context(), req.TaskID) // a drain takes up to DrainTimeout
+	if err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	defer unlock()
+	reply, err := d.askDrained(r.Context(), req)
+	if err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	rpc.Reply(w, reply)
+}
+
+// askDrained waits for the drain on the leader, which has the acknowledgements of all nodes.
+func (d *Dispatcher) askDrained(ctx context.Context, req protocol.DrainedRequest) (protocol.DrainedReply, error) {
+	_, addr, me := d.cfg.Leader()
+	if me {
+		return d.waitDrained(ctx, req.TaskID)
+	}
+	var reply protocol.DrainedReply
+	if addr == "" {
+		return reply, rpc.Errorf(errdefs.ErrUnavailable, "the swarm has no leader")
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.DrainTimeout+time.Second)
+	defer cancel()
+	if err := d.cfg.Caller.Call(ctx, addr, pathRelayDrained, req, &reply); err != nil {
+		return reply, fmt.Errorf("ask the leader: %w", err)
+	}
+	return reply, nil
+}
+
+// handleRelayDrained handles a drain request that another manager forwards to the leader.
+func (d *Dispatcher) handleRelayDrained(w http.ResponseWriter, r *http.Request) {
+	var req protocol.DrainedRequest
+	if err := rpc.Read(r, &req); err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	if _, _, me := d.cfg.Leader(); !me {
+		rpc.Fail(w, rpc.Errorf(errdefs.ErrUnavailable, "this manager is not the leader"))
+		return
+	}
+	reply, err := d.waitDrained(r.Context(), req.TaskID)
+	if err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	rpc.Reply(w, reply)
 }

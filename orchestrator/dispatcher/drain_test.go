@@ -1,12 +1,15 @@
 package dispatcher
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
@@ -26,7 +29,7 @@ func (d *Dispatcher) expectedLate(task string, since uint64) (nodes []string) {
 				knows := on.Spec.Ingress || slices.ContainsFunc(v.TasksOnNode(n.ID), func(t *store.Task) bool {
 					return live(t) && slices.ContainsFunc(t.NetworksAttachments, func(a swarm.NetworkAttachment) bool { return a.Network.ID == on.ID })
 				})
-				if knows && mayConnect(n) && d.ledger.acked(n.ID, on.ID) < since && !slices.Contains(nodes, n.ID) {
+				if knows && mayConnect(n) && d.liveness.Acked(n.ID, on.ID) < since && !slices.Contains(nodes, n.ID) {
 					nodes = append(nodes, n.ID)
 				}
 			}
@@ -71,12 +74,12 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 					tx.Update(&n)
 				})
 			} else {
-				mesh := max(dr.revision-uint64(rng.IntN(2)), d.ledger.acked(node, meshNet))
-				d.ledger.recordAck(node, map[string]uint64{userNet: dr.revision, meshNet: mesh})
+				mesh := max(dr.revision-uint64(rng.IntN(2)), d.liveness.Acked(node, meshNet))
+				d.liveness.Ack(node, map[string]uint64{userNet: dr.revision, meshNet: mesh})
 			}
 			if step == 0 {
 				for _, n := range []string{"n1", "n2", "n3"} {
-					d.ledger.recordAck(n, map[string]uint64{userNet: dr.revision, meshNet: dr.revision})
+					d.liveness.Ack(n, map[string]uint64{userNet: dr.revision, meshNet: dr.revision})
 				}
 			}
 			late, want := d.lateNodes(dr), d.expectedLate(id, dr.revision)
@@ -114,10 +117,61 @@ func TestDrainsShareSubscribers(t *testing.T) {
 	}
 }
 
-func TestAckWithInvalidNetworkID(t *testing.T) {
-	for id, ok := range map[string]bool{store.NewID(): true, "<<<<<<<<<<<<<<<<<<<<<<<<<": false, "": false, store.NewID() + "0": false} {
-		if err := checkAck(protocol.Ack{Networks: map[string]uint64{id: 1}}); (err == nil) != ok {
-			t.Errorf("%q: %v", id, err)
-		}
+func TestDrainWaitsForRelayedAcks(t *testing.T) {
+	w := newTestCluster(t)
+	w.add(task("w1", "web", "n1", 11, swarm.TaskStateRunning))
+	w.add(task("w2", "web", "n2", 12, swarm.TaskStateRunning))
+	leader := w.start(Config{DrainTimeout: time.Minute})
+	f := w.start(Config{Config: liveness.Config{Leader: follower, Caller: &pipeCaller{to: leader}, Relay: 20 * time.Millisecond}, DrainTimeout: time.Minute})
+
+	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	withdrawn := w.index()
+	eventually.True(t, "the leader to see the drain", func() bool { i, ok := leader.cache.withdrawnIndex("w1"); return ok && i == withdrawn })
+	type answer struct {
+		reply protocol.DrainedReply
+		err   error
+	}
+	answered := make(chan answer, 1)
+	go func() {
+		reply, err := f.askDrained(context.Background(), protocol.DrainedRequest{TaskID: "w1"})
+		answered <- answer{reply, err}
+	}()
+	ack := func(d *Dispatcher, node string, revision uint64) {
+		d.liveness.Heartbeat(node)
+		d.liveness.Ack(node, map[string]uint64{meshNet: revision, userNet: revision})
+	}
+	ack(leader, "n1", withdrawn)
+	ack(f, "n3", withdrawn)
+	ack(f, "n2", withdrawn-1)
+	eventually.True(t, "acknowledgements of all nodes except n2", func() bool {
+		late := leader.lateForTask("w1")
+		return len(late) == 1 && late[0] == "n2"
+	})
+	select {
+	case a := <-answered:
+		t.Fatalf("drained before n2 acknowledged: %+v", a)
+	default:
+	}
+	ack(f, "n2", withdrawn)
+	if a := <-answered; a.err != nil || len(a.reply.Late) != 0 {
+		t.Errorf("reply: %+v", a)
+	}
+}
+
+func TestDrainReturnsLateNodes(t *testing.T) {
+	w := newTestCluster(t)
+	w.add(task("d1", "db", "n1", 11, swarm.TaskStateRunning))
+	w.add(task("d2", "db", "n2", 12, swarm.TaskStateRunning))
+	d := w.start(Config{DrainTimeout: 100 * time.Millisecond})
+	w.set("d1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	eventually.True(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex("d1"); return ok })
+	d.liveness.Ack("n1", map[string]uint64{userNet: w.index()})
+	reply, err := d.waitDrained(context.Background(), "d1")
+	if err != nil || len(reply.Late) != 1 || reply.Late[0] != "n2" {
+		t.Errorf("got %+v, %v", reply, err)
+	}
+	reply, err = d.waitDrained(context.Background(), "no such task")
+	if err != nil || len(reply.Late) != 0 {
+		t.Errorf("unknown task: %+v, %v", reply, err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/identity"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -38,7 +39,7 @@ func FuzzReports(f *testing.F) {
 			n.Spec.Attachable = true
 			tx.Create(n)
 		})
-		d := New(Config{Store: w.store, Proposer: w.proposer})
+		d := New(Config{Config: liveness.Config{Store: w.store, Proposer: w.proposer}})
 		w.storeAll(text, d)
 		var snapshot bytes.Buffer
 		if err := w.store.Snapshot()(&snapshot); err != nil {

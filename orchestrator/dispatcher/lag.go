@@ -44,7 +44,7 @@ func (d *Dispatcher) Lags(ctx context.Context) (nodes []string, lags []Lag, err 
 func (d *Dispatcher) lags(v *store.View, s *session) []Lag {
 	var out []Lag
 	for _, n := range networksOf(v, s.node) {
-		lag, behind := d.cache.lag(n.ID, d.ledger.acked(s.node, n.ID))
+		lag, behind := d.cache.lag(n.ID, d.liveness.Acked(s.node, n.ID))
 		if !behind {
 			continue
 		}

@@ -34,7 +34,7 @@ func TestLags(t *testing.T) {
 		for _, n := range connect(t, d, node).until("the tasks", tasks).Networks {
 			revisions[n.ID] = n.Revision
 		}
-		d.ledger.recordAck(node, revisions)
+		d.liveness.Ack(node, revisions)
 	}
 	if nodes, lags := w.watched(d); len(nodes) != 2 || len(lags) != 0 {
 		t.Fatalf("after both nodes acknowledged: nodes %v, lags %v", nodes, lags)
@@ -47,7 +47,7 @@ func TestLags(t *testing.T) {
 	if !late || l.Held != revisions[userNet] || l.Revision != w.index() || l.Since.Before(before) {
 		t.Errorf("n2 has not acknowledged revision %d: %+v in %v", w.index(), l, lags)
 	}
-	d.ledger.recordAck("n1", map[string]uint64{meshNet: w.index(), userNet: w.index()})
+	d.liveness.Ack("n1", map[string]uint64{meshNet: w.index(), userNet: w.index()})
 	_, lags = w.watched(d)
 	if _, late := lags["n1 "+userNet]; late || lags["n2 "+userNet] != l {
 		t.Errorf("after n1 acknowledged, n2 lags since %v: %+v", l.Since, lags)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -24,7 +22,7 @@ func (d *Dispatcher) applyCommits(ctx context.Context) {
 	var services []*store.Service
 	w := d.cfg.Store.Watch(func(v *store.View) {
 		index, services = v.Index(), v.Services()
-		d.scaleHeartbeat(v.NodeCount(), v.Cluster().Heartbeat())
+		d.liveness.Observe(v, nil)
 	})
 	defer w.Close()
 	d.cache.reset(index, services)
@@ -50,13 +48,17 @@ func (d *Dispatcher) applyCommits(ctx context.Context) {
 
 func (d *Dispatcher) applyCommit(c store.Commit) {
 	for _, e := range c.Events {
-		d.updateLedger(e)
+		if n, ok := e.Old.(*store.Node); ok && e.New == nil {
+			if s := d.sessionOf(n.ID); s != nil {
+				s.cancel(rpc.Removed(n.ID))
+			}
+		}
 	}
 	d.wakeAllocationWaiters(c)
 	changes := newChangeSet()
 	d.cfg.Store.View(func(v *store.View) {
 		changes.addServiceTasks(v, c)
-		d.scaleHeartbeat(v.NodeCount(), v.Cluster().Heartbeat())
+		d.liveness.Observe(v, c.Events)
 	})
 	d.cache.commitMu.Lock()
 	defer d.cache.commitMu.Unlock()
@@ -73,23 +75,4 @@ func (d *Dispatcher) wakeAllocationWaiters(c store.Commit) {
 			return o.Key() == task || e.New == nil && o.Kind() == store.KindNetwork
 		})
 	})
-}
-
-// updateLedger applies changes of a node object to the ledger: another manager marked the node
-// down, or it was removed.
-func (d *Dispatcher) updateLedger(e store.Event) {
-	if n, ok := e.New.(*store.Node); ok && n.Status.State == swarm.NodeStateDown {
-		old, _ := e.Old.(*store.Node)
-		if old == nil || old.Status.State != swarm.NodeStateDown {
-			d.ledger.markDown(n.ID, d.cfg.Clock())
-		}
-	}
-	if n, ok := e.Old.(*store.Node); ok && e.New == nil {
-		d.ledger.forget(n.ID)
-		d.forEachSession(func(s *session) {
-			if s.node == n.ID {
-				s.cancel(rpc.Removed(n.ID))
-			}
-		})
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
@@ -29,7 +30,7 @@ func TestLogLimit(t *testing.T) {
 		w.add(task(fmt.Sprint("t", i), "web", "n1", byte(i), swarm.TaskStateRunning))
 	}
 	w.add(task("other", "web", "n2", 250, swarm.TaskStateAssigned))
-	d := w.start(Config{Coalesce: time.Millisecond})
+	d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
 	stored, rejected := 0, 0
 	for i := range 20 {
 		var r protocol.StatusReport
@@ -195,7 +196,7 @@ func TestSessionLimit(t *testing.T) {
 	if rejected < sessionsBurst || rejected > calls-sessionsBurst {
 		t.Errorf("%d of %d sessions rejected", rejected, calls)
 	}
-	if !d.hasSession("n1") {
+	if d.sessionOf("n1") == nil {
 		t.Error("the node has no session")
 	}
 }
@@ -240,7 +241,7 @@ func TestDrainRequestsAreSerialized(t *testing.T) {
 	id := store.NewID()
 	w.add(task(id, "web", "n1", 9, swarm.TaskStateRunning))
 	var leader slowLeader
-	d := w.start(Config{Leader: follower, Caller: &leader})
+	d := w.start(Config{Config: liveness.Config{Leader: follower, Caller: &leader}})
 	var calls sync.WaitGroup
 	for range 50 {
 		calls.Go(func() { call(t, d.handleDrained, "n1", protocol.DrainedRequest{TaskID: id}) })
@@ -262,7 +263,7 @@ func TestDrainRequestsAreSerialized(t *testing.T) {
 func TestWarningLimit(t *testing.T) {
 	w := newTestCluster(t)
 	var log lockedBuffer
-	d := w.start(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	d := w.start(Config{Config: liveness.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}})
 	for _, node := range []string{"n1", "n2"} {
 		for range 100 {
 			call(t, d.handleAck, node, protocol.Ack{Networks: map[string]uint64{strings.Repeat("n", 100): 1}})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -38,6 +39,11 @@ func serve(t *testing.T, k *certs.Keeper, d *Dispatcher) string {
 // TestRemoteCalls runs a leader, a follower and a node that communicate over TLS.
 func TestRemoteCalls(t *testing.T) {
 	w := newTestCluster(t)
+	w.change(func(tx *store.Tx) { // until the leader gets a heartbeat
+		n := *tx.Node("n2")
+		n.Status.State = swarm.NodeStateUnknown
+		tx.Update(&n)
+	})
 	ca, err := certs.NewCA()
 	if err != nil {
 		t.Fatal(err)
@@ -48,10 +54,10 @@ func TestRemoteCalls(t *testing.T) {
 	leaderAddr = serve(t, manager, leader)
 	relay := rpc.NewClient(manager)
 	defer relay.Close()
-	f := w.start(Config{
+	f := w.start(Config{Config: liveness.Config{
 		Leader: func() (string, string, bool) { return "n1", leaderAddr, false },
-		Caller: relay, Relay: 20 * time.Millisecond, DrainTimeout: time.Minute,
-	})
+		Caller: relay, Relay: 20 * time.Millisecond,
+	}, DrainTimeout: time.Minute})
 	addr := serve(t, certstest.Keeper(t, ca, t.TempDir(), "n3", certs.RoleManager), f)
 
 	client := rpc.NewClient(certstest.Keeper(t, ca, t.TempDir(), "n2", certs.RoleWorker))
@@ -91,8 +97,7 @@ func TestRemoteCalls(t *testing.T) {
 		if err := acks.Send(protocol.Ack{Same: true}); err != nil {
 			t.Fatal(err)
 		}
-		beat, _ := leader.ledger.lastHeartbeat("n2", time.Now())
-		return !beat.IsZero()
+		return w.node("n2").Status.State == swarm.NodeStateReady
 	})
 
 	second := store.NewID()
@@ -121,13 +126,13 @@ func TestRemoteCalls(t *testing.T) {
 	if err := acks.Send(protocol.Ack{Networks: map[string]uint64{userNet: revision}}); err != nil {
 		t.Fatal(err)
 	}
-	eventually.True(t, "the acknowledgement at the leader", func() bool { return leader.ledger.acked("n2", userNet) == revision })
+	eventually.True(t, "the acknowledgement at the leader", func() bool { return leader.liveness.Acked("n2", userNet) == revision })
 
 	w.set(second, swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	withdrawn := w.index()
 	eventually.True(t, "the drain", func() bool { i, _ := leader.cache.withdrawnIndex(second); return i == withdrawn })
 	for _, n := range []string{"n1", "n3"} {
-		leader.ledger.recordAck(n, map[string]uint64{userNet: withdrawn, meshNet: withdrawn})
+		leader.liveness.Ack(n, map[string]uint64{userNet: withdrawn, meshNet: withdrawn})
 	}
 	go func() {
 		all := map[string]uint64{userNet: withdrawn, meshNet: withdrawn}
@@ -143,7 +148,7 @@ func TestRemoteCalls(t *testing.T) {
 	if err := client.Call(ctx, addr, protocol.PathDrained, protocol.DrainedRequest{TaskID: second}, &reply); err != nil || len(reply.Late) > 0 {
 		t.Errorf("drained: %+v, %v", reply, err)
 	}
-	if err := client.Call(ctx, addr, pathRelay, relayRequest{Beats: []string{"n1"}}, &struct{}{}); !errdefs.IsPermissionDenied(err) {
+	if err := client.Call(ctx, addr, "/v1/relay", struct{}{}, &struct{}{}); !errdefs.IsPermissionDenied(err) {
 		t.Errorf("relay request of a worker: %v", err)
 	}
 

@@ -43,7 +43,7 @@ func (d *Dispatcher) handleStatus(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	node := rpc.Peer(r.Context()).NodeID
-	d.recordHeartbeat(node)
+	d.liveness.Heartbeat(node)
 	err := d.statusLimit.Wait(r.Context(), node, max(len(req.Updates), 1))
 	if err == nil {
 		err = d.checkReport(node, req)
@@ -90,13 +90,8 @@ func (d *Dispatcher) recordReports(ctx context.Context) error {
 		case r := <-d.reports:
 			batch = append(batch, r)
 		}
-		for more := true; more && len(batch) < maxReports; {
-			select {
-			case r := <-d.reports:
-				batch = append(batch, r)
-			default:
-				more = false
-			}
+		for len(d.reports) > 0 && len(batch) < maxReports {
+			batch = append(batch, <-d.reports)
 		}
 		d.storeBatch(ctx, batch)
 		select {
@@ -108,13 +103,8 @@ func (d *Dispatcher) recordReports(ctx context.Context) error {
 }
 
 func (d *Dispatcher) rejectReports() {
-	for {
-		select {
-		case r := <-d.reports:
-			r.done <- errStopped
-		default:
-			return
-		}
+	for len(d.reports) > 0 {
+		(<-d.reports).done <- errStopped
 	}
 }
 

@@ -35,7 +35,7 @@ func (d *Dispatcher) Serving(v *store.View) func(*store.Task) bool {
 func (d *Dispatcher) heldByAll(v *store.View, n *store.Network) uint64 {
 	least := uint64(math.MaxUint64)
 	for _, id := range subscribers(v, n) {
-		least = min(least, d.ledger.acked(id, n.ID))
+		least = min(least, d.liveness.Acked(id, n.ID))
 	}
 	return least
 }

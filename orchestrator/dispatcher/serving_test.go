@@ -24,7 +24,7 @@ func TestServingWaitsForEverySubscriber(t *testing.T) {
 	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateRunning)
 	eventually.True(t, "the task to serve", func() bool { _, ok := d.cache.servingIndex("w1"); return ok })
 	ack := func(node string, mesh, user uint64) {
-		d.ledger.recordAck(node, map[string]uint64{meshNet: mesh, userNet: user})
+		d.liveness.Ack(node, map[string]uint64{meshNet: mesh, userNet: user})
 	}
 	now, _ := d.cache.servingIndex("w1") // not w.index(), because the leader may have changed a node since
 	for _, step := range []struct {

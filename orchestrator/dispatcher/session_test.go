@@ -3,6 +3,7 @@ package dispatcher
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
@@ -17,10 +18,12 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -52,7 +55,7 @@ func (w *testCluster) start(cfg Config) *Dispatcher {
 	})
 	<-d.ready
 	if _, _, leads := cfg.Leader(); leads { // the first check of leases changes n1
-		d.wakeHeartbeats()
+		d.liveness.Heartbeat("n1")
 		eventually.True(w.t, "the manager status of the leader", func() bool { return w.node("n1").ManagerStatus != nil })
 	}
 	return d
@@ -169,7 +172,7 @@ func TestSessionStartsWithFullState(t *testing.T) {
 func TestReportedStatusIsNotSentBack(t *testing.T) {
 	w := newTestCluster(t)
 	w.add(task("d1", "db", "n1", 13, swarm.TaskStateAssigned))
-	d := w.start(Config{Heartbeat: 30 * time.Millisecond})
+	d := w.start(Config{Config: liveness.Config{Heartbeat: 30 * time.Millisecond}})
 	a := connect(t, d, "n1")
 	<-a.messages
 	w.set("d1", swarm.TaskStatePreparing, swarm.TaskStateRunning)
@@ -239,16 +242,16 @@ func TestNodeShutdown(t *testing.T) {
 	if late := d.lateForTask("w1"); !slices.Contains(late, "n2") {
 		t.Errorf("the drain waits for %v, not for the node that shuts down", late)
 	}
-	if d.markStopped("n2"); w.node("n2").Status.State == swarm.NodeStateDown {
+	if d.liveness.MarkStopped("n2"); w.node("n2").Status.State == swarm.NodeStateDown {
 		t.Error("the node is down although a task still runs")
 	}
 	w.set("w1", swarm.TaskStateShutdown, swarm.TaskStateShutdown)
-	if d.markStopped("n2"); w.node("n2").Status.State != swarm.NodeStateDown {
+	if d.liveness.MarkStopped("n2"); w.node("n2").Status.State != swarm.NodeStateDown {
 		t.Errorf("after the last session: %+v", w.node("n2").Status)
 	}
 	describe(false)
 	eventually.True(t, "n2 to be ready again", func() bool {
-		d.recordHeartbeat("n2")
+		d.liveness.Heartbeat("n2")
 		return w.node("n2").Status.State == swarm.NodeStateReady
 	})
 }
@@ -355,5 +358,47 @@ func TestReplacedSessionEndsAtOnce(t *testing.T) {
 			t.Errorf("the replaced session ended after %s", time.Since(start))
 		}
 		<-second
+	})
+}
+
+// A node disconnects from a manager that is silent for three periods, so the next message of any kind must announce a longer period.
+func TestPeriodFollowsTheSizeOfTheCluster(t *testing.T) {
+	w := newTestCluster(t)
+	d := w.start(Config{Config: liveness.Config{Heartbeat: time.Hour, Lease: 3 * time.Hour}})
+	a := connect(t, d, "n1")
+	<-a.messages
+	for _, step := range []struct {
+		change func(*store.Tx, string)
+		nodes  int
+		factor time.Duration
+	}{
+		{func(tx *store.Tx, id string) { tx.Create(&store.Node{Node: swarm.Node{ID: id}}) }, 1500, 2},
+		{func(tx *store.Tx, id string) { tx.Remove(tx.Node(id)) }, 10, 1},
+	} {
+		storetest.Do(t, w.store, w.proposer, func(tx *store.Tx) {
+			for i := range step.nodes {
+				step.change(tx, fmt.Sprint("more", i))
+			}
+		})
+		m := a.until("the other nodes", func(m *protocol.Message) bool { return len(m.Nodes)+len(m.NodesGone) >= step.nodes })
+		if m.Heartbeat != step.factor*time.Hour {
+			t.Errorf("period %v, want %d times the configured one", m.Heartbeat, step.factor)
+		}
+	}
+}
+
+func TestSessionsEndWhenTheManagerIsCutOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newTestCluster(t).start(Config{Config: liveness.Config{Lease: 3 * time.Second, Leader: func() (string, string, bool) { return "", "", false }}})
+		a, b := connect(t, d, "n1"), connect(t, d, "n2")
+		d.Disconnect(1)
+		synctest.Wait()
+		if open := d.Nodes(); len(open) != 1 {
+			t.Errorf("%v have sessions, want one node", open)
+		}
+		time.Sleep(time.Minute)
+		if len(d.Nodes()) > 0 || !errors.Is(<-a.ended, errCutOff) || !errors.Is(<-b.ended, errCutOff) {
+			t.Errorf("not all sessions ended with %q", errCutOff)
+		}
 	})
 }

@@ -78,7 +78,7 @@ func (d *Dispatcher) sendFirst(ctx context.Context, s *session, send func(*proto
 		case d.startSlots <- struct{}{}:
 			waiting = false
 		case <-idle.C:
-			if err := send(d.heartbeat.Load().message); err != nil {
+			if err := send(&protocol.Message{Heartbeat: d.liveness.Period()}); err != nil {
 				return err
 			}
 			idle.Reset(d.untilHeartbeat())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"slices"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -14,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // handleSession streams messages to a node until either side ends it.
@@ -43,7 +43,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer d.closeSession(s)
-	d.recordHeartbeat(node)
+	d.liveness.Heartbeat(node)
 	sender := rpc.NewSender(w)
 	sender.Limit = min(max(req.MaxMessage, rpc.MinMaxMessage), rpc.MaxMessage)
 	s.maxMessage, s.acceptsParts, s.acceptsFiles, s.nodesDigest = sender.Limit, req.Parts, req.Files, req.NodesDigest
@@ -68,25 +68,9 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 		d.warn(node, "state too large for the node", "error", err)
 	}
 	if req.Stopping && errors.Is(err, context.Canceled) {
-		d.markStopped(node)
+		d.liveness.MarkStopped(node)
 	}
 	d.cfg.Logger.Debug("session ended", "node", node, "reason", err)
-}
-
-// markStopped marks a node as down that has shut down: it ended its session and has no live task.
-// If the node cannot be updated, its lease expires later.
-func (d *Dispatcher) markStopped(node string) {
-	ctx, cancel := context.WithTimeout(context.Background(), d.cfg.Lease)
-	defer cancel()
-	err := store.Transact(ctx, d.cfg.Store, d.cfg.Proposer, func(tx *store.Tx) error {
-		if next := withStopped(tx.Node(node)); next != nil && !slices.ContainsFunc(tx.TasksOnNode(node), live) {
-			tx.Update(next)
-		}
-		return nil
-	})
-	if err != nil {
-		d.cfg.Logger.Debug("cannot mark node as stopped, waiting for its lease", "node", node, "error", err)
-	}
 }
 
 // admit waits until the dispatcher runs, and rejects nodes that are not in the store.
@@ -125,9 +109,8 @@ func (d *Dispatcher) stream(ctx context.Context, s *session, send func(*protocol
 		})
 	}
 	heartbeat := func() error {
-		m := d.heartbeat.Load().message
-		err := send(m)
-		s.period = m.Heartbeat
+		s.period = d.liveness.Period()
+		err := send(&protocol.Message{Heartbeat: s.period})
 		idle.Reset(d.untilHeartbeat())
 		return err
 	}
@@ -156,27 +139,12 @@ func (d *Dispatcher) sendChanges(s *session, send func(*protocol.Message) error)
 	if m == nil {
 		return nil
 	}
-	if period := d.period(); period != s.period {
+	if period := d.liveness.Period(); period != s.period {
 		m.Heartbeat, s.period = period, period
 	}
 	return send(m)
 }
 
-// coalesce waits until Coalesce has passed since last, and clears wake. Callers do so before they
-// handle a change, not after: a pause after each heartbeat would wake an idle manager once more.
-func (d *Dispatcher) coalesce(ctx context.Context, last time.Time, wake <-chan struct{}) error {
-	pause := d.cfg.Coalesce - time.Since(last)
-	if pause <= 0 {
-		return nil
-	}
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(pause):
-	}
-	select {
-	case <-wake:
-	default:
-	}
-	return nil
-}
+// untilHeartbeat returns the time until the next heartbeat is due. The heartbeats of all sessions
+// are due at the same time, because one wake-up for a thousand sessions costs less than a thousand.
+func (d *Dispatcher) untilHeartbeat() time.Duration { return tick.Next(d.liveness.Period()) }

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -176,7 +177,7 @@ func TestMaxMessage(t *testing.T) {
 		}
 	})
 	var log lockedBuffer
-	n := w.serveNode(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}, "n2")
+	n := w.serveNode(Config{Config: liveness.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}}, "n2")
 	err := n.session(protocol.SessionRequest{MaxMessage: rpc.MaxMessage}, func(m protocol.Message) bool {
 		if m.Tasks != nil && len(m.Tasks.Set) != tasks {
 			t.Errorf("%d tasks", len(m.Tasks.Set))

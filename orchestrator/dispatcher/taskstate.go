@@ -15,17 +15,14 @@ func terminal(s swarm.TaskState) bool { return tasklife.Before(swarm.TaskStateRu
 
 // live reports whether a task has a container on its node or will get one.
 func live(t *store.Task) bool {
-	return t.NodeID != "" && tasklife.Rank(t.Status.State) >= tasklife.Rank(swarm.TaskStateAssigned) && !terminal(t.Status.State)
+	return t.NodeID != "" && tasklife.Placed(t) && !terminal(t.Status.State)
 }
 
 // assigned reports whether the node of a task has to know it. A task to be removed stays assigned
 // until it has ended, so that the node can drain and stop it. Ended tasks stay assigned for their
 // logs.
 func assigned(t *store.Task) bool {
-	if tasklife.Rank(t.Status.State) < tasklife.Rank(swarm.TaskStateAssigned) {
-		return false
-	}
-	return t.DesiredState != swarm.TaskStateRemove || !terminal(t.Status.State)
+	return tasklife.Placed(t) && (t.DesiredState != swarm.TaskStateRemove || !tasklife.Ended(t))
 }
 
 // endpointState returns the state of a task as an endpoint, or "" if it is none.

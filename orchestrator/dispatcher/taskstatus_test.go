@@ -3,7 +3,6 @@ package dispatcher
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,7 +19,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/test/eventually"
 )
 
 // call sends a request of a node to a handler, and returns the status code and body of the
@@ -236,43 +234,6 @@ func TestInvalidDescriptions(t *testing.T) {
 	}
 }
 
-// A node that acknowledges networks that do not exist must not keep its manager from relaying the
-// acknowledgements of other nodes.
-func TestAcksAreLimited(t *testing.T) {
-	w := newTestCluster(t)
-	leader := w.start(Config{})
-	caller := &pipeCaller{to: leader, fail: errors.New("the leader is away")}
-	f := w.start(Config{Leader: follower, Caller: caller, Relay: 20 * time.Millisecond})
-	ackOf := func(count int) protocol.Ack {
-		a := protocol.Ack{Networks: map[string]uint64{}}
-		for i := range count {
-			a.Networks[fmt.Sprintf("%025d", i)] = 1
-		}
-		return a
-	}
-	if code, _ := call(t, f.handleAck, "n1", ackOf(protocol.MaxAckNetworks+1)); code != http.StatusBadRequest {
-		t.Errorf("too many networks: %d", code)
-	}
-	if code, _ := call(t, f.handleAck, "n1", protocol.Ack{Networks: map[string]uint64{strings.Repeat("n", 1000): 1}}); code != http.StatusBadRequest {
-		t.Errorf("network with a long ID: %d", code)
-	}
-	w.change(func(tx *store.Tx) {
-		for i := range 8 {
-			tx.Create(&store.Node{Node: swarm.Node{ID: fmt.Sprint("w", i)}})
-		}
-	})
-	for i := range 8 { // more than one request to the leader can have
-		if code, text := call(t, f.handleAck, fmt.Sprint("w", i), ackOf(protocol.MaxAckNetworks)); code != http.StatusOK {
-			t.Errorf("%d: %s", code, text)
-		}
-	}
-	call(t, f.handleAck, "n2", protocol.Ack{Networks: map[string]uint64{userNet: 7}})
-	caller.mu.Lock()
-	caller.fail = nil
-	caller.mu.Unlock()
-	eventually.True(t, "the acknowledgement of n2 at the leader", func() bool { return leader.ledger.acked("n2", userNet) == 7 })
-}
-
 // A task that started before its service published ports has none yet. Its node may report any, again and again, and
 // the store is locked meanwhile.
 func TestReportOfManyPorts(t *testing.T) {
@@ -306,23 +267,6 @@ func TestReportOfManyPorts(t *testing.T) {
 			t.Errorf("%d updates of one report were compared with %d ports each", found, len(ports))
 		}
 	})
-}
-
-func TestAcksOfUnknownNodeAreNotKept(t *testing.T) {
-	d := newTestCluster(t).start(Config{})
-	for _, node := range []string{"n1", "gone"} {
-		if code, text := call(t, d.handleAck, node, protocol.Ack{Networks: map[string]uint64{userNet: 7}}); code != http.StatusOK {
-			t.Errorf("%s: %d %s", node, code, text)
-		}
-	}
-	if known, unknown := d.ledger.acked("n1", userNet), d.ledger.acked("gone", userNet); known != 7 || unknown != 0 {
-		t.Errorf("revisions %d of a node and %d of an unknown one", known, unknown)
-	}
-	d.ledger.mu.Lock()
-	defer d.ledger.mu.Unlock()
-	if d.ledger.nodes["n1"] == nil || d.ledger.nodes["gone"] != nil {
-		t.Errorf("the ledger has %d nodes, also one that is gone", len(d.ledger.nodes))
-	}
 }
 
 // A compromised node may report the same container for thousands of tasks. Each further

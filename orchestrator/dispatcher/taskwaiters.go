@@ -31,10 +31,7 @@ func (w *taskWaiters) wake(changed func(task string) bool) {
 	defer w.mu.Unlock()
 	for c, task := range w.waiting {
 		if changed(task) {
-			select {
-			case c <- struct{}{}:
-			default:
-			}
+			signal(c)
 		}
 	}
 }

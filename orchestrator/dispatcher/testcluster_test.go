@@ -122,3 +122,9 @@ func (w *testCluster) index() (i uint64) {
 	w.store.View(func(v *store.View) { i = v.Index() })
 	return i
 }
+
+func (w *testCluster) node(id string) *store.Node {
+	var out *store.Node
+	w.store.View(func(v *store.View) { out = v.Node(id) })
+	return out
+}

@@ -34,7 +34,7 @@ func (d *Dispatcher) pause(u urgency) time.Duration {
 	out := d.cfg.Coalesce
 	switch sessions := time.Duration(d.sessionCount()); u {
 	case ofNodes:
-		out = max(out, min(sessions*pauseOfNodes, d.period()))
+		out = max(out, min(sessions*pauseOfNodes, d.liveness.Period()))
 	case ofNetworks:
 		out = max(out, min(sessions*pauseOfNetworks, d.cfg.Heartbeat/2))
 	case ofTasks:

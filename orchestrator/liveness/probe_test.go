@@ -1,4 +1,4 @@
-package dispatcher
+package liveness
 
 import (
 	"context"
@@ -25,17 +25,13 @@ func TestDaemonGrace(t *testing.T) {
 				tx.Update(&n)
 			}
 		})
-		ctx, cancel := context.WithCancel(t.Context())
-		d := New(Config{
-			Store: w.store, Proposer: w.proposer, Leader: func() (string, string, bool) { return "n1", "n1:2377", true },
+		m := w.start(Config{
 			HostResponds: func(_ context.Context, addr netip.Addr) bool { return addr == alive },
 		})
-		done := make(chan error, 1)
-		go func() { done <- d.Run(ctx) }()
 		beatFor := func(span time.Duration) {
 			for end := time.Now().Add(span); time.Now().Before(end); {
 				time.Sleep(time.Second)
-				d.recordHeartbeat("n1")
+				m.Heartbeat("n1")
 			}
 			synctest.Wait()
 		}
@@ -50,14 +46,10 @@ func TestDaemonGrace(t *testing.T) {
 		}
 		beatFor(6 * time.Second)
 		states(swarm.NodeStateReady, swarm.NodeStateDown)
-		beatFor(DaemonGrace - 5*time.Second)
+		beatFor(daemonGrace - 5*time.Second)
 		states(swarm.NodeStateReady, swarm.NodeStateDown)
 		beatFor(5 * time.Second)
 		states(swarm.NodeStateDown, swarm.NodeStateDown)
-		cancel()
-		if err := <-done; err != nil {
-			t.Error(err)
-		}
 	})
 }
 

@@ -9,38 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
-
-// A node disconnects from a manager that is silent for three periods, so the next message of any kind must announce a longer period.
-func TestPeriodFollowsTheSizeOfTheCluster(t *testing.T) {
-	w := newTestCluster(t)
-	d := w.start(Config{Heartbeat: time.Hour, Lease: 3 * time.Hour})
-	a := connect(t, d, "n1")
-	<-a.messages
-	for _, step := range []struct {
-		change func(*store.Tx, string)
-		nodes  int
-		factor time.Duration
-	}{
-		{func(tx *store.Tx, id string) { tx.Create(&store.Node{Node: swarm.Node{ID: id}}) }, nodesPerPeriod, 2},
-		{func(tx *store.Tx, id string) { tx.Remove(tx.Node(id)) }, 10, 1},
-	} {
-		storetest.Do(t, w.store, w.proposer, func(tx *store.Tx) {
-			for i := range step.nodes {
-				step.change(tx, fmt.Sprint("more", i))
-			}
-		})
-		m := a.until("the other nodes", func(m *protocol.Message) bool { return len(m.Nodes)+len(m.NodesGone) >= step.nodes })
-		if m.Heartbeat != step.factor*time.Hour || d.lease() != step.factor*3*time.Hour {
-			t.Errorf("period %v and lease %v, want %d times the configured ones", m.Heartbeat, d.lease(), step.factor)
-		}
-	}
-}
 
 // Only a few sessions send at a time. A session whose node does not read delays the others only briefly.
 func TestSendSlots(t *testing.T) {
@@ -91,4 +61,64 @@ func TestSessionsStartAfterTheElection(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Only a few sessions start at a time. The others get heartbeats meanwhile, and nodes that do not
+// read delay them only for a short time.
+func TestStartSlots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newTestCluster(t).start(Config{})
+		slow := cap(d.startSlots)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var started, sending, heartbeats atomic.Int64
+		start := func(i int, readTime time.Duration) {
+			s, err := d.openSession(fmt.Sprint("node", i), func(error) {})
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			go func() {
+				defer d.closeSession(s)
+				d.sendFirst(ctx, s, func(m *protocol.Message) error {
+					if m.Tasks == nil {
+						heartbeats.Add(1)
+						return nil
+					}
+					if n := sending.Add(1); n > int64(2*slow) {
+						t.Errorf("%d sessions start at a time", n)
+					}
+					started.Add(1)
+					select {
+					case <-ctx.Done():
+					case <-time.After(readTime):
+					}
+					sending.Add(-1)
+					return nil
+				})
+			}()
+		}
+		for i := range slow {
+			start(i, time.Hour)
+		}
+		synctest.Wait()
+		for i := range 40 * slow {
+			start(slow+i, 100*time.Millisecond)
+		}
+		time.Sleep(maxStartTime + 2*time.Second)
+		synctest.Wait()
+		if n := started.Load(); n < int64(10*slow) || n > int64(30*slow) {
+			t.Errorf("%d of %d sessions have started after about 2 s", n, 41*slow)
+		}
+		if heartbeats.Load() == 0 {
+			t.Error("waiting sessions get no heartbeats")
+		}
+		time.Sleep(4 * time.Second)
+		synctest.Wait()
+		if n := started.Load(); n != int64(41*slow) {
+			t.Errorf("%d of %d sessions have started", n, 41*slow)
+		}
+		cancel()
+		synctest.Wait()
+	})
 }

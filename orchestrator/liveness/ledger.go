@@ -1,11 +1,10 @@
-package dispatcher
+package liveness
 
 import (
 	"maps"
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -76,14 +75,15 @@ func (l *ledger) recordAck(node string, networks map[string]uint64) bool {
 	return true
 }
 
-// nextAck returns a channel that is closed when a node acknowledges something new.
-func (l *ledger) nextAck() <-chan struct{} {
+// NextAck returns a channel that is closed when a node acknowledges something new.
+func (l *ledger) NextAck() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.acksChanged
 }
 
-func (l *ledger) acked(node, network string) uint64 {
+// Acked returns the revision of a network that a node has acknowledged, or zero if there is none.
+func (l *ledger) Acked(node, network string) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e := l.nodes[node]; e != nil {
@@ -130,36 +130,6 @@ func (l *ledger) lastHeartbeat(node string, now time.Time) (beat, since time.Tim
 		since = e.lastHeartbeat
 	}
 	return e.lastHeartbeat, since
-}
-
-// relayRequest is what a follower sends to the leader.
-type relayRequest struct {
-	Beats []string                     `json:",omitempty"`
-	Acks  map[string]map[string]uint64 `json:",omitempty"`
-}
-
-func (r relayRequest) empty() bool { return len(r.Beats)+len(r.Acks) == 0 }
-
-// maxRelayed limits the acknowledged networks in a relayRequest, which must fit into one HTTP
-// request.
-const maxRelayed = 2 * protocol.MaxAckNetworks
-
-// split divides a request into parts with at most limit acknowledged networks each. A node that has
-// more gets a part of its own.
-func (r relayRequest) split(limit int) []relayRequest {
-	parts, count := []relayRequest{{Beats: r.Beats}}, 0
-	for node, acks := range r.Acks {
-		last := &parts[len(parts)-1]
-		if count += len(acks); count > limit && len(last.Acks) > 0 {
-			parts, count = append(parts, relayRequest{}), len(acks)
-			last = &parts[len(parts)-1]
-		}
-		if last.Acks == nil {
-			last.Acks = map[string]map[string]uint64{}
-		}
-		last.Acks[node] = acks
-	}
-	return parts
 }
 
 // takeNew returns what was recorded since the last call.

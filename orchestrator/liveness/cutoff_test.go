@@ -1,9 +1,7 @@
-package dispatcher
+package liveness
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"sync/atomic"
 	"testing"
@@ -11,8 +9,6 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
-
-	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 // fakeCaller answers the requests between managers.
@@ -24,29 +20,6 @@ func (a fakeCaller) Call(_ context.Context, addr, path string, _, out any) error
 		r.Reaches = reaches
 	}
 	return err
-}
-
-// connectNodes opens count sessions that read all messages, and returns the number of open ones.
-func connectNodes(t *testing.T, d *Dispatcher, count int) *atomic.Int64 {
-	var open atomic.Int64
-	for i := range count {
-		a := connect(t, d, fmt.Sprint("node", i))
-		open.Add(1)
-		go func() {
-			for {
-				select {
-				case <-a.messages:
-				case err := <-a.ended:
-					open.Add(-1)
-					if !errors.Is(err, errCutOff) && !errors.Is(err, context.Canceled) {
-						t.Errorf("a session ended: %v", err)
-					}
-					return
-				}
-			}
-		}()
-	}
-	return &open
 }
 
 // Sessions end only if other managers reach the leader.
@@ -75,11 +48,13 @@ func TestSessionsWithoutALeader(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				members := map[string]string{"n1": "n1:1"}
 				maps.Copy(members, c.others)
-				d := newTestCluster(t).start(Config{
+				w := newTestCluster(t)
+				w.start(Config{
 					NodeID: "n1", Members: func() map[string]string { return members }, Lease: 3 * time.Second,
 					Leader: func() (string, string, bool) { return "", "", false }, Caller: c.ask,
 				})
-				open := connectNodes(t, d, nodes)
+				open := &w.sessions
+				open.Store(nodes)
 				time.Sleep(3500 * time.Millisecond)
 				synctest.Wait()
 				if got := open.Load(); got < nodes/2 {
@@ -100,12 +75,14 @@ func TestSessionsStayWhenTheLeaderIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var leader atomic.Value
 		leader.Store("")
-		d := newTestCluster(t).start(Config{
+		w := newTestCluster(t)
+		w.start(Config{
 			NodeID: "n1", Members: func() map[string]string { return map[string]string{"n1": "", "n2": "n2:1"} }, Lease: 3 * time.Second,
 			Leader: func() (string, string, bool) { l := leader.Load().(string); return l, l, false },
 			Caller: fakeCaller(func(string, string) (bool, error) { return true, nil }),
 		})
-		open := connectNodes(t, d, 60)
+		open := &w.sessions
+		open.Store(60)
 		time.Sleep(4500 * time.Millisecond)
 		leader.Store("n2")
 		time.Sleep(time.Second)
@@ -119,65 +96,5 @@ func TestSessionsStayWhenTheLeaderIsBack(t *testing.T) {
 		if got := open.Load(); got != some {
 			t.Errorf("%d of %d sessions are open later", got, some)
 		}
-	})
-}
-
-// Only a few sessions start at a time. The others get heartbeats meanwhile, and nodes that do not
-// read delay them only for a short time.
-func TestStartSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := newTestCluster(t).start(Config{})
-		slow := cap(d.startSlots)
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		var started, sending, heartbeats atomic.Int64
-		start := func(i int, readTime time.Duration) {
-			s, err := d.openSession(fmt.Sprint("node", i), func(error) {})
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			go func() {
-				defer d.closeSession(s)
-				d.sendFirst(ctx, s, func(m *protocol.Message) error {
-					if m.Tasks == nil {
-						heartbeats.Add(1)
-						return nil
-					}
-					if n := sending.Add(1); n > int64(2*slow) {
-						t.Errorf("%d sessions start at a time", n)
-					}
-					started.Add(1)
-					select {
-					case <-ctx.Done():
-					case <-time.After(readTime):
-					}
-					sending.Add(-1)
-					return nil
-				})
-			}()
-		}
-		for i := range slow {
-			start(i, time.Hour)
-		}
-		synctest.Wait()
-		for i := range 40 * slow {
-			start(slow+i, 100*time.Millisecond)
-		}
-		time.Sleep(maxStartTime + 2*time.Second)
-		synctest.Wait()
-		if n := started.Load(); n < int64(10*slow) || n > int64(30*slow) {
-			t.Errorf("%d of %d sessions have started after about 2 s", n, 41*slow)
-		}
-		if heartbeats.Load() == 0 {
-			t.Error("waiting sessions get no heartbeats")
-		}
-		time.Sleep(4 * time.Second)
-		synctest.Wait()
-		if n := started.Load(); n != int64(41*slow) {
-			t.Errorf("%d of %d sessions have started", n, 41*slow)
-		}
-		cancel()
-		synctest.Wait()
 	})
 }

@@ -1,4 +1,4 @@
-package dispatcher
+package liveness
 
 import (
 	"context"
@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// DaemonGrace is how much longer than its lease a node may be silent while its host responds.
+	// daemonGrace is how much longer than its lease a node may be silent while its host responds.
 	// Then only the daemon is gone, because of an upgrade or a crash, and the tasks still run. On an
 	// overloaded machine it can take 15 seconds to be back.
-	DaemonGrace = 20 * time.Second
+	daemonGrace = 20 * time.Second
 	// answerTimeout is short, because it delays the replacement of tasks on hosts that are down.
 	answerTimeout = 250 * time.Millisecond
 )
@@ -40,16 +40,16 @@ func HostProbe(port uint16) func(context.Context, netip.Addr) bool {
 }
 
 // reachableHosts returns the nodes whose lease has expired but whose host responds.
-func (d *Dispatcher) reachableHosts(ctx context.Context, now time.Time) map[string]bool {
-	if d.cfg.HostResponds == nil {
+func (m *Monitor) reachableHosts(ctx context.Context, now time.Time) map[string]bool {
+	if m.cfg.HostResponds == nil {
 		return nil
 	}
 	silent := map[string]netip.Addr{}
-	d.cfg.Store.View(func(v *store.View) {
+	m.cfg.Store.View(func(v *store.View) {
 		for _, n := range v.Nodes() {
-			_, since := d.ledger.lastHeartbeat(n.ID, now)
+			_, since := m.ledger.lastHeartbeat(n.ID, now)
 			silence := now.Sub(since)
-			if n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && silence > d.downAfter() && silence <= d.downAfter()+DaemonGrace {
+			if n.Status.State == swarm.NodeStateReady && n.DataAddr.IsValid() && silence > m.downAfter() && silence <= m.downAfter()+daemonGrace {
 				silent[n.ID] = n.DataAddr
 			}
 		}
@@ -59,7 +59,7 @@ func (d *Dispatcher) reachableHosts(ctx context.Context, now time.Time) map[stri
 	out := map[string]bool{}
 	for id, addr := range silent {
 		probes.Go(func() {
-			if d.cfg.HostResponds(ctx, addr) {
+			if m.cfg.HostResponds(ctx, addr) {
 				mu.Lock()
 				out[id] = true
 				mu.Unlock()

@@ -1,19 +1,27 @@
-package dispatcher
+package liveness
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/overlay/tick"
 )
 
 // A node whose lease ends is marked as down here, and orchestrator/services replaces its tasks. Other nodes stop sending it traffic earlier
 // and by themselves; see overlay/gossip.
 
-// heartbeatState is what runHeartbeats keeps between its ticks.
+// Status messages of a node that shuts down, and after it has.
+const (
+	StoppingMessage = "the machine is shutting down"
+	stoppedMessage  = "the machine was shut down"
+)
+
+// heartbeatState is what Run keeps between its ticks.
 type heartbeatState struct {
 	leading  bool
 	lastTick time.Time
@@ -25,64 +33,73 @@ type heartbeatState struct {
 	overdue bool
 }
 
-// runHeartbeats checks the leases of all nodes if this manager leads, and otherwise relays
-// heartbeats to the leader. It does so at most once per Coalesce.
-func (d *Dispatcher) runHeartbeats(ctx context.Context) error {
+// Run checks the leases of all nodes if this manager leads, and otherwise relays
+// heartbeats to the leader. It does so at most once per Coalesce, until ctx ends.
+func (m *Monitor) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var state heartbeatState
 	var last time.Time
 	for {
-		timer.Reset(tick.Next(d.checkPeriod(state)))
+		timer.Reset(tick.Next(m.checkPeriod(state)))
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
-		case <-d.heartbeatWake:
+		case <-m.heartbeatWake:
 		}
-		if d.coalesce(ctx, last, d.heartbeatWake) != nil {
-			return nil
+		// The pause comes before the work: one after each tick would wake an idle manager once more.
+		if pause := m.cfg.Coalesce - time.Since(last); pause > 0 {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-time.After(pause):
+			}
 		}
-		leader, addr, me := d.cfg.Leader()
+		select {
+		case <-m.heartbeatWake:
+		default:
+		}
+		leader, addr, me := m.cfg.Leader()
 		switch {
 		case me && leader == "": // not settled yet: the node objects would show no leader
 		case me:
-			d.checkLeases(ctx, &state, leader, addr)
+			m.checkLeases(ctx, &state, leader, addr)
 		default:
-			d.relay(ctx, &state, addr)
+			m.relay(ctx, &state, addr)
 		}
 		last = time.Now()
 	}
 }
 
-// checkPeriod returns the time between two ticks of runHeartbeats. An idle leader ticks only when it wakes up for heartbeats
+// checkPeriod returns the time between two ticks of Run. An idle leader ticks only when it wakes up for heartbeats
 // anyway, since no lease can expire before a node is overdue.
-func (d *Dispatcher) checkPeriod(state heartbeatState) time.Duration {
+func (m *Monitor) checkPeriod(state heartbeatState) time.Duration {
 	if state.leading && !state.overdue {
-		return max(d.cfg.Relay, min(d.cfg.Heartbeat, d.lease()/3))
+		return max(m.cfg.Relay, min(m.cfg.Heartbeat, m.lease()/3))
 	}
-	return d.cfg.Relay
+	return m.cfg.Relay
 }
 
 // checkLeases updates the state of every node from its heartbeats.
-func (d *Dispatcher) checkLeases(ctx context.Context, state *heartbeatState, leader, addr string) {
-	now := d.cfg.Clock()
-	d.ledger.takeNew()
+func (m *Monitor) checkLeases(ctx context.Context, state *heartbeatState, leader, addr string) {
+	now := m.cfg.Clock()
+	m.ledger.takeNew()
 	// Heartbeats that arrived while this process was suspended were not counted, so the silence may
 	// be this manager's fault.
-	if !state.leading || now.Sub(state.lastTick) > d.cfg.Lease/2 {
-		d.ledger.startGrace(d.nodeIDs(), now)
+	if !state.leading || now.Sub(state.lastTick) > m.cfg.Lease/2 {
+		m.ledger.startGrace(m.nodeIDs(), now)
 	}
 	state.leading, state.lastTick, state.leaderLoss, state.leaderLedger = true, now, leaderLoss{}, ""
-	d.reachesLeader.Store(true)
+	m.reachesLeader.Store(true)
 
-	check := leaseCheck{now: now, lease: d.downAfter(), lastHeartbeat: d.ledger.lastHeartbeat, leader: leader, addr: addr, hostReachable: d.reachableHosts(ctx, now)}
-	if d.cfg.Members != nil {
-		check.members = d.cfg.Members()
+	check := leaseCheck{now: now, lease: m.downAfter(), lastHeartbeat: m.ledger.lastHeartbeat, leader: leader, addr: addr, hostReachable: m.reachableHosts(ctx, now)}
+	if m.cfg.Members != nil {
+		check.members = m.cfg.Members()
 	}
-	ctx, cancel := context.WithTimeout(ctx, d.lease())
+	ctx, cancel := context.WithTimeout(ctx, m.lease())
 	defer cancel()
-	err := store.Transact(ctx, d.cfg.Store, d.cfg.Proposer, func(tx *store.Tx) error {
+	err := store.Transact(ctx, m.cfg.Store, m.cfg.Proposer, func(tx *store.Tx) error {
 		state.overdue = false
 		for _, n := range tx.Nodes() {
 			state.overdue = state.overdue || check.overdue(n)
@@ -93,15 +110,15 @@ func (d *Dispatcher) checkLeases(ctx context.Context, state *heartbeatState, lea
 		return nil
 	})
 	if err != nil && ctx.Err() == nil {
-		d.cfg.Logger.Warn("cannot store node states", "error", err)
+		m.cfg.Logger.Warn("cannot store node states", "error", err)
 	}
 	// The time that a slow quorum took does not count as silence.
-	state.lastTick = d.cfg.Clock()
+	state.lastTick = m.cfg.Clock()
 }
 
-func (d *Dispatcher) nodeIDs() []string {
+func (m *Monitor) nodeIDs() []string {
 	var out []string
-	d.cfg.Store.View(func(v *store.View) {
+	m.cfg.Store.View(func(v *store.View) {
 		for _, n := range v.Nodes() {
 			out = append(out, n.ID)
 		}
@@ -150,7 +167,7 @@ func (c leaseCheck) status(n *store.Node) swarm.NodeStatus {
 	case n.Stopping && n.Status.State == swarm.NodeStateDown:
 		// It stays down until it opens a new session.
 	case !beat.IsZero() && c.now.Sub(beat) <= c.lease && n.Stopping:
-		next.State, next.Message = swarm.NodeStateDisconnected, stoppingMessage
+		next.State, next.Message = swarm.NodeStateDisconnected, StoppingMessage
 	case !beat.IsZero() && c.now.Sub(beat) <= c.lease:
 		if n.Status.State != swarm.NodeStateReady {
 			next.State, next.Message = swarm.NodeStateReady, ""
@@ -197,4 +214,23 @@ func sameManager(a, b *swarm.ManagerStatus) bool {
 		return a == b
 	}
 	return *a == *b
+}
+
+// MarkStopped marks a node as down that has shut down: it ended its session and has no live task.
+// If the node cannot be updated, its lease expires later.
+func (m *Monitor) MarkStopped(node string) {
+	ctx, cancel := context.WithTimeout(context.Background(), m.cfg.Lease)
+	defer cancel()
+	err := store.Transact(ctx, m.cfg.Store, m.cfg.Proposer, func(tx *store.Tx) error {
+		live := func(t *store.Task) bool { return tasklife.Placed(t) && !tasklife.Ended(t) }
+		if n := tx.Node(node); n != nil && n.Stopping && n.Status.State != swarm.NodeStateDown && !slices.ContainsFunc(tx.TasksOnNode(node), live) {
+			next := *n
+			next.Status.State, next.Status.Message = swarm.NodeStateDown, stoppedMessage
+			tx.Update(&next)
+		}
+		return nil
+	})
+	if err != nil {
+		m.cfg.Logger.Debug("cannot mark node as stopped, waiting for its lease", "node", node, "error", err)
+	}
 }

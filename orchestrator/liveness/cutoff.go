@@ -1,4 +1,4 @@
-package dispatcher
+package liveness
 
 import (
 	"context"
@@ -41,9 +41,9 @@ type leaderLoss struct {
 }
 
 // handleLeaderLoss is called on each tick on which the leader is unreachable. cause is the error.
-func (d *Dispatcher) handleLeaderLoss(ctx context.Context, loss *leaderLoss, now time.Time, cause error) {
+func (m *Monitor) handleLeaderLoss(ctx context.Context, loss *leaderLoss, now time.Time, cause error) {
 	if loss.since.IsZero() {
-		*loss = leaderLoss{since: now, timeout: d.lease()}
+		*loss = leaderLoss{since: now, timeout: m.lease()}
 		return
 	}
 	over := now.Sub(loss.since) - loss.timeout
@@ -51,47 +51,37 @@ func (d *Dispatcher) handleLeaderLoss(ctx context.Context, loss *leaderLoss, now
 		return
 	}
 	if loss.batch == 0 {
-		if !d.othersReachLeader(ctx) {
+		if !m.othersReachLeader(ctx) {
 			loss.since = now
 			return
 		}
-		d.cfg.Logger.Warn("leader unreachable, moving nodes to other managers", "error", cause)
-		loss.batch = 1 + int(time.Duration(d.sessionCount())*d.cfg.Relay/d.lease())
+		m.cfg.Logger.Warn("leader unreachable, moving nodes to other managers", "error", cause)
+		loss.batch = 1 + int(time.Duration(len(m.sessions.Nodes()))*m.cfg.Relay/m.lease())
 	}
-	if over < d.lease() {
-		d.endSessions(loss.batch)
+	if over < m.lease() {
+		m.sessions.Disconnect(loss.batch)
 		return
 	}
-	d.endSessions(d.sessionCount())
-	*loss = leaderLoss{since: now, timeout: min(2*loss.timeout, maxLossLeases*d.lease())}
-}
-
-// endSessions ends up to count sessions.
-func (d *Dispatcher) endSessions(count int) {
-	d.forEachSession(func(s *session) {
-		if count > 0 {
-			s.cancel(errCutOff)
-			count--
-		}
-	})
+	m.sessions.Disconnect(len(m.sessions.Nodes()))
+	*loss = leaderLoss{since: now, timeout: min(2*loss.timeout, maxLossLeases*m.lease())}
 }
 
 // othersReachLeader asks the other managers whether they reach the leader. If none of them answers,
 // it returns true: then this manager is cut off, and nodes may still reach the others.
-func (d *Dispatcher) othersReachLeader(ctx context.Context) bool {
-	if d.cfg.Members == nil {
+func (m *Monitor) othersReachLeader(ctx context.Context) bool {
+	if m.cfg.Members == nil {
 		return true
 	}
-	others := maps.Clone(d.cfg.Members())
-	delete(others, d.cfg.NodeID)
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.Lease/2)
+	others := maps.Clone(m.cfg.Members())
+	delete(others, m.cfg.NodeID)
+	ctx, cancel := context.WithTimeout(ctx, m.cfg.Lease/2)
 	defer cancel()
 	var answers, reaching atomic.Int64
 	var calls sync.WaitGroup
 	for _, addr := range others {
 		calls.Go(func() {
 			var reply reachesReply
-			err := d.cfg.Caller.Call(ctx, addr, pathReaches, struct{}{}, &reply)
+			err := m.cfg.Caller.Call(ctx, addr, pathReaches, struct{}{}, &reply)
 			if err == nil {
 				answers.Add(1)
 			}
@@ -105,6 +95,6 @@ func (d *Dispatcher) othersReachLeader(ctx context.Context) bool {
 }
 
 // handleReaches answers whether this manager reaches the leader.
-func (d *Dispatcher) handleReaches(w http.ResponseWriter, _ *http.Request) {
-	rpc.Reply(w, reachesReply{d.reachesLeader.Load()})
+func (m *Monitor) handleReaches(w http.ResponseWriter, _ *http.Request) {
+	rpc.Reply(w, reachesReply{m.reachesLeader.Load()})
 }

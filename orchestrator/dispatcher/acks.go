@@ -1,0 +1,68 @@
+package dispatcher
+
+import (
+	"net/http"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// handleAck records which network revisions the caller's kernel holds.
+func (d *Dispatcher) handleAck(w http.ResponseWriter, r *http.Request) {
+	var req protocol.Ack
+	if err := rpc.Read(r, &req); err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	if err := d.recordAck(rpc.Peer(r.Context()).NodeID, req); err != nil {
+		rpc.Fail(w, err)
+		return
+	}
+	rpc.Reply(w, struct{}{})
+}
+
+// handleAcks reads the acknowledgements of a node while its session is open.
+func (d *Dispatcher) handleAcks(w http.ResponseWriter, r *http.Request) {
+	node := rpc.Peer(r.Context()).NodeID
+	acks, err := rpc.NewReceiver(w, r)
+	if err == nil {
+		defer acks.Close()
+	}
+	for err == nil && d.sessionOf(node) != nil {
+		var a protocol.Ack
+		if err = acks.Next(&a); err == nil {
+			err = d.recordAck(node, a)
+		}
+	}
+	d.cfg.Logger.Debug("acknowledgement stream ended", "node", node, "reason", err)
+}
+
+// recordAck records an acknowledgement. It rejects one that names more networks than a node can be
+// on.
+func (d *Dispatcher) recordAck(node string, a protocol.Ack) error {
+	d.liveness.Heartbeat(node)
+	if a.Same {
+		return nil
+	}
+	if err := checkAck(a); err != nil {
+		d.warn(node, "acknowledgement rejected", "error", err)
+		return err
+	}
+	d.liveness.Ack(node, a.Networks)
+	return nil
+}
+
+func checkAck(a protocol.Ack) error {
+	if len(a.Networks) > protocol.MaxAckNetworks {
+		return rpc.Errorf(errdefs.ErrInvalidArgument, "an acknowledgement may name no more than %d networks", protocol.MaxAckNetworks)
+	}
+	for id := range a.Networks {
+		if !store.IsID(id) { // other characters may take several bytes each in the relay to the leader
+			return rpc.Errorf(errdefs.ErrInvalidArgument, "an acknowledgement names a network with the invalid ID %.100q", id)
+		}
+	}
+	return nil
+}
