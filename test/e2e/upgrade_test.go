@@ -44,6 +44,9 @@ type upgraded struct {
 
 const upgradedHost = "shop.example.com"
 
+// largeSecret takes several messages between nodes that both support that.
+var largeSecret = strings.Repeat("sesame.", 30000)
+
 // TestUpgrade upgrades a cluster node by node under load, goes back while the level is held, and lets the level rise.
 func TestUpgrade(t *testing.T) {
 	if !*upgrade {
@@ -100,9 +103,10 @@ func TestUpgrade(t *testing.T) {
 // populate removes node4 without its knowledge, and starts services with a secret and a certificate.
 func (c *upgraded) populate() {
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
+	c.mustDocker("node1", "secret", "create", "password", temporary(c.t, largeSecret))
+	c.checkNewWorker()
 	c.signal("node4", lab.Meshd, syscall.SIGTERM)
 	c.mustDocker("node1", "node", "rm", "--force", "node4")
-	c.mustDocker("node1", "secret", "create", "password", temporary(c.t, "sesame"))
 	c.create("shop", "--replicas", "3", "--secret", "password", "--publish", "8080:8080", "--label", "mesh.http.host="+upgradedHost, image)
 	c.create("site", "--replicas", "2", "--label", "mesh.http.tls=off",
 		"--label", "mesh.http.host="+c.address("node1")+","+c.address("node2")+","+c.address("node3"), image)
@@ -209,12 +213,27 @@ func (c *upgraded) checkOldNode() {
 
 	// This node has nothing yet, so it gets the certificate and the secret from the migrated state.
 	c.checkCertificate("node4")
-	c.create("reader", "--constraint", "node.hostname==node4", "--secret", "password", image)
-	c.running("node1", "reader", 1)
-	secret := fmt.Sprintf("/proc/%d/root/run/secrets/password", c.pid(c.tasks("node1", "reader")[0]))
-	if r := c.on("node4", "cat", secret); r.out != "sesame" {
-		c.t.Errorf("want the secret, got %v", r)
+	c.checkSecret("old-reader", "node4")
+	c.checkSecret("upgraded-reader", "node2")
+}
+
+// checkNewWorker upgrades node4 before the managers, and takes it back.
+func (c *upgraded) checkNewWorker() {
+	c.start("node4", c.next)
+	c.shows("node inspect node4", "mesh.version")
+	c.checkSecret("new-reader", "node4")
+	c.replace("node4", c.old)
+}
+
+// checkSecret checks that a new service on a node gets the secret.
+func (c *upgraded) checkSecret(service, node string) {
+	c.create(service, "--constraint", "node.hostname=="+node, "--secret", "password", image)
+	c.running("node1", service, 1)
+	secret := fmt.Sprintf("/proc/%d/root/run/secrets/password", c.pid(c.tasks("node1", service)[0]))
+	if r := c.on(node, "cat", secret); r.out != largeSecret {
+		c.t.Errorf("%s: want the secret of %d bytes, got %d: %.100s", service, len(largeSecret), len(r.out), r.out)
 	}
+	c.mustDocker("node1", "service", "rm", service)
 }
 
 // checkOldManager starts the earlier release on the state of level 2. It must say what is wrong, and damage nothing.
