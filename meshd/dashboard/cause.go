@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -79,20 +80,24 @@ func (r Reader) nodeName(t *store.Task) string {
 	return t.NodeID
 }
 
-// symptom matches errors that contain one of its texts, and explains them. The texts are in lower case.
+// symptom explains the errors that it matches.
 type symptom struct {
-	texts   []string
+	matches func(text string) bool // the text is in lower case
 	explain func(f failure) (says, advice string)
+}
+
+func anyOf(parts ...string) func(string) bool {
+	return func(text string) bool {
+		return slices.ContainsFunc(parts, func(p string) bool { return strings.Contains(text, p) })
+	}
 }
 
 // explain returns the cause of a failure and advice for the user.
 func explain(f failure) (says, advice string) {
 	text := strings.ToLower(f.err)
 	for _, s := range symptoms() {
-		for _, part := range s.texts {
-			if strings.Contains(text, part) {
-				return s.explain(f)
-			}
+		if s.matches(text) {
+			return s.explain(f)
 		}
 	}
 	logs := fmt.Sprintf("Read its last messages: `docker service logs --tail 50 %s`", f.service)
@@ -115,44 +120,44 @@ const killed = 137
 // Docker 20.10 to 29.
 func symptoms() []symptom {
 	return append(placementSymptoms(),
-		symptom{[]string{agent.ErrUnhealthy.Error()}, unhealthy}, // health check output is arbitrary and could match any entry below
-		symptom{[]string{agent.OutOfMemory}, outOfMemory},
-		symptom{[]string{"access denied to image", "pull access denied", "unauthorized", "no basic auth credentials", "denied: "}, func(f failure) (string, string) {
+		symptom{anyOf(agent.ErrUnhealthy.Error()), unhealthy}, // health check output is arbitrary and could match any entry below
+		symptom{anyOf(agent.OutOfMemory), outOfMemory},
+		symptom{anyOf("access denied to image", "pull access denied", "unauthorized", "no basic auth credentials", "denied: "), func(f failure) (string, string) {
 			return fmt.Sprintf("The registry does not give out the image %s: it does not exist, or needs a login.", short(f.image)),
 				fmt.Sprintf("Check the name: `docker service update --image NAME:TAG %s`. For a private image, `docker login` first and add `--with-registry-auth`.", f.service)
 		}},
-		symptom{[]string{"manifest unknown", "not found: manifest", "no matching manifest", "name unknown", "repository name not known"}, func(f failure) (string, string) {
+		symptom{registries.Missing, func(f failure) (string, string) {
 			return fmt.Sprintf("The image %s does not exist in its registry, or not for the processor of node %s.", short(f.image), f.node),
 				fmt.Sprintf("Check its name and tag: `docker service update --image NAME:TAG %s`", f.service)
 		}},
-		symptom{[]string{"dial tcp", "has not responded within", "client.timeout exceeded"}, func(f failure) (string, string) {
+		symptom{anyOf("dial tcp", "has not responded within", "client.timeout exceeded"), func(f failure) (string, string) {
 			return fmt.Sprintf("Node %s does not have the image %s, and cannot reach its registry: %s.", f.node, short(f.image), lastPart(f.err)),
 				"Check the image's name, and whether the node reaches the registry. Without one, load the image on each node: `docker load`"
 		}},
-		symptom{[]string{"no such image", "cannot pull image"}, func(f failure) (string, string) {
+		symptom{anyOf("no such image", "cannot pull image"), func(f failure) (string, string) {
 			return fmt.Sprintf("Node %s cannot get the image %s: %s.", f.node, short(f.image), lastPart(f.err)),
 				fmt.Sprintf("Check the image's name, and try on the node: `docker pull %s`", short(f.image))
 		}},
-		symptom{[]string{"is in use on this node by"}, func(f failure) (string, string) {
+		symptom{anyOf("is in use on this node by"), func(f failure) (string, string) {
 			return sentence(strings.Replace(f.err, "on this node", "on node "+f.node, 1)), "Stop that program, or publish another port: " + f.otherPort()
 		}},
-		symptom{[]string{"address already in use", "port is already allocated"}, func(f failure) (string, string) {
+		symptom{anyOf("address already in use", "port is already allocated"), func(f failure) (string, string) {
 			return fmt.Sprintf("A port that the service publishes is taken on node %s: %s", f.node, sentence(f.err)),
 				"Stop what uses the port there, or publish another one: " + f.otherPort()
 		}},
-		symptom{[]string{"executable file not found", "no such file or directory: unknown"}, func(f failure) (string, string) {
+		symptom{anyOf("executable file not found", "no such file or directory: unknown", `": stat `), func(f failure) (string, string) {
 			return fmt.Sprintf("The image has no program %q.", strings.Join(f.command, " ")),
 				fmt.Sprintf("Check the command: `docker service update --args \"COMMAND\" %s`, or `--entrypoint`", f.service)
 		}},
-		symptom{[]string{"exec format error"}, func(f failure) (string, string) {
+		symptom{anyOf("exec format error"), func(f failure) (string, string) {
 			return fmt.Sprintf("The image %s is made for another kind of processor than node %s has.", short(f.image), f.node),
 				"Use an image for this platform, or a constraint such as `--constraint-add node.platform.arch==x86_64`"
 		}},
-		symptom{[]string{"bind source path does not exist"}, func(f failure) (string, string) {
+		symptom{anyOf("bind source path does not exist"), func(f failure) (string, string) {
 			return fmt.Sprintf("A folder that the service mounts does not exist on node %s: %s.", f.node, lastPart(f.err)),
 				"Create it on each node where the service may run, or use a volume: `--mount type=volume,…`"
 		}},
-		symptom{[]string{"no longer exists"}, func(f failure) (string, string) {
+		symptom{anyOf("no longer exists"), func(f failure) (string, string) {
 			return sentence(f.err),
 				fmt.Sprintf("Create it again, and update the service to the new one: `docker service update --secret-rm … --secret-add … %s` (or `--config-…`)", f.service)
 		}},

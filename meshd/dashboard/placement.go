@@ -19,7 +19,7 @@ func placementSymptoms() []symptom {
 		return func(f failure) (string, string) { return f.unschedulable(), advice + " " + f.service + "`" }
 	}
 	return []symptom{
-		{[]string{scheduler.NoNode + " (" + scheduler.VolumeAway}, func(f failure) (string, string) {
+		{anyOf(scheduler.NoNode + " (" + scheduler.VolumeAway), func(f failure) (string, string) {
 			reason, advice := scheduler.WaitsForVolume(f.err)
 			remedy, command, _ := strings.Cut(advice, ": ")
 			if f.node != "" { // a node has reported the text, and must not suggest commands
@@ -27,29 +27,29 @@ func placementSymptoms() []symptom {
 			}
 			return "The task waits for its data: " + reason + ".", strings.TrimSuffix(sentence(remedy), ".") + ": `" + command + "`"
 		}},
-		{[]string{tasklife.WaitingFor}, func(f failure) (string, string) {
+		{anyOf(tasklife.WaitingFor), func(f failure) (string, string) {
 			return sentence(f.err), fmt.Sprintf("It starts by itself afterwards. If that takes longer than the grace period, see what the old task does: `docker service logs %s`", f.service)
 		}},
-		{[]string{scheduler.DiskFull}, func(f failure) (string, string) {
+		{anyOf(scheduler.DiskFull), func(f failure) (string, string) {
 			return f.unschedulable(), "Make room on these nodes: `docker node ls --filter label=mesh.disk-full`"
 		}},
-		{[]string{scheduler.MissingPlugin}, func(f failure) (string, string) {
+		{anyOf(scheduler.MissingPlugin), func(f failure) (string, string) {
 			return f.unschedulable(), "Check the name of the driver, and install it on the nodes: `docker plugin install NAME`"
 		}},
-		{[]string{scheduler.Constrained}, func(f failure) (string, string) {
+		{anyOf(scheduler.Constrained), func(f failure) (string, string) {
 			if l := wantedLabel.FindStringSubmatch(f.err); l != nil {
 				return f.unschedulable(), fmt.Sprintf("Give the label to a node that should run it: `docker node update --label-add %s=%s NODE`. Or remove the constraint: `docker service update --constraint-rm %s %s`",
 					l[1], l[2], l[0], f.service)
 			}
 			return f.unschedulable(), fmt.Sprintf("Remove or change the constraint: `docker service update --constraint-rm OLD --constraint-add NEW %s`", f.service)
 		}},
-		{[]string{scheduler.Overbooked}, nowhere("Add a node, or reserve less: `docker service update --reserve-memory 256M --reserve-cpu 0.5")},
-		{[]string{scheduler.PortTaken}, func(f failure) (string, string) {
+		{anyOf(scheduler.Overbooked), nowhere("Add a node, or reserve less: `docker service update --reserve-memory 256M --reserve-cpu 0.5")},
+		{anyOf(scheduler.PortTaken), func(f failure) (string, string) {
 			return f.unschedulable(), "Remove the other service, or publish another port: " + f.otherPort()
 		}},
-		{[]string{scheduler.OtherPlatform}, nowhere("Use an image that is built for the nodes' processors: `docker service update --image NAME:TAG")},
-		{[]string{scheduler.TooMany}, nowhere("Add a node, or let each run more tasks: `docker service update --replicas-max-per-node 0")},
-		{[]string{scheduler.NoNode}, nowhere("Bring nodes back that are down, drained or paused. `meshctl task explain` tells the reason for each node, with the ID of a task from `docker service ps")},
+		{anyOf(scheduler.OtherPlatform), nowhere("Use an image that is built for the nodes' processors: `docker service update --image NAME:TAG")},
+		{anyOf(scheduler.TooMany), nowhere("Add a node, or let each run more tasks: `docker service update --replicas-max-per-node 0")},
+		{anyOf(scheduler.NoNode), nowhere("Bring nodes back that are down, drained or paused. `meshctl task explain` tells the reason for each node, with the ID of a task from `docker service ps")},
 	}
 }
 

@@ -57,6 +57,8 @@ func TestTaskProblems(t *testing.T) {
 		{"rejected", "No such image: ngnix:1: pull access denied for ngnix, repository does not exist or may require 'docker login': denied: requested access to the resource is denied (--with-registry-auth passes credentials on)", 0,
 			"image nginx:1|needs a login", "--with-registry-auth"},
 		{"rejected", "No such image: nginx:nope: manifest for nginx:nope not found: manifest unknown: manifest unknown", 0, "nginx:1 does not exist", "docker service update --image"},
+		{"rejected", `No such image: nginx:nope: failed to resolve reference "nginx:nope": nginx:nope: not found`, 0, "nginx:1 does not exist", "docker service update --image"},
+		{"failed", `error during container init: exec: "/app": stat /app: no such file or directory`, 0, "has no program", "--entrypoint"},
 		{"preparing", "No such image: nginx:1: registry docker.io has not responded within 12s", 0, "Node host0 does not have the image nginx:1, and cannot reach its registry: registry docker.io has not responded within 12s.", "docker load"},
 		{"rejected", "cannot pull image nginx:1: unexpected EOF", 0, "Node host0 cannot get the image nginx:1: unexpected EOF.", "docker pull nginx:1"},
 		{"rejected", "port 8080/tcp is in use on this node by nginx (1234)", 0, "Port 8080/tcp is in use on node host0 by nginx (1234).", "publish another port"},

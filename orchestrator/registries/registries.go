@@ -31,7 +31,9 @@ func Denied(text string) bool {
 
 // Missing reports whether an error says that the registry does not have the image, or not for this platform.
 func Missing(text string) bool {
-	return containsAny(text, "manifest unknown", "name unknown", "no matching manifest")
+	return containsAny(text, "manifest unknown", "not found: manifest", "name unknown", "repository name not known", "no matching manifest") ||
+		// containerd's image store
+		containsAny(text, "no match for platform") || containsAny(text, "failed to resolve reference") && strings.HasSuffix(text, ": not found")
 }
 
 // Unreachable reports whether the engine has waited in vain for a name server or a connection, as it does without internet access. took is

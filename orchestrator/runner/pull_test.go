@@ -123,6 +123,7 @@ func TestPullErrors(t *testing.T) {
 		{errors.New("Error response from daemon: dial tcp: connection refused"), "", true, "cannot pull image web:1: dial tcp: connection refused"},
 		{errors.New("received unexpected HTTP status: 503 Service Unavailable"), "", true, "cannot pull image web:1: received unexpected HTTP status: 503 Service Unavailable"},
 		{errors.New("dial tcp: connect: permission denied"), "", true, "cannot pull image web:1: dial tcp: connect: permission denied"},
+		{errors.New("no match for platform in manifest: not found"), "", false, "No such image: web:1: no match for platform in manifest: not found"},
 		{errors.New("no matching manifest for linux/arm64"), "", false, "No such image: web:1: no matching manifest for linux/arm64"},
 		{fmt.Errorf("manifest for web:1 not found: %w", errdefs.ErrNotFound), "", false, "No such image: web:1: manifest for web:1 not found: not found"},
 		{errors.New("Head \"x\": no basic auth credentials"), "", false, "access denied to image web:1: Head \"x\": no basic auth credentials (--with-registry-auth passes credentials on)"},
