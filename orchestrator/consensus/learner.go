@@ -44,12 +44,12 @@ func (n *Node) addLearner(ctx context.Context, id, addr string) error {
 	}
 	catchUpCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	for pause := retryFirst; ; pause = min(2*pause, retryMax) {
+	for pause := retryDelays(); ; {
 		if n.caughtUp(catchUpCtx, addr) {
 			return classify(n.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout).Error())
 		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(pause.Next()):
 		case <-n.stop:
 			return errStopped()
 		case <-catchUpCtx.Done():

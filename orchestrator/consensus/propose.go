@@ -11,15 +11,16 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
-const (
-	// defaultTimeout is how long a call waits for a leader if its context has no deadline.
-	defaultTimeout = 10 * time.Second
-	// retryFirst and retryMax limit the delay between attempts. It starts over when the leader changes.
-	retryFirst = 10 * time.Millisecond
-	retryMax   = 200 * time.Millisecond
-)
+// defaultTimeout is how long a call waits for a leader if its context has no deadline.
+const defaultTimeout = 10 * time.Second
+
+// retryDelays returns the delays between attempts. They start over when the leader changes.
+func retryDelays() tick.Backoff {
+	return tick.Backoff{Min: 10 * time.Millisecond, Max: 200 * time.Millisecond}
+}
 
 const noLeader = "The swarm does not have a leader. It's possible that too few managers are online. " +
 	"Make sure more than half of the managers are online."
@@ -103,7 +104,7 @@ type proposal struct {
 }
 
 func (p *proposal) run(ctx context.Context) (uint64, error) {
-	pause := retryFirst
+	pause := retryDelays()
 	for {
 		changed := p.node.leaderChanged.wait()
 		o, err := p.try(ctx)
@@ -113,21 +114,16 @@ func (p *proposal) run(ctx context.Context) (uint64, error) {
 		if !retryable(err) && ctx.Err() == nil {
 			return 0, err
 		}
-		t := time.NewTimer(pause)
-		pause = min(2*pause, retryMax)
 		select {
 		case o := <-p.applied:
-			t.Stop()
 			return o.result()
 		case <-ctx.Done():
-			t.Stop()
 			return 0, p.timeoutError(ctx)
 		case <-p.node.stop:
-			t.Stop()
 			return 0, errStopped()
 		case <-changed:
-			pause = retryFirst
-		case <-t.C:
+			pause.Reset()
+		case <-time.After(pause.Next()):
 		}
 	}
 }
@@ -273,7 +269,7 @@ func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFun
 func (n *Node) onLeader(ctx context.Context, path string, in, out any, local func(context.Context) error) error {
 	ctx, cancel := withDefaultTimeout(ctx)
 	defer cancel()
-	pause := retryFirst
+	pause := retryDelays()
 	var lastRefusal error // last error from a leader
 	for {
 		changed := n.leaderChanged.wait()
@@ -284,17 +280,13 @@ func (n *Node) onLeader(ctx context.Context, path string, in, out any, local fun
 		if errdefs.IsAborted(err) {
 			lastRefusal = err
 		}
-		t := time.NewTimer(pause)
-		pause = min(2*pause, retryMax)
 		select {
-		case <-t.C:
+		case <-time.After(pause.Next()):
 		case <-changed:
-			pause = retryFirst
+			pause.Reset()
 		case <-n.stop:
-			t.Stop()
 			return errStopped()
 		case <-ctx.Done():
-			t.Stop()
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return ctx.Err()
 			}
