@@ -202,9 +202,14 @@ func (c *cluster) meshctl(node string, args ...string) result {
 	return c.runEnv("meshctl", []string{"DOCKER_HOST=unix://" + c.socket(node)}, append([]string{"meshctl"}, args...)...)
 }
 
+const notFound = "not found"
+
 // refused checks that a command failed with an error that contains want.
 func (c *cluster) refused(r result, want string) {
 	c.t.Helper()
+	if want == notFound && strings.HasPrefix(r.err, "Error: No such ") { // the client of 20.10 replaces the server's text
+		want = "No such "
+	}
 	if r.code == 0 || !strings.Contains(r.err+r.out, want) {
 		c.t.Errorf("want an error with %q, got %v", want, r)
 	}

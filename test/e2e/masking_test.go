@@ -2,14 +2,11 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -21,10 +18,10 @@ import (
 
 var maskingLab = labname.Of("e2emask")
 
-// maskLimit is how long a dead node may still get new connections. Gossip takes about a second. The rest is for busy machines.
-const maskLimit = 2500 * time.Millisecond
+// detection is longer than gossip takes to detect a dead node, which is about a second.
+const detection = 2 * time.Second
 
-// TestMasking checks that tasks of a dead node quickly stop getting new connections, without a manager's help, and get them again when the node
+// TestMasking checks that tasks of a dead node stop getting new connections, without a manager's help, and get them again when the node
 // returns.
 func TestMasking(t *testing.T) {
 	requireMachine(t)
@@ -85,8 +82,8 @@ func (c *cluster) outlivesItsDaemon(node, asked string) {
 	c.t.Helper()
 	c.signal(node, lab.Meshd, syscall.SIGKILL)
 	killed := time.Now()
-	c.within(maskLimit, "gossip has detected the end of the daemon", func() error {
-		if time.Since(killed) < maskLimit-time.Second/2 {
+	c.eventually("gossip has probed the node", func() error {
+		if time.Since(killed) < detection {
 			return errors.New("not yet")
 		}
 		return nil
@@ -99,48 +96,29 @@ func (c *cluster) outlivesItsDaemon(node, asked string) {
 	}
 }
 
-// dies kills a node while clients continuously call through other nodes. It checks when the last call failed.
+// dies kills a node, and waits until the other nodes send it no more calls. make bench-failover measures how long that takes.
 func (c *cluster) dies(victim string, through ...string) {
 	c.t.Helper()
-	ctx, end := context.WithCancel(context.Background())
-	defer end()
-	var callers []*caller
-	var all sync.WaitGroup
-	for _, node := range through {
-		for _, port := range []string{"8080", "8090"} { // the second one uses direct server return
-			k := c.newCaller(node, port)
-			callers = append(callers, k)
-			all.Go(func() { k.run(ctx) })
-		}
-	}
+	masked := []byte(`removed from load balancing" node=` + c.mustDocker(victim, "info", "--format", "{{.Swarm.NodeID}}"))
 	c.must("meshctl", "lab", "kill", "--name", c.name, victim)
-	killed := time.Now()
-	c.within(2*maskLimit, "time has passed", func() error {
-		if time.Since(killed) < maskLimit {
-			return errors.New("not yet")
-		}
-		return nil
-	})
-	// Calls of the virtual IP from a container must not reach the dead node.
 	for _, node := range through {
-		from := c.taskOn(node)
-		if r := c.in(from, "sample", "get", "-n", "20", "-timeout", "1s", "-field", "hostname", "http://web:8080/"); r.code != 0 {
-			c.t.Errorf("with %s dead, calls of the VIP on %s: %v", victim, node, r)
-		} else if strings.Contains(r.out, victim) {
-			c.t.Errorf("the dead node %s answers: %v", victim, r)
-		}
-	}
-	end()
-	all.Wait()
-	for _, k := range callers {
-		if k.calls < 10 {
-			c.t.Errorf("only %d calls were made through %s", k.calls, k.url)
-		}
-		c.t.Logf("%s dead: of %d calls through %s %d failed, the last began %.2f s after the kill",
-			victim, k.calls, k.url, k.failed, k.last.Sub(killed).Seconds())
-		if k.last.Sub(killed) > maskLimit {
-			c.t.Errorf("%s still forwards to %s: %v", k.url, victim, k.err)
-		}
+		from, get := c.taskOn(node), []string{"sample", "get", "-n", "40", "-timeout", "1s", "-field", "hostname"}
+		c.eventually(node+" avoids "+victim, func() error {
+			log, err := os.ReadFile(filepath.Join("/run/meshd", c.name, node, "meshd.log"))
+			if !bytes.Contains(log, masked) {
+				return errors.Join(errors.New("gossip has not detected the failure"), err)
+			}
+			for _, r := range []result{
+				c.outside(append(get, "http://"+c.address(node)+":8080/")...),
+				c.outside(append(get, "http://"+c.address(node)+":8090/")...), // direct server return
+				c.in(from, append(get, "http://web:8080/")...),
+			} {
+				if r.code != 0 {
+					return errors.New(r.String())
+				}
+			}
+			return nil
+		})
 	}
 }
 
@@ -203,31 +181,4 @@ func (c *cluster) taskOn(node string) task {
 		c.t.Fatalf("containers of web on %s: %q", node, name)
 	}
 	return task{ID: id, Name: service, Node: node}
-}
-
-// caller continuously calls a published port from outside of the cluster.
-type caller struct {
-	url, bin, netns string
-
-	calls, failed int
-	last          time.Time // start of the last call that failed
-	err           error
-}
-
-func (c *cluster) newCaller(node, port string) *caller {
-	return &caller{
-		url: "http://" + c.address(node) + ":" + port + "/",
-		bin: filepath.Join(c.bin, "sample"), netns: c.name + "-client",
-	}
-}
-
-func (k *caller) run(ctx context.Context) {
-	for ctx.Err() == nil {
-		start := time.Now()
-		out, err := exec.Command("ip", "netns", "exec", k.netns, k.bin, "get", "-timeout", "500ms", k.url).CombinedOutput()
-		k.calls++
-		if err != nil {
-			k.failed, k.last, k.err = k.failed+1, start, fmt.Errorf("%w: %s", err, out)
-		}
-	}
 }

@@ -116,13 +116,13 @@ func testBadInput(t *testing.T, c *cluster) {
 		args       []string
 	}{
 		{"unknown service", "no such service", []string{"service", "inspect", "nope"}},
-		{"unknown service update", "not found", []string{"service", "update", "--replicas", "2", "nope"}},
+		{"unknown service update", notFound, []string{"service", "update", "--replicas", "2", "nope"}},
 		{"bad port", "invalid", []string{"service", "create", "--publish", "99999:80", image}},
 		{"duplicate name", "name conflicts with an existing object", []string{"service", "create", "-d", "--no-resolve-image", "--name", "dup", image}},
 		{"port in use", "already in use by service 'dup'", []string{"service", "create", "-d", "--no-resolve-image", "--publish", "7777:8080", image}},
 		{"overlapping subnet", "overlaps", []string{"network", "create", "--driver", "overlay", "--subnet", "10.77.0.128/25", "other"}},
 		{"duplicate network", "already exists", []string{"network", "create", "--driver", "overlay", "taken"}},
-		{"unknown network", "not found", []string{"service", "create", "-d", "--network", "nope", image}},
+		{"unknown network", notFound, []string{"service", "create", "-d", "--network", "nope", image}},
 		{"second init", "already part of a swarm", []string{"swarm", "init"}},
 		{"second join", "already part of a swarm", []string{"swarm", "join", "--token", "x", c.address("node2") + ":2377"}},
 	} {
@@ -214,7 +214,7 @@ func testRemoval(t *testing.T, c *cluster) {
 		return nil
 	})
 	c.mustDocker("node1", "network", "rm", "front")
-	c.refused(c.docker("node1", "network", "inspect", "front"), "not found")
+	c.refused(c.docker("node1", "network", "inspect", "front"), notFound)
 	removedByForce(t, c)
 	c.mustDocker("node4", "swarm", "leave")
 	c.eventually("the node that left is down", func() error {
