@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/build/clang:$(PATH):/usr/local/go/bin:/usr/local/sbin:/
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-race-e2e test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 # Says what is missing before it builds anything.
@@ -131,8 +131,12 @@ test-apps: setup build apps-images
 test-vm: setup build
 	@test/vm/run.sh test-vm
 
+# The tests of the control plane, the API, the HTTP proxy and DNS with the race detector. CI runs it after make test.
+test-race: setup build object-store acme-server
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -count=1 -vet=off -ldflags='-s -w' -timeout 30m ./meshd/... ./orchestrator/... ./certs/... ./dns/...
+
 # The end-to-end tests with daemons that detect data races. ARGS="-run TestCluster" makes it shorter.
-test-race: setup build engine voting-images registry prometheus object-store acme-server
+test-race-e2e: setup build engine voting-images registry prometheus object-store acme-server
 	@test/e2e/race.sh $(ARGS)
 
 # Upgrades a cluster of the release 8b1f74e5 node by node under load. The first run builds that release from the history of this repository.
@@ -237,7 +241,7 @@ bench-dns: setup build
 bench-scale: go-is-there
 	go run ./test/scale $(ARGS)
 
-# The Docker Engine of Debian's testing suite, with its client, containerd and runc. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make test
+# The Docker Engine of Debian's testing suite, with its client, containerd and runc. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make bench
 engine: build/engine/dockerd
 
 build/engine/dockerd: test/engine.sh
