@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -48,18 +49,18 @@ func Daemon(t *testing.T, h http.HandlerFunc) socket {
 		t.Fatal(err)
 	}
 	srv := &http.Server{Handler: h}
-	done := make(chan error, 1)
-	go func() { done <- srv.Serve(l) }()
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = srv.Serve(l) }) // it returns when the server is closed
 	t.Cleanup(func() {
 		srv.Close()
-		<-done
+		serving.Wait()
 	})
 	return socket(path)
 }
 
 // Answer returns a handler that sends v as JSON.
 func Answer(v any) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(v) }
+	return func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(v) }
 }
 
 // PipeWith returns a named pipe that provides the text once, to one reader.
