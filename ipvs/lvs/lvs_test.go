@@ -3,9 +3,11 @@ package lvs
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"net/netip"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"syscall"
@@ -114,7 +116,7 @@ func TestSilentConnectionsAreKept(t *testing.T) {
 		t.Errorf("UDP: %+v, want it kept for 5 minutes", e)
 	}
 	r.check(r.within(r.client, func() error {
-		for name, want := range map[string]string{"conn_reuse_mode": "1", "expire_nodest_conn": "1", "expire_quiescent_template": "1"} {
+		for name, want := range map[string]string{"vs/conn_reuse_mode": "1", "vs/expire_nodest_conn": "1", "vs/expire_quiescent_template": "1"} {
 			if got, err := os.ReadFile(switchPath(name)); err != nil || strings.TrimSpace(string(got)) != want {
 				t.Errorf("%s: %q, %v, want %s", name, got, err, want)
 			}
@@ -122,7 +124,7 @@ func TestSilentConnectionsAreKept(t *testing.T) {
 		return nil
 	}))
 	r.check(r.within(r.backends[0], func() error {
-		if got, err := os.ReadFile(switchPath("expire_nodest_conn")); err != nil || strings.TrimSpace(string(got)) != "0" {
+		if got, err := os.ReadFile(switchPath("vs/expire_nodest_conn")); err != nil || strings.TrimSpace(string(got)) != "0" {
 			t.Errorf("a namespace that holds nothing of ours: %q, %v", got, err)
 		}
 		return nil
@@ -147,6 +149,27 @@ func TestReusedPort(t *testing.T) {
 	}
 	if len(answered) != 2 {
 		t.Errorf("%v answered, want both in turn", answered)
+	}
+}
+
+// The client's port may be that of a direct connection to the backend, which has just been closed.
+func TestPortOfDirectConnection(t *testing.T) {
+	r := newRig(t)
+	s := r.State()
+	s.Services[0].Backends = s.Services[0].Backends[:1]
+	r.set(s)
+	r.sh("ip", "netns", "exec", r.client.ns, "sysctl", "net.ipv4.ip_local_port_range=40000 40000")
+	for _, to := range []string{r.backends[0].addr.String(), vip} {
+		c, err := r.dial(r.client, ipvs.TCP, to)
+		r.check(err)
+		_, err = c.Exchange()
+		r.check(errors.Join(err, c.Conn.(*net.TCPConn).CloseWrite()))
+		_, err = io.ReadAll(c)
+		r.check(errors.Join(err, c.Close()))
+	}
+	out, err := exec.Command("ip", "netns", "exec", r.client.ns, "nstat", "-as", "TcpExtTCPSynRetrans").Output()
+	if err != nil || strings.Contains(string(out), "SynRetrans") {
+		t.Errorf("the client missed the response to its SYN: %s %v", out, err)
 	}
 }
 
@@ -223,7 +246,7 @@ func TestDriftIsReportedAndRepaired(t *testing.T) {
 		"ipvsadm -C":     {harm: func(s *namespace) error { return s.ipvs.Flush() }, mayEnd: true},
 		"nft flush":      {harm: func(*namespace) error { return putTable(nil) }},
 		"other timeouts": {harm: func(s *namespace) error { return s.ipvs.SetConfig(&moby.Config{TimeoutTCP: time.Minute}) }},
-		"another switch": {harm: func(*namespace) error { return os.WriteFile(switchPath("conn_reuse_mode"), []byte("0"), 0) }},
+		"another switch": {harm: func(*namespace) error { return os.WriteFile(switchPath("vs/conn_reuse_mode"), []byte("0"), 0) }},
 		"no backends": {mayEnd: true, harm: func(s *namespace) (err error) {
 			web := netip.MustParseAddr(vip)
 			for _, b := range r.backends {

@@ -23,13 +23,16 @@ func timeouts() moby.Config {
 	return moby.Config{TimeoutTCP: 20 * 24 * time.Hour, TimeoutTCPFin: time.Minute, TimeoutUDP: 5 * time.Minute}
 }
 
-// switches returns the settings in /proc/sys/net/ipv4/vs that differ from the kernel's defaults. Older kernels lack run_estimation.
+// switches returns the settings in /proc/sys/net/ipv4 that differ from the kernel's defaults. Older kernels lack run_estimation.
 func switches() map[string]string {
 	return map[string]string{
-		"conn_reuse_mode":           "1", // a new connection from a reused port may get another backend
-		"expire_nodest_conn":        "1", // end connections to removed backends at once
-		"expire_quiescent_template": "1", // end affinity to draining backends
-		"run_estimation":            "0", // do not estimate rates, which nothing reads
+		"vs/conn_reuse_mode":           "1", // a new connection from a reused port may get another backend
+		"vs/expire_nodest_conn":        "1", // end connections to removed backends at once
+		"vs/expire_quiescent_template": "1", // end affinity to draining backends
+		"vs/run_estimation":            "0", // do not estimate rates, which nothing reads
+		// Look for a response's socket only after IPVS has restored the VIP, also with IPv6. Before that, the response may match a
+		// direct connection to the backend in TIME-WAIT, and the new one stalls or is reset.
+		"ip_early_demux": "0",
 	}
 }
 
@@ -121,7 +124,7 @@ func (s *namespace) readSettings() error {
 	return nil
 }
 
-func switchPath(name string) string { return "/proc/sys/net/ipv4/vs/" + name }
+func switchPath(name string) string { return "/proc/sys/net/ipv4/" + name }
 
 func family(a netip.Addr) uint16 {
 	if a.Is4() {
