@@ -14,13 +14,12 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/machine"
 	"github.com/meshd/meshd/meshd/setup"
-	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 func setupCommand(dockerCLI command.Cli) *cobra.Command {
 	var o setup.Options
 	var dryRun, yes, undo bool
-	join := client.SwarmJoinOptions{ListenAddr: fmt.Sprintf("0.0.0.0:%d", wellknown.ControlPort)} // as Docker's swarm join
+	join := client.SwarmJoinOptions{ListenAddr: "0.0.0.0:2377"} // as Docker's swarm join
 	cmd := &cobra.Command{
 		Use:   "setup [OPTIONS]",
 		Short: "Prepare this machine for meshd",
