@@ -22,6 +22,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/web/duplex"
 )
 
 // Engine is a client and a proxy for the node's Docker Engine. The proxy also supports upgraded connections,
@@ -66,7 +67,8 @@ func (e *Engine) Close() { e.transport.CloseIdleConnections() }
 
 // Forward forwards a request to the engine and the response to the client.
 func (e *Engine) Forward(w http.ResponseWriter, r *http.Request) error {
-	e.proxy.ServeHTTP(w, r)
+	proxy := *e.proxy
+	proxy.ServeHTTP(w, duplex.Allow(&proxy, r))
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/web/duplex"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -63,6 +64,6 @@ func ForwardToNode(w http.ResponseWriter, r *http.Request, c member.Control) err
 			wire.ReplyError(w, fault.New(http.StatusServiceUnavailable, "node %s: %v", node.Hostname(), err))
 		},
 	}
-	proxy.ServeHTTP(w, r)
+	proxy.ServeHTTP(w, duplex.Allow(&proxy, r))
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web/duplex"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -48,6 +49,7 @@ func (x *exchange) reverse() {
 		ErrorLog:       x.proxy.quiet,
 		BufferPool:     buffers{},
 	}
+	x.request = duplex.Allow(&reverse, x.request)
 	reverse.ServeHTTP(x, x.request)
 }
 

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"compress/gzip"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -262,4 +263,23 @@ func TestAccessLog(t *testing.T) {
 	eventually.True(t, "a new file", func() bool { _, err := os.Stat(path); return err == nil })
 	n.get("http://shop.example/second")
 	eventually.True(t, "a line in the new file", func() bool { return strings.Contains(read(), "/second") })
+}
+
+// A task may begin its response before it has read an upload.
+func TestResponseDuringUpload(t *testing.T) {
+	n := newNode(t)
+	n.serve(service("up", "host=up.example tls=off", task(t, "task", func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		_ = http.NewResponseController(w).Flush()
+		size, err := io.Copy(io.Discard, r.Body)
+		fmt.Fprint(w, size, err)
+	})))
+	res, err := n.client().Post("http://up.example/", "text/plain", io.LimitReader(rand.Reader, 50_000_000))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if got, err := io.ReadAll(res.Body); string(got) != "50000000 <nil>" {
+		t.Errorf("the task read %q (%v), want 50000000 bytes", got, err)
+	}
 }

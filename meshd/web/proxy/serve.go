@@ -112,6 +112,7 @@ func (x *exchange) route() {
 	if whole, ok := r.Body.(*http1.Body); ok {
 		x.body = whole.Bytes
 	} else if r.ContentLength != 0 && !x.streams() {
+		defer func(own io.ReadCloser) { r.Body = own }(r.Body) // so that the server sees an unread rest, and closes gently
 		r.Body = &stallTimeoutBody{ReadCloser: r.Body, watch: &x.stall, limit: max(stallTime, t.Timeout)}
 	}
 	if r.ProtoMajor == 3 && r.ContentLength < 0 && safeMethod(r.Method) {
