@@ -12,7 +12,7 @@ esac
 out=$(realpath -m "$2")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-test/unpack.sh "$out/tools" patchelf
+test/suite.sh bookworm test/unpack.sh "$out/tools" patchelf # that of Debian 13 corrupts programs that are not position-independent
 test/suite.sh "$1" test/unpack.sh "$out/root" docker.io containerd runc libc6 libgcc-s1 libseccomp2 libsystemd0 "${packages[@]}"
 
 # The programs need the C library of their own suite. A script that starts them through its loader would not do, because runc executes /proc/self/exe.
@@ -23,6 +23,7 @@ for name in docker docker-proxy containerd containerd-shim-runc-v2 runc dockerd;
 	if "$out/tools/usr/bin/patchelf" --print-interpreter "$program" >/dev/null 2>&1; then # else it is static
 		"$out/tools/usr/bin/patchelf" --set-interpreter "$loader" --force-rpath --set-rpath "$(dirname "$loader")" "$program"
 	fi
+	[ "$name" = docker-proxy ] || "$program" -v >/dev/null
 	ln -sfr "$program" "$out/$name"
 done
 rm -r "$out/tools"

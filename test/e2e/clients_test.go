@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 )
 
 // clients returns the official clients on this machine: the one that the other tests use, an old one from the distribution, and a new one from Docker's own
@@ -132,6 +135,12 @@ func testCompletion(t *testing.T, c *cluster) {
 	c.mustDocker("node1", "service", "rm", "completed")
 }
 
+// sameYAML compares the content of two documents. Clients differ in how they indent lists.
+func sameYAML(a, b string) bool {
+	var x, y any
+	return yaml.Unmarshal([]byte(a), &x) == nil && yaml.Unmarshal([]byte(b), &y) == nil && reflect.DeepEqual(x, y)
+}
+
 // testStacks deploys a stack with one client and manages it with another. Both must create exactly the same objects.
 func testStacks(t *testing.T, c *cluster) {
 	const file, more = "../../cmd/meshctl/compose/testdata/format3.yaml", "../../cmd/meshctl/compose/testdata/specification.yaml"
@@ -139,7 +148,7 @@ func testStacks(t *testing.T, c *cluster) {
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "outside")
 	for _, official := range clients(t) {
 		if r := c.as(official, "node1", "stack", "config", "--help"); strings.Contains(r.out, "stack config") {
-			if want, have := c.as(official, "node1", "stack", "config", "-c", file), c.meshctl("node1", "stack", "config", "-c", file); want.code != 0 || want.out != have.out {
+			if want, have := c.as(official, "node1", "stack", "config", "-c", file), c.meshctl("node1", "stack", "config", "-c", file); want.code != 0 || !sameYAML(want.out, have.out) {
 				t.Errorf("stack config: %s: %v\nmeshctl: %v", official, want, have)
 			}
 		}
