@@ -180,7 +180,6 @@ func testAllRestartFromDisk(t *testing.T) {
 	for _, p := range c.peers {
 		noError(t, p.Barrier(ctx(t)))
 		noError(t, p.Snapshot())
-		time.Sleep(time.Millisecond) // raft names snapshots by the time
 		noError(t, p.Snapshot())
 	}
 	_, err := c.peers[1].Propose(ctx(t), createConfig("late"))

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -31,6 +33,7 @@ type sealedSnapshots struct {
 	// writing is read-locked while raft writes a snapshot, and write-locked while snapshots are
 	// reencrypted.
 	writing sync.RWMutex
+	created atomic.Int64 // when the last snapshot was begun, in milliseconds
 	onStep  func(step string)
 }
 
@@ -51,7 +54,11 @@ func (s *sealedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c r
 func (s *sealedSnapshots) create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration,
 	ci uint64, t raft.Transport,
 ) (*sealedSink, error) {
+	if s.created.Load() == time.Now().UnixMilli() { // raft would give it the same name
+		time.Sleep(time.Millisecond)
+	}
 	sink, err := s.files.Create(v, index, term, c, ci, t)
+	s.created.Store(time.Now().UnixMilli())
 	if err != nil {
 		return nil, err
 	}
