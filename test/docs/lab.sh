@@ -77,7 +77,8 @@ follow docs/traefik.md#labels-for-traefik
 follow docs/certificates.md#other-dns-providers
 follow docs/certificates.md#external-account-binding "s|https://ca.example.com/directory|internal|"
 follow docs/api.md#in-containers
-follow docs/networks.md#ipv6 's/ front/ front6/'
+[[ $(docker network create --help) == *--ipv4* ]] || before28='s/--ipv4=/--opt com.docker.network.enable_ipv4=/'
+follow docs/networks.md#ipv6 "s/ front/ front6/; ${before28:-}"
 # Not every kernel has macvlan.
 local='s/macvlan/bridge/; s/-o parent=[^ ]*//'
 for node in node2 node3; do DOCKER_HOST=${DOCKER_HOST/node1/$node} follow docs/networks.md#networks-of-the-engine "/config-only/!d; $local"; done
