@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hashicorp/memberlist"
 	"golang.org/x/time/rate"
 )
 
@@ -35,9 +34,9 @@ type Gossip struct {
 	mu      sync.Mutex
 	keys    [][]byte
 	members []Member
-	list    *memberlist.Memberlist // nil before the first key
-	port    *transport             // the transport of list
-	openErr error                  // why list is nil although there are keys
+	list    *roster    // nil before the first key
+	port    *transport // the transport of list
+	openErr error      // why list is nil although there are keys
 	alive   map[string]bool
 	down    map[string]bool
 	// watched are the members that this node probes. unanswered are the members to check because they missed a probe.
@@ -142,7 +141,7 @@ func (g *Gossip) Err() error {
 func (g *Gossip) Changes() <-chan struct{} { return g.changes }
 
 // memberlist returns the member list, or nil before there is one.
-func (g *Gossip) memberlist() *memberlist.Memberlist {
+func (g *Gossip) memberlist() *roster {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.list

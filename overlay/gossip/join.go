@@ -5,8 +5,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/hashicorp/memberlist"
-
 	"github.com/meshd/meshd/overlay/tick"
 )
 
@@ -58,7 +56,7 @@ func (g *Gossip) join(ctx context.Context) error {
 }
 
 // joinSome contacts some of the missing nodes. Each one that answers sends its complete list.
-func (g *Gossip) joinSome(ctx context.Context, list *memberlist.Memberlist, missing []Member) {
+func (g *Gossip) joinSome(ctx context.Context, list *roster, missing []Member) {
 	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	for _, m := range missing[:min(joinsAtOnce, len(missing))] {
 		// Memberlist's connection attempts cannot be canceled, so first check that the machine responds.

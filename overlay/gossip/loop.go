@@ -248,7 +248,7 @@ func (g *Gossip) decide(s *view) bool {
 
 // start opens the port and the member list. It returns nil if that fails, for example because the port is in
 // use. Then this node considers no node down, and only managers detect failures.
-func (g *Gossip) start(s *view, keys [][]byte) *memberlist.Memberlist {
+func (g *Gossip) start(s *view, keys [][]byte) *roster {
 	ring, err := memberlist.NewKeyring(keys, keys[0])
 	if err != nil {
 		g.log.Error("invalid gossip keys", "error", err)

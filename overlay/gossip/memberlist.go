@@ -27,7 +27,6 @@ func (g *Gossip) config(ring *memberlist.Keyring) *memberlist.Config {
 	c.AwarenessMaxMultiplier = slowdown
 	c.TCPTimeout, c.PushPullInterval = streamTimeout, syncInterval
 	c.DeadNodeReclaimTime = reclaim
-	c.Events = eventDelegate{g.wake, g.updates, g.gate}
 	c.Delegate = delegate{leaving: &g.leaving, unanswered: g.addUnanswered}
 	c.Alive = g.gate
 	c.Logger = log.New(debugLog{g.log}, "", 0)
@@ -37,26 +36,28 @@ func (g *Gossip) config(ring *memberlist.Keyring) *memberlist.Config {
 	return c
 }
 
-// eventDelegate is called under memberlist's locks, and only wakes the loop.
+// eventDelegate is called under memberlist's locks. It only records the event and wakes the loop.
 type eventDelegate struct {
 	c       chan struct{}
 	updates chan struct{}
 	gate    *gate
+	roster  *roster
 }
 
 func (b eventDelegate) NotifyJoin(n *memberlist.Node) {
 	b.gate.joined(n.Name)
-	signal(b.c)
-	signal(b.updates)
+	b.NotifyUpdate(n)
 }
 
-func (b eventDelegate) NotifyUpdate(*memberlist.Node) {
+func (b eventDelegate) NotifyUpdate(n *memberlist.Node) {
+	b.roster.put(*n)
 	signal(b.c)
 	signal(b.updates)
 }
 
 func (b eventDelegate) NotifyLeave(n *memberlist.Node) {
 	b.gate.left(n.Name)
+	b.roster.remove(n.Name)
 	signal(b.c)
 	signal(b.updates)
 }
@@ -100,7 +101,7 @@ func (d debugLog) Write(line []byte) (int, error) {
 }
 
 // announcing returns the live members that have this metadata.
-func announcing(list *memberlist.Memberlist, meta string) map[string]bool {
+func announcing(list *roster, meta string) map[string]bool {
 	out := map[string]bool{}
 	for _, n := range list.Members() {
 		if string(n.Meta) == meta {
@@ -110,7 +111,7 @@ func announcing(list *memberlist.Memberlist, meta string) map[string]bool {
 	return out
 }
 
-func alive(list *memberlist.Memberlist) map[string]bool {
+func alive(list *roster) map[string]bool {
 	out := map[string]bool{}
 	for _, n := range list.Members() {
 		out[n.Name] = true
@@ -144,7 +145,7 @@ func setKeys(ring *memberlist.Keyring, keys [][]byte) error {
 }
 
 // create opens the ports and starts memberlist on them.
-func (g *Gossip) create(ring *memberlist.Keyring) (*memberlist.Memberlist, *transport, error) {
+func (g *Gossip) create(ring *memberlist.Keyring) (*roster, *transport, error) {
 	t, err := newTransport(bindIP(g.cfg.Addr.Addr()), g.cfg.Addr, ring, g.gate)
 	if err != nil {
 		return nil, nil, fmt.Errorf("listen on port %s: %w", strconv.Itoa(int(g.cfg.Addr.Port())), err)
@@ -152,8 +153,9 @@ func (g *Gossip) create(ring *memberlist.Keyring) (*memberlist.Memberlist, *tran
 	c := g.config(ring)
 	t.onUpdatesSent = func() { signal(g.updates) }
 	c.Transport = t
-	list, err := memberlist.Create(c)
-	if err != nil {
+	list := &roster{live: map[string]*memberlist.Node{}}
+	c.Events = eventDelegate{g.wake, g.updates, g.gate, list}
+	if list.Memberlist, err = memberlist.Create(c); err != nil {
 		return nil, nil, errors.Join(err, t.Shutdown())
 	}
 	return list, t, nil

@@ -29,7 +29,7 @@ func (g *Gossip) spread(ctx context.Context) error {
 	}
 }
 
-func pingSome(list *memberlist.Memberlist, self string) {
+func pingSome(list *roster, self string) {
 	var pings errgroup.Group
 	for _, n := range randomPeers(list, self) {
 		pings.Go(func() error {
@@ -52,7 +52,7 @@ func (g *Gossip) reportMissedProbe(id string) {
 }
 
 // randomPeers returns up to gossipNodes random live members, excluding those named in without.
-func randomPeers(list *memberlist.Memberlist, without ...string) []*memberlist.Node {
+func randomPeers(list *roster, without ...string) []*memberlist.Node {
 	nodes := slices.DeleteFunc(list.Members(), func(n *memberlist.Node) bool { return slices.Contains(without, n.Name) })
 	rand.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 	return nodes[:min(len(nodes), gossipNodes)]

@@ -69,8 +69,8 @@ func Listen(ctx context.Context, k *certs.Keeper, addr string, found func(nodeID
 	if err != nil {
 		return err
 	}
-	defer context.AfterFunc(ctx, func() { l.Close() })()
 	l = rpc.LimitSources(l, maxCallsPerSource)
+	defer context.AfterFunc(ctx, func() { l.Close() })()
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	slots := make(chan struct{}, maxCalls)
