@@ -1,5 +1,5 @@
 import { render } from "preact"
-import { useEffect, useState } from "preact/hooks"
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks"
 import { loadSession, session } from "./data/api"
 import { cluster, connection, followCluster, leaveCluster, retryNow } from "./data/state"
 import { Frame } from "./frame"
@@ -31,11 +31,14 @@ function ClusterPages() {
     followCluster()
     return leaveCluster
   }, [])
-  useEffect(() => {
+  const navigated = useRef(false)
+  // A plain effect runs later, and would close a dialog of the new page.
+  useLayoutEffect(() => {
     closeDialog()
     window.scrollTo(0, 0)
     // Screen readers read the title of the new page. At the first page, the browser does it.
-    if (document.activeElement !== document.body) document.querySelector<HTMLElement>("main h1")?.focus()
+    if (navigated.current) document.querySelector<HTMLElement>("main h1")?.focus()
+    navigated.current = true
   }, [page, id])
   return (
     <>

@@ -1,9 +1,8 @@
-import { get, post, query } from "../data/api"
+import { get, messageOf, post, query } from "../data/api"
 import { type Distribution, type ServiceSpec, withImage } from "./spec"
 
 /** Stored is an object of Docker's API with the version that an update has to name. */
 interface Stored<Spec> {
-  ID: string
   Version: { Index: number }
   Spec: Spec
 }
@@ -13,25 +12,39 @@ export interface NodeSpec {
   [field: string]: unknown
 }
 
-export async function changeService(id: string, change: (spec: ServiceSpec) => ServiceSpec | Promise<ServiceSpec>) {
-  const { ID, Version, Spec } = await get<Stored<ServiceSpec>>(`services/${id}`)
-  await post(`services/${ID}/update?${query({ version: Version.Index })}`, await change(Spec))
+const attempts = 5
+
+/** update changes the spec of an object. It starts again if the object changed meanwhile, as it does during a rollout. */
+async function update<Spec>(path: string, change: (spec: Spec) => Spec, params: Record<string, string> = {}) {
+  for (let attempt = 1; ; attempt++) {
+    const { Version, Spec } = await get<Stored<Spec>>(path)
+    try {
+      return await post(`${path}/update?${query({ ...params, version: Version.Index })}`, change(Spec))
+    } catch (e) {
+      if (attempt === attempts || !messageOf(e).includes("update out of sequence")) throw e
+    }
+  }
 }
+
+export const changeService = (id: string, change: (spec: ServiceSpec) => ServiceSpec) =>
+  update(`services/${id}`, change)
 
 /** changeImage gives a service another image. The nodes find it by themselves if the registry cannot be asked from here. */
-export function changeImage(id: string, image: string) {
-  return changeService(id, async spec => {
-    const found = await get<Distribution>(`distribution/${image}/json`).catch(() => undefined)
-    return withImage(spec, image, found)
-  })
+export async function changeImage(id: string, image: string) {
+  const found = await get<Distribution>(`distribution/${image}/json`).catch(() => undefined)
+  await changeService(id, spec => withImage(spec, image, found))
 }
 
-export async function rollBack(id: string) {
-  const { ID, Version, Spec } = await get<Stored<ServiceSpec>>(`services/${id}`)
-  await post(`services/${ID}/update?${query({ version: Version.Index, rollback: "previous" })}`, Spec)
+/** rollBack fails if the spec changes meanwhile, since a second rollback would undo one that has just begun. */
+export function rollBack(id: string) {
+  let first: string | undefined
+  const unchanged = (spec: ServiceSpec) => {
+    first ??= JSON.stringify(spec)
+    if (first !== JSON.stringify(spec)) throw new Error("The service has just changed. Check it, and try again.")
+    return spec
+  }
+  return update(`services/${id}`, unchanged, { rollback: "previous" })
 }
 
-export async function setAvailability(id: string, availability: string) {
-  const { ID, Version, Spec } = await get<Stored<NodeSpec>>(`nodes/${id}`)
-  await post(`nodes/${ID}/update?${query({ version: Version.Index })}`, { ...Spec, Availability: availability })
-}
+export const setAvailability = (id: string, availability: string) =>
+  update<NodeSpec>(`nodes/${id}`, spec => ({ ...spec, Availability: availability }))
