@@ -25,6 +25,8 @@ step() {
 # tests is go test without its cache. make lint runs vet.
 tests() { go test -count=1 -vet=off -timeout 30m "$@"; }
 export -f tests
+# Labs show their progress on a terminal. A log is easier to read without it: the messages of a failed test then follow its name.
+verbose=$([ ! -t 1 ] || echo -v)
 
 # with_engine runs a command with the engine and the client in a directory below build. TestCluster checks that it got the engine's storage driver.
 with_engine() {
@@ -67,15 +69,14 @@ mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrat
 step "engines, images, servers and browser for tests" make --no-print-directory engine old-engine voting-images apps-images registry prometheus object-store acme-server browser
 step "scripts of the dashboard" meshd/dashboard/ui/check.sh
 start_background go list -test -export ./... # compiles the tests, which report errors later
-# The output is verbose to show skipped tests and progress. A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the
-# dashboard.
-step "end to end, on the current engine" with_engine engine tests -v -parallel 2 ./test/e2e/... ./test/dashboard
+# A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the dashboard.
+step "end to end, on the current engine" with_engine engine tests $verbose -parallel 2 ./test/e2e/... ./test/dashboard
 end_background >/dev/null
 start_background tests -p 2 "${light[@]}"
-step "end to end, on Engine 20.10" with_engine old-engine tests -v -parallel 2 ./test/e2e -run '^(TestCluster|TestNames|TestPorts)$'
+step "end to end, on Engine 20.10" with_engine old-engine tests $verbose -parallel 2 ./test/e2e -run '^(TestCluster|TestNames|TestPorts)$'
 # One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
-step "updates and migrations without lost calls" with_engine engine tests -v -p 1 ./test/churn ./test/migration
-step "drills with databases" with_engine engine tests -v ./test/apps
+step "updates and migrations without lost calls" with_engine engine tests $verbose -p 1 ./test/churn ./test/migration
+step "drills with databases" with_engine engine tests $verbose ./test/apps
 # With the engine of this machine, as a reader runs them. Beside no other lab, since one of them builds bin/ anew.
 step "commands of the documentation" test/docs/lab.sh
 step "packages that ran in the background" end_background

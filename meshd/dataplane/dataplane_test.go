@@ -204,11 +204,10 @@ func TestNetworksAreAcknowledgedSeparately(t *testing.T) {
 	}
 	o.failWith(nil)
 	d.cfg.Balancer.(*ipvstest.Fake).Fail(nil)
-	if err := ready(t, d, 5); err != nil {
-		t.Fatal(err)
-	}
-	if held, _ := d.AppliedRevisions(); held["front"] != 5 {
-		t.Errorf("after the fault: %v", held)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := d.Ready(ctx, "front", 5); err != nil {
+		t.Error("after the fault:", err)
 	}
 }
 

@@ -55,7 +55,7 @@ func (s *sealedSnapshots) create(v raft.SnapshotVersion, index, term uint64, c r
 	ci uint64, t raft.Transport,
 ) (*sealedSink, error) {
 	if s.created.Load() == time.Now().UnixMilli() { // raft would give it the same name
-		time.Sleep(time.Millisecond)
+		time.Sleep(time.Millisecond) //nolint:forbidigo // it waits for the clock itself
 	}
 	sink, err := s.files.Create(v, index, term, c, ci, t)
 	s.created.Store(time.Now().UnixMilli())

@@ -130,18 +130,26 @@ func (p *page) wait(what, function string, texts ...string) {
 }
 
 // click clicks on the first link or button with this text or label, in the open dialog if there is one. Numbers beside the text do not count.
+// It waits until the element is enabled and nothing covers it. A click at coordinates would miss an element that has just moved.
 func (p *page) click(text string) {
 	p.t.Helper()
-	action := chromedp.Click(fmt.Sprintf(
-		`(//*[self::a or self::button][normalize-space()=%[1]q or text()[normalize-space()=%[1]q] or @aria-label=%[1]q][ancestor::dialog or not(//dialog[@open])])[1]`, text))
-	p.do("click "+text, func(ctx context.Context, t *chromedp.Target) (chromedp.Void, error) {
-		for {
-			done, err := action(ctx, t)
-			if err == nil || !strings.Contains(err.Error(), "Could not find node") { // the page has just re-rendered the element
-				return done, err
-			}
-		}
-	})
+	p.clickPath("click "+text, fmt.Sprintf(
+		`//*[self::a or self::button][normalize-space()=%[1]q or text()[normalize-space()=%[1]q] or @aria-label=%[1]q][ancestor::dialog or not(//dialog[@open])]`, text))
+}
+
+// clickPath is click for the first element that matches an XPath.
+func (p *page) clickPath(what, path string) {
+	p.t.Helper()
+	p.wait(what, `path => {
+		const element = document.evaluate(path, document, null, XPathResult.FIRST_ORDERED_NODE_TYPE).singleNodeValue
+		if (!element || element.disabled) return false
+		element.scrollIntoView({block: "center", behavior: "instant"})
+		const box = element.getClientRects()[0]
+		if (!box || !element.contains(document.elementFromPoint(box.x + box.width / 2, box.y + box.height / 2))) return false
+		element.focus()
+		element.click()
+		return true
+	}`, path)
 }
 
 // ask clicks on a button that opens a dialog, and waits until the dialog shows a text.

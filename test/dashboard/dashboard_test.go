@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
 	"github.com/prometheus/procfs"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -109,7 +108,7 @@ func testMarkup(_ *scene, p *page) {
 func testShell(_ *scene, p *page) {
 	p.open("services")
 	p.click("shop_console")
-	p.do("show the task", chromedp.Click(`//button[contains(., "shop_console.1")]`))
+	p.clickPath("show the task", `//button[contains(., "shop_console.1")]`)
 	p.ask("Open a shell", "Connected")
 	p.press("echo $((6*7))$TERM; exit 3\r")
 	p.see("42xterm-256color", "The shell has ended with exit code 3")

@@ -102,10 +102,13 @@ func TestUntrustedClientsDoNotFillTheLog(t *testing.T) {
 	var log bytes.Buffer
 	_, address := newAPI(t).serve(t, func(c *Config) { c.Users, c.Log = team(t), slog.New(slog.NewTextHandler(&log, nil)) })
 	b := newBrowser(t, address)
-	for range 2 * LoginBurst {
+	began := time.Now()
+	for range 4 * LoginBurst {
 		b.login(strings.Repeat("x", maxLogin/2), "wrong")
 	}
-	if text := log.String(); strings.Count(text, "too many login attempts") != 1 || strings.Count(text, "login rejected") != LoginBurst || len(text) > 10_000 {
+	text, intervals := log.String(), int(time.Since(began)/LoginInterval)
+	limited, rejected := strings.Count(text, "too many login attempts"), strings.Count(text, "login rejected")
+	if limited < 1 || limited > 1+intervals || rejected < LoginBurst || rejected > LoginBurst+intervals || len(text) > 10_000 {
 		t.Errorf("%d bytes: %.2000s", len(text), text)
 	}
 }

@@ -64,6 +64,7 @@ func TestLogin(t *testing.T) {
 func TestLoginAttemptsAreLimited(t *testing.T) {
 	_, address := newAPI(t).serve(t, func(c *Config) { c.Users = team(t) })
 	b := newBrowser(t, address)
+	began := time.Now()
 	for range LoginBurst {
 		if status := b.login("ann", "wrong"); status != 401 {
 			t.Fatal("status", status)
@@ -71,8 +72,10 @@ func TestLoginAttemptsAreLimited(t *testing.T) {
 	}
 	res := b.send("POST", "/session", `{"user":"ann","password":"`+password+`"}`)
 	res.Body.Close()
-	if res.StatusCode != 429 || res.Header.Get("Retry-After") != "10" {
-		t.Errorf("after %d attempts: status %d, Retry-After %q", LoginBurst, res.StatusCode, res.Header.Get("Retry-After"))
+	least := LoginInterval - time.Since(began)
+	wait, _ := time.ParseDuration(res.Header.Get("Retry-After") + "s")
+	if least > 0 && (res.StatusCode != 429 || wait < least || wait > LoginInterval) {
+		t.Errorf("after %d attempts: status %d, Retry-After %v, want 429 and %v to %v", LoginBurst, res.StatusCode, wait, least, LoginInterval)
 	}
 }
 
