@@ -17,8 +17,11 @@ func TestBursts(t *testing.T) {
 		t.Run(loopback, func(t *testing.T) {
 			state := sample()
 			state.Clients[netip.MustParseAddr(loopback)] = Client{Zones: []string{"one"}}
-			port := freePort(t).Port()
-			addr := netip.AddrPortFrom(netip.MustParseAddr(loopback), port).String()
+			free := freePort(t)
+			if ip := netip.MustParseAddr(loopback); ip.Is6() {
+				free = netip.AddrPortFrom(ip, free.Port())
+			}
+			addr := free.String()
 			s := New(Config{})
 			s.Set(listening(state, addr))
 			start(t, s)

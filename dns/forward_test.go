@@ -197,7 +197,7 @@ func TestUpstreamOptions(t *testing.T) {
 	var asked atomic.Int32
 	silent := upstream(t, func(mdns.ResponseWriter, *mdns.Msg) { asked.Add(1) })
 	s = sample(silent)
-	s.UpstreamOptions = UpstreamOptions{Timeout: 100 * time.Millisecond, Attempts: 4}
+	s.UpstreamOptions = UpstreamOptions{Timeout: 500 * time.Millisecond, Attempts: 4}
 	_, addr = run(t, Config{Timeout: time.Hour}, s)
 	if got := describe(exchange(t, "udp", addr, "a.test.", mdns.TypeA)); got != "SERVFAIL []" {
 		t.Errorf("silent upstream: %s", got)

@@ -52,7 +52,20 @@ func sockets(t *testing.T, addr string) []string {
 		}
 	}
 	slices.Sort(out)
-	return out
+	return slices.Compact(out)
+}
+
+// waitSockets waits until all sockets of an address are listed, and returns them. A server answers
+// before it has opened all of them, and /proc may skip or repeat lines while other sockets change.
+func waitSockets(t *testing.T, s *Server, addr string) (all []string) {
+	t.Helper()
+	eventually.Within(time.Minute).NoError(t, "sockets of "+addr, func() error {
+		if all = sockets(t, addr); len(all) != s.cfg.Sockets+1 {
+			return fmt.Errorf("got %q, want %d for UDP and one for TCP", all, s.cfg.Sockets)
+		}
+		return nil
+	})
+	return all
 }
 
 // exchangeAsync sends a query in the background. The channel receives the answer as text.
@@ -73,10 +86,7 @@ func exchangeAsync(network, addr, name string) <-chan string {
 func TestAddressAddedWhileRunning(t *testing.T) {
 	s, first := run(t, Config{}, sample())
 	second := freePort(t).String()
-	before := sockets(t, first)
-	if len(before) < 2 {
-		t.Fatalf("sockets of %s: %q", first, before)
-	}
+	before := waitSockets(t, s, first)
 	s.Set(listening(sample(), second, first, second, "[::ffff:"+strings.Replace(second, ":", "]:", 1)))
 	waitAnswers(t, second)
 	for _, addr := range []string{first, second} {
@@ -84,7 +94,7 @@ func TestAddressAddedWhileRunning(t *testing.T) {
 			t.Errorf("%s: %s", addr, got)
 		}
 	}
-	if after := sockets(t, first); !slices.Equal(before, after) {
+	if after := waitSockets(t, s, first); !slices.Equal(before, after) {
 		t.Errorf("sockets of the kept address: %q before, %q after", before, after)
 	}
 	// The address was listed twice.
@@ -101,7 +111,7 @@ func TestAddressRemovedWhileRunning(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	before := sockets(t, kept)
+	before := waitSockets(t, s, kept)
 
 	s.Set(listening(sample(), kept))
 	eventually.True(t, "the address is free", func() bool { return isFree(removed) })
@@ -109,7 +119,7 @@ func TestAddressRemovedWhileRunning(t *testing.T) {
 	if _, err := conn.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Errorf("TCP connection to the removed address: %v", err)
 	}
-	if after := sockets(t, kept); !slices.Equal(before, after) {
+	if after := waitSockets(t, s, kept); !slices.Equal(before, after) {
 		t.Errorf("sockets of the kept address: %q before, %q after", before, after)
 	}
 
@@ -171,7 +181,7 @@ func TestRemovedAddressKeepsForwardedQueries(t *testing.T) {
 // Queries over UDP and one TCP connection are answered while other addresses come and go.
 func TestNoQueryIsLostWhenAddressesChange(t *testing.T) {
 	s, kept := run(t, Config{}, sample())
-	before := sockets(t, kept)
+	before := waitSockets(t, s, kept)
 	others := []string{freePort(t).String(), freePort(t).String(), freePort(t).String()}
 	conns := map[string]*mdns.Conn{}
 	for _, network := range []string{"udp", "tcp"} {
@@ -209,7 +219,7 @@ func TestNoQueryIsLostWhenAddressesChange(t *testing.T) {
 			return (len(sockets(t, o)) == len(before)) == slices.Contains(list, o) && (len(sockets(t, o)) == 0) != slices.Contains(list, o)
 		})
 	}
-	if after := sockets(t, kept); !slices.Equal(before, after) {
+	if after := waitSockets(t, s, kept); !slices.Equal(before, after) {
 		t.Errorf("sockets of the kept address: %q before, %q after", before, after)
 	}
 }

@@ -76,7 +76,7 @@ func TestRepeatedQueriesAreOffloaded(t *testing.T) {
 			exchange(t, "udp", addr, name, qtype)
 		}
 	}
-	const way = "127.0.0.1 to 127.0.0.1: "
+	way := fmt.Sprintf("127.0.0.1 to %s: ", netip.MustParseAddrPort(addr).Addr())
 	want := []string{way + "many. AAAA: 1", way + "web. A: 1", way + "web. AAAA: 1", way + "web. MX: 0"}
 	if got := f.held(); !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)

@@ -3,6 +3,8 @@ package dns
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -14,13 +16,16 @@ import (
 	"time"
 
 	mdns "github.com/miekg/dns"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
-// freePort returns a loopback address whose port is free over UDP and TCP.
+// freePort returns a loopback address whose port is free over UDP and TCP. The IP address is
+// random, because on 127.0.0.1 any client or server of another test could take the port.
 func freePort(t *testing.T) netip.AddrPort {
 	t.Helper()
 	for range 50 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", fmt.Sprintf("127.53.%d.%d:0", rand.IntN(256), 1+rand.IntN(254)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +82,8 @@ func waitAnswers(t *testing.T, addr string) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for _, network := range []string{"udp", "tcp"} {
-		c := mdns.Client{Net: network, Timeout: 100 * time.Millisecond}
+		// A closed port fails at once. A query that timed out would be counted during the test.
+		c := mdns.Client{Net: network, Timeout: 8 * time.Second}
 		for {
 			m := new(mdns.Msg).SetQuestion("web.", mdns.TypeA)
 			if _, _, err := c.Exchange(m, addr); err == nil {
@@ -222,7 +228,12 @@ func TestForwardsAndCaches(t *testing.T) {
 // Queries of unknown clients are refused. All their addresses share one limit.
 func TestConnectionsOfUnknownClientsAreLimited(t *testing.T) {
 	client := netip.MustParseAddr("127.80.1.1")
-	_, addr := run(t, Config{}, State{Clients: map[netip.Addr]Client{client: {}}})
+	s, addr := run(t, Config{}, State{Clients: map[netip.Addr]Client{client: {}}})
+	eventually.True(t, "the connection of waitAnswers no longer counts", func() bool {
+		s.conns.mu.Lock()
+		defer s.conns.mu.Unlock()
+		return s.conns.total == 0
+	})
 	dial := func(from netip.Addr) net.Conn {
 		t.Helper()
 		d := net.Dialer{LocalAddr: net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))}
