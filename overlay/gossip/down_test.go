@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -177,7 +178,10 @@ func TestFirstChecksAreRepeatedSoon(t *testing.T) {
 	}
 }
 
-func TestChecksAreLimited(t *testing.T) {
+// In real time, a delayed check may call Reach twice or not at all.
+func TestChecksAreLimited(t *testing.T) { synctest.Test(t, testChecksAreLimited) }
+
+func testChecksAreLimited(t *testing.T) {
 	var asked atomic.Int64
 	g := New(Config{NodeID: "me", Reach: func(context.Context, netip.AddrPort) bool {
 		asked.Add(1)

@@ -12,8 +12,9 @@ import (
 	"github.com/meshd/meshd/test/eventually"
 )
 
-// limit is the timeout of every wait. Machines that run tests are slow and shared.
-const limit = 20 * time.Second
+// limit is the timeout of every wait. Machines that run tests are slow and shared. In a large cluster, the
+// reports of a death may also miss a node. That node learns of it from memberlist, which can take more than 20 seconds.
+const limit = time.Minute
 
 func TestDeathAndReturn(t *testing.T) {
 	for _, n := range []int{3, 10, 50} {

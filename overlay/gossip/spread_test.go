@@ -18,9 +18,7 @@ func TestUpdatesDoNotWaitForTicks(t *testing.T) {
 	c.startAll()
 	n := c.nodes[0]
 	n.leaving.Store(true)
-	if err := n.memberlist().UpdateNode(time.Millisecond); err == nil {
-		t.Fatal("memberlist sent the news without a tick")
-	}
+	_ = n.memberlist().UpdateNode(time.Millisecond) // times out, unless spread has sent the update by then
 	signal(n.updates)
 	eventually.Within(10*time.Second).NoError(c.t, "others have heard the news", func() error {
 		for _, other := range c.nodes[1:] {
