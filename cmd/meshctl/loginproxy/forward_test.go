@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/meshd/meshd/meshd/api/wire"
 )
 
 func TestPageNeedsNoLogin(t *testing.T) {
@@ -78,7 +80,8 @@ func TestForwardedRequests(t *testing.T) {
 	if r.Header.Get("X-Registry-Auth") != "abc" || r.Host != "meshd" || r.ContentLength != int64(len(`{"Name":"web"}`)) {
 		t.Errorf("the API gets %v", r)
 	}
-	if status, text := b.call("POST", "/api/images/load", strings.Repeat("x", 5<<20)); status != 413 {
+	// The server reads all of this body. With a longer one, it could reset the connection before the client has read the response.
+	if status, text := b.call("POST", "/api/images/load", strings.Repeat("x", wire.MaxBody+1)); status != 413 {
 		t.Errorf("a large body: %d %s", status, text)
 	}
 }
