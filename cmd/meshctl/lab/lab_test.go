@@ -300,7 +300,7 @@ func TestContainersEndWithTheirNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, way := range []struct {
+	for i, way := range []struct {
 		name   string
 		end    func(context.Context, string) error
 		status int // of the container, as reported by the engine after its restart
@@ -308,6 +308,15 @@ func TestContainersEndWithTheirNode(t *testing.T) {
 		if _, err := api.ContainerStart(t.Context(), created.ID, client.ContainerStartOptions{}); err != nil {
 			t.Fatal(err)
 		}
+		eventually.Within(time.Minute).Every(pollEvery).True(t, "the sample serves, and so handles SIGTERM", func() bool {
+			logs, err := api.ContainerLogs(t.Context(), created.ID, client.ContainerLogsOptions{ShowStderr: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer logs.Close()
+			text, err := io.ReadAll(logs)
+			return err == nil && bytes.Count(text, []byte(" serves on ")) > i // once per start
+		})
 		if err := way.end(t.Context(), "node1"); err != nil {
 			t.Fatalf("%s: %v", way.name, err)
 		}
