@@ -277,10 +277,10 @@ func TestFenceLabelOnRunningService(t *testing.T) {
 // TestOneCopyUnderRandomFaults changes a fenced service while nodes and the network fail. In the end all its replicas run.
 func TestOneCopyUnderRandomFaults(t *testing.T) {
 	restartAtOnce := func(s *swarm.ServiceSpec) { s.TaskTemplate.RestartPolicy = nil }
-	for seed := *simSeed; seed < *simSeed+*simSeeds; seed++ {
+	for seed := *simSeed; seed < *simSeed+scaled(*simSeeds); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			withFence(t, seed, restartAtOnce, func(f *fenceTest) {
-				for range *simSteps / 2 {
+				for range scaled(*simSteps) / 2 {
 					f.randomFault()
 					<-time.After(time.Duration(f.rng.Int64N(int64(15 * time.Second))))
 				}

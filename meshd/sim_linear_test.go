@@ -89,7 +89,7 @@ func stepRegister(state string, in registerCall, out registerAnswer) (bool, any)
 
 // Reads and writes through any of the managers behave like those of a single register, whatever happens to leaders and the network.
 func TestLinearisable(t *testing.T) {
-	for seed := *simSeed; seed < *simSeed+*linearSeeds; seed++ {
+	for seed := *simSeed; seed < *simSeed+scaled(*linearSeeds); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			var h *history
 			synctest.Test(t, func(t *testing.T) {

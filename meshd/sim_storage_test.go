@@ -60,8 +60,8 @@ func TestCertificateStorage(t *testing.T) {
 		}
 		want := &certmagic.FileStorage{Path: s.memoryDir()}
 		ctx := t.Context()
-		for i := range 200 {
-			if i == 100 {
+		for i := range scaled(200) {
+			if i == scaled(100) {
 				old := s.awaitLeader()
 				old.crash()
 				defer old.start()

@@ -26,6 +26,14 @@ var (
 	simSteps = flag.Int("sim.steps", 120, "random steps of each simulation")
 )
 
+// scaled returns a number of seeds or steps, or a third of it with -short.
+func scaled[N int | uint64](n N) N {
+	if testing.Short() {
+		return (n + 2) / 3
+	}
+	return n
+}
+
 // user sends requests to the managers and records what they acknowledged.
 type user struct {
 	*simulation
@@ -44,7 +52,7 @@ type user struct {
 // TestClusterUnderRandomActions runs random actions of users, nodes, tasks, the network and the clocks. The invariants hold after each
 // step. When the actions end, the cluster reaches the desired state.
 func TestClusterUnderRandomActions(t *testing.T) {
-	for seed := *simSeed; seed < *simSeed+*simSeeds; seed++ {
+	for seed := *simSeed; seed < *simSeed+scaled(*simSeeds); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				u := &user{
@@ -55,7 +63,7 @@ func TestClusterUnderRandomActions(t *testing.T) {
 				for _, n := range u.nodes {
 					n.engine.setFaulty(true)
 				}
-				for range *simSteps {
+				for range scaled(*simSteps) {
 					u.step()
 					<-time.After(time.Duration(u.rng.Int64N(int64(4 * time.Second))))
 					u.check()

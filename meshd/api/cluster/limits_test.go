@@ -62,6 +62,9 @@ func TestSizeLimits(t *testing.T) {
 }
 
 func TestObjectCountLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stores 40,000 objects")
+	}
 	r := apitest.New(t)
 	var services, configs []store.Object
 	for i := range limits.Services {

@@ -30,7 +30,10 @@ func (w *writeRecorder) Write(b []byte) (int, error) {
 // TestListsAreEncodedInParts checks that a list is never completely in memory as JSON.
 func TestListsAreEncodedInParts(t *testing.T) {
 	r := apitest.New(t)
-	const count = 20
+	count := 20
+	if testing.Short() {
+		count = 3
+	}
 	data := make([]byte, limits.Config)
 	for i := range count {
 		c := &store.Config{}
@@ -41,7 +44,7 @@ func TestListsAreEncodedInParts(t *testing.T) {
 	w := &writeRecorder{ResponseRecorder: httptest.NewRecorder()}
 	r.Server.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/configs", nil))
 	var got []swarm.Config
-	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || len(got) != count || got[count-1].ID != "c19" || len(got[0].Spec.Data) != len(data) {
+	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || len(got) != count || got[count-1].ID != fmt.Sprintf("c%02d", count-1) || len(got[0].Spec.Data) != len(data) {
 		t.Errorf("%d configs, %v", len(got), err)
 	}
 	if w.largest > 2*len(data) {

@@ -187,6 +187,9 @@ func TestDNSNamesLimit(t *testing.T) {
 // TestServiceTextLimit checks the total size of the texts of services on networks, because a node gets all services
 // of its networks in one message.
 func TestServiceTextLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stores many megabytes of labels")
+	}
 	r := apitest.New(t)
 	id := apitest.Decode[struct{ ID string }](r.Do("POST", "/networks/create", `{"Name":"front","Driver":"overlay"}`).Want(201, "")).ID
 	labels := map[string]string{"a": strings.Repeat("x", limits.Labels-1)}
@@ -209,6 +212,9 @@ func TestServiceTextLimit(t *testing.T) {
 }
 
 func TestPublishedPortsLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("publishes 30,000 ports")
+	}
 	r := apitest.New(t)
 	for i, want := range []int{201, 400, 201} {
 		s := spectest.With(t, "{\"EndpointSpec\":{}}")
