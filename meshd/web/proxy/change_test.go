@@ -132,7 +132,7 @@ func TestUpdateLosesNoRequest(t *testing.T) {
 	show(-1)
 	l := newLoad(t)
 	l.run(8, "http://shop.example/", n.client)
-	for round := range 30 {
+	for round := range int(scaled(30)) {
 		l.more(20)
 		i := round % 2
 		next := newMortal(t, fmt.Sprint("task.", round+2))
@@ -152,7 +152,7 @@ func TestChangesOfRoutes(t *testing.T) {
 	n.serve(shop)
 	l := newLoad(t)
 	l.run(4, "http://shop.example/", n.client)
-	for i := range 100 {
+	for i := range scaled(100) {
 		n.serve(shop, service("other", fmt.Sprintf("host=host%d.example tls=off", i), other))
 		if status, body, _ := n.get(fmt.Sprintf("http://host%d.example", i)); status != http.StatusOK {
 			t.Fatalf("the route does not work when the state is confirmed: %d %s", status, body)
@@ -191,9 +191,9 @@ func TestHandover(t *testing.T) {
 	for _, version := range []string{"two", "three", "four"} {
 		replaced = append(replaced, n.running)
 		n.start(version)
-		l.more(200)
+		l.more(scaled(200))
 		n.put(state)
-		l.more(200)
+		l.more(scaled(200))
 	}
 	l.end()
 	for _, ended := range replaced {

@@ -249,13 +249,18 @@ func TestAccessLog(t *testing.T) {
 		text, _ := os.ReadFile(path)
 		return string(text)
 	}
+	began := time.Now()
 	n.get("http://shop.example/?q=%22", "User-Agent: a \"quote\" \\")
 	eventually.True(t, "a line in the log", func() bool { return strings.HasSuffix(read(), "\n") })
 	line := read()
-	for _, want := range []string{"127.0.0.1 - - [", `] "GET /?q=%22 HTTP/1.1" 200 5 "-" "a \x22quote\x22 \x5c" shop.example shop.1 0.0`} {
+	for _, want := range []string{"127.0.0.1 - - [", `] "GET /?q=%22 HTTP/1.1" 200 5 "-" "a \x22quote\x22 \x5c" shop.example shop.1 `} {
 		if !strings.Contains(line, want) {
 			t.Errorf("%s lacks %s", line, want)
 		}
+	}
+	_, seconds, _ := strings.Cut(strings.TrimSpace(line), " shop.1 ")
+	if took, err := time.ParseDuration(seconds + "s"); err != nil || took < 0 || took > time.Since(began)+time.Millisecond {
+		t.Errorf("%s: want a duration of at most %v", line, time.Since(began))
 	}
 	if err := os.Rename(path, path+".1"); err != nil {
 		t.Fatal(err)
@@ -274,12 +279,13 @@ func TestResponseDuringUpload(t *testing.T) {
 		size, err := io.Copy(io.Discard, r.Body)
 		fmt.Fprint(w, size, err)
 	})))
-	res, err := n.client().Post("http://up.example/", "text/plain", io.LimitReader(rand.Reader, 50_000_000))
+	size := scaled(50_000_000)
+	res, err := n.client().Post("http://up.example/", "text/plain", io.LimitReader(rand.Reader, size))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	if got, err := io.ReadAll(res.Body); string(got) != "50000000 <nil>" {
-		t.Errorf("the task read %q (%v), want 50000000 bytes", got, err)
+	if got, err := io.ReadAll(res.Body); string(got) != fmt.Sprint(size, " <nil>") {
+		t.Errorf("the task read %q (%v), want %d bytes", got, err, size)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/caddyserver/certmagic"
 
@@ -158,11 +159,12 @@ func TestAccess(t *testing.T) {
 	if err := post(c, "https://tls.example"); err == nil || !strings.Contains(err.Error(), "There is no certificate for this address yet") {
 		t.Error("want a page until there is a certificate:", err)
 	}
-	for range maxLogins {
-		status("http://auth.example", wrong)
-	}
-	if got := status("http://auth.example", wrong); got != http.StatusTooManyRequests {
-		t.Error("wrong passwords are not limited:", got)
+	began := time.Now()
+	for tried := 1; status("http://auth.example", wrong) != http.StatusTooManyRequests; tried++ {
+		// The client earns further attempts while the test runs.
+		if took := time.Since(began); tried > maxLogins+int(maxLogins*took.Minutes()) {
+			t.Fatalf("wrong passwords are not limited: %d in %v", tried, took)
+		}
 	}
 	if got := status("http://auth.example", right); got != http.StatusOK {
 		t.Error("a known password is refused:", got)
