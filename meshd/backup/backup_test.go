@@ -244,6 +244,9 @@ func TestFormats(t *testing.T) {
 
 // A small, highly compressed file must not exhaust memory.
 func TestReadRefusesBombs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compresses 64 MiB")
+	}
 	var file bytes.Buffer
 	file.WriteString("meshd backup 1\n")
 	z := gzip.NewWriter(&file)

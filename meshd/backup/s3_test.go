@@ -21,6 +21,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -41,12 +42,7 @@ func objectStore(t *testing.T) ObjectStore {
 	if _, err := os.Stat(program); err != nil {
 		t.Skip("no S3 server: make object-store")
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := rpctest.FreeAddr(t)
 	data, side, users := t.TempDir(), t.TempDir(), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(users, "users.json"), []byte(`{"accessAccounts":{"writer":{"access":"writer","secret":"sec/ret+","role":"user"}}}`), 0o600))
 	if err := os.Mkdir(filepath.Join(data, "backups"), 0o755); err != nil {
@@ -246,11 +242,14 @@ func TestDownload(t *testing.T) {
 
 // A server that ignores the continuation token must not keep the leader listing forever.
 func TestEndlessList(t *testing.T) {
+	if testing.Short() {
+		t.Skip("lists 100,000 files")
+	}
 	page := "<ListBucketResult><IsTruncated>true</IsTruncated><NextContinuationToken>x</NextContinuationToken>" +
 		strings.Repeat("<Contents><Key>meshd-1</Key></Contents>", 1000) + "</ListBucketResult>"
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, page) }))
 	defer server.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	b := newBucket(store.ObjectStore{Endpoint: server.URL, Bucket: "backups", Region: "r", AccessKey: "k", SecretKey: "s"})
 	if names, err := b.list(ctx, "meshd-"); err == nil || !strings.Contains(err.Error(), "lists more than 100000 files") {

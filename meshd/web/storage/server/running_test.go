@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,6 +60,15 @@ func TestWaitingRequestsAreLimited(t *testing.T) {
 	})
 }
 
+// cpuTime returns the processor time that this process has used. It does not advance while other processes run.
+func cpuTime(t *testing.T) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		t.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
 // Cleaning up after a request must be fast, because it holds the mutex of the lock table.
 func TestManyClaimsForOneLock(t *testing.T) {
 	l := newLocks()
@@ -68,10 +78,10 @@ func TestManyClaimsForOneLock(t *testing.T) {
 		waiting[i] = make(chan struct{}, 1)
 		l.begin("worker", req, waiting[i])
 	}
-	began := time.Now()
+	began := cpuTime(t)
 	for i, granted := range waiting {
 		l.forget(req, granted)
-		if took := time.Since(began); took > 10*time.Second {
+		if took := cpuTime(t) - began; took > 10*time.Second {
 			t.Fatalf("%d requests ended within %s", i+1, took)
 		}
 	}
@@ -159,13 +169,22 @@ func TestSlowNodesAreDisconnected(t *testing.T) {
 	var reading sync.Mutex
 	reading.Lock()
 	r.pause.Store(&reading)
-	const files = maxUnsent/message.MaxValue + 10
+	files := int64(maxUnsent/message.MaxValue + 10)
+	if testing.Short() {
+		files = 10
+	}
 	for i := range files {
 		storetest.Do(t, st, p, func(tx *store.Tx) {
 			if err := tx.PutFile(fmt.Sprint("file", i%10), slices.Repeat([]byte{byte(i)}, message.MaxValue)); err != nil {
 				t.Fatal(err)
 			}
 		})
+	}
+	if testing.Short() { // the rest of the backlog is only counted
+		eventually.True(t, "the first change", func() bool { return s.feed.current().before > 0 })
+		s.feed.mu.Lock()
+		s.feed.next.before += maxUnsent
+		s.feed.mu.Unlock()
 	}
 	eventually.True(t, "the changes", func() bool { return s.feed.current().before > maxUnsent })
 	reading.Unlock()

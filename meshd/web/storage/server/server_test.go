@@ -43,6 +43,9 @@ func call(t *testing.T, h http.HandlerFunc, node string, req any) (status int, b
 }
 
 func TestWritesAreLimited(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stores 100,000 files")
+	}
 	s, st, p := newTestServer(t)
 	large := make([]byte, message.MaxValue+1)
 	for _, c := range []struct {
