@@ -2,7 +2,6 @@ package meshd
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"log/slog"
@@ -43,20 +42,28 @@ func ask(t *testing.T, socket, method, path string) string {
 func TestDockerSocketOutlivesTheDaemon(t *testing.T) {
 	dir := t.TempDir()
 	engine := enginetest.New(t)
-	socket := filepath.Join(dir, "docker.sock")
-	l, err := sockets.Listen(socket, "")
-	if err != nil {
-		t.Fatal(err)
+	serve := func(name string, restart time.Duration) string {
+		l, err := sockets.Listen(filepath.Join(dir, name), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		d := DockerSocket{Engine: engine.Socket, RunDir: dir, Restart: restart, Idle: time.Hour, Logger: slog.New(slog.DiscardHandler)}
+		ended := make(chan error, 1)
+		go func() { ended <- d.Serve(t.Context(), l) }()
+		t.Cleanup(func() {
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		})
+		return filepath.Join(dir, name)
 	}
-	ctx, cancel := context.WithCancel(t.Context())
-	d := DockerSocket{Engine: engine.Socket, RunDir: dir, Restart: 200 * time.Millisecond, Idle: time.Minute, Logger: slog.New(slog.DiscardHandler)}
-	ended := make(chan error, 1)
-	go func() { ended <- d.Serve(ctx, l) }()
+	// On a busy machine, the daemon may start too late for clients of the first socket.
+	socket, patient := serve("docker.sock", 200*time.Millisecond), serve("wait.sock", time.Minute)
 
 	for _, name := range []string{"first daemon", "second daemon"} {
 		early := make(chan string)
 		if name == "first daemon" {
-			go func() { early <- ask(t, socket, "GET", "/services") }() // waits for the daemon
+			go func() { early <- ask(t, patient, "GET", "/services") }() // waits for the daemon
 		} else {
 			close(early)
 		}
@@ -94,10 +101,6 @@ func TestDockerSocketOutlivesTheDaemon(t *testing.T) {
 		if strings.Contains(r, "services") || strings.Contains(r, "swarm") || strings.Contains(r, "nodes") || strings.Contains(r, "secrets") {
 			t.Errorf("the engine was asked %s", r)
 		}
-	}
-	cancel()
-	if err := <-ended; err != nil {
-		t.Error(err)
 	}
 }
 

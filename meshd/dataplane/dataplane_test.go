@@ -104,6 +104,8 @@ func TestKernelKeepsItsStateUntilTheFirstView(t *testing.T) {
 	if err := ready(t, d, 7); err != nil {
 		t.Fatal(err)
 	}
+	o.mu.Lock() // Run may apply the view once more
+	defer o.mu.Unlock()
 	for _, s := range o.sets {
 		if len(s.Networks) == 0 {
 			t.Errorf("the kernel was emptied: %+v", s)

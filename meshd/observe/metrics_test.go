@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 )
 
 func webFlows(n int) []ebpf.Flow {
@@ -121,7 +122,7 @@ func TestServeOverTCP(t *testing.T) {
 	o := twoNodes().observer(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	const addr = "127.0.0.1:39323"
+	addr := rpctest.FreeAddr(t)
 	go func() { done <- o.Serve(ctx, addr) }()
 	var status int
 	for deadline := time.Now().Add(time.Minute); status == 0 && time.Now().Before(deadline); {

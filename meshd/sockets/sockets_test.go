@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // daemonCommand is the first argument with which this program runs as a daemon that systemd has started.
@@ -262,9 +264,9 @@ func startKeeper(t *testing.T, restart, abandoned time.Duration) (path string, e
 // Clients get an error until the next daemon starts.
 func TestRequestsWithoutADaemon(t *testing.T) {
 	path, _ := startKeeper(t, time.Millisecond, time.Minute)
-	if got := ask(t, path); !strings.HasPrefix(got, `503 {"message":"meshd is not running`) {
-		t.Errorf("without a daemon: %s", got)
-	}
+	// The keeper also waits only a millisecond for a request, and disconnects a client that is slower.
+	refused := func() bool { return strings.HasPrefix(ask(t, path), `503 {"message":"meshd is not running`) }
+	eventually.True(t, "status 503 without a daemon", refused)
 	l, leads, err := fetch(path)
 	if err != nil || !leads {
 		t.Fatal(leads, err)
@@ -276,9 +278,7 @@ func TestRequestsWithoutADaemon(t *testing.T) {
 		}
 	}
 	end()
-	if got := ask(t, path); !strings.HasPrefix(got, "503 ") {
-		t.Errorf("after the daemon's end: %s", got)
-	}
+	eventually.True(t, "status 503 after the daemon's end", refused)
 }
 
 func TestAbandonedKeeperEnds(t *testing.T) {

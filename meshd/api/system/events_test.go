@@ -21,7 +21,7 @@ import (
 func stream(r *apitest.Rig, query string) func() events.Message {
 	r.T.Helper()
 	client := *r.Client
-	client.Timeout = time.Minute
+	client.Timeout = 5 * time.Minute // for the whole stream, which may have many megabytes
 	res, err := client.Get("http://docker/v1.51/events" + query)
 	if err != nil || res.StatusCode != http.StatusOK {
 		r.T.Fatalf("events: %v, %v", res, err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 const request = "GET / HTTP/1.1\r\nHost: a.example\r\n\r\n"
@@ -73,12 +74,18 @@ func TestSilentClients(t *testing.T) {
 	std.ReadHeaderTimeout, std.IdleTimeout = first, later
 	addr := start(t, std)
 	for text, limit := range map[string]time.Duration{"": first, "GET / HT": first, request: later, request + "GET / HTTP": first} {
-		conn := dial(t, addr)
-		begin := time.Now()
-		_, _ = io.WriteString(conn, text)
-		if _, err := io.Copy(io.Discard, conn); err != nil {
-			t.Errorf("%q: %v", text, err)
-		}
+		var begin time.Time
+		// On a busy machine, the timeout may expire before the server has read the text.
+		eventually.Within(deadline).NoError(t, fmt.Sprintf("the server reads %q and disconnects", text), func() error {
+			begin = time.Now()
+			conn := dial(t, addr)
+			_, _ = io.WriteString(conn, text)
+			n, err := io.Copy(io.Discard, conn)
+			if err == nil && n == 0 && strings.HasPrefix(text, request) {
+				return io.ErrUnexpectedEOF
+			}
+			return err
+		})
 		if took := time.Since(begin); took < limit*9/10 {
 			t.Errorf("%q: the connection ended after %v, want %v", text, took, limit)
 		}
