@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -53,40 +54,42 @@ func TestNetworkOverlapsRoute(t *testing.T) {
 // Long registry errors and thousands of ports must not make a report larger than managers accept,
 // or the node could not report any task.
 func TestReportsFitRequests(t *testing.T) {
-	r := newRig(t)
-	page := strings.Repeat("<", 2*protocol.MaxStatusText) // six bytes each in JSON
-	var tasks []protocol.Assignment
-	for i := range 200 {
-		a := task(fmt.Sprint("t", i), "assigned", "running")
-		r.engine.Fail("prepare "+a.Task.ID, errors.New(page))
-		tasks = append(tasks, a)
-	}
-	for i := range 4 {
-		a := task(fmt.Sprint("p", i), "assigned", "running")
-		a.Endpoint = &swarm.EndpointSpec{Ports: make([]swarm.PortConfig, limits.Ports)}
-		for j := range a.Endpoint.Ports {
-			port := uint32(1 + i*limits.Ports + j)
-			a.Endpoint.Ports[j] = swarm.PortConfig{Protocol: "udp", TargetPort: port, PublishedPort: port, PublishMode: swarm.PortConfigPublishModeHost}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		page := strings.Repeat("<", 2*protocol.MaxStatusText) // six bytes each in JSON
+		var tasks []protocol.Assignment
+		for i := range 200 {
+			a := task(fmt.Sprint("t", i), "assigned", "running")
+			r.engine.Fail("prepare "+a.Task.ID, errors.New(page))
+			tasks = append(tasks, a)
 		}
-		tasks = append(tasks, a)
-	}
-	r.managers.Refuse(errors.New("no leader")) // the reports queue up
-	r.start()
-	r.send(full(tasks...))
-	r.waitFor("all tasks have ended or run", func() bool {
-		states := r.agent.TaskStates()
-		return states[swarm.TaskStateRejected] == 200 && states[swarm.TaskStateRunning] == 4
+		for i := range 4 {
+			a := task(fmt.Sprint("p", i), "assigned", "running")
+			a.Endpoint = &swarm.EndpointSpec{Ports: make([]swarm.PortConfig, limits.Ports)}
+			for j := range a.Endpoint.Ports {
+				port := uint32(1 + i*limits.Ports + j)
+				a.Endpoint.Ports[j] = swarm.PortConfig{Protocol: "udp", TargetPort: port, PublishedPort: port, PublishMode: swarm.PortConfigPublishModeHost}
+			}
+			tasks = append(tasks, a)
+		}
+		r.managers.Refuse(errors.New("no leader")) // the reports queue up
+		r.start()
+		r.send(full(tasks...))
+		r.waitFor("all tasks have ended or run", func() bool {
+			states := r.agent.TaskStates()
+			return states[swarm.TaskStateRejected] == 200 && states[swarm.TaskStateRunning] == 4
+		})
+		r.managers.Refuse(nil)
+		for _, a := range tasks {
+			want := swarm.TaskStateRejected
+			if a.Endpoint != nil {
+				want = swarm.TaskStateRunning
+			}
+			if s := r.waitForState(a.Task.ID, want); want == swarm.TaskStateRejected && (s.Err == "" || len(s.Err) > protocol.MaxStatusText) {
+				t.Fatalf("%s: an error of %d bytes", a.Task.ID, len(s.Err))
+			}
+		}
 	})
-	r.managers.Refuse(nil)
-	for _, a := range tasks {
-		want := swarm.TaskStateRejected
-		if a.Endpoint != nil {
-			want = swarm.TaskStateRunning
-		}
-		if s := r.waitForState(a.Task.ID, want); want == swarm.TaskStateRejected && (s.Err == "" || len(s.Err) > protocol.MaxStatusText) {
-			t.Fatalf("%s: an error of %d bytes", a.Task.ID, len(s.Err))
-		}
-	}
 }
 
 func TestRunAndComplete(t *testing.T) {
@@ -152,19 +155,21 @@ func TestTaskFailures(t *testing.T) {
 }
 
 func TestRetryWhileEngineUnavailable(t *testing.T) {
-	r := newRig(t)
-	r.engine.SetDown(true)
-	r.start()
-	r.engine.SetDown(false)
-	r.waitFor("a session", func() bool { return r.managers.Session() != "" })
-	r.engine.SetDown(true)
-	r.send(full(task("t1", "assigned", "running")))
-	r.waitFor("two attempts to prepare the task", func() bool {
-		return strings.Count(strings.Join(r.engine.Events.All(), ","), "prepare t1") >= 2
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.engine.SetDown(true)
+		r.start()
+		r.engine.SetDown(false)
+		r.waitFor("a session", func() bool { return r.managers.Session() != "" })
+		r.engine.SetDown(true)
+		r.send(full(task("t1", "assigned", "running")))
+		r.waitFor("two attempts to prepare the task", func() bool {
+			return strings.Count(strings.Join(r.engine.Events.All(), ","), "prepare t1") >= 2
+		})
+		r.engine.SetDown(false)
+		r.waitForState("t1", swarm.TaskStateRunning)
+		forwardOnly(t, r.managers.Statuses("t1"))
 	})
-	r.engine.SetDown(false)
-	r.waitForState("t1", swarm.TaskStateRunning)
-	forwardOnly(t, r.managers.Statuses("t1"))
 }
 
 // While the registry is unavailable, the agent retries the pull, and the task's status shows
@@ -205,16 +210,18 @@ func TestPullRetriesAreLimited(t *testing.T) {
 // If a registry does not respond at all, the pull fails after PullTimeout, whatever the number of
 // attempts.
 func TestPullTimeout(t *testing.T) {
-	r := newRig(t)
-	r.cfg.PullBackoff = tick.Backoff{Min: time.Hour, Max: time.Hour}
-	r.cfg.PullTimeout = 50 * time.Millisecond
-	r.engine.Fail("prepare t1", agent.ErrRegistry)
-	r.start()
-	r.send(full(task("t1", "assigned", "running")))
-	r.waitForState("t1", swarm.TaskStateRejected)
-	if n := strings.Count(strings.Join(r.engine.Events.All(), ","), "prepare t1"); n != 2 {
-		t.Errorf("%d attempts to pull the image, want 2", n)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.cfg.PullBackoff = tick.Backoff{Min: time.Hour, Max: time.Hour}
+		r.cfg.PullTimeout = 50 * time.Millisecond
+		r.engine.Fail("prepare t1", agent.ErrRegistry)
+		r.start()
+		r.send(full(task("t1", "assigned", "running")))
+		r.waitForState("t1", swarm.TaskStateRejected)
+		if n := strings.Count(strings.Join(r.engine.Events.All(), ","), "prepare t1"); n != 2 {
+			t.Errorf("%d attempts to pull the image, want 2", n)
+		}
+	})
 }
 
 func TestStartWaitsForDesiredState(t *testing.T) {

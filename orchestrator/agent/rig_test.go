@@ -47,7 +47,7 @@ func newRig(t *testing.T, managers ...swarm.Peer) *rig {
 		Logger:      slog.New(slog.NewTextHandler(debugLog{}, &slog.HandlerOptions{Level: slog.LevelDebug})),
 		Backoff:     tick.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
 		PullBackoff: tick.Backoff{Min: time.Millisecond, Max: 10 * time.Millisecond},
-		AckPeriod:   20 * time.Millisecond, DrainTimeout: 200 * time.Millisecond, ReadyTimeout: 5 * time.Second,
+		AckPeriod:   20 * time.Millisecond, DrainTimeout: 200 * time.Millisecond, ReadyTimeout: time.Minute,
 	}
 	t.Cleanup(func() { r.stopAgent() })
 	return r

@@ -134,18 +134,20 @@ func TestSessionTimeout(t *testing.T) {
 // A manager whose heartbeats are always late is slow, not dead. The agent must eventually keep
 // the session.
 func TestTimeoutGrowsForSlowManager(t *testing.T) {
-	r := newRig(t)
-	r.start()
-	const promised, late, often = 10 * time.Millisecond, 50 * time.Millisecond, 20
-	r.waitFor("a session survives many late heartbeats", func() bool {
-		before := len(r.log.All())
-		for range often {
-			if !r.managers.Send(protocol.Message{Heartbeat: promised}) {
-				return false
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.start()
+		const promised, late, often = 10 * time.Millisecond, 50 * time.Millisecond, 20
+		r.waitFor("a session survives many late heartbeats", func() bool {
+			before := len(r.log.All())
+			for range often {
+				if !r.managers.Send(protocol.Message{Heartbeat: promised}) {
+					return false
+				}
+				time.Sleep(late)
 			}
-			time.Sleep(late)
-		}
-		return len(r.log.All()) == before // a new session would be logged
+			return len(r.log.All()) == before // a new session would be logged
+		})
 	})
 }
 

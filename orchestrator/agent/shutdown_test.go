@@ -33,7 +33,7 @@ func (r *rig) shutDown(ctx context.Context) <-chan error {
 
 func TestShutDownWaitsForManagers(t *testing.T) {
 	r := newRig(t)
-	r.cfg.ManagerTimeout = time.Minute
+	r.cfg.ManagerTimeout, r.cfg.DrainTimeout = time.Minute, time.Minute
 	r.serving()
 	done := r.shutDown(t.Context())
 	r.waitFor("the managers are told of the shutdown", func() bool { return r.managers.Request().Stopping })
