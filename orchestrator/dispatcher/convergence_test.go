@@ -66,7 +66,11 @@ func networkText(t *testing.T, n protocol.Network) string {
 // of its revision or a later one, revisions must increase, and in the end the node must have the
 // current state.
 func TestRevisions(t *testing.T) {
-	const node, steps = "n1", 400
+	const node = "n1"
+	steps := 400
+	if testing.Short() {
+		steps = 100
+	}
 	w := newTestCluster(t)
 	d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
 	a := connect(t, d, node)

@@ -38,6 +38,9 @@ func (n *movingNode) apply(m *protocol.Message) {
 
 // A node moves between managers that have read the store at different times. Its node list must always equal that of a new node.
 func TestSessionsResumeOnOtherManagers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: slow, and starts no goroutines")
+	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	s, prop := storetest.New()
 	managers := []*cache{newCache(time.Now), newCache(time.Now), newCache(time.Now)}

@@ -132,6 +132,9 @@ func changeSomething(tx *store.Tx, rng *rand.Rand, step int) {
 // Sessions get only what change sets list. After random changes, nodes must have the same state as
 // if it was built from the whole store. Sessions skip some commits, and some start again.
 func TestChangeSetIsComplete(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: slow, and starts no goroutines")
+	}
 	w := newTestCluster(t)
 	c := newCache(time.Now)
 	watcher := w.store.Watch(func(v *store.View) { c.reset(v.Index(), v.Services()) })

@@ -24,82 +24,90 @@ import (
 
 // A node may change the status of its tasks often, but every change is written to the raft log.
 func TestLogLimit(t *testing.T) {
-	w := newTestCluster(t)
-	const tasks = 200
-	for i := range tasks {
-		w.add(task(fmt.Sprint("t", i), "web", "n1", byte(i), swarm.TaskStateRunning))
-	}
-	w.add(task("other", "web", "n2", 250, swarm.TaskStateAssigned))
-	d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
-	stored, rejected := 0, 0
-	for i := range 20 {
-		var r protocol.StatusReport
-		for n := range tasks {
-			text := strings.Repeat(fmt.Sprint(i%10), protocol.MaxStatusText)
-			r.Updates = append(r.Updates, protocol.StatusUpdate{TaskID: fmt.Sprint("t", n), Status: swarm.TaskStatus{State: swarm.TaskStateRunning, Message: text, Err: text}})
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		const tasks = 200
+		for i := range tasks {
+			w.add(task(fmt.Sprint("t", i), "web", "n1", byte(i), swarm.TaskStateRunning))
 		}
-		switch code, text := call(t, d.handleStatus, "n1", r); code {
-		case http.StatusOK:
-			stored++
-		case http.StatusTooManyRequests:
-			rejected++
-		default:
-			t.Fatalf("%d: %s", code, text)
+		w.add(task("other", "web", "n2", 250, swarm.TaskStateAssigned))
+		d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
+		stored, rejected := 0, 0
+		reports := 20
+		if testing.Short() {
+			reports = 11 // just above the burst
 		}
-	}
-	if stored < 5 || rejected == 0 {
-		t.Errorf("%d reports of 1.6 MB were stored, %d rejected", stored, rejected)
-	}
-	one := protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "other", Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}}}
-	if code, text := call(t, d.handleStatus, "n2", one); code != http.StatusOK {
-		t.Errorf("another node: %d %s", code, text)
-	}
+		for i := range reports {
+			var r protocol.StatusReport
+			for n := range tasks {
+				text := strings.Repeat(fmt.Sprint(i%10), protocol.MaxStatusText)
+				r.Updates = append(r.Updates, protocol.StatusUpdate{TaskID: fmt.Sprint("t", n), Status: swarm.TaskStatus{State: swarm.TaskStateRunning, Message: text, Err: text}})
+			}
+			switch code, text := call(t, d.handleStatus, "n1", r); code {
+			case http.StatusOK:
+				stored++
+			case http.StatusTooManyRequests:
+				rejected++
+			default:
+				t.Fatalf("%d: %s", code, text)
+			}
+		}
+		if stored < 5 || rejected == 0 {
+			t.Errorf("%d reports of 1.6 MB were stored, %d rejected", stored, rejected)
+		}
+		one := protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "other", Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}}}
+		if code, text := call(t, d.handleStatus, "n2", one); code != http.StatusOK {
+			t.Errorf("another node: %d %s", code, text)
+		}
+	})
 }
 
 // Each change of a container is a small entry in the raft log, but all nodes on its networks get its names again.
 func TestChangesOfContainersAreLimited(t *testing.T) {
-	const containers = 100
-	w, d := newAttachTestCluster(t)
-	report := protocol.AttachedReport{}
-	for i := range containers {
-		c := onNetworks(fmt.Sprint("c", i), meshNet, "att")
-		c.Networks[1].Aliases = slices.Repeat([]string{strings.Repeat("x", 100)}, 30)
-		report.Containers = append(report.Containers, c)
-	}
-	if _, err := d.reconcileAttached(t.Context(), "n1", report); err != nil {
-		t.Fatal(err)
-	}
-	eventually.True(t, "the addresses of the containers", func() bool {
-		all := w.attachments("n1")
-		return !slices.ContainsFunc(all, func(a *store.Task) bool { return len(a.NetworksAttachments) < 2 })
+	synctest.Test(t, func(t *testing.T) {
+		const containers = 100
+		w, d := newAttachTestCluster(t)
+		report := protocol.AttachedReport{}
+		for i := range containers {
+			c := onNetworks(fmt.Sprint("c", i), meshNet, "att")
+			c.Networks[1].Aliases = slices.Repeat([]string{strings.Repeat("x", 100)}, 30)
+			report.Containers = append(report.Containers, c)
+		}
+		if _, err := d.reconcileAttached(t.Context(), "n1", report); err != nil {
+			t.Fatal(err)
+		}
+		eventually.True(t, "the addresses of the containers", func() bool {
+			all := w.attachments("n1")
+			return !slices.ContainsFunc(all, func(a *store.Task) bool { return len(a.NetworksAttachments) < 2 })
+		})
+		for i, c := range report.Containers {
+			a := w.attachments("n1")[slices.IndexFunc(w.attachments("n1"), func(a *store.Task) bool { return a.ID == c.TaskID })]
+			for n := range c.Networks {
+				report.Containers[i].Networks[n].Addrs = a.NetworksAttachments[n].Addresses
+			}
+		}
+		changed, rejected := 0, 0
+		for range 60 {
+			for i := range report.Containers {
+				report.Containers[i].Running = !report.Containers[i].Running
+			}
+			reply, err := d.reconcileAttached(t.Context(), "n1", report)
+			switch {
+			case err == nil && len(reply.Refused) == 0:
+				changed++
+			case errdefs.IsResourceExhausted(err):
+				rejected++
+			default:
+				t.Fatalf("%v, %+v", err, reply)
+			}
+		}
+		if changed < 10 || rejected < 10 {
+			t.Errorf("%d reports of %d changed containers were stored, %d rejected", changed, containers, rejected)
+		}
+		if _, err := d.reconcileAttached(t.Context(), "n2", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("other", meshNet, "att")}}); err != nil {
+			t.Errorf("another node: %v", err)
+		}
 	})
-	for i, c := range report.Containers {
-		a := w.attachments("n1")[slices.IndexFunc(w.attachments("n1"), func(a *store.Task) bool { return a.ID == c.TaskID })]
-		for n := range c.Networks {
-			report.Containers[i].Networks[n].Addrs = a.NetworksAttachments[n].Addresses
-		}
-	}
-	changed, rejected := 0, 0
-	for range 60 {
-		for i := range report.Containers {
-			report.Containers[i].Running = !report.Containers[i].Running
-		}
-		reply, err := d.reconcileAttached(t.Context(), "n1", report)
-		switch {
-		case err == nil && len(reply.Refused) == 0:
-			changed++
-		case errdefs.IsResourceExhausted(err):
-			rejected++
-		default:
-			t.Fatalf("%v, %+v", err, reply)
-		}
-	}
-	if changed < 10 || rejected < 10 {
-		t.Errorf("%d reports of %d changed containers were stored, %d rejected", changed, containers, rejected)
-	}
-	if _, err := d.reconcileAttached(t.Context(), "n2", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("other", meshNet, "att")}}); err != nil {
-		t.Errorf("another node: %v", err)
-	}
 }
 
 // The listening ports of tasks of published services are sent to all nodes. A node may change them with each report.

@@ -275,28 +275,30 @@ func TestSessionEndsWhenReplacedOrRemoved(t *testing.T) {
 // The first node of a new swarm, or one that joined through another manager, may connect before it
 // is in the store.
 func TestAdmitWaitsForNode(t *testing.T) {
-	w := newTestCluster(t)
-	d := w.start(Config{})
-	done := make(chan error, 1)
-	go func() { done <- d.admit(t.Context(), "n9") }()
-	select {
-	case err := <-done:
-		t.Fatalf("returned before the node was in the store: %v", err)
-	case <-time.After(50 * time.Millisecond):
-	}
-	w.change(func(tx *store.Tx) { tx.Create(&store.Node{Node: swarm.Node{ID: "n9"}}) })
-	if err := <-done; err != nil {
-		t.Error(err)
-	}
-	w.change(func(tx *store.Tx) {
-		c := *tx.Cluster()
-		c.BlockedNodes = map[string]time.Time{"n9": time.Now().Add(time.Hour)}
-		tx.Update(&c)
-		tx.Remove(tx.Node("n9"))
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		d := w.start(Config{})
+		done := make(chan error, 1)
+		go func() { done <- d.admit(t.Context(), "n9") }()
+		select {
+		case err := <-done:
+			t.Fatalf("returned before the node was in the store: %v", err)
+		case <-time.After(50 * time.Millisecond):
+		}
+		w.change(func(tx *store.Tx) { tx.Create(&store.Node{Node: swarm.Node{ID: "n9"}}) })
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+		w.change(func(tx *store.Tx) {
+			c := *tx.Cluster()
+			c.BlockedNodes = map[string]time.Time{"n9": time.Now().Add(time.Hour)}
+			tx.Update(&c)
+			tx.Remove(tx.Node("n9"))
+		})
+		if err := d.admit(t.Context(), "n9"); !errors.Is(err, certs.ErrBlocked) {
+			t.Errorf("removed node: %v", err)
+		}
 	})
-	if err := d.admit(t.Context(), "n9"); !errors.Is(err, certs.ErrBlocked) {
-		t.Errorf("removed node: %v", err)
-	}
 }
 
 // When the store is restored from a snapshot, it closes all watches.

@@ -44,7 +44,7 @@ func (w *testCluster) serveNode(cfg Config, id string) node {
 // session reads the messages of a session until more returns false.
 func (n node) session(req protocol.SessionRequest, more func(protocol.Message) bool) error {
 	n.t.Helper()
-	ctx, cancel := context.WithTimeout(n.t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(n.t.Context(), 15*time.Minute) // decoding the largest messages takes seconds of processor time
 	defer cancel()
 	stream, err := n.client.Open(ctx, n.addr, protocol.PathSession, req)
 	if err != nil {
@@ -93,6 +93,9 @@ func TestTasksWithLargeFiles(t *testing.T) {
 		{swarm.TaskStateRunning, rpc.MaxMessage, true, true},
 		{swarm.TaskStateComplete, 0, true, false},
 	} {
+		if testing.Short() && c.files && c.state != swarm.TaskStatePreparing {
+			continue // each of these cases sends 20 MB
+		}
 		w.change(func(tx *store.Tx) {
 			for i := range tasks {
 				next := *tx.Task(fmt.Sprint("f", i))
@@ -178,16 +181,18 @@ func TestMaxMessage(t *testing.T) {
 	})
 	var log lockedBuffer
 	n := w.serveNode(Config{Config: liveness.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}}, "n2")
-	err := n.session(protocol.SessionRequest{MaxMessage: rpc.MaxMessage}, func(m protocol.Message) bool {
-		if m.Tasks != nil && len(m.Tasks.Set) != tasks {
-			t.Errorf("%d tasks", len(m.Tasks.Set))
+	if !testing.Short() { // the node decodes 70 MB
+		err := n.session(protocol.SessionRequest{MaxMessage: rpc.MaxMessage}, func(m protocol.Message) bool {
+			if m.Tasks != nil && len(m.Tasks.Set) != tasks {
+				t.Errorf("%d tasks", len(m.Tasks.Set))
+			}
+			return m.Tasks == nil
+		})
+		if err != nil || strings.Contains(log.String(), "too large") {
+			t.Errorf("%v\n%s", err, log.String())
 		}
-		return m.Tasks == nil
-	})
-	if err != nil || strings.Contains(log.String(), "too large") {
-		t.Errorf("%v\n%s", err, log.String())
 	}
-	err = n.session(protocol.SessionRequest{}, func(m protocol.Message) bool { return m.Tasks == nil })
+	err := n.session(protocol.SessionRequest{}, func(m protocol.Message) bool { return m.Tasks == nil })
 	if err == nil {
 		t.Error("a node of an earlier version was sent a message that it does not accept")
 	}
