@@ -280,7 +280,11 @@ func (c *cluster) settled() {
 // Random actions must never assign an address, port or slot twice. When they end, the
 // cluster must reach the desired state.
 func TestLoopsWithRandomActions(t *testing.T) {
-	for seed := range uint64(8) {
+	seeds := uint64(8)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s, prop := storetest.New()

@@ -34,8 +34,8 @@ type large struct {
 const (
 	largeNodes    = 50
 	tasksEach     = 10
-	timeout       = 5 * time.Minute // takes a tenth of that on an idle machine
-	defaultSubnet = "10.64.0.0/18"  // the size of subnet that ipam.DefaultPools allocates
+	timeout       = 20 * time.Minute // the test may get only a small share of a processor
+	defaultSubnet = "10.64.0.0/18"   // the size of subnet that ipam.DefaultPools allocates
 )
 
 func newLarge(t testing.TB) *large {

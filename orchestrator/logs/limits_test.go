@@ -120,7 +120,11 @@ func TestMessageLimitForManyTasks(t *testing.T) {
 // must not cause a timeout of the nodes.
 func TestFollowLongLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const tasks, size, chunk = 10, 1 << 20, 16 << 10
+		tasks := 10
+		if testing.Short() {
+			tasks = 5 // still more than the budget allows
+		}
+		const size, chunk = 1 << 20, 16 << 10
 		const budget = 3 * maxItem
 		text := fmt.Sprintf(`{"Line":{"Data":%q}}`+"\n"+`{"Line":{"Data":"AAAA"}}`+"\n", strings.Repeat("AAAA", size/4))
 		var sent atomic.Int64
@@ -155,7 +159,7 @@ func TestFollowLongLines(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if lines.Load() != 2*tasks {
+		if lines.Load() != int64(2*tasks) {
 			t.Errorf("%d lines", lines.Load())
 		}
 	})

@@ -102,7 +102,7 @@ type testCluster struct {
 func newTestCluster(t *testing.T) *testCluster {
 	st, p := storetest.New()
 	n := &nodes{addrs: map[string]string{}}
-	return &testCluster{t, Collector{Store: st, Nodes: n, Retry: 10 * time.Millisecond}, n, p}
+	return &testCluster{t, Collector{Store: st, Nodes: n, Retry: 10 * time.Millisecond, NodeTimeout: time.Hour}, n, p}
 }
 
 func (w *testCluster) add(task, node string, state swarm.TaskState) {
