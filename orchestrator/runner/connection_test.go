@@ -24,6 +24,7 @@ func TestEngineVersionChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	var apiVersion atomic.Pointer[string]
+	var streamVersion atomic.Value      // of the newest event stream
 	restarted := make(chan struct{}, 1) // ends the event streams
 	handler := func(w http.ResponseWriter, r *http.Request) {
 		version := *apiVersion.Load()
@@ -35,6 +36,7 @@ func TestEngineVersionChange(t *testing.T) {
 			w.WriteHeader(http.StatusBadRequest)
 			_, _ = fmt.Fprintf(w, `{"message":"client version %s is too new. Maximum supported API version is %s"}`, r.URL.Path, version)
 		case strings.HasSuffix(r.URL.Path, "/events"):
+			streamVersion.Store(version)
 			_ = http.NewResponseController(w).Flush()
 			select {
 			case <-restarted:
@@ -65,7 +67,7 @@ func TestEngineVersionChange(t *testing.T) {
 		}
 		eventually.True(t, "the engine is asked in version "+version, func() bool {
 			_, err := r.List(t.Context())
-			return err == nil && r.engine().version == version
+			return err == nil && r.engine().version == version && streamVersion.Load() == version
 		})
 	}
 }

@@ -109,7 +109,11 @@ func TestAwaitListen(t *testing.T) {
 		"listens elsewhere": {exposing("1/tcp", port+"/udp"), os.Getpid(), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+			limit := 200 * time.Millisecond
+			if tt.atOnce {
+				limit = listenTimeout - limit // ends just before awaitListen gives up
+			}
+			ctx, cancel := context.WithTimeout(context.Background(), limit)
 			defer cancel()
 			awaitListen(ctx, "/proc", tt.pid, tt.config)
 			if atOnce := ctx.Err() == nil; atOnce != tt.atOnce {
