@@ -56,6 +56,9 @@ func TestRejectedTemplates(t *testing.T) {
 }
 
 func TestOutputLimit(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: slow, and starts no goroutines")
+	}
 	double := strings.Repeat(`{{$x = printf "%s%s" $x $x}}`, 40)
 	for _, text := range []string{
 		`{{$x := "0123456789"}}` + double + `{{$x}}`,
@@ -119,6 +122,9 @@ func randomTemplate(r *rand.Rand, depth int) string {
 
 // The output and the memory for a template must be limited, whatever it contains.
 func TestRandomTemplatesStayWithinLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: slow, and starts no goroutines")
+	}
 	const limit = 8 << 10
 	r := rand.New(rand.NewPCG(3, 4))
 	full, done := 0, 0

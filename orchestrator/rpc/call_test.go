@@ -32,7 +32,10 @@ func TestRequestsOfNodeShareBudget(t *testing.T) {
 	}, certs.RoleWorker)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // callTimeout is too short for a busy machine
 	defer cancel()
-	const calls = 24
+	calls := 24
+	if testing.Short() {
+		calls = workerMemory/(2<<20) + 2
+	}
 	answers := make(chan error, calls)
 	k := certstest.Keeper(t, r.ca, t.TempDir(), "w", certs.RoleWorker)
 	var clients [3]*Client

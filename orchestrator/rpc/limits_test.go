@@ -567,9 +567,13 @@ func TestListElementsAreLimited(t *testing.T) {
 		w := c.worker("w")
 		defer w.Close()
 		noError(t, w.Call(c.Context(), port, "/list", make([]struct{}, 100_000), nil))
+		numbers, lists := 1_000_000, 700_000
+		if testing.Short() {
+			numbers, lists = 135_000, 135_000 // just above the limit
+		}
 		for name, list := range map[string]any{
-			"numbers": make([]int, 1_000_000),
-			"lists":   make([][]int, 700_000),
+			"numbers": make([]int, numbers),
+			"lists":   make([][]int, lists),
 			"nested":  []any{`[",\"`, map[string]any{"x": make([]int, 200_000)}},
 		} {
 			if err := w.Call(c.Context(), port, "/list", list, nil); !errdefs.IsInvalidArgument(err) || !strings.Contains(err.Error(), "elements") {

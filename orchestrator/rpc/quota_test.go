@@ -25,7 +25,11 @@ func TestQuotaAgainstModel(t *testing.T) {
 		conn  *closing
 		place *slot
 	}
-	for seed := range uint64(50) {
+	seeds := uint64(50)
+	if testing.Short() {
+		seeds = 5
+	}
+	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			q := &quota{perPeer: 1 + rng.IntN(4), total: rng.IntN(8), grace: time.Duration(rng.IntN(2)) * 5 * time.Second}

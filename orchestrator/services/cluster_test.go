@@ -69,7 +69,12 @@ func (cl *testCluster) do(fn func(tx *store.Tx)) {
 // advance lets time pass while the agents work.
 func (cl *testCluster) advance(d time.Duration) {
 	cl.Helper()
-	const tick = 100 * time.Millisecond
+	cl.advanceInSteps(d, 100*time.Millisecond)
+}
+
+// advanceInSteps lets d pass, and runs the agents after each tick.
+func (cl *testCluster) advanceInSteps(d, tick time.Duration) {
+	cl.Helper()
 	for range d / tick {
 		<-time.After(tick)
 		synctest.Wait()

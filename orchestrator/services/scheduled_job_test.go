@@ -95,11 +95,15 @@ func TestOverlappingRunsAreLimited(t *testing.T) {
 		cl.nodes(1)
 		cl.jobsHang = true
 		cl.schedule(replicatedJob(400, 400), map[string]string{"mesh.schedule.concurrency": "allow"})
-		cl.advance(5*time.Minute + 10*time.Second)
+		tick := 100 * time.Millisecond
+		if testing.Short() {
+			tick = 2 * time.Second // each step reads all tasks
+		}
+		cl.advanceInSteps(5*time.Minute+10*time.Second, tick)
 		cl.expectRun(2, 2)
 		cl.expect(1200, "working", func(t *store.Task) bool { return !completed(t) })
 		cl.jobsHang = false
-		cl.advance(time.Minute)
+		cl.advanceInSteps(time.Minute, tick)
 		cl.expectRun(3, 2)
 	})
 }

@@ -137,7 +137,11 @@ func TestEncodeUpdatesAsPatches(t *testing.T) {
 	for _, k := range kinds() {
 		old, other := filled(t, rng, k), filled(t, rng, k)
 		layout := layoutOf(reflect.TypeOf(old).Elem())
-		for range 200 {
+		updates := 200
+		if testing.Short() {
+			updates = 10
+		}
+		for range updates {
 			next := old.clone()
 			v, from := reflect.ValueOf(next).Elem(), reflect.ValueOf(other).Elem()
 			for _, f := range layout.fields {

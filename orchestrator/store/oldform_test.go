@@ -34,6 +34,9 @@ func (c testCluster) put(key string, value []byte) {
 }
 
 func TestMigrationKeepsEverythingInEachStep(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: slow, and starts no goroutines")
+	}
 	c := newTestCluster(t, &Cluster{}, newManager("a"))
 	files, now := map[string][]byte{}, time.Now()
 	for i := range maxMigrated + 10 {
@@ -82,6 +85,9 @@ func TestMigrationKeepsEverythingInEachStep(t *testing.T) {
 
 // The first release kept all removed nodes in one list, which may not fit into a batch.
 func TestMigrationOfLongList(t *testing.T) {
+	if testing.Short() {
+		t.Skip("SKIPPED: slow, and starts no goroutines")
+	}
 	const listed = 20 * maxMigrated
 	cluster := &Cluster{Level: LevelKinds, BlockedNodes: map[string]time.Time{}}
 	for i := range listed {
