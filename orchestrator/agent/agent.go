@@ -40,6 +40,8 @@ type Agent struct {
 	adopted chan struct{}
 	// claiming is held from the check that a task's volumes are free until the task is starting. It is taken before mu.
 	claiming sync.Mutex
+	// viewing is held from reading a view until it is passed on, so that an older view cannot overtake a newer one.
+	viewing sync.Mutex
 
 	mu      sync.Mutex
 	workers map[string]*worker
@@ -257,6 +259,8 @@ func (a *Agent) unassignedRunning() string {
 
 // updateView passes the current view on.
 func (a *Agent) updateView() {
+	a.viewing.Lock()
+	defer a.viewing.Unlock()
 	v := a.cluster.view()
 	if a.cfg.Views != nil {
 		a.cfg.Views(v)

@@ -3,6 +3,8 @@ package agent
 import (
 	"bytes"
 	"errors"
+	"runtime"
+	"sync"
 	"testing"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -80,5 +82,38 @@ func TestNodesOutliveSessions(t *testing.T) {
 		if nodes := c.view().Nodes; len(nodes) != step.nodes || c.knownNodes() != step.digest {
 			t.Fatalf("step %d: nodes %v with digest %q, want %d with %q", i, nodes, c.knownNodes(), step.nodes, step.digest)
 		}
+	}
+}
+
+// orderedPlane fails the test if a view has an older gossip key than the one before it.
+type orderedPlane struct {
+	Dataplane
+
+	t    *testing.T
+	mu   sync.Mutex
+	last byte
+}
+
+func (p *orderedPlane) Update(v View) {
+	runtime.Gosched()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if v.GossipKeys[0][0] < p.last {
+		p.t.Errorf("view %d arrived after view %d", v.GossipKeys[0][0], p.last)
+	}
+	p.last = v.GossipKeys[0][0]
+}
+
+// The session and the workers of tasks that exit pass on views at the same time.
+func TestViewsArriveInOrder(t *testing.T) {
+	a := New(Config{Dataplane: &orderedPlane{t: t}})
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	for i := range byte(255) {
+		mustApply(t, a.cluster, protocol.Message{GossipKeys: [][]byte{{i}}})
+		for range 10 {
+			workers.Go(a.updateView)
+		}
+		a.updateView()
 	}
 }
