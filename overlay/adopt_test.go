@@ -34,21 +34,29 @@ func (l *lab) stream(ns, to string) *stream {
 	return s
 }
 
+// run goes on without an answer after a short time, so that an outage counts as more than one datagram. Late answers are not lost.
 func (s *stream) run(c net.Conn) {
-	buf := make([]byte, 64)
+	buf, unanswered := make([]byte, 64), int64(0)
+	await := func(limit time.Duration) {
+		_ = c.SetReadDeadline(time.Now().Add(limit))
+		for ; unanswered > 0; unanswered-- {
+			if _, err := c.Read(buf); err != nil {
+				return
+			}
+		}
+	}
 	for {
 		select {
 		case <-s.stop:
+			await(patience)
+			s.lost.Store(unanswered)
 			return
 		default:
 		}
 		s.sent.Add(1)
-		_ = c.SetDeadline(time.Now().Add(patience))
-		if _, err := c.Write(buf[:8]); err != nil {
-			s.lost.Add(1)
-		} else if _, err := c.Read(buf); err != nil {
-			s.lost.Add(1)
-		}
+		unanswered++
+		_, _ = c.Write(buf[:8])
+		await(100 * time.Millisecond)
 	}
 }
 

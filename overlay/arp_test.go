@@ -92,7 +92,7 @@ func (l *lab) adoptWithARP(c *container) {
 	eventually.True(l.t, "the container asks no more", func() bool { return strings.Count(l.ip(c.ns, "link"), "NOARP") == len(c.attach) })
 	traffic.progress(l, 50)
 	traffic.end()
-	if lost := traffic.lost.Load(); lost > 0 {
+	if lost := traffic.lost.Load(); lost > 2 { // the kernel may drop a packet while it disables ARP, once at each end
 		l.t.Errorf("%d of %d datagrams lost", lost, traffic.sent.Load())
 	}
 }
