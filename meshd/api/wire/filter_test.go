@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -12,7 +13,9 @@ func FuzzFilters(f *testing.F) {
 	f.Add(`{"k":["v"]}`)
 	f.Fuzz(func(t *testing.T, raw string) {
 		if got, err := DecodeFilters(raw); err == nil {
-			if again, err := DecodeFilters(got.Encode()); err != nil || len(again) != len(got) {
+			again, err := DecodeFilters(got.Encode())
+			maps.DeleteFunc(got, func(_ string, values []string) bool { return len(values) == 0 }) // such a key filters nothing
+			if err != nil || !maps.EqualFunc(again, got, slices.Equal) {
 				t.Errorf("%q: decoding the encoded filters gives %v, %v", raw, again, err)
 			}
 		}
