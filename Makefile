@@ -132,8 +132,9 @@ test-vm: setup build
 	@test/vm/run.sh test-vm
 
 # The tests of the control plane, the API, the HTTP proxy and DNS with the race detector. CI runs it after make test.
+# With -short, heavy tests use fewer seeds and smaller sizes, and those without goroutines are skipped.
 test-race: setup build object-store acme-server
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -count=1 -vet=off -ldflags='-s -w' -timeout 30m ./meshd/... ./orchestrator/... ./certs/... ./dns/...
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -short -count=1 -vet=off -ldflags='-s -w' -timeout 30m ./meshd/... ./orchestrator/... ./certs/... ./dns/...
 
 # The end-to-end tests with daemons that detect data races. ARGS="-run TestCluster" makes it shorter.
 test-race-e2e: setup build engine voting-images registry prometheus object-store acme-server

@@ -42,7 +42,10 @@ func (f *fixture) testAgent(t *testing.T) {
 	dir := t.TempDir()
 	stop := f.startAgent(t, m, dir)
 	defer func() { stop() }()
-	const n = 20
+	n := 20
+	if testing.Short() {
+		n = 4
+	}
 	var tasks []protocol.Assignment
 	for i := range n {
 		a := testTask(fmt.Sprintf("ag%d", i)).Assignment

@@ -243,6 +243,9 @@ func (f *fixture) testPruneNetworks(t *testing.T, user string, ov protocol.Netwo
 	if got := names(); got != "map[ingress:ingressid ov:ovid2]" {
 		t.Errorf("networks %s", got)
 	}
+	if err := f.ensureNetwork(f.ctx, again); err != nil { // creating the network may have taken longer than requestGrace
+		t.Fatal(err)
+	}
 	if err := f.PruneNetworks(f.ctx, nil); !errdefs.IsUnavailable(err) {
 		t.Errorf("pruned a network that was just requested: %v", err)
 	}

@@ -305,7 +305,10 @@ func (f *fixture) testGrace(t *testing.T) {
 }
 
 func (f *fixture) testParallel(t *testing.T) {
-	const n = 12
+	n := 12
+	if testing.Short() {
+		n = 4
+	}
 	begin := time.Now()
 	var wg sync.WaitGroup
 	for i := range n {

@@ -16,7 +16,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +23,7 @@ import (
 	"github.com/caddyserver/certmagic"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -86,24 +86,7 @@ func newNodeWith(t *testing.T, storage string) *node {
 	return n
 }
 
-// portsTried counts the ports that freeAddress has tried.
-var portsTried atomic.Int64
-
-// freeAddress returns a new loopback address. Its port is below the ephemeral range, so the kernel does not give it to a task or
-// a client before the proxy listens.
-func freeAddress(t *testing.T) (addr string) {
-	t.Helper()
-	const first, count, perProcess = 10000, 7000, 211
-	eventually.Within(deadline).NoError(t, "a free port", func() error {
-		addr = fmt.Sprint("127.0.0.1:", first+(int64(os.Getpid())*perProcess+portsTried.Add(1))%count)
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			return err
-		}
-		return l.Close()
-	})
-	return addr
-}
+func freeAddress(t *testing.T) string { return certificatestest.FreeAddress(t) }
 
 // scaled returns a size or a number of rounds, or a fifth of it with -short.
 func scaled(n int64) int64 {

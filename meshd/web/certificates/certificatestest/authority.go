@@ -133,14 +133,3 @@ func (a *Authority) Roots(t testing.TB) *x509.CertPool {
 	pool.AppendCertsFromPEM(text)
 	return pool
 }
-
-// FreeAddress returns an unused loopback address and port.
-func FreeAddress(t testing.TB) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
-}

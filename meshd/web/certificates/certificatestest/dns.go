@@ -31,7 +31,7 @@ const zone = "example."
 func NewDNS(t testing.TB) *DNS {
 	t.Helper()
 	d := &DNS{KeyName: "proxy", Key: "c2VjcmV0IG9mIHRoZSBwcm94eQ==", texts: map[string][]string{}, cnames: map[string]string{}}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", FreeAddress(t))
 	if err != nil {
 		t.Fatal(err)
 	}
