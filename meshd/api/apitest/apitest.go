@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/engine/enginetest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
@@ -48,6 +49,9 @@ func New(t testing.TB, change ...func(*api.Config)) *Rig {
 		Node: r.Node, Engine: "unix://" + r.Engine.Socket, Version: "0.1.0", Logger: slog.New(slog.DiscardHandler),
 		HostRoutes: func() ([]overlay.HostRoute, error) { return r.Hosts, nil },
 		Observer:   fakeObserver{}, GossipPort: 7946, WireGuardPort: 51820,
+		StartHolder: func(context.Context, agent.AttachmentPlan, []string) (string, func(), error) {
+			return "holder", func() {}, nil
+		},
 	}
 	for _, f := range change {
 		f(&c)
