@@ -96,7 +96,7 @@ func TestRecountCorrectsConnections(t *testing.T) {
 // With every algorithm, a backend with three times the weight gets three quarters of the connections. The share
 // is exact for deterministic algorithms, and within ten standard deviations for the others.
 func TestAlgorithmsRespectWeights(t *testing.T) {
-	r := newRig(t)
+	r := newRigOf(t, ModeAuto, 32768) // beyond an eighth of this, a client's connections replace each other and no longer count
 	for n, algorithm := range ipvs.Algorithms() {
 		r.setService(by(algorithm), backend("10.1.0.9"))
 		r.setService(by(algorithm), weighted("10.1.0.2", 3), backend("10.1.0.3"))
