@@ -132,7 +132,7 @@ test-vm: setup build
 	@test/vm/run.sh test-vm
 
 # The tests of the control plane, the API, the HTTP proxy and DNS with the race detector. CI runs it after make test.
-# With -short, heavy tests use fewer seeds and smaller sizes, and those without goroutines are skipped.
+# With -short, heavy tests use fewer seeds and smaller sizes, or are skipped. make test runs them in full.
 test-race: setup build object-store acme-server
 	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -short -count=1 -vet=off -ldflags='-s -w' -timeout 30m ./meshd/... ./orchestrator/... ./certs/... ./dns/...
 

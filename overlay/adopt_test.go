@@ -34,7 +34,7 @@ func (l *lab) stream(ns, to string) *stream {
 	return s
 }
 
-// run goes on without an answer after a short time, so that an outage counts as more than one datagram. Late answers are not lost.
+// run sends the next datagram after 100 ms without a reply, so that an outage counts as several losses. A late reply is no loss.
 func (s *stream) run(c net.Conn) {
 	buf, unanswered := make([]byte, 64), int64(0)
 	await := func(limit time.Duration) {

@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // fakeOverlay records the states that it gets, and fails on demand.
@@ -206,11 +207,13 @@ func TestNetworksAreAcknowledgedSeparately(t *testing.T) {
 	}
 	o.failWith(nil)
 	d.cfg.Balancer.(*ipvstest.Fake).Fail(nil)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := d.Ready(ctx, "front", 5); err != nil {
-		t.Error("after the fault:", err)
+	if err := ready(t, d, 5); err != nil {
+		t.Fatal(err)
 	}
+	eventually.True(t, "front has revision 5 after the fault", func() bool {
+		held, _ := d.AppliedRevisions()
+		return held["front"] == 5
+	})
 }
 
 func TestLeavingEmptiesTheDataPlane(t *testing.T) {

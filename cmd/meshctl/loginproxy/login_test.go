@@ -74,7 +74,10 @@ func TestLoginAttemptsAreLimited(t *testing.T) {
 	res.Body.Close()
 	least := LoginInterval - time.Since(began)
 	wait, _ := time.ParseDuration(res.Header.Get("Retry-After") + "s")
-	if least > 0 && (res.StatusCode != 429 || wait < least || wait > LoginInterval) {
+	if least <= 0 {
+		t.Skip("the attempts took so long that the limit allows another one")
+	}
+	if res.StatusCode != 429 || wait < least || wait > LoginInterval {
 		t.Errorf("after %d attempts: status %d, Retry-After %v, want 429 and %v to %v", LoginBurst, res.StatusCode, wait, least, LoginInterval)
 	}
 }
