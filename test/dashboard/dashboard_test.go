@@ -148,16 +148,19 @@ func testActions(s *scene, p *page) {
 	p.ask("Restart", "docker service update --force shop_db")
 	p.confirm("Restart")
 	p.see("shop_db is being restarted", "2 of 2 tasks")
+	s.waitForRollout(p.t, "shop_db")
 
 	p.ask("Update image", "docker service update --image meshd/sample:latest shop_db")
 	p.fill("Image", "meshd/sample:2")
 	p.see("docker service update --image meshd/sample:2 shop_db")
 	p.confirm("Update")
 	p.see("2 of 2 tasks · meshd/sample:2")
+	s.waitForRollout(p.t, "shop_db")
 
 	p.ask("Roll back", "docker service rollback shop_db")
 	p.confirm("Roll back")
 	p.see("2 of 2 tasks · meshd/sample:latest")
+	s.waitForRollout(p.t, "shop_db")
 
 	s.meshctl("service", "update", "--detach", "--no-resolve-image", "--update-delay", "1h", "--image", "meshd/sample:2", "shop_db")
 	p.see("Update in progress 1 of 2 tasks")
@@ -165,6 +168,7 @@ func testActions(s *scene, p *page) {
 	p.confirm("Stop and roll back")
 	p.miss("Update in progress")
 	p.see("2 of 2 tasks · meshd/sample:latest")
+	s.waitForRollout(p.t, "shop_db")
 
 	p.open("nodes")
 	p.click("node2")

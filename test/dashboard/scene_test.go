@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -112,6 +113,27 @@ func (s *scene) meshctl(args ...string) {
 	if out, err := s.command(args...).CombinedOutput(); err != nil {
 		s.t.Fatalf("meshctl %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
+}
+
+// waitForRollout waits until the last update has replaced all tasks of a service. The page shows the new image before that, and counts old
+// tasks too.
+func (s *scene) waitForRollout(t *testing.T, name string) {
+	t.Helper()
+	waitFor(t, "the tasks of "+name+" are up to date", func() bool {
+		service, err := s.api.ServiceInspect(t.Context(), name, client.ServiceInspectOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		tasks, err := s.api.TaskList(t.Context(), client.TaskListOptions{Filters: client.Filters{}.Add("service", name).Add("desired-state", "running")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := service.Service.Spec
+		return uint64(len(tasks.Items)) == *want.Mode.Replicated.Replicas && !slices.ContainsFunc(tasks.Items, func(task swarm.Task) bool {
+			return task.Status.State != swarm.TaskStateRunning || task.Spec.ForceUpdate != want.TaskTemplate.ForceUpdate ||
+				task.Spec.ContainerSpec.Image != want.TaskTemplate.ContainerSpec.Image
+		})
+	})
 }
 
 // dashboard runs `meshctl dashboard` until the end of the test, and returns the URL that it prints.
