@@ -168,6 +168,9 @@ func (k *calls) calm(while time.Duration) (since time.Time) {
 	return since
 }
 
+// minCalls is the number of calls that makes the result of a client conclusive.
+const minCalls = 20
+
 // none fails the test if a call that began after from has failed, or if there were too few calls.
 func (k *calls) none(from time.Time) {
 	k.c.t.Helper()
@@ -181,19 +184,25 @@ func (k *calls) none(from time.Time) {
 				k.c.t.Errorf("%v, %.2fs after the event: %v", p, s.Start.Sub(from).Seconds(), s)
 			}
 		}
-		if len(all) < 20 && !p.Idle || len(all) < p.Hold {
+		if len(all) < minCalls && !p.Idle || len(all) < p.Hold {
 			k.c.t.Errorf("%v: only %d calls were made", p, len(all))
 		}
 	}
 }
 
-// callFor lets the clients run for a while. The method none reports failures later.
+// callFor lets the clients run for a while, and longer if one has made too few calls because it started late or stalled.
+// The method none reports failures later.
 func (k *calls) callFor(d time.Duration) {
 	k.c.t.Helper()
-	end := time.Now().Add(d)
+	from := time.Now()
 	k.c.within(d+patience, fmt.Sprintf("clients called for %v", d), func() error {
-		if time.Now().Before(end) {
+		if time.Since(from) < d {
 			return errors.New("not yet")
+		}
+		for _, p := range k.probes {
+			if n := len(p.Between(from, time.Now())); !p.Idle && n < min(minCalls, int(d/p.Every)/2) {
+				return fmt.Errorf("%v: %d calls", p, n)
+			}
 		}
 		return nil
 	})

@@ -17,6 +17,9 @@ func TestLostQuorum(t *testing.T) {
 	c.mustDocker("node1", "service", "create", "-d", "-q", "--no-resolve-image", "--name", "web", "--replicas", "2",
 		"--constraint", "node.hostname==node4", "--publish", "8080:8080", image)
 	c.running("node1", "web", 2)
+	for _, n := range []string{"node1", "node4"} { // a node may get the endpoints from a manager that is about to be lost
+		c.answers(c.address(n) + ":8080")
+	}
 	c.must("meshctl", "lab", "kill", "--name", c.name, "node2")
 	c.must("meshctl", "lab", "kill", "--name", c.name, "node3")
 

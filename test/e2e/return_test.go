@@ -24,7 +24,8 @@ func testDirectReturn(t *testing.T, c *cluster) {
 		c.answers(c.address(entry) + ":8090")
 		requests, answers := c.countTunnelled(entry, "node2"), c.countTunnelled("node2", entry)
 		for range calls {
-			if r := c.outside("sample", "get", "-field", "client", "http://"+c.address(entry)+":8090/"); r.out != self {
+			// The answer lists the task's addresses, which needs a kernel lock that other labs may hold for seconds.
+			if r := c.outside("sample", "get", "-timeout", "20s", "-field", "client", "http://"+c.address(entry)+":8090/"); r.out != self {
 				t.Fatalf("through %s the task sees the client as %v, want %s", entry, r, self)
 			}
 			if r := c.outside("sample", "udp", c.address(entry)+":9090"); !strings.Contains(r.out, self) {
