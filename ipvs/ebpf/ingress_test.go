@@ -240,6 +240,7 @@ func TestIngressWithoutFreePorts(t *testing.T) {
 	const nodeC, live = "192.0.2.3", 40000
 	b := newRigOf(t, ModeAuto, 1<<17)
 	b.set(publishedState(nodeB, ipvs.TCP, backend(task)))
+	onOneCPU(t)
 	at := func(port int) string { return fmt.Sprintf("198.51.100.7:%d", port) }
 	for port := 1024; port < 1<<16; port++ {
 		b.tunnel(mesh, nodeA, tcp(at(port), task, syn))

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/cilium/ebpf"
@@ -127,6 +128,23 @@ func (r *rig) set(s ipvs.State) {
 	r.t.Helper()
 	if err := r.b.Set(s); err != nil {
 		r.t.Fatal(err)
+	}
+}
+
+// onOneCPU runs the rest of the test on one processor. Each processor has its own random position in the ring of bpf/share.h.
+// After a move to another one, a new connection may replace a recent one that is not assured, although the ring has room.
+func onOneCPU(t *testing.T) {
+	t.Helper()
+	runtime.LockOSThread() // never unlocked: the thread ends with the test
+	var cpus unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &cpus); err != nil {
+		t.Fatal(err)
+	}
+	for cpu := 0; cpus.Count() > 1; cpu++ {
+		cpus.Clear(cpu)
+	}
+	if err := unix.SchedSetaffinity(0, &cpus); err != nil {
+		t.Fatal(err)
 	}
 }
 

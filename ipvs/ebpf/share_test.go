@@ -119,6 +119,7 @@ func TestFloodKeepsConnectionsOfOthers(t *testing.T) {
 func TestFloodKeepsActiveUDPFlows(t *testing.T) {
 	r := newRigOf(t, ModeAuto, shareConnections)
 	r.set(busyState())
+	onOneCPU(t)
 	flood := func(from, to int) {
 		for i := from; i < to; i++ {
 			r.underlay(udp(fmt.Sprintf("203.0.%d.%d:%d", i>>8, i&255, 1024+i), nodeA+":8080", "x"))
