@@ -26,17 +26,20 @@ follow() {
 [ "$(id -u)" -eq 0 ] || { echo "lab.sh: a lab needs root" >&2; exit 1; }
 trap tear_down EXIT
 tour=README.md#five-minutes-with-a-cluster-on-your-laptop
-follow "$tour" '/^meshctl lab down/d'
+# A task runs before all nodes know it, which a reader is too slow to notice.
+export -f within
+follow "$tour" '/^meshctl lab down/d; s/^for node in/within meshctl net check; &/'
 
 docker service scale --detach web=2 >/dev/null # for speed
 docker service create --quiet --no-resolve-image --update-monitor 1ms --name db --network front --env PORT=5432 meshd/sample:latest >/dev/null
-follow docs/observing.md#packets 's/.*--follow$/timeout 2 & || [ $? -eq 124 ]/'
+follow docs/observing.md#packets 's/^meshctl net check/within &/; s/.*--follow$/timeout 2 & || [ $? -eq 124 ]/'
 follow docs/observing.md#metrics
 # TestNetworkCanBeSeen runs this stack with a real Prometheus.
 GRAFANA_IMAGE=meshd/sample:latest PROMETHEUS_IMAGE=meshd/sample:latest follow docs/observing.md#prometheus-and-grafana 's/docker stack deploy/& --resolve-image never/'
 docker stack rm monitoring >/dev/null
-# The sample image has no shell.
-follow docs/operations.md#commands-in-tasks "s/ sh  .*/ sample true/; s|.* -it .*|script -qec '&' /dev/null|"
+# The sample image has no shell. Scaling down has removed slot 2 if it shared a node with slot 1.
+second=$(docker service ps --filter desired-state=running --format '{{.Name}}' web | sort | tail -n 1)
+follow docs/operations.md#commands-in-tasks "s/web[.]2/$second/; s/ sh  .*/ sample true/; s|.* -it .*|script -qec '&' /dev/null|"
 
 # The dashboard goes on until somebody stops it.
 echo "correct horse battery" >"$work/password"
@@ -87,9 +90,9 @@ docker network create --driver overlay --attachable own >/dev/null
 docker run --detach --name own --network own meshd/sample:latest >/dev/null
 follow docs/networks.md#containers-started-by-hand 's/CONTAINER/own/'
 
-# The table of docs/troubleshooting.md has commands, too.
+# The table of docs/troubleshooting.md has commands, too. Nodes may still be applying the changes of one when the next begins.
 grep -o '`\(docker\|meshctl\) [^`]*`' docs/troubleshooting.md | tr -d '`' | grep -v -e login -e setup | sort -u |
-	sed 's/TASK/web.1/; s/SERVICE:PORT/db:5432/; s/SERVICE/web/; s/CONTAINER/web.1/' >"$work/commands"
+	sed 's/TASK/web.1/; s/SERVICE:PORT/db:5432/; s/SERVICE/web/; s/CONTAINER/web.1/; s/^meshctl net check/within &/' >"$work/commands"
 while read -r command; do check "$command" bash -c "$command" </dev/null; done <"$work/commands"
 
 # stack_of writes the first stack of a guide, with the sample image.
@@ -109,6 +112,8 @@ has_data() { meshctl volume ls --all-nodes | grep 'shop_pgdata.*shop_db'; }
 check "the volume is recorded" within has_data
 home=$(has_data | awk '{print $2}')
 follow docs/databases.md#when-the-node-is-not-available "s/node3/$home/"
+evicted() { [ -z "$(docker service ps --quiet --filter desired-state=running --filter "node=$home" shop_db)" ]; }
+check "the task leaves the drained node" within evicted
 follow docs/databases.md#when-the-node-is-not-available-2 's/$/ --yes/'
 follow docs/fencing.md#at-most-one-copy "s/update/& --detach/"
 follow docs/databases.md#caches
