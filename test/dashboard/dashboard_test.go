@@ -55,7 +55,13 @@ func testPages(_ *scene, p *page) {
 	p.click("Settings")
 	p.see("meshd/sample:latest", "shop_front")
 	p.click("Network")
-	p.see("Addresses of the tasks shop_web.1 10.", "node3 all tasks, as it should")
+	p.see("Addresses of the tasks shop_web.1 10.")
+	// The page asks the nodes only once, and a node may be behind while failing tasks are replaced.
+	p.wait("see that node3 has all tasks", `text => {
+		if (document.body.innerText.replace(/\s+/g, " ").includes(text)) return true
+		Array.from(document.querySelectorAll("button")).find(b => b.textContent === "Check again")?.click()
+		return false
+	}`, "node3 all tasks, as it should")
 	p.click("History")
 	p.see("was created")
 
@@ -147,8 +153,9 @@ func testActions(s *scene, p *page) {
 
 	p.ask("Restart", "docker service update --force shop_db")
 	p.confirm("Restart")
-	p.see("shop_db is being restarted", "2 of 2 tasks")
+	p.see("shop_db is being restarted") // the notice may disappear before the rollout ends
 	s.waitForRollout(p.t, "shop_db")
+	p.see("2 of 2 tasks")
 
 	p.ask("Update image", "docker service update --image meshd/sample:latest shop_db")
 	p.fill("Image", "meshd/sample:2")
