@@ -60,6 +60,15 @@ func (b *bed) startLoad() *load {
 			}
 		}
 	})
+	// The old swarm reports a task as running before it listens, and before all nodes can reach it.
+	b.eventually("the old swarm answers all clients", func() error {
+		for _, c := range slices.Concat(slices.Collect(maps.Values(l.clients))...) {
+			if calls := c.Between(time.Time{}, time.Now()); len(calls) == 0 || !calls[len(calls)-1].OK {
+				return fmt.Errorf("%v: %v", c, calls)
+			}
+		}
+		return nil
+	})
 	return l
 }
 
