@@ -88,9 +88,7 @@ func TestRestore(t *testing.T) {
 	t.Logf("all tasks run %.1f s after the restore began", time.Since(began).Seconds())
 	for _, tk := range c.tasks("node3", "web") {
 		delete(kept, tk.ID)
-		if r := c.in(tk, "sample", "get", "-timeout", "5s", "-field", "hostname", "http://web:8080/"); r.code != 0 {
-			t.Errorf("%s does not reach the service: %v", tk.Name, r)
-		}
+		c.reaches(tk.Node, tk.Name+"."+tk.ID, "web") // new tasks may not listen yet
 	}
 	if len(kept) > 0 {
 		t.Errorf("tasks of the worker were replaced: %v", kept)

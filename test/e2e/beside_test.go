@@ -66,7 +66,14 @@ func TestBesideDockerSwarm(t *testing.T) {
 		c.bothRun()
 	}
 
-	before := c.mustDocker("node2", "ps", "-q", "--no-trunc", "--filter", "label=mesh.task")
+	var before string
+	c.eventually("node2 runs both tasks", func() error { // the manager may still count those from before the restart
+		before = c.mustDocker("node2", "ps", "-q", "--no-trunc", "--filter", "label=mesh.task")
+		if len(strings.Fields(before)) != 2 {
+			return fmt.Errorf("containers: %q", before)
+		}
+		return nil
+	})
 	c.engine("node2", "swarm", "leave", "--force")
 	c.engine("node1", "swarm", "leave", "--force")
 	c.answer()

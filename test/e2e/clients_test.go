@@ -49,6 +49,12 @@ func testClientsAgree(t *testing.T, c *cluster) {
 	c.mustDocker("node1", "config", "create", "seen-config", temporary(t, "x"))
 	c.create("seen", "--network", "seen-net", "--replicas", "2", "--secret", "seen-secret", "--config", "seen-config", "--label", "tier=web", image)
 	c.running("node1", "seen", 2)
+	c.eventually("the tasks of removed services are gone", func() error { // or node ps changes between two clients
+		if got := c.mustDocker("node1", "node", "ps", "--no-resolve", "--format", "{{.ID}} {{.DesiredState}}", "node2"); strings.Contains(got, "Remove") {
+			return fmt.Errorf("node ps:\n%s", got)
+		}
+		return nil
+	})
 	commands := [][]string{
 		{"node", "ls", "--quiet"}, {"node", "ls", "--filter", "role=manager", "--format", "{{.Hostname}} {{.ManagerStatus}} {{.TLSStatus}}"},
 		{"node", "ls", "--filter", "nonsense=1"},
