@@ -249,6 +249,14 @@ func (d *daemon) ask(q request) (response, error) {
 	return d.read()
 }
 
+// pause stops the process with SIGSTOP, and waits until all its threads have stopped.
+func (d *daemon) pause() error {
+	if err := d.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+		return err
+	}
+	return unix.Waitid(unix.P_PID, d.cmd.Process.Pid, new(unix.Siginfo), unix.WSTOPPED|unix.WEXITED|unix.WNOWAIT, nil)
+}
+
 func (d *daemon) kill() {
 	_ = d.cmd.Process.Kill()
 	_ = d.cmd.Wait()

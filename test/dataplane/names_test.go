@@ -84,14 +84,13 @@ func TestKernelAnswersRepeatedQueries(t *testing.T) {
 		l.name(c, "10.0.1.11")
 		repeat("10.0.1.11")
 
-		process := l.nodes[0].cmd.Process
-		l.check(process.Signal(syscall.SIGSTOP))
+		l.check(l.nodes[0].pause())
 		is("10.0.1.11")
 		l.answerHasChecksum(c)
 		if got, err := lookUpName(c, "api", moment); err == nil {
 			t.Errorf("without the resolver api, which nobody has asked for, is %v", got)
 		}
-		l.check(process.Signal(syscall.SIGCONT))
+		l.check(l.nodes[0].cmd.Process.Signal(syscall.SIGCONT))
 
 		l.nodes[0].kill()
 		eventually.True(l.t, "the kernel does not answer without a resolver", func() bool { _, err := lookUpName(c, "web", moment); return err != nil })
@@ -102,7 +101,7 @@ func TestKernelAnswersRepeatedQueries(t *testing.T) {
 		l.name(c, "10.0.1.12")
 		eventually.True(l.t, "the new resolver answers", func() bool { _, err := lookUpName(c, "web", moment); return err == nil })
 		repeat("10.0.1.12")
-		l.check(l.nodes[0].cmd.Process.Signal(syscall.SIGSTOP))
+		l.check(l.nodes[0].pause())
 		is("10.0.1.12")
 		l.check(l.nodes[0].cmd.Process.Signal(syscall.SIGCONT))
 	})

@@ -1,15 +1,18 @@
 package dataplane
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // received returns the number of packets that a device has received.
@@ -18,6 +21,16 @@ func (l *lab) received(ns, dev string) int {
 	n, err := strconv.Atoi(strings.TrimSpace(l.sh("ip", "netns", "exec", ns, "cat", "/sys/class/net/"+dev+"/statistics/rx_packets")))
 	l.check(err)
 	return n
+}
+
+// awaitUplink waits until a node's own network stack answers the client. The kernel enables a bridge's port and an IPv6 address
+// some time after ip(8) has returned.
+func (l *lab) awaitUplink(node netip.Addr) {
+	l.t.Helper()
+	eventually.True(l.t, "the node refuses a connection to a closed port", func() bool {
+		_, err := call(l.client, "tcp", netip.AddrPortFrom(node, published+1).String(), 1)
+		return errors.Is(err, syscall.ECONNREFUSED)
+	})
 }
 
 // Answers follow the node's current routes and rules, not the path of the connection's first packet. The test changes them during open connections: with a rule for
@@ -102,6 +115,7 @@ func testAnswersFollowTheRoutes(t *testing.T, v6 bool) {
 					l.sh("ip", "-n", n.ns, "addr", "replace", own.String()+"/64", "dev", "eth0", "nodad")
 				}
 				l.sh("ip", family, "-n", l.client, "route", "del", own.String())
+				l.awaitUplink(own)
 			}
 			route(n.ns, client, "via", first)
 		}
