@@ -20,8 +20,8 @@ without() {
 test/vm/setup.sh || without "setup.sh failed; see above"
 go build -o bin/vm ./test/vm || exit 1
 
-# A failure in the guest must reach this script.
-bin/vm -kernel 6.12 sh -c 'exit 7' 2>/dev/null
+# A failure in the guest must reach this script. The guest has one processor, because with two its kernel can crash (see machine.go).
+bin/vm -kernel 6.12 -processors 1 sh -c 'exit 7' 2>/dev/null
 status=$?
 [ $status -eq 7 ] || { echo "a program in the virtual machine exited with status 7, but the host received $status" >&2; exit 1; }
 
