@@ -203,7 +203,8 @@ func testUpdates(t *testing.T, c *cluster) {
 	}
 	status := func() string {
 		t.Helper()
-		return c.mustDocker("node1", "service", "inspect", "--format", "{{.UpdateStatus.State}}: {{.UpdateStatus.Message}}", "web")
+		// A changed service has no status until the leader has started the update.
+		return c.mustDocker("node1", "service", "inspect", "--format", "{{with .UpdateStatus}}{{.State}}: {{.Message}}{{end}}", "web")
 	}
 	c.create("web", "--replicas", "2", "--update-monitor", "1s", "--rollback-monitor", "1s", "--restart-delay", "200ms",
 		"--stop-grace-period", "1s", image)

@@ -12,8 +12,10 @@ import (
 func testShutDown(t *testing.T, c *cluster, node string) {
 	others := slices.DeleteFunc([]string{"node1", "node2", "node3", "node4"}, func(n string) bool { return n == node })
 	asked := others[0]
-	// The scheduler may have put no task on a node that has just started.
-	c.eventually("the node has a task of the service", func() error { return c.hasTask(asked, node) })
+	if c.hasTask(asked, node) != nil { // tasks do not return to a node that was cut off
+		c.rebalanceTo(asked, node)
+		c.mustDocker(asked, "service", "update", "-d", "--label-rm", "mesh.rebalance", "web")
+	}
 	k := c.call(others...).vip(asked)
 	k.callFor(time.Second)
 	from := time.Now()
@@ -48,6 +50,15 @@ func testShutDown(t *testing.T, c *cluster, node string) {
 	k = c.call(others...).vip(asked)
 	k.callFor(time.Second)
 	from = time.Now()
+	c.rebalanceTo(asked, node)
+	k.callFor(2 * time.Second)
+	k.none(from)
+	c.mustDocker(asked, "service", "update", "-d", "--label-rm", "mesh.rebalance", "web")
+}
+
+// rebalanceTo turns on rebalancing for web, and waits until a task has moved to an empty node.
+func (c *cluster) rebalanceTo(asked, node string) {
+	c.t.Helper()
 	c.mustDocker(asked, "service", "update", "-d", "--label-add", "mesh.rebalance=auto", "web")
 	c.eventually("a task moves to the empty node", func() error {
 		if err := c.hasTask(asked, node); err != nil {
@@ -55,9 +66,6 @@ func testShutDown(t *testing.T, c *cluster, node string) {
 		}
 		return c.settled(asked, "web", 6)
 	})
-	k.callFor(2 * time.Second)
-	k.none(from)
-	c.mustDocker(asked, "service", "update", "-d", "--label-rm", "mesh.rebalance", "web")
 }
 
 func (c *cluster) hasTask(asked, node string) error {

@@ -65,6 +65,12 @@ func testTakenPorts(t *testing.T, c *cluster, node, token, manager string) {
 			c.refused(c.docker(node, "swarm", "init", "--advertise-addr", c.address(node)), want)
 		}
 		free()
+		c.eventually("the port is free again", func() error {
+			if r := c.on(node, "ss", "-lnt", fmt.Sprintf("sport = :%d", port)); strings.Contains(r.out, strconv.Itoa(port)) {
+				return fmt.Errorf("ss: %v", r)
+			}
+			return nil
+		})
 	}
 	if out := c.mustDocker("node1", "node", "ls", "--format", "{{.Hostname}}"); out != "node1" {
 		t.Errorf("after failed joins, the swarm has the nodes %q", out)

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -18,9 +19,13 @@ func testUpdatesThatWait(t *testing.T, c *cluster) {
 	if r := c.docker("node1", "service", "update", "--force", "full"); r.code != 0 || !strings.Contains(r.out, "converged") {
 		t.Errorf("start-first without room for two tasks: %v", r)
 	}
-	if s := status(); !strings.HasPrefix(s, "completed: update completed (stop-first: no node has room") {
-		t.Errorf("the update is %s", s)
-	}
+	// The client monitors the tasks with a timer of its own, and does not wait for the leader.
+	c.eventually("the update is completed, with the reason for its order", func() error {
+		if s := status(); !strings.HasPrefix(s, "completed: update completed (stop-first: no node has room") {
+			return fmt.Errorf("the update is %s", s)
+		}
+		return nil
+	})
 
 	// No registry listens on this port.
 	missing := net.JoinHostPort(c.addressesOf(lab.Client)[0], "5001") + "/none:1"

@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -91,8 +93,9 @@ func testDeploy(t *testing.T, r *registry) {
 // votes sends a vote through one node, and waits for the result on another.
 func (r *registry) votes(through, seen, choice, want string) {
 	r.t.Helper()
+	voter := "voter=" + rand.Text() // a request that timed out may have been counted
 	r.eventually("a vote for "+choice+" is accepted", func() error {
-		got := r.outside("curl", "-sS", "--fail-with-body", "-m", "5", "-d", "vote="+choice, "http://"+r.address(through)+":5000")
+		got := r.outside("curl", "-sS", "--fail-with-body", "-m", "5", "-b", voter, "-d", "vote="+choice, "http://"+r.address(through)+":5000")
 		if got.code != 0 || !strings.Contains(got.out, "a vote for "+choice) {
 			return fmt.Errorf("%v", got)
 		}
@@ -143,10 +146,11 @@ func testVotes(t *testing.T, r *registry) {
 		t.Errorf("logs of a service with a task on a dead node: %v", got)
 	}
 	r.votes(other, "node1", "a", "a=2 b=1")
-	r.running("node1", "voting_vote", 2)
-	for _, tk := range r.tasks("node1", "voting_vote") {
-		if tk.Node == worker {
-			t.Errorf("a task of vote is listed as running on %s, which is dead", worker)
+	r.eventually("both tasks of vote run on other nodes than "+worker, func() error {
+		tasks := r.tasks("node1", "voting_vote")
+		if len(tasks) != 2 || slices.ContainsFunc(tasks, func(tk task) bool { return tk.Node == worker }) {
+			return fmt.Errorf("tasks %v", tasks)
 		}
-	}
+		return nil
+	})
 }
