@@ -3,8 +3,6 @@ package e2e
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,6 +10,9 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
+
+// hostnamePath asks the sample only for its hostname. Its full answer needs a kernel lock that other labs may hold for seconds.
+const hostnamePath = "/?hostname"
 
 func testKilledContainer(t *testing.T, c *cluster) {
 	victim := c.tasks("node1", "web")[0]
@@ -43,7 +44,7 @@ func testDaemonRestart(t *testing.T, c *cluster) {
 		t.Fatalf("%s runs %s daemons", node, pid.out)
 	}
 	c.signal(node, lab.Meshd, syscall.SIGKILL)
-	if r := c.outside("sample", "get", "-field", "hostname", "http://"+c.address(node)+":8080/"); r.code != 0 {
+	if r := c.outside("sample", "get", "http://"+c.address(node)+":8080"+hostnamePath); r.code != 0 {
 		t.Errorf("the published port of %s does not answer while meshd is dead: %v", node, r)
 	}
 	c.must("meshctl", "lab", "start", "--name", c.name, node)
@@ -71,11 +72,8 @@ func testDaemonRestart(t *testing.T, c *cluster) {
 func testTakenControlPort(t *testing.T, c *cluster) {
 	const node = "node2"
 	c.signal(node, lab.Meshd, syscall.SIGKILL)
-	other := c.on(node, "sh", "-c", "$0 bench-serve -listen 0.0.0.0:2377 </dev/null >/dev/null 2>&1 & echo $!", filepath.Join(c.bin, "sample"))
-	if _, err := strconv.Atoi(other.out); err != nil {
-		t.Fatalf("another program on the control port: %v", other)
-	}
-	defer c.on(node, "kill", other.out)
+	free := c.occupy(node, 2377)
+	defer free()
 	c.must("meshctl", "lab", "start", "--name", c.name, node)
 	c.eventually("the node reports the port", func() error {
 		if r := c.docker(node, "info", "--format", "{{.Swarm.LocalNodeState}}: {{.Swarm.Error}}"); !strings.HasPrefix(r.out, "error: ") || !strings.Contains(r.out, "2377") {
@@ -86,7 +84,7 @@ func testTakenControlPort(t *testing.T, c *cluster) {
 	c.mustDocker(node, "ps")
 	c.refused(c.docker(node, "node", "ls"), "2377")
 	c.refused(c.docker(node, "swarm", "init"), "already part of a swarm")
-	c.on(node, "kill", other.out)
+	free()
 	c.eventually("the node is a manager again", func() error {
 		if r := c.docker(node, "node", "ls"); r.code != 0 {
 			return fmt.Errorf("docker node ls: %v", r)
@@ -113,7 +111,7 @@ func testKilledWorker(t *testing.T, c *cluster) {
 		return nil
 	})
 	for range 30 {
-		if r := c.outside("sample", "get", "-timeout", "3s", "http://"+c.address("node1")+":8080/"); r.code != 0 {
+		if r := c.outside("sample", "get", "-timeout", "3s", "http://"+c.address("node1")+":8080"+hostnamePath); r.code != 0 {
 			t.Fatalf("a call fails after the tasks were replaced: %v", r)
 		}
 	}
@@ -212,8 +210,10 @@ func testPowerCut(t *testing.T, c *cluster) {
 			return nil
 		})
 	}
-	c.running("node2", "web", 6)
-	c.running("node2", "api", 2)
+	// Tasks from before the power cut count as running until their nodes have reported.
+	for service, n := range map[string]int{"web": 6, "api": 2, "pinned": 2} {
+		c.eventually("all tasks of "+service+" have a container", func() error { return c.settled("node2", service, n) })
+	}
 	c.eventually("the published port answers on each node", func() error {
 		for _, n := range c.nodes() {
 			if r := c.outside("sample", "get", "-timeout", "2s", "http://"+n.Address+":8080/"); r.code != 0 {

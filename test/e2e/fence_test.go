@@ -37,9 +37,12 @@ func TestFence(t *testing.T) {
 		"--restart-condition", "on-failure", "--stop-signal", "SIGINT", "--user", "0", "--mount", "type=bind,target=/data,source="+f.dir,
 		"--env", "SLOT={{.Task.Slot}}", image, "sample", "lock", "/data/$SLOT")
 	f.running("node1", "db", 5)
-	if pids := f.guards("node4"); len(pids) != 1 {
-		t.Errorf("a node with a fenced task has the guard processes %v, want one", pids)
-	}
+	f.eventually("a node with a fenced task has one guard", func() error { // the process sets its name after its start
+		if pids := f.guards("node4"); len(pids) != 1 {
+			return fmt.Errorf("processes %v", pids)
+		}
+		return nil
+	})
 	for _, step := range []struct {
 		name string
 		run  func(fenceLab)
@@ -75,7 +78,7 @@ func (f fenceLab) cutOff() {
 	f.must("meshctl", "lab", "partition", "--name", f.name, leader, "node4")
 	f.replaced(asked, before, leader, "node4")
 	f.must("meshctl", "lab", "heal", "--name", f.name)
-	f.eventually("all nodes are ready", func() error { return readyNodes(f.cluster, asked, 5) })
+	f.recovered()
 }
 
 func (f fenceLab) freezeAndKill() {
@@ -95,7 +98,7 @@ func (f fenceLab) freezeAndKill() {
 	f.replaced(asked, before, frozen, "node5")
 	send(syscall.SIGCONT)
 	f.must("meshctl", "lab", "start", "--name", f.name, "node5")
-	f.eventually("all nodes are ready", func() error { return readyNodes(f.cluster, asked, 5) })
+	f.recovered()
 }
 
 func (f fenceLab) loseQuorum() {
@@ -111,6 +114,15 @@ func (f fenceLab) loseQuorum() {
 	})
 	f.must("meshctl", "lab", "heal", "--name", f.name)
 	f.replaced("node1", before, f.names...)
+}
+
+// recovered waits until each manager lists all nodes as ready. A manager that was away can be ready before it has caught up with the
+// leader, and the next fault needs it for the quorum.
+func (f fenceLab) recovered() {
+	f.t.Helper()
+	for _, manager := range f.names[:3] {
+		f.eventually(manager+" lists all nodes as ready", func() error { return readyNodes(f.cluster, manager, len(f.names)) })
+	}
 }
 
 // replaced waits until the tasks on some nodes were replaced. They must have stopped cleanly before, and all others must still run.

@@ -42,6 +42,16 @@ func testLogs(t *testing.T, c *cluster) {
 		_ = follow.Process.Kill()
 		_ = follow.Wait()
 	}()
+	// With --tail 0, the stream would skip the line of a task that starts before the request arrives.
+	write := fmt.Sprintf("echo marker >/proc/%d/fd/2", c.pid(web[0]))
+	c.eventually("the stream is open", func() error {
+		r := c.on(web[0].Node, "sh", "-c", write)
+		got, err := os.ReadFile(out.Name())
+		if err == nil && !strings.Contains(string(got), "marker") {
+			err = fmt.Errorf("got %q after %s: %v", got, write, r)
+		}
+		return err
+	})
 	c.mustDocker("node1", "service", "update", "--force", "--detach=false", "-q", "web")
 	c.eventually("the stream has lines of new tasks", func() error {
 		got, err := os.ReadFile(out.Name())

@@ -100,8 +100,8 @@ type target struct {
 // testTargets checks that Prometheus reads the metrics of all nodes, has one target for each task, and finds the same as in a Docker swarm.
 func (p prometheus) testTargets() {
 	p.t.Helper()
-	var found struct{ ActiveTargets, DroppedTargets []target }
 	p.eventually("Prometheus reads metrics from nodes and tasks", func() error {
+		var found struct{ ActiveTargets, DroppedTargets []target }
 		if err := p.get("targets", &found); err != nil {
 			return err
 		}
@@ -114,10 +114,14 @@ func (p prometheus) testTargets() {
 		if up["meshd node1"] != 1 || up["meshd node2"] != 1 || len(up) != 3 {
 			return fmt.Errorf("%v of %+v", up, found.ActiveTargets)
 		}
-		return nil
+		return allDiscovered(found.DroppedTargets) // each job discovers its targets at its own time
 	})
+}
+
+// allDiscovered returns an error unless the jobs of everything have found the lab's services and tasks.
+func allDiscovered(dropped []target) error {
 	services, tasks := map[string]int{}, map[string]int{}
-	for _, t := range found.DroppedTargets {
+	for _, t := range dropped {
 		switch l := t.DiscoveredLabels; l["job"] {
 		case "all-services":
 			services[l["__meta_dockerswarm_service_name"]+" "+l["__meta_dockerswarm_service_mode"]]++
@@ -126,14 +130,15 @@ func (p prometheus) testTargets() {
 		}
 	}
 	if services["web global"] == 0 || services["worn replicated"] == 0 {
-		p.t.Errorf("services: %v", services)
+		return fmt.Errorf("services: %v", services)
 	}
 	// As in Docker, tasks with published ports have one more address, on ingress.
 	for what, want := range map[string]int{"client on front": 2, "client on ingress": 0, "web on front": 2, "web on ingress": 2, "db on back": 1} {
 		if tasks[what] != want {
-			p.t.Errorf("%d tasks of %s, want %d: %v", tasks[what], what, want, tasks)
+			return fmt.Errorf("%d tasks of %s, want %d: %v", tasks[what], what, want, tasks)
 		}
 	}
+	return nil
 }
 
 func (p prometheus) testRules() {
