@@ -129,6 +129,9 @@ func TestDirectRouting(t *testing.T) {
 			}
 			l.within(l.world, func() error { l.sh("sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"); return nil })
 			eventually.True(l.t, "the tunnel's MTU", func() bool { return a.hasMTU(1450) && b.hasMTU(1450) })
+			for _, n := range l.nodes {
+				n.awaitReconcile() // direct routing ends after the MTU has changed
+			}
 			l.pings(a.ns, "10.0.1.3")
 			if _, err := tcp(a.ns, "10.0.1.3", 1<<20); err != nil {
 				t.Errorf("TCP through the router: %v", err)
@@ -187,7 +190,7 @@ func testDirectFramesAreTakenFromPeersOnly(t *testing.T, six bool) {
 	packets := l.receive(a.ns)
 	us, peerMAC, stranger := l.mac(n.ns), l.mac(peer.ns), l.mac(l.world)
 	l.inject(l.world, peerMAC, us, datagram("10.0.1.3", "10.0.1.2")) // equal to the peer's own frames: machines on the link can forge them
-	if !packets.arrives() {
+	if !packets.arrivesWithin(patience) {
 		t.Fatal("the test's frames are invalid")
 	}
 	l.settle(a, b, other)
@@ -226,8 +229,10 @@ func (l *lab) receive(ns string) receiver {
 	return receiver{c}
 }
 
-func (r receiver) arrives() bool {
-	_ = r.c.SetReadDeadline(time.Now().Add(absence))
+func (r receiver) arrives() bool { return r.arrivesWithin(absence) }
+
+func (r receiver) arrivesWithin(wait time.Duration) bool {
+	_ = r.c.SetReadDeadline(time.Now().Add(wait))
 	_, _, err := r.c.ReadFrom(make([]byte, 64))
 	return err == nil
 }

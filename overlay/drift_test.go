@@ -26,6 +26,7 @@ func (n *node) repairs(what string, d drift) bool {
 		before := n.ask(request{Op: "repairs"}).Repairs[d.kind]
 		d.harm()
 		eventually.True(l.t, "counted as a repair", func() bool { return n.ask(request{Op: "repairs"}).Repairs[d.kind] > before })
+		n.awaitReconcile() // a device is counted before its programs and settings are restored
 		eventually.True(l.t, "works again", d.check)
 	})
 }

@@ -18,6 +18,8 @@ func (l *lab) privateLink(n *node) (addrs []string) {
 	ns := l.namespace("private")
 	l.ip(n.ns, "link", "add", "eth1", "up", "type", "veth", "peer", "name", "eth0", "netns", ns)
 	l.ip(ns, "link", "set", "eth0", "up")
+	// The node needs a link-local address to solicit neighbours for forwarded packets. The automatic one is tentative for about 2 s.
+	l.ip(n.ns, "addr", "add", "fe80::1/64", "dev", "eth1", "nodad")
 	for _, f := range []struct{ node, machine, bits, outside string }{{"172.31.0.1", "172.31.0.2", "/24", "192.0.2.1"}, {"fd31::1", "fd31::2", "/64", "2001:db8::1"}} {
 		l.ip(n.ns, "addr", "add", f.node+f.bits, "dev", "eth1", "nodad")
 		l.ip(ns, "addr", "add", f.machine+f.bits, "dev", "eth0", "nodad")

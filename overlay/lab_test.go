@@ -340,6 +340,12 @@ func (n *node) ask(q request) response {
 	return r
 }
 
+// awaitReconcile waits for the end of the reconcile that the daemon is running, if any. Attachments needs the same lock.
+func (n *node) awaitReconcile() {
+	n.lab.t.Helper()
+	n.ask(request{Op: "attachments"})
+}
+
 func (n *node) answer() (r response) {
 	n.lab.t.Helper()
 	if !n.out.Scan() {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -303,6 +304,8 @@ func (n *node) hooks(program string) []string {
 
 func TestEmptyStateRemovesEverything(t *testing.T) {
 	parallel(t)
+	// 109 is the overlay's table, protocol and priority. Names of namespaces and random addresses may contain these digits, too.
+	ours := regexp.MustCompile(`mesh|10\.255\.0\.|169\.254\.109\.|\s109\b`)
 	for name, env := range everyWay() {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t, 2, env...)
@@ -329,7 +332,7 @@ func TestEmptyStateRemovesEverything(t *testing.T) {
 				n.ask(request{Op: "detach", ID: at.ID})
 			}
 			n.ask(request{Op: "set", State: State{}})
-			if left := look(); strings.Contains(left, "mesh") || strings.Contains(left, "10.255.0.") || strings.Contains(left, "109") {
+			if left := look(); ours.MatchString(left) {
 				t.Errorf("left behind:\n%s", left)
 			}
 			a = n.container().join(userNetwork(1), "10.0.1.2")

@@ -57,7 +57,7 @@ func TestPortsOpenForNodesOnly(t *testing.T) {
 			t.Error("the administrator's denial is overridden")
 		}
 		open(n, worldAddr)
-		if answers(peer.ns, "192.0.2.1") || !answers(l.world, "192.0.2.1") {
+		if answers(peer.ns, "192.0.2.1") || udp(l.world, "192.0.2.1", 8) != nil {
 			t.Error("the port does not follow the list of nodes")
 		}
 

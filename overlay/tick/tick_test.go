@@ -11,6 +11,7 @@ func TestEvery(t *testing.T) {
 	const interval = 20 * time.Millisecond
 	ctx, cancel := context.WithCancel(t.Context())
 	var at []time.Time
+	start := time.Now()
 	err := Every(ctx, interval, func() {
 		if at = append(at, time.Now()); len(at) == 4 {
 			cancel()
@@ -19,7 +20,7 @@ func TestEvery(t *testing.T) {
 	if err != nil || len(at) != 4 {
 		t.Fatalf("%d calls, %v", len(at), err)
 	}
-	if took := at[3].Sub(at[0]); took < 2*interval { // the first one may have been late
+	if took := at[3].Sub(start); took < 3*interval { // a call may be late, but never early
 		t.Errorf("four calls within %v", took)
 	}
 	if err := Every(ctx, interval, func() { t.Error("called after the end") }); err != nil {
