@@ -255,6 +255,10 @@ func TestIngressWithoutFreePorts(t *testing.T) {
 			if got.code == dropped || got.dst.String() != task || got.src.Port() == live {
 				t.Fatalf("%s from port %d: %v", what, port, got)
 			}
+			back := b.container(mesh, tcp(task, got.src.String(), syn|ack))
+			if back.dst.String() != at(port) || (back.node.String() == nodeC) != (what == "through C") {
+				t.Fatalf("response to the connection %s from port %d: %v", what, port, back)
+			}
 		}
 	}
 	if n := b.drops("rewrite"); n != 0 {

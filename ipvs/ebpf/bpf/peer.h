@@ -87,6 +87,7 @@ static __always_inline int another_port(struct __sk_buff *skb, struct scratch *s
 		port = ended.port;
 	if (!port)
 		return -1;
+	s->key.dport = port;
 	s->back.flags |= make_room(1, 1);
 	bpf_map_update_elem(&flows, &s->key, &s->back, BPF_ANY);
 	bpf_map_update_elem(&entered, &s->entered, &port, BPF_ANY);

@@ -30,7 +30,7 @@ volatile const __u32 replaceable_connections = 32768;
 #define CLIENT_SHARE (2 * client_connections)
 #define UNASSURED_SHARE (2 * unassured_connections)
 
-/* With half of the ring in use, one replacement in 65,536 finds no free place in so many tries. */
+/* The tries are consecutive places, so a longer run of connections in use loses one, even if the ring has room elsewhere. */
 #define RING_TRIES 16
 
 #define UNASSURED 0    /* index of all connections that are not assured */
