@@ -57,6 +57,14 @@ func (m Mover) Move(ctx context.Context, p Plan) error {
 	return nil
 }
 
+const (
+	// minRevertTimeout is the least timeout of a wait after a failed move. A Timeout that was too short for the move must not leave
+	// the services stopped in both clusters.
+	minRevertTimeout = time.Minute
+	// waitsPerRevert is the number of waits in startOld.
+	waitsPerRevert = 3
+)
+
 // moveGroup moves a group of services. StopFirst services go first, because the others may need them to start.
 func (m Mover) moveGroup(ctx context.Context, services []Service) error {
 	slices.SortStableFunc(services, func(a, b Service) int { return int(b.Strategy) - int(a.Strategy) })
@@ -74,7 +82,8 @@ func (m Mover) moveGroup(ctx context.Context, services []Service) error {
 		return nil
 	}
 	m.Logf("taking back %s, because: %v", Names(services), err)
-	back, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.Timeout)
+	m.Timeout = max(m.Timeout, minRevertTimeout)
+	back, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime+time.Duration(len(services))*waitsPerRevert*m.Timeout)
 	defer cancel()
 	if backErr := m.revert(back, services); backErr != nil {
 		return fmt.Errorf("%w; going back failed as well: %w", err, backErr)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -82,6 +83,33 @@ func TestRevertStopsBeforeItRemoves(t *testing.T) {
 	if err != nil || !strings.Contains(strings.Join(p.Services[0].Notes, ""), "interrupted --revert") {
 		t.Errorf("import with a stopped service: error %v, plan %+v", err, p.Services)
 	}
+}
+
+// slowAPI is a cluster whose only task runs until a certain time.
+type slowAPI struct {
+	stoppingAPI
+	until time.Time
+}
+
+func (a *slowAPI) TaskList(context.Context, client.TaskListOptions) (client.TaskListResult, error) {
+	if time.Now().After(a.until) {
+		return client.TaskListResult{}, nil
+	}
+	task := swarm.Task{ServiceID: a.service.ID, NodeID: "node", Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}
+	return client.TaskListResult{Items: []swarm.Task{task}}, nil
+}
+
+// A database that needs longer to stop than the timeout allows must still start again in the Docker swarm.
+func TestFailedMoveIsRevertedDespiteAShortTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := service("db", "shop", nil)
+		from := &slowAPI{stoppingAPI{service: db}, time.Now().Add(30 * time.Second)}
+		m := Mover{From: from, To: &stoppingAPI{}, Timeout: 10 * time.Second, Logf: t.Logf}
+		err := m.moveGroup(t.Context(), []Service{{Old: db, Strategy: StopFirst}})
+		if _, stopped := from.service.Spec.Labels[stoppedLabel]; stopped || err == nil || !strings.Contains(err.Error(), "as before") {
+			t.Errorf("still stopped: %v, error: %v", stopped, err)
+		}
+	})
 }
 
 // partlyGoneAPI no longer has the service "gone", and fails to inspect all others.
