@@ -241,18 +241,22 @@ func testRepairsAreSeen(t *testing.T, c *cluster) {
 func testBalancerIsRepaired(t *testing.T, c *cluster) {
 	const repairs = `meshd_repairs_total{kind="program",part="balancer"}`
 	pin := c.on("node2", "sh", "-c", "find /run -path '*/ipvs/v*/links/connect4' | head -1")
-	if r := c.on("node2", "rm", strings.TrimSpace(pin.out)); r.code != 0 {
-		t.Fatalf("remove the pin: %v (%v)", r, pin)
+	// An update of the balancer that comes before the next check also restores the program, and is not counted.
+	for range 3 {
+		if r := c.on("node2", "rm", strings.TrimSpace(pin.out)); r.code != 0 {
+			t.Fatalf("remove the pin: %v (%v)", r, pin)
+		}
+		c.eventually("the program is back", func() error {
+			if r := c.on("node2", "ls", strings.TrimSpace(pin.out)); r.code != 0 {
+				return fmt.Errorf("no pin: %v", r)
+			}
+			return nil
+		})
+		if c.metric("node2", repairs) > 0 {
+			return
+		}
 	}
-	c.eventually("the program is back and counted", func() error {
-		if n := c.metric("node2", repairs); n < 1 {
-			return fmt.Errorf("%v repairs", n)
-		}
-		if r := c.on("node2", "ls", strings.TrimSpace(pin.out)); r.code != 0 {
-			return fmt.Errorf("no pin: %v", r)
-		}
-		return nil
-	})
+	t.Error("no repair was counted")
 }
 
 // metric returns the value of a node's metric, or zero if there is none.
