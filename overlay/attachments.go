@@ -31,6 +31,7 @@ func (o *Overlay) Attach(a Attachment) (peerName string, err error) {
 			if err := o.kernel.removePort(p.ID); err != nil {
 				return "", err
 			}
+			delete(o.ports.attached, p.ID)
 		}
 	}
 	if err := o.kernel.addPort(a, attachmentMTU(s, host, a)); err != nil {

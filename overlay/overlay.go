@@ -157,6 +157,7 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	if err != nil {
 		return err
 	}
+	o.ports.remember(host.ports)
 	if reread || o.stale || o.current == nil || host.tunnel == 0 {
 		found, err := o.kernel.read(&host)
 		if o.stale = err != nil; o.stale {

@@ -328,7 +328,9 @@ func TestDeletedInterfaceIsRestored(t *testing.T) {
 		}
 	}
 	k.existing[0].unused, k.existing[0].nsid = false, 3 // moved into its container
-	repair()
+	if err := o.Set(onePeer("192.0.2.2")); err != nil { // before the first periodic check
+		t.Fatal(err)
+	}
 	k.existing = nil
 	repair()
 	if len(k.existing) != 1 || k.existing[0].ID != a.ID || o.Repairs()["interface"] != 1 {
@@ -350,6 +352,15 @@ func TestDeletedInterfaceIsRestored(t *testing.T) {
 	repair()
 	if len(k.existing) != 0 {
 		t.Errorf("restored after Detach: %v", k.existing)
+	}
+	k.existing = []port{{Attachment: a, ifindex: 30, nsid: 3}}
+	repair()
+	a.ID = "another-container"
+	if _, err := o.Attach(a); err != nil {
+		t.Fatal(err)
+	}
+	if err := o.repairOnce(time.Now().Add(maxPause), true); err != nil || len(k.existing) != 1 {
+		t.Errorf("restored after another container got its address: %v, %v", k.existing, err)
 	}
 }
 

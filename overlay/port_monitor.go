@@ -22,7 +22,7 @@ const (
 // portMonitor restores interfaces that were deleted under running containers, and removes
 // those that no container uses.
 type portMonitor struct {
-	// attached are the interfaces that were in containers at the last check, by ID.
+	// attached are the interfaces that were in containers at the last reconcile, by ID.
 	attached map[string]port
 	// unused is since when an interface has been in the node's namespace, by ID.
 	unused map[string]time.Time
@@ -63,28 +63,34 @@ func (m *portMonitor) removeUnused(k kernel, log *slog.Logger, now time.Time) er
 	return errors.Join(errs...)
 }
 
-// missing returns the interfaces that were deleted under running containers and are to be
-// restored now. It remembers those that exist.
-func (m *portMonitor) missing(ports []port, now time.Time) (missing []port) {
-	attached := map[string]port{}
+// remember records which of the existing interfaces are in containers.
+func (m *portMonitor) remember(ports []port) {
+	if m.attached == nil {
+		m.attached = map[string]port{}
+	}
 	for _, p := range ports {
 		if !p.unused && p.nsid >= 0 {
-			attached[p.ID] = p
+			m.attached[p.ID] = p
 		}
+	}
+}
+
+// missing returns the interfaces that were deleted under running containers and are to be restored now.
+func (m *portMonitor) missing(ports []port, now time.Time) (missing []port) {
+	for _, p := range ports {
 		delete(m.attached, p.ID)
 	}
 	for id, p := range m.attached { // missing, but not detached
-		attached[id] = p
 		if !now.Before(m.pauses[id].until) {
 			missing = append(missing, p)
 		}
 	}
+	m.remember(ports)
 	for id, p := range m.pauses {
-		if _, there := attached[id]; !there || now.Sub(p.until) > resetPause {
+		if _, there := m.attached[id]; !there || now.Sub(p.until) > resetPause {
 			delete(m.pauses, id)
 		}
 	}
-	m.attached = attached
 	return missing
 }
 
