@@ -53,7 +53,7 @@ func Every(ctx context.Context, interval time.Duration, f func()) error {
 		if expired(fd) {
 			f()
 		}
-		return false
+		return ctx.Err() != nil
 	})
 	if ctx.Err() != nil {
 		return nil
