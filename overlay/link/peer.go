@@ -3,7 +3,6 @@ package link
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -111,10 +110,10 @@ func (c *Netlink) findNamespaces(nsid int) (netns.NsHandle, error) {
 			continue // the process has ended
 		}
 		ns, err := netns.GetFromPath(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
 		if err != nil {
+			if _, gone := os.Readlink(path); gone != nil {
+				continue // the error for a process that is just ending varies
+			}
 			if found.IsOpen() {
 				return found, nil
 			}
