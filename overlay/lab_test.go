@@ -30,6 +30,7 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/example"
 )
 
@@ -251,6 +252,11 @@ func newLabOn(t *testing.T, six bool, nodes int, env ...string) *lab {
 	l.ip(l.world, "addr", "add", worldAddr6+"/64", "dev", "eth0", "nodad")
 	for i := range nodes {
 		l.nodes = append(l.nodes, l.newNode(i+1, env))
+	}
+	if six { // the kernel enables an IPv6 address some time after ip(8) has returned
+		for _, n := range l.nodes {
+			eventually.True(t, "the node's link works", func() bool { return ping(n.ns, worldAddr6, 8, absence) == nil })
+		}
 	}
 	return l
 }

@@ -206,7 +206,7 @@ func testUpdates(t *testing.T, c *cluster) {
 		// A changed service has no status until the leader has started the update.
 		return c.mustDocker("node1", "service", "inspect", "--format", "{{with .UpdateStatus}}{{.State}}: {{.Message}}{{end}}", "web")
 	}
-	c.create("web", "--replicas", "2", "--update-monitor", "1s", "--rollback-monitor", "1s", "--restart-delay", "200ms",
+	c.create("web", "--replicas", "2", "--update-monitor", "2s", "--rollback-monitor", "2s", "--restart-delay", "200ms",
 		"--stop-grace-period", "1s", image)
 	c.running("node1", "web", 2)
 

@@ -11,7 +11,7 @@ import (
 
 // testUpdatesThatWait tests updates whose new tasks cannot start immediately. They must complete, or report the reason.
 func testUpdatesThatWait(t *testing.T, c *cluster) {
-	c.create("full", "--replicas", "2", "--replicas-max-per-node", "1", "--update-order", "start-first", "--update-monitor", "1s", "--stop-grace-period", "1s", image)
+	c.create("full", "--replicas", "2", "--replicas-max-per-node", "1", "--update-order", "start-first", "--update-monitor", "3s", "--stop-grace-period", "1s", image)
 	c.running("node1", "full", 2)
 	status := func() string {
 		return c.mustDocker("node1", "service", "inspect", "--format", "{{.UpdateStatus.State}}: {{.UpdateStatus.Message}}", "full")
