@@ -8,6 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// The first thread is reserved for the main goroutine. Go does not end that thread, so it would stay in a container's namespace.
+func init() { runtime.LockOSThread() }
+
 // inside runs f on a thread in a network namespace. It returns a panic of f as an error: a container with CAP_NET_ADMIN can write invalid data
 // to its tables, and package nftables (v0.3.0) panics if lengths are wrong.
 func inside(ns *os.File, f func() error) error {

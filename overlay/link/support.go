@@ -10,6 +10,10 @@ import (
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
+// The first thread is reserved for the main goroutine, so that it never enters another namespace. Go does not end that thread, and
+// /proc/self shows its namespace as that of the process.
+func init() { runtime.LockOSThread() }
+
 // InTemporaryNamespace runs fn in a temporary network namespace.
 func InTemporaryNamespace(fn func() error) error {
 	done := make(chan error)

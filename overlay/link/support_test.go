@@ -1,0 +1,31 @@
+package link
+
+import (
+	"errors"
+	"os"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestProcessStaysInItsNamespace(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("network namespaces need root")
+	}
+	var all sync.WaitGroup
+	for range 16 { // more than there are idle threads
+		all.Go(func() {
+			err := InTemporaryNamespace(func() error {
+				if unix.Gettid() == os.Getpid() {
+					return errors.New("the first thread has left the namespace of the process")
+				}
+				return nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+}
