@@ -89,7 +89,7 @@ type Config struct {
 	Log   *slog.Logger
 }
 
-// Run runs terms while this node leads, until ctx is done.
+// Run runs terms while this node leads, until ctx is done or Changes is closed.
 func Run(ctx context.Context, cfg Config) error {
 	if cfg.Pause == 0 {
 		cfg.Pause = time.Second
@@ -103,7 +103,7 @@ func Run(ctx context.Context, cfg Config) error {
 			return nil
 		case leads, ok := <-cfg.Changes:
 			if !ok {
-				return errors.New("leader: channel of leadership changes was closed")
+				return nil // the sender reports why it has stopped
 			}
 			if leading { // true again means that leadership was lost and regained in between
 				stop()

@@ -126,3 +126,12 @@ func TestRunFollowsLeadership(t *testing.T) {
 		}
 	})
 }
+
+// An error would hide the reason for which the node has closed, such as its demotion.
+func TestRunEndsWithItsNode(t *testing.T) {
+	changes := make(chan bool)
+	close(changes)
+	if err := Run(t.Context(), Config{Changes: changes}); err != nil {
+		t.Error(err)
+	}
+}
