@@ -20,6 +20,8 @@ type Change struct {
 	Spec swarm.ServiceSpec
 	// Rollback makes Update use the service's previous spec instead of Spec.
 	Rollback bool
+	// Restore says that Spec is from the history of its stack. It names its image, secrets and configs exactly.
+	Restore bool
 	// Auth holds registry credentials. If it is empty, Update keeps those of the current spec, or with PreviousAuth those of the previous one.
 	Auth         string
 	PreviousAuth bool

@@ -137,9 +137,11 @@ func transact(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) (pr
 		}
 		tx.View = nil
 	})
-	if err != nil || len(tx.changes) == 0 {
-		return false, err
+	if proposed = err == nil && len(tx.changes) > 0; proposed {
+		_, err = p.Propose(ctx, Batch{Time: time.Now().UTC(), Changes: tx.changes})
 	}
-	_, err = p.Propose(ctx, Batch{Time: time.Now().UTC(), Changes: tx.changes})
-	return true, err
+	if err == nil && s.draft {
+		s.steps = append(s.steps, fn)
+	}
+	return proposed, err
 }

@@ -35,6 +35,12 @@ var (
 	blockTable  = declare(LevelKinds, traits[*block]{indexes: []func(*block) []string{
 		blockByEnd: func(b *block) []string { return one(day(b.Until)) },
 	}})
+	deployTable = declare(LevelKinds, traits[*Deploy]{name: (*Deploy).name, indexes: []func(*Deploy) []string{
+		byStack: func(d *Deploy) []string { return one(d.Stack) },
+	}})
+	revisionTable = declare(LevelKinds, traits[*Revision]{indexes: []func(*Revision) []string{
+		byStack: func(r *Revision) []string { return one(r.Spec.Labels[StackLabel]) },
+	}})
 	volumeTable = declare(LevelKinds, traits[*Volume]{indexes: []func(*Volume) []string{
 		volumeByName: func(v *Volume) []string { return one(v.Name) },
 		volumeByNode: func(v *Volume) []string { return one(v.NodeID) },

@@ -12,6 +12,9 @@ type Store struct {
 	watchers map[*Watcher]struct{}
 
 	copying sync.Mutex // held during WatchCopy
+
+	draft bool
+	steps []func(*Tx) error // of a draft
 }
 
 // New returns an empty store.

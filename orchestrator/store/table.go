@@ -119,7 +119,9 @@ func (t *table[T]) put(o T) {
 		t.names[t.name(o)] = key
 	}
 	for _, ix := range t.indexes {
-		ix.add(key, o)
+		if ix.rows != nil {
+			ix.add(key, o)
+		}
 	}
 }
 

@@ -40,7 +40,7 @@ func OnManager(n Node, h ManagerHandler) wire.Handler {
 // disconnects.
 func Streaming(n Node, h ManagerHandler) wire.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		c, err := control(n)
+		c, err := control(r.Context(), n)
 		if err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func Streaming(n Node, h ManagerHandler) wire.Handler {
 // Unsynced does the same as Streaming, but also while there is no leader. The store may then lack recent changes.
 func Unsynced(n Node, h ManagerHandler) wire.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		c, err := control(n)
+		c, err := control(r.Context(), n)
 		if err != nil {
 			return err
 		}
@@ -73,9 +73,24 @@ func Barrier(ctx context.Context, c Control) error {
 	return fault.NoLeader(err)
 }
 
+type controlKey struct{}
+
+// WithControl returns a context whose requests work on c, such as the draft of a deploy, instead of the node's control plane.
+func WithControl(ctx context.Context, c Control) context.Context {
+	return context.WithValue(ctx, controlKey{}, c)
+}
+
+// ManagerOf returns the control plane for a request, or false on workers and outside a swarm.
+func ManagerOf(ctx context.Context, n Node) (Control, bool) {
+	if c, ok := ctx.Value(controlKey{}).(Control); ok {
+		return c, true
+	}
+	return n.Manager()
+}
+
 // control returns the control plane, or an error for the client that says why this node has none.
-func control(n Node) (Control, error) {
-	c, ok := n.Manager()
+func control(ctx context.Context, n Node) (Control, error) {
+	c, ok := ManagerOf(ctx, n)
 	if ok {
 		return c, nil
 	}
@@ -109,7 +124,7 @@ func WorkerError(n Node) error {
 // Network returns the network of the swarm with the given name or ID. It returns nil on workers and if the
 // swarm has no such network.
 func Network(ctx context.Context, node Node, ref string) (*store.Network, error) {
-	c, ok := node.Manager()
+	c, ok := ManagerOf(ctx, node)
 	if !ok {
 		return nil, nil
 	}

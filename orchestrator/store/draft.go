@@ -1,0 +1,74 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// Draft returns a private copy of the store, to be changed through its Local proposer. It records the functions of its
+// transactions, so that they can be repeated on the original (Steps, TransactAll). Only one goroutine may use it at a time.
+func (s *Store) Draft() *Store {
+	d := &Store{watchers: map[*Watcher]struct{}{}, draft: true}
+	s.View(func(v *View) { d.view = *v.copy() })
+	return d
+}
+
+// IsDraft reports whether the store is a draft. No control loop and no node reacts to its changes.
+func (s *Store) IsDraft() bool { return s.draft }
+
+// Steps returns the transactions that have succeeded on a draft, in order.
+func (s *Store) Steps() []func(*Tx) error { return slices.Clone(s.steps) }
+
+// TransactAll runs several transactions, each of which sees the changes of those before it, and proposes all changes as one batch.
+// Like TransactOnce, it does not retry.
+func TransactAll(ctx context.Context, s *Store, p Proposer, steps []func(*Tx) error) error {
+	m := &merger{draft: s.Draft(), before: map[objectID]Object{}}
+	for _, step := range steps {
+		if err := TransactOnce(ctx, m.draft, m, step); err != nil {
+			return err
+		}
+	}
+	changes := m.changes()
+	if len(changes) == 0 {
+		return nil
+	}
+	_, err := p.Propose(ctx, Batch{Time: time.Now().UTC(), Changes: changes})
+	return err
+}
+
+// merger applies batches to a draft, and remembers what their objects were at first.
+type merger struct {
+	draft  *Store
+	order  []objectID
+	before map[objectID]Object // nil for new objects
+}
+
+// Propose implements Proposer.
+func (m *merger) Propose(ctx context.Context, b Batch) (uint64, error) {
+	for _, c := range b.Changes {
+		id := objectID{c.Kind, c.Key}
+		if _, seen := m.before[id]; !seen {
+			m.order, m.before[id] = append(m.order, id), m.draft.view.lookup(c.Kind, c.Key)
+		}
+	}
+	return m.draft.Local().Propose(ctx, b)
+}
+
+// changes returns one change for each object.
+func (m *merger) changes() (out []Change) {
+	for _, id := range m.order {
+		old, next := m.before[id], m.draft.view.lookup(id.kind, id.key)
+		switch {
+		case old != nil && next != nil:
+			next = next.clone()
+			*next.meta() = *old.meta()
+			out = append(out, Change{Action: Update, Kind: id.kind, Key: id.key, Base: Version(old), Object: next, old: old})
+		case old != nil:
+			out = append(out, Change{Action: Remove, Kind: id.kind, Key: id.key, Base: Version(old)})
+		case next != nil:
+			out = append(out, Change{Action: Create, Kind: id.kind, Key: id.key, Object: next})
+		}
+	}
+	return out
+}
