@@ -172,6 +172,8 @@ type Service struct {
 	SpecVersion uint64
 	// UpdateVersion is the SpecVersion that UpdateStatus belongs to.
 	UpdateVersion uint64 `json:",omitempty"`
+	// Hold is set while no task of SpecVersion may start. It needs LevelKinds.
+	Hold *Hold `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
 }
@@ -191,6 +193,8 @@ type Spec struct {
 	ServiceID string
 	Number    uint64
 	Template  swarm.TaskSpec
+	// Hook is set if this is not a version of the service, but the template of a pre-start hook.
+	Hook bool `json:",omitempty"`
 	// RegistryAuth is the encoded X-Registry-Auth header to pull the image with.
 	RegistryAuth string `json:",omitempty"`
 }

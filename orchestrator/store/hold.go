@@ -1,0 +1,25 @@
+package store
+
+import (
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// Hold keeps the current version of a service from starting until its dependencies are ready and its hooks have run (package order).
+type Hold struct {
+	// Serving is the version that runs meanwhile, or zero if there is none. It belongs to the service's PreviousSpec.
+	Serving uint64 `json:",omitempty"`
+	// Since is when the deploy began.
+	Since time.Time
+	// Done is the number of hooks that have succeeded, and Task the ID of the task that runs the next one, if any.
+	Done int    `json:",omitempty"`
+	Task string `json:",omitempty"`
+	// Interrupted is set if the node of that task was down or shutting down at some time.
+	Interrupted bool `json:",omitempty"`
+	// Failed is set if a hook or a dependency has failed. The service's UpdateStatus has the reason.
+	Failed bool `json:",omitempty"`
+}
+
+// Hook reports whether the task runs a pre-start hook. Such a task is not a replica of its service.
+func (o *Task) Hook() bool { return o.Labels[label.PreStart] != "" }
