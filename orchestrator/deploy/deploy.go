@@ -22,6 +22,8 @@ type Change struct {
 	Rollback bool
 	// Restore says that Spec is from the history of its stack. It names its image, secrets and configs exactly.
 	Restore bool
+	// ExactFiles keeps the versions of secrets and configs that Spec names. It is for specs that were stored before.
+	ExactFiles bool
 	// Auth holds registry credentials. If it is empty, Update keeps those of the current spec, or with PreviousAuth those of the previous one.
 	Auth         string
 	PreviousAuth bool
@@ -38,6 +40,10 @@ func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) err
 	}
 	s := &store.Service{Service: swarm.Service{ID: id, Spec: ch.Spec}, SpecVersion: 1}
 	if err := admit(tx.View, &s.Spec, nil); err != nil {
+		return err
+	}
+	var err error
+	if s.FileChanges, err = pinFiles(tx.View, &s.Spec, nil, ch.ExactFiles); err != nil {
 		return err
 	}
 	if err := updateJob(s, nil, now); err != nil {
@@ -72,6 +78,10 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 		return errdefs.ErrNotImplemented.WithMessage("service mode change is not allowed")
 	}
 	if err := admit(tx.View, &want, old); err != nil {
+		return err
+	}
+	var err error
+	if next.FileChanges, err = pinFiles(tx.View, &want, old, ch.ExactFiles || ch.Rollback); err != nil {
 		return err
 	}
 	previous := old.Spec

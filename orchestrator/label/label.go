@@ -126,6 +126,8 @@ const (
 
 	// History is the maximum age of ended tasks.
 	History = "mesh.history"
+	// Reload is the signal that running tasks get with new data of their secrets and configs, instead of being replaced.
+	Reload = "mesh.reload"
 	// Rebalance moves tasks to emptier nodes. Its only value is auto.
 	Rebalance = "mesh.rebalance"
 	// Volume is how the tasks use their volumes. As a label of the swarm, it is the default.
@@ -138,6 +140,8 @@ const (
 	Privileged = "mesh.privileged"
 	// Devices gives the tasks devices of the node.
 	Devices = "mesh.devices"
+	// Files has the versions of secrets and configs whose data has changed. Managers set it.
+	Files = "mesh.files"
 	// EngineSocket requests the socket of the engine. By default, tasks that mount /var/run/docker.sock get the socket of meshd.
 	EngineSocket = "mesh.engine-socket"
 )

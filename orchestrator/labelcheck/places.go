@@ -33,11 +33,11 @@ var families = []string{label.HTTP + ".", label.Publish + ".", label.Port}
 var known = map[place][]string{
 	onService: {
 		label.Balance, label.Affinity, label.Locality, label.Weight, label.Eject, label.EjectFor, label.Publish, label.Ingress,
-		label.VIP, label.StableIP, label.DNSTTL, label.Fence, label.History, label.Rebalance, label.Volume,
+		label.VIP, label.StableIP, label.DNSTTL, label.Fence, label.History, label.Reload, label.Rebalance, label.Volume,
 		label.Schedule, label.ScheduleTimezone, label.ScheduleConcurrency, label.ScheduleMissed, label.ScheduleHistory,
 		label.HTTPHost, label.HTTPPath, label.HTTPPort, label.HTTPTLS, label.HTTPAuth, label.HTTPAllow, label.HTTPUsers, label.HTTPForwardAuth,
 	},
-	onTask:      {label.Privileged, label.Devices, label.EngineSocket},
+	onTask:      {label.Privileged, label.Devices, label.EngineSocket, label.Files},
 	onContainer: {netopt.Task}, // tools that copy a container also copy this label
 	onNode:      {label.NodeWeight, label.MaxAttachments, label.DiskFull, label.SSH},
 	onEngine:    {label.Version, label.Capability, label.Networks, label.DiskFull, placement.LabelAllowed},

@@ -1,6 +1,9 @@
 package protocol
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+)
 
 // A task may have 44 MiB of secrets and configs. Large ones are sent in messages of their own, so that a manager holds only a small
 // part of them in JSON for each session. They precede their tasks, so a session that breaks between the two changes nothing on the node.
@@ -19,9 +22,9 @@ type FilePart struct {
 
 // CutFiles removes the data of large files from tasks, which may be nil. It returns each file once, in parts.
 func CutFiles(tasks *Tasks) (parts []FilePart) {
-	seen := map[string]bool{}
+	seen, mixed := map[string]bool{}, tasks.mixedFiles()
 	tasks.eachFile(func(key string, data *[]byte) {
-		if len(*data) < largeFile {
+		if len(*data) < largeFile || mixed[key] {
 			return
 		}
 		if !seen[key] {
@@ -32,6 +35,18 @@ func CutFiles(tasks *Tasks) (parts []FilePart) {
 		seen[key], *data = true, nil
 	})
 	return parts
+}
+
+// mixedFiles returns the keys of files of which the tasks have several versions. These stay in their tasks, because a key names no version.
+func (t *Tasks) mixedFiles() map[string]bool {
+	last, mixed := map[string][]byte{}, map[string]bool{}
+	t.eachFile(func(key string, data *[]byte) {
+		if other, found := last[key]; found && !bytes.Equal(other, *data) {
+			mixed[key] = true
+		}
+		last[key] = *data
+	})
+	return mixed
 }
 
 // Files holds the files of one session until their tasks arrive.

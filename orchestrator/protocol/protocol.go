@@ -192,6 +192,8 @@ type Assignment struct {
 	// Early says that the task is prepared while the one that it replaces may still run. A Standby has no addresses, and never starts.
 	Early   bool `json:",omitempty"`
 	Standby bool `json:",omitempty"`
+	// Reload is set until the managers know its result.
+	Reload *Reload `json:",omitempty"`
 	// FilesFollow says that secrets and configs did not fit into this message and follow later.
 	FilesFollow bool `json:",omitempty"`
 }

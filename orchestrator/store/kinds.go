@@ -29,7 +29,10 @@ var (
 		name:    func(n *Network) string { return n.Spec.Name },
 		indexes: []func(*Network) []string{networkByRole: roleOf},
 	})
-	secretTable = declare(LevelFirst, traits[*Secret]{name: func(s *Secret) string { return s.Spec.Name }})
+	secretTable = declare(LevelFirst, traits[*Secret]{
+		name:    func(s *Secret) string { return s.Spec.Name },
+		indexes: []func(*Secret) []string{secretByChange: changeOf},
+	})
 	configTable = declare(LevelFirst, traits[*Config]{name: func(c *Config) string { return c.Spec.Name }})
 	fileTable   = declare(LevelKinds, traits[*file]{})
 	blockTable  = declare(LevelKinds, traits[*block]{indexes: []func(*block) []string{
@@ -40,6 +43,9 @@ var (
 	}})
 	revisionTable = declare(LevelKinds, traits[*Revision]{indexes: []func(*Revision) []string{
 		byStack: func(r *Revision) []string { return one(r.Spec.Labels[StackLabel]) },
+	}})
+	contentTable = declare(LevelKinds, traits[*Content]{indexes: []func(*Content) []string{
+		contentByObject: func(c *Content) []string { return one(c.ObjectID) },
 	}})
 	volumeTable = declare(LevelKinds, traits[*Volume]{indexes: []func(*Volume) []string{
 		volumeByName: func(v *Volume) []string { return one(v.Name) },

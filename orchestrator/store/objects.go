@@ -174,6 +174,9 @@ type Service struct {
 	UpdateVersion uint64 `json:",omitempty"`
 	// Hold is set while no task of SpecVersion may start. It needs LevelKinds.
 	Hold *Hold `json:",omitempty"`
+	// FileChanges has the Versions.Changes of the service's secrets and configs at its last update, by ID. It outlasts a rollback, so that
+	// the leader rolls out each change once.
+	FileChanges map[string]uint64 `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
 }
@@ -239,6 +242,8 @@ type Task struct {
 	// Replaces is the ID of the task that ran in the slot when this one was created. InPlace lets this one have its ports and resources.
 	Replaces string `json:",omitempty"`
 	InPlace  bool   `json:",omitempty"`
+	// Reload is the last reload of the task, or nil.
+	Reload *Reload `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.
 	Exposed []uint16 `json:",omitempty"`
 	// Fenced is set if the task cannot run without a lease (package fence). Lease is the name of the lease
@@ -251,10 +256,16 @@ type Task struct {
 func (o *Task) Attached() bool { return o.Spec.NetworkAttachmentSpec != nil }
 
 // Secret is data that is only available to the tasks that use it.
-type Secret struct{ swarm.Secret }
+type Secret struct {
+	swarm.Secret
+	Versions Versions `json:",omitzero"`
+}
 
 // Config is data that tasks mount as a file.
-type Config struct{ swarm.Config }
+type Config struct {
+	swarm.Config
+	Versions Versions `json:",omitzero"`
+}
 
 // Kind implements Object.
 func (*Cluster) Kind() Kind { return KindCluster }

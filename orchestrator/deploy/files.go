@@ -1,0 +1,64 @@
+package deploy
+
+import (
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// firstVersions is the value of label.Files that clients see if a service was rolled back to the first versions of all its files.
+const firstVersions = "first"
+
+// ShownTemplate returns the template of a service for clients. It has label.Files if the service was rolled back to earlier data, so
+// that a client which sends it back, as "service scale" does, leaves it at that.
+func ShownTemplate(v *store.View, s *store.Service) swarm.TaskSpec {
+	if len(s.FileChanges) == 0 || hasPins(s.Spec.TaskTemplate) {
+		return s.Spec.TaskTemplate
+	}
+	for id := range store.PinsOf(s.Spec.TaskTemplate) {
+		if _, versions := v.Payload(id); versions.Current > 0 {
+			return store.WithPins(s.Spec.TaskTemplate, firstVersions)
+		}
+	}
+	return s.Spec.TaskTemplate
+}
+
+func hasPins(t swarm.TaskSpec) bool {
+	return t.ContainerSpec != nil && t.ContainerSpec.Labels[label.Files] != ""
+}
+
+// pinFiles chooses the versions of the secrets and configs in want, and returns the new store.Service.FileChanges. old may be nil.
+//
+//	want                                    versions
+//	is a stored spec that returns (exact)   its own
+//	has label.Files, with any value         those of old, unless the data has changed since its last update
+//	has not, as from a stack file           the current ones
+func pinFiles(v *store.View, want *swarm.ServiceSpec, old *store.Service, exact bool) (changes map[string]uint64, err error) {
+	var kept store.Pins
+	if old != nil && hasPins(want.TaskTemplate) {
+		kept = store.PinsOf(old.Spec.TaskTemplate)
+	}
+	pins := store.PinsOf(want.TaskTemplate)
+	for id := range pins {
+		_, versions := v.Payload(id)
+		switch number, keep := kept[id]; {
+		case exact && v.Content(id, pins[id]) == nil:
+			return nil, errdefs.ErrFailedPrecondition.WithMessage("service " + want.Name + ": that version of the secret or config " + id + " no longer exists")
+		case exact:
+		case keep && old.FileChanges[id] == versions.Changes:
+			pins[id] = number
+		default:
+			pins[id] = versions.Current
+		}
+		if versions.Changes > 0 {
+			if changes == nil {
+				changes = map[string]uint64{}
+			}
+			changes[id] = versions.Changes
+		}
+	}
+	want.TaskTemplate = store.WithPins(want.TaskTemplate, pins.String())
+	return changes, nil
+}
