@@ -1,0 +1,150 @@
+package transfer
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/containerd/platforms"
+	"github.com/opencontainers/go-digest"
+	oci "github.com/opencontainers/image-spec/specs-go/v1"
+)
+
+// Export is an image that is ready to be sent. Any number of receivers can read it at once.
+type Export struct {
+	Offer Offer
+
+	content contentDirs
+	// file has the blobs that the engine has exported. It is nil if content has them all.
+	file     *os.File
+	sections map[digest.Digest]section
+}
+
+type section struct{ offset, size int64 }
+
+// Export prepares an image for receivers of a platform, such as linux/amd64. That takes no time if containerd's files can be read.
+// Otherwise the engine exports the image to a temporary file. The caller must close the result.
+func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, error) {
+	target, err := platforms.Parse(platform)
+	if err != nil {
+		return nil, invalid("invalid platform %.50q", platform)
+	}
+	name, err := s.Find(ctx, ref)
+	if err != nil {
+		return nil, err
+	}
+	l, err := s.currentLayout(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p, _ := parsePin(ref) // Find has parsed it
+	e, saved := &Export{content: l.content}, s.savedDocuments(p)
+	if e.describe(p.digest, target, saved) == nil {
+		return e, nil
+	}
+	if err = s.save(ctx, name, e); err == nil {
+		err = e.describe(p.digest, target, saved)
+	}
+	if err != nil {
+		e.Close()
+		return nil, fmt.Errorf("cannot export the image: %w", err)
+	}
+	return e, nil
+}
+
+// describe sets the Offer, if all parts of the image are there.
+func (e *Export) describe(root digest.Digest, platform oci.Platform, saved [][]byte) error {
+	img, err := resolve(root, platform, func(d digest.Digest) []byte {
+		r, _, ok := e.open(d)
+		if !ok {
+			return among(saved, d)
+		}
+		defer r.Close()
+		data, _ := io.ReadAll(io.LimitReader(r, maxDocument)) // resolve checks the digest
+		return data
+	})
+	if err != nil {
+		return err
+	}
+	e.Offer = Offer{Documents: img.documents}
+	for i := range img.diffIDs {
+		b, ok := firstOf(e, img.forms(i)...)
+		if !ok {
+			return notFound("layer %d for %s is missing", i+1, platforms.Format(platform))
+		}
+		e.Offer.Layers = append(e.Offer.Layers, b)
+	}
+	return nil
+}
+
+// save copies the files of the engine's archive to e. It knows them only by their digests, since names differ between engines.
+func (s *Store) save(ctx context.Context, name string, e *Export) (err error) {
+	dir := cmp.Or(s.cfg.Dir, os.TempDir())
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return err
+	}
+	if e.file, err = os.CreateTemp(dir, "mesh-image-"); err != nil {
+		return err
+	}
+	os.Remove(e.file.Name()) // so that a crash leaves nothing; on Windows, Close removes it
+	stream, err := s.cfg.Engine().ImageSave(ctx, []string{name})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	e.sections = map[digest.Digest]section{}
+	for archive, offset := tar.NewReader(stream), int64(0); ; {
+		h, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := s.cfg.Room(dir, h.Size); err != nil {
+			return err
+		}
+		sum := digest.SHA256.Digester()
+		size, err := io.Copy(io.MultiWriter(e.file, sum.Hash()), archive)
+		if err != nil {
+			return err
+		}
+		e.sections[sum.Digest()] = section{offset, size}
+		offset += size
+	}
+}
+
+// Open returns the content of a layer in the Offer.
+func (e *Export) Open(b Blob) (io.ReadSeekCloser, error) {
+	if slices.ContainsFunc(e.Offer.Layers, func(l Blob) bool { return l.Digest == b.Digest }) {
+		if r, _, ok := e.open(b.Digest); ok {
+			return r, nil
+		}
+	}
+	return nil, notFound("the image has no layer %.80q", b.Digest)
+}
+
+func (e *Export) open(d digest.Digest) (io.ReadSeekCloser, int64, bool) {
+	if s, ok := e.sections[d]; ok {
+		return sectionReader{io.NewSectionReader(e.file, s.offset, s.size)}, s.size, true
+	}
+	return e.content.open(d)
+}
+
+type sectionReader struct{ io.ReadSeeker }
+
+func (sectionReader) Close() error { return nil }
+
+// Close frees the temporary file, if there is one.
+func (e *Export) Close() error {
+	if e.file == nil {
+		return nil
+	}
+	defer os.Remove(e.file.Name())
+	return e.file.Close()
+}
