@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -156,6 +157,14 @@ func (m *Manager) ClusterStats() stats.Stats { return m.stats.Stats() }
 
 // Nodes implements api.Control.
 func (m *Manager) Nodes() http.RoundTripper { return m.hub }
+
+// Bulk returns the listener for bulk connections to the control port.
+func (m *Manager) Bulk() net.Listener { return m.server.Bulk() }
+
+// DialNode returns a new tunnel to a node.
+func (m *Manager) DialNode(ctx context.Context, node string) (net.Conn, error) {
+	return m.hub.Dial(ctx, node)
+}
 
 // Lags implements api.Control.
 func (m *Manager) Lags(ctx context.Context) ([]string, []dispatcher.Lag, error) {

@@ -27,6 +27,7 @@ import (
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/bulk"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -97,6 +98,8 @@ type Config struct {
 // | roles     | detection of a new role        | Stop           |
 // | liveness  | the unreachable nodes          | Stop           |
 // | tunnel    | requests from managers         | Stop           |
+// | bulk      | transfers between nodes        | Stop           |
+// | port      | a worker's control port        | Stop           |
 // | move      | detection of a new address     | Stop           |
 // | raft addr | this manager's address in raft | done, or Stop  |
 // | lock      | the lock of the vault          | Stop           |
@@ -115,11 +118,15 @@ type Node struct {
 	Vault *certs.Vault
 	// Client sends requests to managers.
 	Client *rpc.Client
+	// Bulk carries large transfers to and from other nodes.
+	Bulk *bulk.Node
 
 	cfg Config
 	log *slog.Logger
 	// tunnel accepts requests from managers.
 	tunnel *tunnel.Node
+	// port is a worker's control port. It is nil on managers.
+	port *rpc.Server
 	// role and trust receive the role and the issuer that the managers want in this node's certificate.
 	role  chan swarm.NodeRole
 	trust chan protocol.Trust
@@ -137,6 +144,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	if err := os.MkdirAll(cfg.Dir.Agent(), 0o700); err != nil {
 		return nil, fmt.Errorf("create the agent's directory: %w", err)
 	}
+	usualPort := cfg.Ports.Control
 	cfg.Ports = rec.Ports(cfg.Ports)
 	n := &Node{
 		Keeper: k, Client: rpc.NewClient(k), cfg: cfg, log: cfg.Logger, record: rec, done: make(chan struct{}),
@@ -145,12 +153,13 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 			NodeID: rec.NodeID, Addr: netip.AddrPortFrom(rec.DataAddr, cfg.Ports.Gossip), Mask: cfg.Dataplane.Mask, Logger: cfg.Logger,
 		}),
 	}
-	n.tunnel = tunnel.NewNode(tunnel.NodeConfig{Dial: n.Client.DialTunnel, Handler: cfg.Handler, Logger: n.log})
 	if k.Identity().Role == certs.RoleManager {
 		if err := n.openManager(vault); err != nil {
 			return nil, err
 		}
 	}
+	n.openBulk(usualPort)
+	n.tunnel = tunnel.NewNode(tunnel.NodeConfig{Dial: n.Client.DialTunnel, Handler: n.Bulk.Relayed(cfg.Handler), Logger: n.log})
 	n.Agent = agent.New(agent.Config{
 		NodeID: rec.NodeID, DataAddr: rec.DataAddr, Direct: cfg.Direct, Keys: n.encryptionKeys, StateDir: cfg.Dir.Agent(),
 		Managers: n.preferred(), SaveManagers: n.saveManagers,
@@ -201,12 +210,14 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 		g.Go(func() error { return n.awaitDemotion(ctx) })
 	} else {
 		g.Go(func() error { return n.awaitRecall(ctx) })
+		g.Go(func() error { return n.servePort(ctx) })
 	}
 	g.Go(func() error { return n.Agent.Run(ctx) })
 	g.Go(func() error { return n.renew(ctx) })
 	g.Go(func() error { return n.awaitRole(ctx) })
 	g.Go(func() error { return n.Liveness.Run(ctx) })
 	g.Go(func() error { return n.tunnel.Run(ctx) })
+	g.Go(func() error { return n.Bulk.Run(ctx) })
 	g.Go(func() error { return n.awaitMove(ctx) })
 	g.Go(func() error { return n.announceKeys(ctx, told) })
 	g.Go(func() error { return n.announceNetworks(ctx, networks) })
@@ -252,6 +263,7 @@ func (n *Node) Ports() ports.Ports { return n.cfg.Ports }
 func (n *Node) learn(v agent.View) {
 	n.Liveness.Learn(v)
 	n.cfg.Firewall.SetNodes(v.Nodes)
+	n.Bulk.SetNodes(v.Nodes)
 	for _, p := range v.Nodes {
 		if p.ID == n.record.NodeID && p.Role != "" {
 			replace(n.role, p.Role)

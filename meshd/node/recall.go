@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -32,36 +34,26 @@ const (
 
 // awaitRecall lets a restored manager find this worker while it has no session with any manager.
 func (n *Node) awaitRecall(ctx context.Context) error {
-	for lost := time.Now(); ctx.Err() == nil; tick.Sleep(ctx, lostPoll) {
+	var lost atomic.Bool
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	calls.Go(func() {
+		recall.Serve(n.port.Recalls(), func(id string, at netip.AddrPort) {
+			if lost.Load() {
+				n.log.Info("called by a restored manager", "node", id, "address", at)
+				n.Agent.AddManager(swarm.Peer{NodeID: id, Addr: at.String()})
+			}
+		})
+	})
+	for since := time.Now(); ctx.Err() == nil; tick.Sleep(ctx, lostPoll) {
 		if n.Agent.Connected() {
+			lost.Store(false)
 			n.Agent.AwaitLoss(ctx)
-			lost = time.Now()
+			since = time.Now()
 		}
-		if time.Since(lost) < lostAfter {
-			continue
-		}
-		n.listenForRecall(ctx)
+		lost.Store(time.Since(since) >= lostAfter)
 	}
 	return nil
-}
-
-// listenForRecall returns when there is a session again.
-func (n *Node) listenForRecall(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		for ctx.Err() == nil && !n.Agent.Connected() {
-			tick.Sleep(ctx, lostPoll)
-		}
-		cancel()
-	}()
-	err := recall.Listen(ctx, n.Keeper, n.Record().ListenAddr, func(id string, at netip.AddrPort) {
-		n.log.Info("called by a restored manager", "node", id, "address", at)
-		n.Agent.AddManager(swarm.Peer{NodeID: id, Addr: at.String()})
-	})
-	if err != nil {
-		n.log.Debug("a restored manager cannot find this node", "error", err)
-	}
 }
 
 // awaitDemotion returns ErrRoleChanged if this manager has become a worker while it had no leader, because the swarm was restored from a

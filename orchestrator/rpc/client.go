@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -46,6 +47,9 @@ type Client struct {
 func NewClient(k *certs.Keeper) *Client {
 	role := func() certs.Role { return k.Identity().Role }
 	config := func(protos ...string) *tls.Config {
+		if protos[0] == protoBulk {
+			return k.NodeTLS(protos...)
+		}
 		if role() == certs.RoleManager {
 			protos = append(protos, protoManager)
 		}
@@ -165,6 +169,15 @@ func (c *Client) DialTunnel(ctx context.Context, addr string) (net.Conn, error) 
 	return conn, err
 }
 
+// DialBulk opens a connection for large transfers to any node of the cluster. The caller must check the identity.
+func (c *Client) DialBulk(ctx context.Context, addr string) (net.Conn, certs.Identity, error) {
+	conn, err := c.dial(ctx, addr, c.tls(protoBulk))
+	if err != nil {
+		return nil, certs.Identity{}, err
+	}
+	return conn, certIdentity(conn), nil
+}
+
 func (c *Client) dialRaw(ctx context.Context, addr, proto string) (net.Conn, certs.Identity, error) {
 	conn, err := c.dial(ctx, addr, c.tls(proto))
 	if err != nil {
@@ -277,6 +290,10 @@ func (c *Client) dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.C
 	tc := tls.Client(conn, cfg)
 	if err := tc.HandshakeContext(ctx); err != nil {
 		conn.Close()
+		// crypto/tls does not export the alerts that it receives.
+		if cfg.NextProtos[0] == protoRPC && strings.HasSuffix(err.Error(), "no application protocol") {
+			err = fmt.Errorf("it is a worker, or another program has the port: %w", err)
+		}
 		return nil, &dialError{err}
 	}
 	if got := tc.ConnectionState().NegotiatedProtocol; got != cfg.NextProtos[0] {

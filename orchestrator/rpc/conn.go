@@ -61,6 +61,9 @@ func (c *conn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+// NetConn returns the underlying connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 // countBytes counts received bytes against the caller's limit. It returns how long to wait before
 // reading more.
 func (c *conn) countBytes(bytes int) time.Duration {

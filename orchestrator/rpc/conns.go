@@ -11,8 +11,7 @@ import (
 	"github.com/meshd/meshd/certs"
 )
 
-// connListener accepts the server's connections for one protocol other than requests: raft or
-// tunnels.
+// connListener accepts the server's connections for one protocol other than requests.
 type connListener struct {
 	roles []certs.Role // roles that may connect
 	quota *quota       // connections per node
@@ -99,7 +98,7 @@ func (c *handedConn) Close() error {
 	return err
 }
 
-// PeerOf returns the verified identity of the other side of a connection from Raft or Tunnels.
+// PeerOf returns the verified identity of the other side of a connection from a listener of a Server.
 func PeerOf(c net.Conn) certs.Identity {
 	if hc, ok := c.(*handedConn); ok {
 		return hc.peer

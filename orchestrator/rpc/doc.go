@@ -8,6 +8,10 @@
 //	h2             requests (POST with JSON; the answer is JSON or a stream of JSON lines)
 //	mesh-raft/1    a raw stream between the rafts of two managers
 //	mesh-tunnel/1  a connection that a node opens so that the manager can call it
+//	mesh-bulk/1    large transfers between any two nodes
+//	mesh-recall/1  the manager of a restored swarm tells a worker its address
+//
+// Workers accept only the last two.
 //
 // A client may connect without a certificate. It can then only use routes without roles.
 //
@@ -33,5 +37,5 @@
 // | accept loop         | Server.Serve   | Serve's context, or Close         |
 // | recheck             | Server.Serve   | Serve's context, or Close         |
 // | one per connection  | net/http       | its connection; closed by Serve   |
-// | raft, tunnel        | net/http       | Close of the connection           |
+// | other protocols     | net/http       | Close of the connection           |
 package rpc

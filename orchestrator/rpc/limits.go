@@ -38,6 +38,10 @@ const (
 	maxRaftConns = 32
 	// A tunnel carries one request at a time: the logs of a task or a command.
 	maxTunnels = 1024
+	// A bulk connection carries one transfer at a time. On a manager, those that it relays count, too.
+	maxBulkConns = 128
+	// A restored manager makes one call at a time.
+	maxRecalls = 8
 )
 
 // Limits for data from managers. Callers have no lower ones, because managers are trusted.

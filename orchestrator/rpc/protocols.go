@@ -23,7 +23,10 @@ var errTooManyConns = errors.New("too many connections from this caller")
 // tls returns the TLS configuration of the port. Clients must negotiate a protocol. Otherwise
 // Go's server would use HTTP/1.1, which has other limits.
 func (s *Server) tls() *tls.Config {
-	cfg := s.cfg.Keeper.ServerTLS(protoRPC, protoRaft, protoTunnel)
+	cfg := s.cfg.Keeper.ServerTLS(protoRPC, protoRaft, protoTunnel, protoBulk)
+	if s.cfg.Worker {
+		cfg.NextProtos = []string{protoBulk, ProtoRecall}
+	}
 	cfg.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		if c, ok := h.Conn.(*conn); ok {
 			c.generation.Store(s.cfg.Keeper.Generation()) // read before the verification, so it is never too new
@@ -84,8 +87,9 @@ func (s *Server) httpServer(ctx context.Context) (*http.Server, error) {
 		defer s.trackConn(c)()
 		calls[id.Role](hs, c, h)
 	}
-	srv.TLSNextProto[protoRaft] = func(_ *http.Server, c *tls.Conn, _ http.Handler) { s.handOver(ctx, c, s.raft) }
-	srv.TLSNextProto[protoTunnel] = func(_ *http.Server, c *tls.Conn, _ http.Handler) { s.handOver(ctx, c, s.tunnels) }
+	for proto, l := range s.listeners() {
+		srv.TLSNextProto[proto] = func(_ *http.Server, c *tls.Conn, _ http.Handler) { s.handOver(ctx, c, l) }
+	}
 	return srv, nil
 }
 

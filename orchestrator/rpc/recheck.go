@@ -21,6 +21,8 @@ import (
 const (
 	// recheckPeriod is the interval of these checks.
 	recheckPeriod = 500 * time.Millisecond
+	// workerRecheckPeriod is the interval on workers, where the checks only find changes of the root.
+	workerRecheckPeriod = 10 * time.Second
 	// verifiedPerCheck is the number of connections that are reverified per check. After a change
 	// of the root, all older connections are closed. With this limit, 1,000 nodes with three
 	// connections each reconnect within 15 seconds.
@@ -69,10 +71,15 @@ func (o *openCalls) list() []*openCall {
 // recheck closes requests and connections of nodes that have lost their permission, until ctx
 // ends.
 func (s *Server) recheck(ctx context.Context) {
-	for tick.Wait(ctx, recheckPeriod) {
+	period, listeners := recheckPeriod, s.listeners()
+	if s.cfg.Worker {
+		period = workerRecheckPeriod
+	}
+	for tick.Wait(ctx, period) {
 		s.recheckCalls(ctx)
-		s.recheckConns(ctx, s.raft)
-		s.recheckConns(ctx, s.tunnels)
+		for _, l := range listeners {
+			s.recheckConns(ctx, l)
+		}
 		s.reverifyConns()
 	}
 }

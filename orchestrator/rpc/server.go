@@ -23,6 +23,9 @@ const (
 	protoRPC    = "h2"
 	protoRaft   = "mesh-raft/1"
 	protoTunnel = "mesh-tunnel/1"
+	protoBulk   = "mesh-bulk/1"
+	// ProtoRecall is the protocol of the connections of Server.Recalls.
+	ProtoRecall = "mesh-recall/1"
 	// protoManager is never chosen. Managers offer it after the one that they want; see turns.
 	protoManager = "mesh-manager"
 )
@@ -39,14 +42,18 @@ type Config struct {
 	Keeper *certs.Keeper
 	// Network provides the connections. The default is TCP.
 	Network Network
-	Logger  *slog.Logger
+	// Worker says that the port is a worker's. Callers that want a manager fail in the handshake, and try another node.
+	Worker bool
+	Logger *slog.Logger
 }
 
-// Server serves a manager's control port.
+// Server serves a node's control port.
 type Server struct {
 	cfg     Config
 	raft    *connListener
 	tunnels *connListener
+	bulk    *connListener
+	recalls *connListener
 	// callers limits the connections for requests, by the role in the certificate.
 	callers map[certs.Role]*quota
 	// workerBytes limits the bytes per second from each worker.
@@ -63,7 +70,7 @@ type Server struct {
 	cancel     context.CancelFunc
 	closed     bool
 
-	calls     sync.WaitGroup // handlers, raft and tunnel connections, and recheck
+	calls     sync.WaitGroup // handlers, connections of listeners, and recheck
 	openCalls openCalls
 	conns     sync.Map // open connections (*tls.Conn) of callers with a certificate
 }
@@ -88,6 +95,8 @@ func NewServer(cfg Config) *Server {
 		workerBytes:  NewRateLimiter(workerBytes, workerBurst),
 		raft:         newConnListener(maxRaftConns, certs.RoleManager),
 		tunnels:      newConnListener(maxTunnels, certs.RoleManager, certs.RoleWorker),
+		bulk:         newConnListener(maxBulkConns, certs.RoleManager, certs.RoleWorker),
+		recalls:      newConnListener(maxRecalls, certs.RoleManager),
 	}
 	for _, role := range []certs.Role{anonymous, certs.RoleWorker, certs.RoleManager} {
 		l := limitsFor(role)
@@ -136,6 +145,17 @@ func (s *Server) Raft() net.Listener { return s.raft }
 // Tunnels returns the listener for connections through which nodes can be called. It is closed
 // with the server. PeerOf returns the node of a connection.
 func (s *Server) Tunnels() net.Listener { return s.tunnels }
+
+// Bulk returns the listener for connections of Client.DialBulk. It is closed with the server.
+func (s *Server) Bulk() net.Listener { return s.bulk }
+
+// Recalls returns the listener for calls of restored managers to a worker. It is closed with the server.
+func (s *Server) Recalls() net.Listener { return s.recalls }
+
+// listeners returns the listeners by their protocols.
+func (s *Server) listeners() map[string]*connListener {
+	return map[string]*connListener{protoRaft: s.raft, protoTunnel: s.tunnels, protoBulk: s.bulk, ProtoRecall: s.recalls}
+}
 
 // Serve handles requests until the context ends or Close is called. It returns after all handlers
 // have returned. Their requests' contexts are cancelled.
@@ -198,8 +218,9 @@ func (s *Server) Close() error {
 }
 
 func (s *Server) closeConns() {
-	s.raft.Close()
-	s.tunnels.Close()
+	for _, l := range s.listeners() {
+		l.Close()
+	}
 }
 
 // ServeHTTP implements http.Handler.

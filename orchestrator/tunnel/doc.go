@@ -3,7 +3,7 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// Nodes accept no connections and may be behind NAT, but they connect to managers. So a manager
+// Nodes may be behind a firewall or NAT, but they connect to managers. So a manager
 // invites a node: it sends its address and a random number in the node's session, which may be with
 // any manager. The node connects to the control port of the inviting manager (mesh-tunnel/1, with
 // both certificates), sends the number, and then handles HTTP/1.1 requests on this connection.

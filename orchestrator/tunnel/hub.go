@@ -95,7 +95,7 @@ func NewHub(cfg HubConfig) *Hub {
 			if err != nil {
 				return nil, err
 			}
-			return h.dial(ctx, node)
+			return h.Dial(ctx, node)
 		},
 		DisableCompression: true,
 		IdleConnTimeout:    idleTimeout,
@@ -159,9 +159,9 @@ func (h *Hub) handshake(c net.Conn) error {
 	return nil
 }
 
-// dial invites a node and waits for its connection. A node that is up may have no session for a
-// moment, and an invitation is lost if the session ends. So dial repeats the invitation.
-func (h *Hub) dial(ctx context.Context, node string) (net.Conn, error) {
+// Dial invites a node and waits for its connection. A node that is up may have no session for a
+// moment, and an invitation is lost if the session ends. So Dial repeats the invitation.
+func (h *Hub) Dial(ctx context.Context, node string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	inv := invitation{node, make(chan net.Conn, 1)}

@@ -154,6 +154,9 @@ func (n *Node) closeConns(match func(*nodeConn) bool) {
 // for a handler of the negotiated protocol.
 type plainConn struct{ net.Conn }
 
+// NetConn returns the underlying connection.
+func (p plainConn) NetConn() net.Conn { return p.Conn }
+
 // CloseWrite closes the writing side of an upgraded connection.
 func (p plainConn) CloseWrite() error {
 	if half, ok := p.Conn.(interface{ CloseWrite() error }); ok {

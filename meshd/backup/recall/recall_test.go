@@ -9,8 +9,19 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
+	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 )
+
+// listen serves calls on a worker's control port until ctx ends.
+func listen(ctx context.Context, k *certs.Keeper, addr string, found func(string, netip.AddrPort)) error {
+	port := rpc.NewServer(rpc.Config{Keeper: k, Worker: true})
+	if err := port.Listen(addr); err != nil {
+		return err
+	}
+	go Serve(port.Recalls(), found)
+	return port.Serve(ctx)
+}
 
 func TestRecall(t *testing.T) {
 	ca, err := certs.NewCA()
@@ -28,7 +39,7 @@ func TestRecall(t *testing.T) {
 	found := make(chan string, 10)
 	done := make(chan error, 1)
 	go func() {
-		done <- Listen(ctx, worker, addr, func(id string, at netip.AddrPort) { found <- id + " " + at.String() })
+		done <- listen(ctx, worker, addr, func(id string, at netip.AddrPort) { found <- id + " " + at.String() })
 	}()
 	manager := certstest.Keeper(t, ca, t.TempDir(), "manager", certs.RoleManager)
 	for deadline := time.Now().Add(10 * time.Second); Call(ctx, manager, at, own) != nil; {
@@ -67,11 +78,11 @@ func TestUnauthenticatedCallersDoNotBlockManagers(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	found, done := make(chan string, 1), make(chan error, 1)
 	go func() {
-		done <- Listen(ctx, worker, at.String(), func(id string, _ netip.AddrPort) { found <- id })
+		done <- listen(ctx, worker, at.String(), func(id string, _ netip.AddrPort) { found <- id })
 	}()
 	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
 	open := 0
-	for deadline := time.Now().Add(10 * time.Second); open < 2*maxCalls; {
+	for deadline := time.Now().Add(10 * time.Second); open < 512; {
 		c, err := stranger.Dial("tcp", at.String())
 		if err == nil {
 			open++

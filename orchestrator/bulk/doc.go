@@ -1,0 +1,22 @@
+// Package bulk carries large transfers between any two nodes, as HTTP/1.1 with the certificates of both.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// Each running request has a TCP connection of its own to the other node's control port (mesh-bulk/1), so raft and sessions never wait
+// behind it in a socket. Its congestion control keeps the queues of a shared link short (socket_linux.go).
+//
+// A firewall or NAT may be in the way, or another program may have the port. Every node reaches the managers, though. So if the direct
+// attempt fails or is slow, a manager relays the connection through a tunnel. It reads what it relays, and vouches for the caller.
+//
+//	direct   A ── connect to B ──────────────────────────────────────► B
+//	relayed  A ── connect to B ──► manager ── tunnel: this is from A ──► B
+//
+// Connections are closed when the other node is removed or goes down. There are no limits for the time or size of a transfer: callers and
+// handlers must bound what they accept, and handlers decide what each Caller may do.
+//
+// | goroutine                | started by | ends with                       |
+// |--------------------------|------------|---------------------------------|
+// | accept loop              | Run        | ctx                             |
+// | handlers, relays         | net/http   | its connection; closed by Run   |
+// | attempts to connect      | RoundTrip  | the first success, or a timeout |
+package bulk
