@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/mesh"
 	"github.com/meshd/meshd/meshd/api/networks"
+	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/system"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -116,14 +117,16 @@ func New(c Config) *Server {
 	}
 	ch := containers.New(containers.Config{Node: c.Node, Engine: e, StartHolder: c.StartHolder, Log: c.Logger})
 	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
+	pins := pinning.New(c.Node, e)
 	s.routes = slices.Concat(
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
-		cluster.New(cluster.Config{Node: c.Node, Engine: e, Ports: ports}).Routes(),
+		cluster.New(cluster.Config{Node: c.Node, Engine: e, Images: pins, Ports: ports}).Routes(),
 		networks.New(networks.Config{
 			Node: c.Node, Engine: e, HostRoutes: c.HostRoutes, MeshSubnet: c.MeshSubnet, Published: ch.Published, View: c.View, Ports: ports, Log: c.Logger,
 		}).Routes(),
 		ch.Routes(),
 		e.Routes(),
+		pins.Routes(),
 		mesh.New(mesh.Config{
 			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,
 			HTTPCommand: c.HTTPCommand, VolumeSizes: e.VolumeSizes, Version: c.Version,

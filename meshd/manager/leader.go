@@ -25,6 +25,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "leases", Run: func(ctx context.Context) error { return m.fence.Lead(ctx, term) }},
 		{Name: "reaper", Run: reaper.New(reaper.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "volumes", Run: volumes.NewLoop(m.store, term, m.log).Run},
+		{Name: "images", Run: func(ctx context.Context) error { return m.catalog.Lead(ctx, term) }},
 		{Name: "gossip keys", Run: admission.NewGossipKeys(m.store, m.Node, admission.Rotation{}, m.log).Run},
 		{Name: "encryption keys", Run: admission.NewEncryption(m.store, m.Node, m.log).Run},
 		{Name: "roots", Run: admission.NewRoots(m.store, m.Node, m.log).Run},

@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/orchestrator/catalog"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/fence"
@@ -44,6 +45,7 @@ import (
 //	             -> tunnel      calls to the nodes
 //	             -> portcheck   calls of published ports
 //	             -> volumes     which node has which
+//	             -> catalog     where nodes get images
 //	             -> web storage certificates for HTTP
 //	leader only  -> the control loops (leader.go)
 type Manager struct {
@@ -54,6 +56,7 @@ type Manager struct {
 	authorizer *admission.Authorizer
 	dispatcher *dispatcher.Dispatcher
 	fence      *fence.Server
+	catalog    *catalog.Server
 	hub        *tunnel.Hub
 	journal    *journal.Journal
 	stats      *stats.Recorder
@@ -132,6 +135,10 @@ func Open(cfg Config) (*Manager, error) {
 		Incoming: mgr.server.Tunnels(), PeerOf: rpc.PeerOf, Logger: cfg.Logger,
 	})
 	mgr.hub.Register(mgr.server)
+	mgr.catalog = catalog.NewServer(catalog.Config{
+		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Nodes: mgr.hub, Log: cfg.Logger,
+	})
+	mgr.catalog.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)

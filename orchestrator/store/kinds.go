@@ -34,6 +34,7 @@ var (
 		indexes: []func(*Secret) []string{secretByChange: changeOf},
 	})
 	configTable = declare(LevelFirst, traits[*Config]{name: func(c *Config) string { return c.Spec.Name }})
+	imageTable  = declare(LevelKinds, traits[*Image]{})
 	fileTable   = declare(LevelKinds, traits[*file]{})
 	blockTable  = declare(LevelKinds, traits[*block]{indexes: []func(*block) []string{
 		blockByEnd: func(b *block) []string { return one(day(b.Until)) },

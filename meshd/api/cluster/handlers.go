@@ -6,6 +6,7 @@ package cluster
 import (
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/orchestrator/logs"
 )
@@ -20,6 +21,7 @@ type Handlers struct {
 type Config struct {
 	Node   member.Node
 	Engine *engine.Engine
+	Images *pinning.Pinner
 	// Ports are the ports of meshd itself, which services cannot publish.
 	Ports spec.NodePorts
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -94,6 +95,10 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 	if err := h.checkLocalNetworks(r.Context(), c, &want); err != nil {
 		return err
 	}
+	notes, err := h.Images.Prepare(r.Context(), c, &want)
+	if err != nil {
+		return err
+	}
 	id, failed := store.NewID(), h.failedLookup(&want)
 	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		if err := spec.CheckNodePorts(tx.View, &want, nil, h.Ports); err != nil {
@@ -104,7 +109,7 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
-	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: append(warnings(c, &want), imageWarnings(&want, failed)...)})
+	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(c, &want), notes, imageWarnings(&want, failed))})
 	return nil
 }
 

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -57,8 +58,12 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
+	var notes []string
 	if !ch.Rollback {
 		if err := h.checkLocalNetworks(r.Context(), c, &ch.Spec); err != nil {
+			return err
+		}
+		if notes, err = h.Images.Prepare(r.Context(), c, &ch.Spec); err != nil {
 			return err
 		}
 	}
@@ -84,6 +89,6 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
-	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: append(warnings(c, &ch.Spec), imageWarnings(&ch.Spec, failed)...)})
+	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(c, &ch.Spec), notes, imageWarnings(&ch.Spec, failed))})
 	return nil
 }

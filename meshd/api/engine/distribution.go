@@ -28,14 +28,32 @@ type FailedLookup struct {
 	at          time.Time
 }
 
-// distribution requests the digest of an image from its registry, through the engine. Clients treat an error as a
-// warning and continue with the image's name.
-func (e *Engine) distribution(w http.ResponseWriter, r *http.Request) error {
+// Answer is the result of a lookup.
+type Answer struct {
+	// Failed is nil for a success.
+	Failed *FailedLookup
+	Body   []byte
+
+	status int
+	header http.Header
+	err    error
+}
+
+// Write sends the engine's response to the client, or returns why there is none.
+func (a Answer) Write(w http.ResponseWriter) error {
+	if a.err != nil {
+		return a.err
+	}
+	return WriteResponse(w, a.status, a.header, a.Body)
+}
+
+// Lookup passes a client's request for the digest of an image to its registry, through the engine.
+func (e *Engine) Lookup(r *http.Request) (a Answer) {
 	ref, began := r.PathValue("id"), time.Now()
+	defer func() { e.recordLookup(ref, a.Failed, began) }()
 	// Without internet access, a stack would wait for the engine's timeout once for each service.
-	if reason := e.justUnreachable(registries.Of(ref)); reason != "" && e.hasImage(r.Context(), ref) && !e.mirrored(r.Context()) {
-		e.recordLookup(ref, &FailedLookup{Reason: reason})
-		return fault.New(http.StatusServiceUnavailable, "%s", reason)
+	if reason := e.justUnreachable(registries.Of(ref)); reason != "" && e.Image(r.Context(), ref, &struct{}{}) == nil && !e.mirrored(r.Context()) {
+		return Answer{Failed: &FailedLookup{Reason: reason}, err: fault.New(http.StatusServiceUnavailable, "%s", reason)}
 	}
 	ctx, cancel := context.WithTimeoutCause(r.Context(), registries.ResponseTimeout,
 		fault.New(http.StatusServiceUnavailable, "the registry has not responded within %v", registries.ResponseTimeout))
@@ -43,11 +61,9 @@ func (e *Engine) distribution(w http.ResponseWriter, r *http.Request) error {
 	status, header, body, err := e.Fetch(r.WithContext(ctx))
 	if err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
-		e.recordLookup(ref, &FailedLookup{Reason: err.Error()})
-		return err
+		return Answer{Failed: &FailedLookup{Reason: err.Error()}, err: err}
 	}
-	e.recordLookup(ref, lookupFailure(status, body, time.Since(began)))
-	return WriteResponse(w, status, header, body)
+	return Answer{Failed: lookupFailure(status, body, time.Since(began)), Body: body, status: status, header: header}
 }
 
 // lookupFailure returns the failure in a response of the engine, or nil.
@@ -70,10 +86,17 @@ type lookups struct {
 }
 
 // recordLookup stores the result of a lookup. failed is nil for a success.
-func (e *Engine) recordLookup(ref string, failed *FailedLookup) {
+func (e *Engine) recordLookup(ref string, failed *FailedLookup, began time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	expired := func(_ string, f *FailedLookup) bool { return !f.recent() }
+	for _, f := range e.lookups.byImage { // a client may look up all images of a stack first, so the time of a lookup does not count
+		if age := max(began.Sub(f.at), 0); age < lookupMemory {
+			f.at = time.Now().Add(-age)
+		}
+	}
+	expired := func(_ string, f *FailedLookup) bool {
+		return time.Since(f.at) > lookupMemory+registries.ResponseTimeout
+	}
 	maps.DeleteFunc(e.lookups.byImage, expired)
 	maps.DeleteFunc(e.lookups.byRegistry, expired)
 	if failed == nil {
@@ -85,6 +108,13 @@ func (e *Engine) recordLookup(ref string, failed *FailedLookup) {
 	if failed.unreachable {
 		e.lookups.byRegistry[registries.Of(ref)] = failed
 	}
+}
+
+// ForgetLookup forgets a failure, because the client has got a digest from elsewhere.
+func (e *Engine) ForgetLookup(ref string) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	delete(e.lookups.byImage, ref)
 }
 
 func (f *FailedLookup) recent() bool { return f != nil && time.Since(f.at) < lookupMemory }
@@ -115,12 +145,11 @@ func (e *Engine) mirrored(ctx context.Context) bool {
 	return e.Get(ctx, "/info", &info) != nil || len(info.RegistryConfig.Mirrors) > 0
 }
 
-// hasImage reports whether the engine has the image with a name or a digest.
-func (e *Engine) hasImage(ctx context.Context, ref string) bool {
+// Image decodes the description of the image with a name or a digest into v.
+func (e *Engine) Image(ctx context.Context, ref string, v any) error {
 	segments := strings.Split(ref, "/")
 	for i := range segments {
 		segments[i] = url.PathEscape(segments[i])
 	}
-	var image struct{ ID string }
-	return e.Get(ctx, "/images/"+strings.Join(segments, "/")+"/json", &image) == nil
+	return e.Get(ctx, "/images/"+strings.Join(segments, "/")+"/json", v)
 }

@@ -10,7 +10,7 @@ import (
 func (e *Engine) Routes() []wire.Route {
 	get, post := http.MethodGet, http.MethodPost
 	return []wire.Route{
-		wire.NewRoute(get, "/distribution/**/json", e.distribution), wire.NewRoute(get, "/system/df", e.systemDF),
+		wire.NewRoute(get, "/system/df", e.systemDF),
 		wire.NewRoute(post, "/volumes/create", e.volumeCreate), wire.NewRoute(post, "/volumes/prune", e.volumePrune), wire.NewRoute(http.MethodPut, "/volumes/**", clusterVolume),
 	}
 }

@@ -1,0 +1,87 @@
+package pinning
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/registries"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// ownImage is an image of this manager's engine.
+type ownImage struct {
+	ID, Created               string
+	Os, Architecture, Variant string
+	Config, RootFS            json.RawMessage
+	RepoDigests               []string
+	Identity                  struct{ Pull []struct{ Repository string } }
+	// knowsPulls is set if the engine reports Identity.
+	knowsPulls bool
+}
+
+// inspect returns the image with a valid name or an ID.
+func (p *Pinner) inspect(ctx context.Context, ref string) (*ownImage, error) {
+	version, _, err := p.engine.Versions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	own := &ownImage{knowsPulls: !version.Less(wire.V(1, 53))}
+	if err := p.engine.Image(ctx, ref, own); err != nil {
+		return nil, err
+	}
+	return own, nil
+}
+
+// hasDigest reports whether the image is the one with a registry's digest.
+func (i *ownImage) hasDigest(digest string) bool {
+	return slices.ContainsFunc(i.RepoDigests, func(ref string) bool { return catalog.Parse(ref).Digest == digest })
+}
+
+// fromRegistry reports whether the image was pulled from a repository or pushed to it. The registry may then have a newer one.
+func (i *ownImage) fromRegistry(repository string) bool {
+	same := func(ref string) bool { return catalog.Parse(ref).Repository == repository }
+	switch {
+	case !i.hasDigest(i.ID): // containerd's image store lists a digest for every image, and that is its ID
+		return slices.ContainsFunc(i.RepoDigests, same)
+	case i.knowsPulls:
+		return slices.ContainsFunc(i.Identity.Pull, func(p struct{ Repository string }) bool { return same(p.Repository) })
+	}
+	return registries.Of(repository) != "docker.io"
+}
+
+func (i *ownImage) built() time.Time {
+	at, _ := time.Parse(time.RFC3339Nano, i.Created) // the time is optional
+	return at.UTC()
+}
+
+// record returns what pinning the image under a name adds to the store. If the cluster has an image with the same content, it is that one:
+// BuildKit gives each build another ID, even if all steps were cached.
+func (i *ownImage) record(v *store.View, n catalog.Name, self string) *store.Image {
+	pin, last := store.ImagePin{At: time.Now().UTC(), NodeID: self}, latest(v, n)
+	if last != nil && !pin.At.After(last.Tags[n.Tag].At) { // the clocks of managers differ
+		pin.At = last.Tags[n.Tag].At.Add(time.Millisecond)
+	}
+	o := &store.Image{
+		Repository: n.Repository, Digest: i.ID, Tags: map[string]store.ImagePin{n.Tag: pin}, Holders: []string{self},
+		Platform: swarm.Platform{OS: i.Os, Architecture: i.Architecture}, Built: i.built(),
+		Content: fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s %s", i.Os, i.Architecture, i.Variant, i.Config, i.RootFS))),
+	}
+	if last != nil && last.Digest != o.Digest && last.Content == o.Content && last.Unused.IsZero() && len(catalog.Available(v, last)) > 0 {
+		o.Digest, o.Holders = last.Digest, nil
+	}
+	return o
+}
+
+// printable prepares a text from an image or a node for a message.
+func printable(text string) string {
+	return protocol.Printable(protocol.Truncate(text, protocol.MaxName))
+}

@@ -1,0 +1,163 @@
+// Package pinning decides which image a tag stands for when a service is deployed: the registry's, or one that only the cluster has.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// Clients look up the digest of a tag, and write it into the service. The lookup changes nothing (lookup.go). If it has answered with
+// an image of this manager's engine, that is recorded when the service arrives (Pinner.Prepare), and package catalog takes over.
+package pinning
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Pinner answers lookups, and records images that no registry has.
+type Pinner struct {
+	node   member.Node
+	engine *engine.Engine
+
+	mu      sync.Mutex
+	choices map[catalog.Name]choice
+}
+
+// New returns a Pinner.
+func New(node member.Node, e *engine.Engine) *Pinner {
+	return &Pinner{node: node, engine: e, choices: map[catalog.Name]choice{}}
+}
+
+// Image is what a service needs to know of a pinned image.
+type Image struct {
+	// Ref has the name, the tag and the digest.
+	Ref       string
+	Platforms []swarm.Platform
+}
+
+// Pin records an image of this manager's engine under a name, without asking a registry. If id is empty, it is the image with that name.
+func (p *Pinner) Pin(ctx context.Context, c member.Control, name, id string) (Image, error) {
+	n := catalog.Parse(name)
+	if n.Tag == "" || n.Digest != "" {
+		return Image{}, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
+	}
+	own, err := p.inspect(ctx, cmp.Or(id, n.Tagged()))
+	if err != nil {
+		return Image{}, err
+	}
+	var o *store.Image
+	err = lookup.View(c.Store(), func(v *store.View) error {
+		o = own.record(v, n, p.node.Status().NodeID)
+		return cmp.Or(supported(v, n), checkPlatform(v, n, o))
+	})
+	if err != nil {
+		return Image{}, err
+	}
+	return Image{Ref: n.Tagged() + "@" + o.Digest, Platforms: catalog.Platforms(o)}, p.save(ctx, c, o)
+}
+
+// Prepare records the image of a spec that is about to be stored, if a lookup has chosen one that no registry has. It returns
+// notes for the user about the choice.
+func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.ServiceSpec) ([]string, error) {
+	n := catalog.Parse(catalog.ImageOf(&s.TaskTemplate))
+	ch := p.recall(n)
+	var err error
+	switch {
+	case ch.local != nil:
+		if err = lookup.View(c.Store(), func(v *store.View) error { return checkPlatform(v, n, ch.local) }); err == nil {
+			err = p.save(ctx, c, ch.local)
+		}
+	case ch.published:
+		err = store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
+			if o := tx.Image(n.Key()); o != nil {
+				tx.Remove(o)
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	p.consume(n)
+	if ch.note == "" {
+		return nil, nil
+	}
+	return []string{fmt.Sprintf("service %s %s", s.Name, ch.note)}, nil
+}
+
+// supported returns an error if some nodes could not fetch an image. A tag that is pinned already stays so when an old node joins.
+func supported(v *store.View, n catalog.Name) error {
+	if latest(v, n) != nil {
+		return nil
+	}
+	return v.Require("deploying an image without a registry", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+}
+
+// checkPlatform returns an error if no node can run an image.
+func checkPlatform(v *store.View, n catalog.Name, o *store.Image) error {
+	have := map[string]bool{}
+	for _, node := range v.Nodes() {
+		if catalog.RunsOn(o, node) {
+			return nil
+		}
+		have[node.Description.Platform.OS+"/"+node.Description.Platform.Architecture] = true
+	}
+	return fault.Invalid("image %s is built for %s, but the nodes are %s: build it for them with --platform, or on a manager",
+		n.Tagged(), printable(o.Platform.OS+"/"+o.Platform.Architecture), printable(strings.Join(slices.Sorted(maps.Keys(have)), ", ")))
+}
+
+// save stores an image, or adds its tags and holders to the stored one. A holder can only be this manager, whose engine then gets a tag
+// that protects the image from the next build.
+func (p *Pinner) save(ctx context.Context, c member.Control, o *store.Image) error {
+	if len(o.Holders) > 0 {
+		query := url.Values{"repo": {o.Repository}, "tag": {"mesh-" + strings.TrimPrefix(o.Digest, "sha256:")}}
+		if err := p.engine.Do(ctx, http.MethodPost, "/images/"+o.Digest+"/tag?"+query.Encode(), nil); err != nil {
+			return fmt.Errorf("keep the image %s: %w", o.Key(), err)
+		}
+	}
+	return store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
+		old := tx.Image(o.Key())
+		next := *cmp.Or(old, o)
+		next.Unused, next.Tags = time.Time{}, map[string]store.ImagePin{}
+		maps.Copy(next.Tags, cmp.Or(old, o).Tags)
+		for tag, pin := range o.Tags {
+			if pin.At.After(next.Tags[tag].At) {
+				next.Tags[tag] = pin
+			}
+		}
+		if len(o.Holders) > 0 && !slices.Contains(next.Holders, o.Holders[0]) {
+			next.Holders = slices.Concat(o.Holders, next.Holders)
+		}
+		if old == nil {
+			tx.Create(&next)
+		} else {
+			tx.Update(&next)
+		}
+		return nil
+	})
+}
+
+// latest returns the image that was last pinned under a tag, or nil if there is none.
+func latest(v *store.View, n catalog.Name) (last *store.Image) {
+	var at time.Time
+	for _, o := range v.Images() {
+		if pin := o.Tags[n.Tag]; o.Repository == n.Repository && pin.At.After(at) {
+			last, at = o, pin.At
+		}
+	}
+	return last
+}

@@ -1,0 +1,16 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/containerd/errdefs"
+)
+
+// Call sends a request to the manager of the current session.
+func (a *Agent) Call(ctx context.Context, path string, in, out any) error {
+	addr := a.managers.current()
+	if addr == "" {
+		return errdefs.ErrUnavailable.WithMessage("this node is not connected to a manager")
+	}
+	return a.cfg.Client.Call(ctx, addr, path, in, out)
+}
