@@ -41,7 +41,9 @@ import (
 	"github.com/meshd/meshd/meshd/usage"
 	"github.com/meshd/meshd/meshd/usage/recorder"
 	"github.com/meshd/meshd/meshd/web/launch"
+	"github.com/meshd/meshd/orchestrator/catalog"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
+	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/runner"
 	"github.com/meshd/meshd/overlay"
@@ -60,6 +62,7 @@ type Daemon struct {
 	edge     *dataplane.Balancer
 	balancer *ipvs.Reconciler // applies the desired state to edge
 	data     *dataplane.Dataplane
+	images   *images.Server
 	firewall *firewall.Firewall
 	proxy    *launch.Proxy
 	observer *observe.Observer
@@ -137,17 +140,19 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
+		ImageDir: cfg.imagesDir(), Cluster: clusterLink{d},
 		OnRunning:       func(c runner.Running) { d.recorder.Track(recorder.Container(c)) },
 		AllowPrivileged: cfg.AllowPrivileged, Networks: machine.Networks, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open the engine's client: %w", err)
 	}
 	d.firewall = firewall.New(firewall.Config{File: cfg.nodesFile(), Open: d.overlay.SetNodePorts, Logger: cfg.Logger})
+	d.images = images.NewServer(engine.Images(), clusterLink{d}.permit)
 	calls := http.NewServeMux()
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
-			Guard: guard.New(cfg.fenceDir()), Handler: calls, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
+			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: d.images, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet,
 	})
@@ -236,6 +241,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 // registerHandlers registers the handlers for requests of managers.
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
+	calls.Handle(catalog.PathKeep, catalog.KeepHandler(engine.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes"} {
 		calls.Handle("GET "+api.NetPath+path, d.api)
 	}
@@ -253,6 +259,7 @@ func (d *Daemon) machineChanged() {
 // close stops the node and closes the data plane. The kernel keeps its state.
 func (d *Daemon) close() {
 	d.Close()
+	d.images.Close()
 	if err := errors.Join(d.balancer.Close(), d.overlay.Close(), d.resolver.Close()); err != nil {
 		d.log.Warn("closing the data plane", "error", err)
 	}

@@ -79,6 +79,8 @@ type Config struct {
 	Direct bool
 	// Handler serves requests from managers to this node.
 	Handler http.Handler
+	// Peers serves requests for bulk data from other nodes. It is optional.
+	Peers http.Handler
 	// Ports are this node's ports, unless its Record has others. The gossip port is the same on all nodes of a cluster.
 	Ports ports.Ports
 	// Moved receives a value when the machine's addresses may have changed.
@@ -160,6 +162,9 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	}
 	n.openBulk(usualPort)
 	n.tunnel = tunnel.NewNode(tunnel.NodeConfig{Dial: n.Client.DialTunnel, Handler: n.Bulk.Relayed(cfg.Handler), Logger: n.log})
+	if cfg.Peers != nil {
+		n.Bulk.Handle("/", cfg.Peers)
+	}
 	n.Agent = agent.New(agent.Config{
 		NodeID: rec.NodeID, DataAddr: rec.DataAddr, Direct: cfg.Direct, Keys: n.encryptionKeys, StateDir: cfg.Dir.Agent(),
 		Managers: n.preferred(), SaveManagers: n.saveManagers,

@@ -31,6 +31,7 @@ func (r *Runner) negotiate(ctx context.Context) error {
 	r.mu.Lock()
 	r.described = false
 	r.mu.Unlock()
+	r.Images().Reset()
 	api, err := connect(r.cfg.Socket)
 	if err != nil {
 		return err

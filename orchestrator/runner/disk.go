@@ -1,6 +1,8 @@
 package runner
 
 import (
+	"fmt"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/placement"
@@ -26,6 +28,19 @@ func shortage(fs *unix.Statfs_t, was string) string {
 		return placement.NoInodes
 	}
 	return ""
+}
+
+// checkRoom returns an error if so many more bytes would make the disk of a directory full.
+func checkRoom(dir string, bytes int64) error {
+	var fs unix.Statfs_t
+	if bytes == 0 || unix.Statfs(dir, &fs) != nil {
+		return nil
+	}
+	fs.Bavail -= min(fs.Bavail, uint64(bytes)/uint64(fs.Frsize))
+	if shortage(&fs, "") == placement.NoSpace {
+		return fmt.Errorf("the disk of %s has no room for %s more", dir, humanSize(bytes))
+	}
+	return nil
 }
 
 // checkDisk returns the shortage of the engine's data directory, and signals if it has changed.

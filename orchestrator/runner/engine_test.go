@@ -40,6 +40,14 @@ func (e *testEngine) host() string { return "unix://" + filepath.Join(e.dir, "d.
 // newEngine starts an engine that has the test image.
 func newEngine(t *testing.T) *testEngine {
 	t.Helper()
+	e := newEmptyEngine(t)
+	e.importImage(t)
+	return e
+}
+
+// newEmptyEngine starts an engine without images.
+func newEmptyEngine(t *testing.T) *testEngine {
+	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: an engine of its own needs root")
 	}
@@ -59,7 +67,6 @@ func newEngine(t *testing.T) *testEngine {
 		t.Fatal(err)
 	}
 	e.start(t)
-	e.importImage(t)
 	return e
 }
 

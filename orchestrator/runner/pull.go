@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/catalog"
 	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -24,6 +25,14 @@ func (r *Runner) createWithImage(ctx context.Context, p plan, t agent.Task) (str
 		// Looking for the image first would add a round trip to each start.
 		if id, err := r.createContainer(ctx, p); id != "" || !errdefs.IsNotFound(err) {
 			return id, err
+		}
+		if pinned(image) {
+			name, err := r.ensureImage(ctx, image, t)
+			if err != nil {
+				return "", err
+			}
+			p.Create.Config.Image = name
+			return r.createContainer(ctx, p)
 		}
 		if r.hasImage(ctx, image) { // something else is missing, or another task has just pulled it
 			return r.createContainer(ctx, p)
@@ -44,11 +53,13 @@ func (r *Runner) refreshImage(ctx context.Context, image string, t agent.Task) e
 		return nil
 	}
 	err := r.pulls.do(ctx, image+"\x00"+t.RegistryAuth, t.Notify, func(ctx context.Context, progress *pullProgress) error {
-		return r.pull(ctx, image, t.RegistryAuth, progress)
+		return r.obtain(ctx, image, t.RegistryAuth, progress)
 	})
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, catalog.ErrNoSource):
+		return &engineError{text: "cannot get image " + image + ": " + errorText(err), class: agent.ErrImage}
 	case connectionFailed(err), versionRejected(err, errorText(err)):
 		return convertError(err)
 	case errors.As(err, &noManifest{}) && r.hasImage(ctx, image):

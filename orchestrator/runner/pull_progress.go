@@ -1,11 +1,11 @@
 package runner
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
 
-	"github.com/docker/go-units"
 	"github.com/moby/moby/api/types/jsonstream"
 
 	"github.com/meshd/meshd/orchestrator/agent"
@@ -48,10 +48,20 @@ type pullProgress struct {
 	mu                  sync.Mutex
 	layers              map[string]layerProgress
 	changed, downloaded time.Time
+	// elsewhere is the status while the image is expected from another node, and otherwise empty.
+	elsewhere string
 }
 
 func newPullProgress() *pullProgress {
 	return &pullProgress{layers: map[string]layerProgress{}, changed: time.Now()}
+}
+
+// restart forgets the engine's messages, and counts as progress. status is empty if the engine is about to pull.
+func (p *pullProgress) restart(status string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	clear(p.layers)
+	p.elsewhere, p.changed = status, time.Now()
 }
 
 // record applies a message. Only a change is progress, because the containerd image store repeats its messages ten times a second.
@@ -111,6 +121,8 @@ func (p *pullProgress) stalled(anyDownload time.Time) error {
 	defer p.mu.Unlock()
 	limit, what := registries.ResponseTimeout, "the registry has not responded within"
 	switch in, _ := p.sumLocked(); {
+	case p.elsewhere != "": // other nodes have shorter limits of their own
+		limit, what = busyTimeout, "the engine has not loaded the image within"
 	case in[layerDownloading] > 0:
 		limit, what = downloadTimeout, "the download has made no progress for"
 	case in[layerExtracting] > 0, in[layerDownloaded] > 0 && in[layerWaiting] == 0:
@@ -129,8 +141,8 @@ func (p *pullProgress) String() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.layers) == 0 {
-		return tasklife.Pulling + ": waiting for the registry"
+		return tasklife.Pulling + ": " + cmp.Or(p.elsewhere, "waiting for the registry")
 	}
 	in, received := p.sumLocked()
-	return fmt.Sprintf("%s: %s, %d of %d layers complete", tasklife.Pulling, units.HumanSizeWithPrecision(float64(received), 3), in[layerComplete], len(p.layers))
+	return fmt.Sprintf("%s: %s, %d of %d layers complete", tasklife.Pulling, humanSize(received), in[layerComplete], len(p.layers))
 }

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -37,6 +38,10 @@ type Config struct {
 	// it is not in memory, a tmpfs is mounted there. The default is TaskDir with the suffix
 	// "-memory".
 	MemoryDir string
+	// ImageDir is the directory for what the exchange of images with other nodes needs.
+	ImageDir string
+	// Cluster is optional. Without it, all images come from registries.
+	Cluster Cluster
 	// Driver is the driver of the engine's networks. Default "meshd".
 	Driver string
 	// Parallel limits how many containers are created or started at the same time. Default 8.
@@ -71,6 +76,8 @@ type Runner struct {
 	hub   *hub
 	slots chan struct{}
 	pulls *pulls
+	// fetcher gets images from other nodes.
+	fetcher *images.Fetcher
 	// outages has the registries that tasks do not wait for.
 	outages outages
 
@@ -136,6 +143,7 @@ func New(cfg Config) (*Runner, error) {
 		description: make(chan struct{}, 1),
 		attachments: make(chan struct{}, 1), volumes: make(chan struct{}, 1), portWarning: rate.Sometimes{Interval: 10 * time.Minute},
 	}
+	r.fetcher = r.newFetcher()
 	r.api.Store(&engineClient{Client: api})
 	return r, nil
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/jsonstream"
@@ -99,8 +98,6 @@ func (s *Store) Import(ctx context.Context, ref string, offer Offer, send []Blob
 	isNew := errdefs.IsNotFound(err)
 	if err = s.stream(ctx, a, open); err != nil && isNew && a.written {
 		// containerd keeps an image that it cannot unpack.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		defer cancel()
 		_, _ = s.cfg.Engine().ImageRemove(ctx, a.pin.alias(), client.ImageRemoveOptions{})
 	}
 	return err

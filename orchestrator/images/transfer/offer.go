@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 
@@ -16,6 +17,8 @@ const (
 	maxDocument = 4 << 20
 	// maxDocuments allows for an index within an index.
 	maxDocuments = 4
+	// maxElements limits the values in an Offer as JSON. Engines allow about 125 layers.
+	maxElements = 2000
 	// maxLayer keeps sums of sizes from overflowing.
 	maxLayer = 1 << 40
 )
@@ -33,6 +36,15 @@ type Offer struct {
 	Documents [][]byte
 	// Layers are all layers, beginning with the base.
 	Layers []Blob
+}
+
+// UnmarshalJSON rejects long lists, which would take many times their size in memory.
+func (o *Offer) UnmarshalJSON(data []byte) error {
+	if bytes.Count(data, []byte(",")) > maxElements {
+		return invalid("invalid offer: it has too many layers")
+	}
+	type plain Offer
+	return json.Unmarshal(data, (*plain)(o))
 }
 
 // image is what follows from a digest for one platform.

@@ -1,0 +1,194 @@
+package runner
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/images"
+	"github.com/meshd/meshd/orchestrator/images/transfer"
+)
+
+const baseSize = 1 << 20
+
+// imageNode is an engine whose images others can fetch.
+type imageNode struct {
+	*client.Client
+	store *transfer.Store
+	// corrupt changes a byte of each layer that is sent. saves counts exports by the engine. hidden hides its files.
+	corrupt, hidden bool
+	saves           int
+	server          *images.Server
+}
+
+// newImageNode starts an engine that a target of make has unpacked.
+func newImageNode(t *testing.T, target string) *imageNode {
+	dir, _ := filepath.Abs("../../build/" + target)
+	if _, err := os.Stat(dir); err != nil {
+		t.Skip("SKIPPED: it needs make " + target)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	n := &imageNode{Client: newEmptyEngine(t).api}
+	n.store = transfer.New(transfer.Config{Engine: func() transfer.Engine { return n }, Dir: t.TempDir()})
+	n.server = images.NewServer(n.store, func(*http.Request, string) error { return nil })
+	t.Cleanup(n.server.Close)
+	return n
+}
+
+func (n *imageNode) ImageSave(ctx context.Context, names []string, o ...client.ImageSaveOption) (client.ImageSaveResult, error) {
+	n.saves++
+	return n.Client.ImageSave(ctx, names, o...)
+}
+
+func (n *imageNode) Info(ctx context.Context, o client.InfoOptions) (client.SystemInfoResult, error) {
+	res, err := n.Client.Info(ctx, o)
+	if n.hidden {
+		res.Info.DockerRootDir = "/nowhere/docker"
+	}
+	return res, err
+}
+
+func (n *imageNode) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	n.server.ServeHTTP(w, r)
+	if n.corrupt && strings.Contains(r.URL.Path, "/layers/") {
+		w.Body.Bytes()[w.Body.Len()/2]++
+	}
+	return w.Result(), nil
+}
+
+// build builds app:latest with two layers, and returns its pinned name.
+func (n *imageNode) build(t *testing.T, base []byte, version string) string {
+	t.Helper()
+	var source bytes.Buffer
+	w := tar.NewWriter(&source)
+	for name, data := range map[string]string{"Dockerfile": "FROM scratch\nCOPY base /\nCOPY version /", "base": string(base), "version": version} {
+		w.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: int64(len(data))})
+		io.WriteString(w, data)
+	}
+	w.Close()
+	res, err := n.ImageBuild(t.Context(), &source, client.ImageBuildOptions{Tags: []string{"app"}, Remove: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	log, _ := io.ReadAll(res.Body)
+	built, err := n.ImageInspect(t.Context(), "app")
+	if err != nil {
+		t.Fatalf("%v\n%s", err, log)
+	}
+	return "app:latest@" + built.ID
+}
+
+func (n *imageNode) fetch(t *testing.T, image string, from *imageNode) (received int64, err error) {
+	f := images.Fetcher{Store: n.store, Transport: from}
+	err = f.Fetch(t.Context(), image, "node", func(p images.Progress) { received = p.Received })
+	return received, err
+}
+
+// mustFetch also checks the version in a container of the image.
+func (n *imageNode) mustFetch(t *testing.T, image, version string, from *imageNode) int64 {
+	t.Helper()
+	received, err := n.fetch(t, image, from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name, _ := n.store.Find(t.Context(), image)
+	c, err := n.ContainerCreate(t.Context(), client.ContainerCreateOptions{Config: &container.Config{Image: name, Cmd: []string{"/none"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	file, err := n.CopyFromContainer(t.Context(), c.ID, client.CopyFromContainerOptions{SourcePath: "/version"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Content.Close()
+	if data, _ := io.ReadAll(file.Content); !bytes.Contains(data, []byte(version)) {
+		t.Fatalf("the container lacks the version %s", version)
+	}
+	return received
+}
+
+func randomBase() []byte {
+	base := make([]byte, baseSize)
+	rand.Read(base)
+	return base
+}
+
+func TestImagesTravelBetweenStores(t *testing.T) {
+	classic1, classic2 := newImageNode(t, "old-engine"), newImageNode(t, "old-engine")
+	containerd1, containerd2 := newImageNode(t, "engine"), newImageNode(t, "engine")
+
+	for name, path := range map[string][]*imageNode{
+		"from classic":       {classic1, containerd1, containerd2, classic2},
+		"through classic":    {containerd1, classic1, classic2, containerd2},
+		"between containerd": {containerd1, containerd2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			base := randomBase()
+			for round, version := range []string{name + " 1", name + " 2"} {
+				image := path[0].build(t, base, version)
+				for i, n := range path[1:] {
+					if got := n.mustFetch(t, image, version, path[i]); (got > baseSize) != (round == 0) {
+						t.Errorf("%s, hop %d: %d bytes; want the base to travel only the first time", version, i+1, got)
+					}
+				}
+			}
+			if saves := containerd1.saves + containerd2.saves; saves > 0 {
+				t.Errorf("%d exports, want layers from containerd's files", saves)
+			}
+		})
+	}
+
+	t.Run("corrupt layer, hidden files", func(t *testing.T) {
+		from := containerd1
+		from.hidden = true
+		from.store.Reset()
+		image := from.build(t, randomBase(), "genuine")
+		for _, n := range []*imageNode{classic2, containerd2} {
+			from.corrupt = true
+			if _, err := n.fetch(t, image, from); !errors.Is(err, transfer.ErrCorrupt) {
+				t.Errorf("got %v, want ErrCorrupt", err)
+			}
+			if name, err := n.store.Find(t.Context(), image); !errdefs.IsNotFound(err) {
+				t.Errorf("the engine has %q: %v", name, err)
+			}
+			from.corrupt = false
+			n.mustFetch(t, image, "genuine", from)
+			if _, err := n.ImageInspect(t.Context(), "app:latest"); !errdefs.IsNotFound(err) {
+				t.Errorf("the sender has set a tag: %v", err)
+			}
+		}
+		if from.saves != 1 {
+			t.Errorf("%d exports, want one for all receivers", from.saves)
+		}
+	})
+
+	t.Run("lost layer", func(t *testing.T) {
+		image := classic1.build(t, randomBase(), "lost")
+		e, err := classic1.store.Export(t.Context(), image, transfer.Platform())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer e.Close()
+		for _, n := range []*imageNode{classic2, containerd2} {
+			err := n.store.Import(t.Context(), image, e.Offer, e.Offer.Layers[1:], func(b transfer.Blob) (io.ReadCloser, error) { return e.Open(b) })
+			if _, found := n.store.Find(t.Context(), image); !errors.Is(err, transfer.ErrIncomplete) || found == nil {
+				t.Errorf("got %v and %v, want ErrIncomplete and no image", err, found)
+			}
+		}
+	})
+}
