@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -90,7 +91,7 @@ func newerFailures(a, b *slotFailures) *slotFailures {
 // isHealthy reports whether a task is running as desired, or has completed as part of a job.
 func isHealthy(s *store.Service, t *store.Task) bool {
 	if t.Status.State == swarm.TaskStateComplete {
-		return spec.IsJob(s.Spec.Mode)
+		return spec.IsJob(s.Spec.Mode) || order.Once(&s.Spec)
 	}
 	return t.Status.State == swarm.TaskStateRunning && tasklife.Wanted(t)
 }
@@ -132,7 +133,7 @@ func earlierRun(s *store.Service, t *store.Task) bool {
 // isFailing reports whether a task failed, exited although it is not part of a job, or currently cannot start.
 func isFailing(s *store.Service, t *store.Task) bool {
 	if tasklife.Ended(t) {
-		return tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete && !spec.IsJob(s.Spec.Mode)
+		return tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete && !isHealthy(s, t)
 	}
 	return tasklife.Problem(t.Status) != "" && tasklife.Wanted(t)
 }

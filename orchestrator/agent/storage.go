@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/tick"
@@ -76,6 +77,9 @@ func (w *worker) waitsFor(s Sharer) string {
 	const stopping = "waiting for the previous task to stop"
 	goal, starts := target{Gone: true}, false
 	if other := w.agent.worker(s.TaskID); other != nil {
+		if other.assignment().Task.Labels[label.PreStart] != "" {
+			return "" // a hook is not a replica, although it is named like that of a global service
+		}
 		state := other.current().State // it may have started since the engine was asked
 		goal, starts = other.target(), state == swarm.TaskStateStarting || state == swarm.TaskStateRunning
 	}

@@ -63,6 +63,12 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 		return nil
 	}
 	ended := gone || tasklife.Ended(t)
+	if t.Hook() { // it has no slot
+		if ended {
+			return al.setAddrs(t.ID, nil)
+		}
+		return al.setAddrs(t.ID, claimsOfTask(t))
+	}
 	slotEnds := t.DesiredState == swarm.TaskStateRemove // a scale-down or the end of the service
 	want, at := claimsOfTask(t), slotKeyOf(t)
 	h := al.slots[at]
@@ -150,7 +156,7 @@ func (al *allocations) transfer(from, to string, addrs []claim) {
 func (al *allocations) inheritAddrs(v clusterState, t *store.Task) (lost *store.Task, err error) {
 	at := slotKeyOf(t)
 	h := al.slots[at]
-	if !al.stable[t.ServiceID] || h.task == "" || h.task == t.ID {
+	if !al.stable[t.ServiceID] || t.Hook() || h.task == "" || h.task == t.ID {
 		return nil, nil
 	}
 	if old := v.Task(h.task); old != nil && !tasklife.Ended(old) {

@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -47,6 +48,9 @@ func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) err
 		return err
 	}
 	if err := updateJob(s, nil, now); err != nil {
+		return err
+	}
+	if err := order.Hold(tx.View, nil, s, ch.Restore, now); err != nil {
 		return err
 	}
 	tx.Create(s)
@@ -93,6 +97,9 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 		return err
 	}
 	ch.applyTemplate(tx, old, &next)
+	if err := order.Hold(tx.View, old, &next, ch.Rollback || ch.Restore, now); err != nil {
+		return err
+	}
 	tx.Update(&next)
 	return nil
 }

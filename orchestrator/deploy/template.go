@@ -10,11 +10,12 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// applyTemplate stores a new version of the task template if it has changed, which replaces all tasks. So do
+// applyTemplate stores a new version of the task template if it has changed, which replaces all tasks. So do new hooks,
 // new ports in mode host, because the choice of a task's node depends on them, and the first or last port in mode
 // ingress on network bridge, because the tasks' default route does. If only the credentials have changed,
 // it adds them to the current version for later tasks, and running tasks stay.
@@ -43,6 +44,7 @@ func (ch Change) applyTemplate(tx *store.Tx, old, next *store.Service) {
 // sameTasks reports whether tasks of one spec can stay under the other.
 func sameTasks(a, b *swarm.ServiceSpec) bool {
 	return equalJSON(a.TaskTemplate, b.TaskTemplate) && slices.Equal(agent.HostPorts(a.EndpointSpec), agent.HostPorts(b.EndpointSpec)) &&
+		a.Labels[label.PreStart] == b.Labels[label.PreStart] &&
 		(!protocol.OnBridge(b.TaskTemplate) || protocol.UsesIngress(a.EndpointSpec) == protocol.UsesIngress(b.EndpointSpec))
 }
 
@@ -52,6 +54,9 @@ func interruptedVersion(v *store.View, s *store.Service, want *swarm.ServiceSpec
 	u := s.UpdateStatus
 	if u == nil || u.CompletedAt != nil || s.PreviousSpec == nil || !sameTasks(s.PreviousSpec, want) {
 		return nil
+	}
+	if s.Hold != nil {
+		return v.Spec(s.ID, s.Hold.Serving)
 	}
 	return previousVersion(v, s, s.SpecVersion)
 }

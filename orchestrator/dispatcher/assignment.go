@@ -25,6 +25,9 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 		out.ServiceName, out.Service = s.Spec.Name, s.Spec.Annotations
 		out.Endpoint, out.Exclusive = withTaskPorts(endpointSpec(s), t), exclusive(s)
 	}
+	if t.Hook() {
+		out.Endpoint, out.Exclusive = nil, false
+	}
 	if t.Attached() && len(t.Status.PortStatus.Ports) > 0 {
 		out.Endpoint = &swarm.EndpointSpec{Ports: t.Status.PortStatus.Ports}
 	}

@@ -2,6 +2,7 @@ package dispatcher
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -125,10 +126,14 @@ func usesNetwork(s *store.Service, n *store.Network) bool {
 
 func buildService(s *store.Service, n *store.Network) protocol.Service {
 	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Spec.Labels}
+	if out.Labels[label.PreStart] != "" { // it may contain a password, and nodes without the service's tasks get these labels
+		out.Labels = maps.Clone(out.Labels)
+		delete(out.Labels, label.PreStart)
+	}
 	if n.Spec.Ingress {
 		out.Ports = publishedPorts(s)
 		if label.AsksHTTP(s.Spec.Labels) {
-			out.Created, out.Labels = s.CreatedAt, label.GuardHTTP(s.Spec.Labels)
+			out.Created, out.Labels = s.CreatedAt, label.GuardHTTP(out.Labels)
 		}
 	} else {
 		out.Exposed = s.Endpoint.Ports

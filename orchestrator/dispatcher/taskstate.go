@@ -27,7 +27,7 @@ func assigned(t *store.Task) bool {
 
 // endpointState returns the state of a task as an endpoint, or "" if it is none.
 func endpointState(t *store.Task) protocol.EndpointState {
-	running := t.Status.State == swarm.TaskStateRunning
+	running := t.Status.State == swarm.TaskStateRunning && !t.Hook() // a hook never gets connections
 	switch {
 	case !live(t):
 		return ""

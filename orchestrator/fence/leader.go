@@ -52,6 +52,9 @@ func newTerm(cfg Config, p store.Proposer) *term {
 // replicaOf returns the name of a task's lease. It contains the name of the service and not its ID, so that it stays the same
 // when the service is removed and created again.
 func replicaOf(s *store.Service, task *store.Task) string {
+	if task.Hook() {
+		return s.Spec.Name + ".pre-start"
+	}
 	if task.Slot == 0 {
 		return s.Spec.Name + "." + task.NodeID
 	}
@@ -135,7 +138,7 @@ func (t *term) obstacle(v *store.View, replica string, task *store.Task) string 
 		return "" // the label is new, and a refusal would stop the task
 	}
 	for other := range v.EachTaskOfService(task.ServiceID) {
-		sameReplica := other.Slot == task.Slot && (task.Slot != 0 || other.NodeID == task.NodeID)
+		sameReplica := !task.Hook() && !other.Hook() && other.Slot == task.Slot && (task.Slot != 0 || other.NodeID == task.NodeID)
 		if sameReplica && other.ID != task.ID && !other.Fenced && tasklife.Placed(other) && !tasklife.Ended(other) && v.Node(other.NodeID) != nil {
 			return fmt.Sprintf("task %s on %s is not fenced and may still run; if that node is gone for good, remove it with docker node rm",
 				other.ID, nodeName(v, other))

@@ -90,7 +90,9 @@ func deadTasks(svc *store.Service, tasks []*store.Task, nodes func(string) *stor
 			continue
 		}
 		s := slot{number: t.Slot}
-		if t.Slot == 0 && !numberedFromZero {
+		if t.Hook() {
+			s.number = -1 // all hooks share one history
+		} else if t.Slot == 0 && !numberedFromZero {
 			s.node = t.NodeID
 		}
 		if oldest != nil && t.JobIteration != nil {
@@ -204,6 +206,6 @@ func mayBeUsed(svc *store.Service, s *store.Spec) bool {
 	if svc == nil {
 		return false
 	}
-	return s.Number == svc.SpecVersion ||
+	return s.Number == svc.SpecVersion || svc.Hold != nil && s.Number == svc.Hold.Serving ||
 		svc.PreviousSpec != nil && reflect.DeepEqual(s.Template, svc.PreviousSpec.TaskTemplate)
 }

@@ -259,7 +259,7 @@ func (l *Loop) track(t *store.Task) {
 	if before.node == nil {
 		ports := portsOf(t.Status.PortStatus.Ports)
 		if len(ports) == 0 { // placed by an earlier version of meshd
-			ports = portsOf(l.services[t.ServiceID].host)
+			ports = portsOf(l.hostPortsOf(versionOf(t)))
 		}
 		u.exclusive = exclusiveOf(t.GenericResources, ports)
 	} else {

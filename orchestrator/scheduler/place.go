@@ -50,7 +50,7 @@ func (l *Loop) requirements(v version) *requirements {
 	if s == nil {
 		return &requirements{version: v, rulesKey: fmt.Sprint(placement.Rules{})}
 	}
-	req := requirementsOf(v, &s.Template, l.services[v.service].host)
+	req := requirementsOf(v, &s.Template, l.hostPortsOf(v))
 	req.services, req.fenced = l.services, l.fenced[v.service]
 	req.plugins = placement.PluginsOf(&s.Template, l.defaultLog)
 	req.nodeLocal = slices.ContainsFunc(s.Template.Networks, func(n swarm.NetworkAttachmentConfig) bool { return l.localNetworks[n.Target] })
@@ -58,6 +58,14 @@ func (l *Loop) requirements(v version) *requirements {
 		req.ingressPorts = ingressPorts(l.services)
 	}
 	return &req
+}
+
+// hostPortsOf returns the ports that each task of a version publishes on its node. Hooks publish none.
+func (l *Loop) hostPortsOf(v version) []swarm.PortConfig {
+	if s := l.specs[v]; s != nil && s.Hook {
+		return nil
+	}
+	return l.services[v.service].host
 }
 
 func (l *Loop) placeOne(t *store.Task, g *group) result {

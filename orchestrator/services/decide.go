@@ -23,6 +23,8 @@ type snapshot struct {
 	tasks   []*store.Task
 	specs   []*store.Spec
 	nodes   map[string]*store.Node
+	// view has the other services, for which a held version may wait.
+	view *store.View
 	// serving is the result of Config.Serving, or nil.
 	serving func(*store.Task) bool
 	// maxTasks limits the tasks of the service, whatever its spec asks for. Zero means no
@@ -48,6 +50,8 @@ type decision struct {
 	spec    *store.Spec
 	steps   []step
 	wakeAt  time.Time
+	// awaits has the IDs of the services that this one waits for.
+	awaits []string
 }
 
 func (d *decision) wake(at time.Time) { d.wakeAt = control.Earlier(d.wakeAt, at) }
@@ -85,20 +89,31 @@ func decide(s snapshot) decision {
 	if c.template == nil { // the API stores it together with the service
 		return d
 	}
-	slots := c.slots()
-	c.resolveStranded(slots, &d)
-	switch {
-	case s.service.Spec.Mode.Replicated != nil:
-		slots = c.reconcileReplicated(removeOtherMode(slots, false, &d), &d)
-	case s.service.Spec.Mode.Global != nil:
-		slots = c.reconcileGlobal(removeOtherMode(slots, true, &d), func(*slot) bool { return false }, &d)
-	default:
-		c.reconcileJob(slots, &d)
-		return d
+	g := gate{c, &d}
+	g.stopEarlierHooks()
+	if s.service.Hold != nil {
+		g.reconcileHold()
+	} else if slots := c.reconcileTasks(&d); !tasklife.IsJob(s.service.Spec.Mode) {
+		c.reconcileUpdate(slots, &d)
 	}
-	c.promoteReady(slots, &d)
-	c.reconcileUpdate(slots, &d)
 	return d
+}
+
+// reconcileTasks scales the service and replaces the tasks that cannot stay. It returns the slots that remain, or nil for a job.
+func (c *cycle) reconcileTasks(d *decision) []*slot {
+	slots := c.slots()
+	c.resolveStranded(slots, d)
+	switch {
+	case c.service.Spec.Mode.Replicated != nil:
+		slots = c.reconcileReplicated(removeOtherMode(slots, false, d), d)
+	case c.service.Spec.Mode.Global != nil:
+		slots = c.reconcileGlobal(removeOtherMode(slots, true, d), func(*slot) bool { return false }, d)
+	default:
+		c.reconcileJob(slots, d)
+		return nil
+	}
+	c.promoteReady(slots, d)
+	return slots
 }
 
 // removeOtherMode removes the slots of the other service mode and returns the rest. The API
@@ -120,6 +135,8 @@ type cycle struct {
 	snapshot
 	plan     *cron.Plan // of a scheduled job, or nil
 	template *swarm.TaskSpec
+	// hooks holds the tasks of pre-start hooks. They are not in tasks.
+	hooks []*store.Task
 	// versions holds the rules of each version of the template, or nil if they cannot be parsed.
 	versions map[uint64]*placement.Rules
 	// allowCache caches the results of allows, which are the same for all tasks of a version on
@@ -136,6 +153,7 @@ func newCycle(snap snapshot) *cycle {
 		snapshot: snap, versions: make(map[uint64]*placement.Rules, len(snap.specs)),
 		allowCache: map[allowKey]bool{},
 	}
+	c.tasks, c.hooks = splitHooks(snap.tasks)
 	c.handingOver = sync.OnceValue(c.nodesHandingOver)
 	c.anyStopping = sync.OnceValue(func() bool {
 		return slices.ContainsFunc(c.tasks, func(t *store.Task) bool { return !tasklife.Wanted(t) && c.mayStillRun(t) })

@@ -25,4 +25,6 @@
 //     prepared, but not started.
 //   - A slot whose restart policy allows no further task is finished until the
 //     template changes or the service is scaled down.
+//
+// A new version may first have to wait for other services and for its hooks (hold.go).
 package services

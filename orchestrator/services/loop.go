@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -39,6 +40,8 @@ type Loop struct {
 	// limited holds the services that the quota keeps from having all their tasks.
 	limited map[string]bool
 	rules   rulesCache
+	// held has the services whose new version waits, with the IDs of the services that they wait for.
+	held map[string][]string
 }
 
 // New returns a service orchestrator.
@@ -54,7 +57,7 @@ func (l *Loop) Reset(v *store.View) {
 	l.dirty, l.nodes, l.wake = map[string]bool{}, map[string]bool{}, map[string]time.Time{}
 	l.pace = control.Pace{}
 	l.quota, l.limited = newQuota(limits.Tasks(v.Cluster())), map[string]bool{}
-	l.rules = rulesCache{}
+	l.rules, l.held = rulesCache{}, map[string][]string{}
 	for _, s := range v.Services() {
 		l.dirty[s.ID] = true
 		l.quota.set(s.ID, replicatedTasks(s))
@@ -86,6 +89,10 @@ func (l *Loop) Observe(e store.Event) {
 		if e.New == nil || old == nil || stage(old) != stage(o) || stuck(old) != stuck(o) || old.Standby != o.Standby || needsStopFirst(o) ||
 			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo || old.Stranded != o.Stranded {
 			l.dirty[o.ServiceID] = true
+		}
+	case *store.Deploy:
+		for id := range l.held {
+			l.dirty[id] = true
 		}
 	case *store.Node:
 		l.nodes[o.ID] = true
@@ -130,7 +137,7 @@ func stage(t *store.Task) swarm.TaskState {
 	switch {
 	case !tasklife.Placed(t):
 		return swarm.TaskStateNew
-	case t.Replaces != "" && t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady:
+	case (t.Replaces != "" || t.Hook()) && t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady:
 	case tasklife.Before(t.Status.State, swarm.TaskStateRunning):
 		return swarm.TaskStateAssigned
 	}
@@ -159,6 +166,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 		}
 	}
 	l.markAffected()
+	l.markDependents()
 	delete(l.dirty, "") // standalone tasks are not managed here
 	due, again := l.pace.Due(l.dirty, now)
 	size := control.MaxBatch
@@ -205,13 +213,23 @@ func (l *Loop) markAffected() {
 	clear(l.nodes)
 }
 
+// markDependents marks the services that wait for one that has changed.
+func (l *Loop) markDependents() {
+	for id, awaited := range l.held {
+		if slices.ContainsFunc(awaited, func(other string) bool { return l.dirty[other] }) {
+			l.dirty[id] = true
+		}
+	}
+}
+
 // result is the outcome of reconciling one service.
 type result struct {
 	service *store.Service // nil if it was removed
 	tasks   int
 	wakeAt  time.Time
 	// full is set if the changes did not all fit into the batch.
-	full bool
+	full   bool
+	awaits []string
 }
 
 // batch reconciles services that are due until the batch has size changes, or MaxChecked tasks were checked. The changes come
@@ -239,10 +257,10 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 			d := decide(snapshot{
 				id: id, service: service, tasks: tasks, specs: tx.SpecsOf(id), nodes: nodes, serving: serving,
 				maxTasks: l.quota.perService(), rules: l.rules, now: time.Now().UTC(),
-				standbys: tx.Level() >= store.LevelKinds,
+				standbys: tx.Level() >= store.LevelKinds, view: tx.View,
 			})
 			last = id
-			results[id] = result{service, len(tasks), d.wakeAt, d.full()}
+			results[id] = result{service, len(tasks), d.wakeAt, d.full(), d.awaits}
 			apply(tx, d, size)
 		}
 		return nil
@@ -254,6 +272,10 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 		delete(due, id)
 		delete(l.dirty, id)
 		delete(l.wake, id)
+		delete(l.held, id)
+		if s.service != nil && order.Waits(s.service) {
+			l.held[id] = s.awaits
+		}
 		if s.service == nil && s.full {
 			continue // its remaining tasks are removed in the next batch
 		}

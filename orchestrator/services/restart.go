@@ -1,12 +1,14 @@
 package services
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -24,12 +26,12 @@ type policy struct {
 
 func (c *cycle) policy() policy {
 	out := policy{condition: swarm.RestartPolicyConditionAny, delay: defaultDelay}
-	p := c.template.RestartPolicy
-	if p == nil {
-		return out
-	}
+	p := cmp.Or(c.template.RestartPolicy, &swarm.RestartPolicy{})
 	if p.Condition != "" {
 		out.condition = p.Condition
+	}
+	if c.runsOnce() {
+		out.condition = order.RestartCondition(&c.service.Spec, out.condition)
 	}
 	if p.Delay != nil {
 		out.delay = *p.Delay
@@ -45,6 +47,12 @@ func (c *cycle) policy() policy {
 	}
 	return out
 }
+
+// runsOnce reports whether label.Once applies. It does not while managers of an earlier version may lead.
+func (c *cycle) runsOnce() bool { return c.standbys && order.Once(&c.service.Spec) }
+
+// completes reports whether the tasks of the service are meant to finish.
+func (c *cycle) completes() bool { return tasklife.IsJob(c.service.Spec.Mode) || c.runsOnce() }
 
 // finished reports whether the slot had a task and the restart policy allows no further
 // one.
@@ -72,7 +80,7 @@ func (c *cycle) mayRestart(t *store.Task) bool {
 	case tasklife.IsJob(c.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
 		return false
 	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
-		return tasklife.IsJob(c.service.Spec.Mode) // a lost node does not count as a failure of the job
+		return c.completes() // a lost node does not count as a failure of the job
 	case p.condition == swarm.RestartPolicyConditionNone:
 		return false
 	case p.condition == swarm.RestartPolicyConditionOnFailure && t.Status.State == swarm.TaskStateComplete:

@@ -55,7 +55,7 @@ func (c *taskCounts) add(t *store.Task, n int) {
 		c.services[t.ServiceID] = s
 	}
 	s.all += n
-	if tasklife.Wanted(t) {
+	if tasklife.Wanted(t) && !t.Hook() {
 		s.wanted += n
 		if t.Status.State == swarm.TaskStateRunning {
 			s.running += n

@@ -38,7 +38,7 @@ func Exclusive(s *swarm.ServiceSpec) []mount.Mount {
 	startsFirst := s.UpdateConfig != nil && s.UpdateConfig.Order == swarm.UpdateOrderStartFirst
 	return slices.DeleteFunc(Writable(&s.TaskTemplate), func(m mount.Mount) bool {
 		d := driverOf(m)
-		return !single(s.Mode) && s.Mode.Global == nil && !perSlot(m) || startsFirst && LocalDriver(m) && !OnOwnDisk(d.Name, d.Options)
+		return !single(s.Mode) && s.Mode.Global == nil && !PerSlot(m) || startsFirst && LocalDriver(m) && !OnOwnDisk(d.Name, d.Options)
 	})
 }
 
@@ -49,7 +49,7 @@ func Owned(mode swarm.ServiceMode, template *swarm.TaskSpec) []mount.Mount {
 	}
 	return slices.DeleteFunc(Writable(template), func(m mount.Mount) bool {
 		d := driverOf(m)
-		return m.Type != mount.TypeVolume || !OnOwnDisk(d.Name, d.Options) || !single(mode) && !perSlot(m) || mentions(m, ".Node", ".Task.ID", ".Task.Name")
+		return m.Type != mount.TypeVolume || !OnOwnDisk(d.Name, d.Options) || !single(mode) && !PerSlot(m) || mentions(m, ".Node", ".Task.ID", ".Task.Name")
 	})
 }
 
@@ -58,7 +58,7 @@ func namesOf(s *store.Service, template *swarm.TaskSpec, slot int) (out []string
 	var v placeholder.Values
 	v.Service.ID, v.Service.Name, v.Service.Labels, v.Task.Slot = s.ID, s.Spec.Name, s.Spec.Labels, strconv.Itoa(slot)
 	for _, m := range Owned(s.Spec.Mode, template) {
-		if slot == 0 && perSlot(m) {
+		if slot == 0 && PerSlot(m) {
 			continue // in the first slot of a job, the template yields the ID of the node
 		}
 		// A node rejects the task if the template fails or the name is too long.
@@ -103,8 +103,8 @@ func single(m swarm.ServiceMode) bool {
 	return m.Replicated != nil && one(m.Replicated.Replicas)
 }
 
-// perSlot reports whether the source of a mount is a template that uses the task's slot.
-func perSlot(m mount.Mount) bool { return mentions(m, ".Slot") }
+// PerSlot reports whether the source of a mount is a template that uses the task's slot.
+func PerSlot(m mount.Mount) bool { return mentions(m, ".Slot") }
 
 // mentions reports whether the source of a mount is a template with one of the fields.
 func mentions(m mount.Mount, fields ...string) bool {

@@ -75,7 +75,7 @@ func compareOptions(v *store.View, s *store.Service, m mount.Mount, slots int) (
 		return "", false
 	}
 	rules, _ := placement.RulesOf(&s.Spec.TaskTemplate) // the API has checked them
-	if !perSlot(m) {
+	if !PerSlot(m) {
 		slots = 1
 	}
 	var values placeholder.Values

@@ -22,7 +22,7 @@ func scaledUp(s *store.Service) (out []string) {
 		return nil
 	}
 	for _, m := range Owned(s.PreviousSpec.Mode, &s.Spec.TaskTemplate) {
-		if !perSlot(m) {
+		if !PerSlot(m) {
 			out = append(out, fmt.Sprintf("replicas on one node now write to volume %s at the same time, and those on other nodes get empty ones: "+
 				"for a database, scale back to 1, or put {{.Task.Slot}} into the name of the volume", m.Source))
 		}

@@ -28,6 +28,9 @@ var movedKeys = map[string][]string{
 // convert converts the configuration to version 3.x.
 func (r *stackConfig) convert(p *types.Project) error {
 	for name, service := range services(r.config) {
+		if err := r.convertOrder(p.Services[name], service); err != nil {
+			return err
+		}
 		if err := convertService(name, service); err != nil {
 			return err
 		}

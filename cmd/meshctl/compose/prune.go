@@ -80,6 +80,9 @@ func join(path, key string) string {
 // pruneForSwarm removes the keys that Docker's command would ignore, and records those that have
 // no effect in Swarm.
 func (r *stackConfig) pruneForSwarm() error {
+	if err := r.moveDependencies(); err != nil {
+		return err
+	}
 	for name, service := range services(r.config) {
 		if err := moveRestart(service); err != nil {
 			return fmt.Errorf("services.%s.restart: %w", name, err)
@@ -87,7 +90,7 @@ func (r *stackConfig) pruneForSwarm() error {
 		for _, key := range handledKeys {
 			delete(service, key)
 		}
-		for _, key := range append(slices.Clone(dockertypes.UnsupportedProperties), "depends_on") {
+		for _, key := range dockertypes.UnsupportedProperties {
 			if _, ok := service[key]; ok {
 				delete(service, key)
 				r.ignored = append(r.ignored, key)

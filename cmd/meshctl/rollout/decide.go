@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
@@ -66,6 +67,8 @@ func decide(s state, o observation) (state, verdict) {
 	update := o.update()
 	named := find(o.all, func(t swarm.Task) bool { return strings.Contains(update.Message, t.ID) })
 	switch {
+	case update.Message == order.Skipped && orZero(s.Stored.UpdateStatus).Message == order.Skipped:
+		return s, verdict{outcome: succeeded, text: "it does not run again in a rollback"}
 	case o.rollingBack() && !s.Rollback:
 		if s.undone == "" {
 			s.undone, s.cause, s.replicas = strings.TrimPrefix(update.Message, "rollback completed: "), named, nil
@@ -77,6 +80,8 @@ func decide(s state, o observation) (state, verdict) {
 		return s, verdict{outcome: failed, text: "another command changed the service before this one had finished"}
 	case update.State == swarm.UpdateStatePaused, update.State == swarm.UpdateStateRollbackPaused:
 		return s, verdict{outcome: failed, text: update.Message, task: named}
+	case o.held():
+		return decideHeld(s, o, named)
 	case s.scheduled() && !s.forced():
 		return s, verdict{outcome: succeeded, text: "the job is scheduled"}
 	}
@@ -189,7 +194,7 @@ func ownDelays(template swarm.TaskSpec) time.Duration {
 func (sum survey) text(o observation) string {
 	running, done := sum.count[stable]+sum.count[monitored], sum.count[completed]
 	switch {
-	case o.job(), done > 0 && running == 0:
+	case o.completes(), done > 0 && running == 0:
 		return fmt.Sprintf("%d of %d tasks completed", done, sum.want)
 	case done > 0:
 		return fmt.Sprintf("%d of %d tasks running, %d completed", running, sum.want, done)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -24,6 +25,8 @@ type observation struct {
 	nodes   map[string]*store.Node
 	// othersStart is set while another service of the command is starting. This one may need it.
 	othersStart bool
+	// awaited is the verdict on the service of the command that this one waits for, or nil.
+	awaited *verdict
 }
 
 // slotKey identifies a replica by its number, or by its node if the service is global.
@@ -44,6 +47,9 @@ func (o observation) global() bool {
 }
 
 func (o observation) job() bool { return o.service.JobStatus != nil }
+
+// completes reports whether the tasks of the service are meant to finish.
+func (o observation) completes() bool { return o.job() || order.Once(&o.service.Spec) }
 
 // update returns the status of the service's update, or the zero value if there is none.
 func (o observation) update() swarm.UpdateStatus { return orZero(o.service.UpdateStatus) }
@@ -69,7 +75,9 @@ func (o observation) config() swarm.UpdateConfig {
 }
 
 func (o observation) policy() swarm.RestartPolicy {
-	return orZero(o.service.Spec.TaskTemplate.RestartPolicy)
+	p := orZero(o.service.Spec.TaskTemplate.RestartPolicy)
+	p.Condition = order.RestartCondition(&o.service.Spec, p.Condition)
+	return p
 }
 
 // slots returns the replicas that have a task, and how many there should be. For a job, only tasks of the given run count.

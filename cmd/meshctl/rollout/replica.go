@@ -74,7 +74,7 @@ func (r replica) phase(o observation) phase {
 		return exhausted
 	case r.failures >= loopFailures && r.failures > orZero(o.policy().MaxAttempts) && r.lastFailure.Sub(r.firstFailure) >= loopTime:
 		return looping
-	case runs(t) && o.job():
+	case runs(t) && o.completes():
 		return working
 	case runs(t) && max(o.now.Sub(r.since), o.service.UpdatedAt.Sub(t.UpdatedAt)) >= o.config().Monitor: // by either clock
 		return stable

@@ -132,6 +132,7 @@ func (w Waiter) round(ctx context.Context, watches []*watch) {
 		default:
 			o.nodes, s.answered = nodes, o.now
 			o.othersStart = slices.ContainsFunc(watches, func(other *watch) bool { return other != s && other.starts })
+			o.awaited = o.awaitedAmong(watches)
 			s.state, s.verdict = decide(s.state, o)
 			w.warn(s, o)
 		}

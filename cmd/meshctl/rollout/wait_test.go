@@ -225,6 +225,25 @@ func TestWait(t *testing.T) {
 			s.global()
 			s.Spec.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.hostname==typo"}}
 		}},
+		"long hook that fails": {ends: 900, fails: "log of id-hook", web: func(s *scene) {
+			s.task("hook", 0, s.until(900, "complete/running", "complete/failed"), "")
+			s.outdate()
+			s.status(s.until(900, "updating", "paused"), "waiting for pre-start step 1 of 1 (task id-hook)")
+		}},
+		"missing dependency": {ends: 60, fails: "to be created", web: func(s *scene) { s.status("updating", "waiting for service db to be created") }},
+		"dependency in a crash loop": {ends: 44, fails: "that service has failed", db: func(s *scene) { s.crashes(never, "failed") }, web: func(s *scene) {
+			s.status("updating", "waiting for service db to be healthy")
+		}},
+		"long migration": {ends: 905, prints: "db converged: 1 of 1 tasks completed", db: func(s *scene) {
+			s.Spec.Labels = map[string]string{label.Once: "true"}
+			s.task("db", 1, s.until(900, up, "shutdown/complete"), "")
+		}, web: func(s *scene) {
+			if s.second < 900 {
+				s.status("updating", "waiting for service db to be completed")
+			} else {
+				s.task("a", 1, up, "")
+			}
+		}},
 		"long second run of a job": {ends: 1000, web: func(s *scene) {
 			s.job()
 			s.JobStatus.JobIteration.Index = 1

@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/cron"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/reaper"
 )
@@ -22,6 +23,9 @@ func validateLabels(s *swarm.ServiceSpec) error {
 		return fault.Invalid("%v", err)
 	}
 	if err := fence.Check(s); err != nil {
+		return fault.Invalid("%v", err)
+	}
+	if err := order.Check(s); err != nil {
 		return fault.Invalid("%v", err)
 	}
 	if err := validateSchedule(s); err != nil {

@@ -17,7 +17,7 @@ import (
 func ServicesOn(v *store.View, n *store.Network) map[string]network.ServiceInfo {
 	out := map[string]network.ServiceInfo{}
 	for _, t := range v.TasksOnNetwork(n.ID) {
-		if t.Status.State != swarm.TaskStateRunning || n.Spec.Ingress && !hasIngressPorts(v, t) {
+		if t.Status.State != swarm.TaskStateRunning || t.Hook() || n.Spec.Ingress && !hasIngressPorts(v, t) {
 			continue
 		}
 		name, service := "", v.Service(t.ServiceID)

@@ -26,7 +26,7 @@ func ServiceStatus(s *store.Service, tasks []*store.Task) *swarm.ServiceStatus {
 	st := &swarm.ServiceStatus{}
 	job, slots := spec.IsJob(s.Spec.Mode), map[string]bool{}
 	for _, t := range tasks {
-		if job && (t.JobIteration == nil || s.JobStatus == nil || *t.JobIteration != s.JobStatus.JobIteration) {
+		if t.Hook() || job && (t.JobIteration == nil || s.JobStatus == nil || *t.JobIteration != s.JobStatus.JobIteration) {
 			continue
 		}
 		switch {
