@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -23,6 +24,9 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[plan.LabelStack], Mode: deploy.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
 		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Spec.Labels),
 		UpdatedAt: s.UpdatedAt, Version: s.Version.Index,
+	}
+	if order.Once(&s.Spec) { // it lacks no task when it has finished, and a failure is a problem of its own
+		out.Wanted = out.Running
 	}
 	for _, p := range s.Endpoint.Ports {
 		out.Ports = append(out.Ports, Port{p.PublishedPort, p.TargetPort, p.Protocol, p.PublishMode})

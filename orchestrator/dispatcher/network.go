@@ -157,6 +157,9 @@ func buildEndpoint(v *store.View, t *store.Task, networkID string) (protocol.End
 	if state == "" || len(addrs) == 0 {
 		return protocol.Endpoint{}, false
 	}
+	if t.Hook() { // without a service, it is in none of that one's names
+		return protocol.Endpoint{TaskID: t.ID, NodeID: t.NodeID, Name: containerName(v, t), Addrs: addrs, State: state}, true
+	}
 	host, claimed := hostname(v, t)
 	var exposed []uint16
 	if n := v.Ingress(); n != nil && n.ID == networkID && len(t.Exposed) > 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/histogram"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -72,7 +73,7 @@ func describe(s *store.Service, n *serviceTasks) Service {
 	if n != nil {
 		out.Wanted, out.Running, out.Failures = n.wanted, n.running, n.failures
 	}
-	if m := s.Spec.Mode.Replicated; m != nil && m.Replicas != nil {
+	if m := s.Spec.Mode.Replicated; m != nil && m.Replicas != nil && !order.Once(&s.Spec) {
 		out.Wanted = int(*m.Replicas) // tasks may be missing, for example because of a quota
 	}
 	if s.UpdateStatus != nil {

@@ -17,6 +17,8 @@ services:
       - db
     deploy:
       replicas: 2
+      labels:
+        mesh.after: db:healthy
       resources:
         limits:
           cpus: "0.5"

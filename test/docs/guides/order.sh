@@ -1,0 +1,17 @@
+# shellcheck shell=bash disable=SC2154 # lab.sh sets repo
+# shellcheck source=test/docs/tasks.sh
+. "$repo/test/docs/tasks.sh"
+
+follow wait-for-other-services
+follow wait-for-other-services-2
+old=$(running shop_web ID)
+
+follow run-a-command-before-a-new-version
+fails run-a-command-before-a-new-version-2
+check "the old task still serves" prints "$old" running shop_web ID
+
+follow with-the-docker-client
+# A step has no slot, and must not be taken for the replica.
+updated() { meshctl service ps --format '{{.Name}} {{.Image}} {{.CurrentState}}' shop_web | grep 'shop_web\.1 .*:2\.0 Running'; }
+check "the new version starts after a step that uses the network" within updated
+check "the migration has run once" prints 1 grep -c . <(meshctl service ps -q shop_migrate)
