@@ -28,7 +28,7 @@ type Web struct {
 	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
 	// Secrets returns the secrets that the services' labels and the ACME settings refer to. It is optional.
-	Secrets func([]web.Service, web.ACME) map[string][]byte
+	Secrets func(services []web.Service, acme web.ACME, changed string) map[string][]byte
 
 	mu       sync.Mutex
 	forwards map[string]uint16 // the port forwards that the proxy may be using
@@ -64,7 +64,7 @@ func (w *Web) set(out plan.Output) error {
 		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
 		s.Published = w.published(out.IPVS)
 		if w.Secrets != nil {
-			s.Secrets = w.Secrets(out.Web, out.ACME)
+			s.Secrets = w.Secrets(out.Web, out.ACME, out.SecretsChanged)
 		}
 		err = w.Proxy.Set(s)
 	}

@@ -64,6 +64,8 @@ type Output struct {
 	// ACME is the authority for their certificates, and Proxies are the networks of proxies in front of the nodes.
 	ACME    web.ACME
 	Proxies []netip.Prefix
+	// SecretsChanged changes when a secret gets other data.
+	SecretsChanged string
 }
 
 // Compile returns the desired state for an input. It is deterministic.
@@ -120,6 +122,7 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 			var balanced []ipvs.Service
 			out.ACME = web.ACME{Directory: n.HTTP[label.ACME], Email: n.HTTP[label.ACMEEmail], Roots: []byte(n.HTTP[label.ACMERoots]), Binding: n.HTTP[label.ACMEBinding]}
 			out.Proxies, _ = route.ParseNetworks(n.HTTP[label.HTTPProxies]) // managers have checked them
+			out.SecretsChanged = n.HTTP[protocol.SecretsChanged]
 			out.Forwards = assignForwards(all, in.Forwards)
 			out.Web, balanced = assembleWeb(all, out.Forwards, n.VNI, gateway4(n))
 			out.IPVS.Services = append(out.IPVS.Services, balanced...)

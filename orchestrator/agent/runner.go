@@ -33,6 +33,8 @@ type Runner interface {
 	// Stop asks the process to end, and kills it after the grace period in the container's
 	// spec. If the container does not run, Stop only releases what was created for its process.
 	Stop(ctx context.Context, id string) error
+	// Reload rewrites the secrets and configs of a running container, and sends its process a signal. It is called during Wait.
+	Reload(ctx context.Context, id string, t Task, signal string) error
 	// StopSignal returns the signal with which Stop asks the process to end.
 	StopSignal(ctx context.Context, id string) (syscall.Signal, error)
 	// Remove removes the container and its anonymous volumes, even if it runs. It returns nil

@@ -152,7 +152,7 @@ func (w *worker) start(ctx context.Context) error {
 }
 
 func (w *worker) wait(ctx context.Context) error {
-	exit, err := w.agent.cfg.Runner.Wait(ctx, w.container.ID)
+	exit, err := w.awaitExit(ctx)
 	if errors.Is(err, ErrUnhealthy) {
 		return w.stopUnhealthy(ctx, err)
 	}

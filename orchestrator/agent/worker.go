@@ -19,6 +19,8 @@ type worker struct {
 	agent *Agent
 	id    string
 	wake  chan struct{}
+	// assigned gets a value after each new assignment.
+	assigned chan struct{}
 
 	mu   sync.Mutex
 	task protocol.Assignment
@@ -34,6 +36,8 @@ type worker struct {
 
 	// The fields below belong to the worker's goroutine.
 	container Container
+	// loaded identifies the versions of the files in the container.
+	loaded string
 	// portsTaken is set if the predecessor may have had the task's ports when it was prepared.
 	portsTaken bool
 	retries    int
@@ -49,7 +53,7 @@ type worker struct {
 func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 	task.Task.Status.Err = protocol.Truncate(task.Task.Status.Err, protocol.MaxStatusText) // earlier versions saved longer texts
 	w := &worker{
-		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1),
+		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: pinsOf(task),
 		task: task, status: task.Task.Status, container: c, imageWarning: imageWarning(task.Task.Status.Err),
 	}
 	if c.State == ContainerRunning && w.mayRun() {
@@ -62,7 +66,7 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 // task may have been removed before, if an earlier manager was lagging.
 func (w *worker) assign(task protocol.Assignment) {
 	w.mu.Lock()
-	if task.FilesFollow && !w.task.FilesFollow {
+	if task.FilesFollow && !w.task.FilesFollow && pinsOf(task) == pinsOf(w.task) {
 		task.Secrets, task.Configs, task.FilesFollow = w.task.Secrets, w.task.Configs, false
 	}
 	if tasklife.Rank(task.Task.DesiredState) < tasklife.Rank(w.task.Task.DesiredState) {
@@ -70,6 +74,7 @@ func (w *worker) assign(task protocol.Assignment) {
 	}
 	w.task, w.gone = task, false
 	w.mu.Unlock()
+	signal(w.assigned)
 	w.notify()
 }
 

@@ -14,7 +14,7 @@ const firstVersions = "first"
 // ShownTemplate returns the template of a service for clients. It has label.Files if the service was rolled back to earlier data, so
 // that a client which sends it back, as "service scale" does, leaves it at that.
 func ShownTemplate(v *store.View, s *store.Service) swarm.TaskSpec {
-	if len(s.FileChanges) == 0 || hasPins(s.Spec.TaskTemplate) {
+	if hasPins(s.Spec.TaskTemplate) {
 		return s.Spec.TaskTemplate
 	}
 	for id := range store.PinsOf(s.Spec.TaskTemplate) {
@@ -61,4 +61,19 @@ func pinFiles(v *store.View, want *swarm.ServiceSpec, old *store.Service, exact 
 	}
 	want.TaskTemplate = store.WithPins(want.TaskTemplate, pins.String())
 	return changes, nil
+}
+
+// OnlyFilesDiffer reports whether the tasks of one spec could stay under the other, except for the data of secrets and configs. With
+// label.Reload, they do.
+func OnlyFilesDiffer(a, b swarm.ServiceSpec) bool {
+	a.TaskTemplate, b.TaskTemplate = store.WithPins(a.TaskTemplate, ""), store.WithPins(b.TaskTemplate, "")
+	return sameTasks(&a, &b)
+}
+
+// baseOf returns store.Spec.Base for the version that follows the current one of a service.
+func baseOf(v *store.View, old *store.Service, want swarm.ServiceSpec) uint64 {
+	if current := v.Spec(old.ID, old.SpecVersion); current != nil && OnlyFilesDiffer(old.Spec, want) {
+		return current.BaseNumber()
+	}
+	return 0
 }

@@ -38,7 +38,7 @@ func (ch Change) applyTemplate(tx *store.Tx, old, next *store.Service) {
 		return
 	}
 	next.SpecVersion = nextSpecNumber(tx.View, old.ID)
-	tx.Create(&store.Spec{ServiceID: old.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate, RegistryAuth: auth})
+	tx.Create(&store.Spec{ServiceID: old.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate, RegistryAuth: auth, Base: baseOf(tx.View, old, next.Spec)})
 }
 
 // sameTasks reports whether tasks of one spec can stay under the other.

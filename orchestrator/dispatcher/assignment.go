@@ -47,19 +47,8 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 	if container == nil || !tasklife.Wanted(t) {
 		return out
 	}
-	seen := map[string]bool{}
-	for _, ref := range container.Secrets {
-		if s := v.Secret(ref.SecretID); s != nil && !seen[s.ID] {
-			seen[s.ID] = true
-			out.Secrets = append(out.Secrets, s.Secret)
-		}
-	}
-	for _, ref := range container.Configs {
-		if c := v.Config(ref.ConfigID); c != nil && !seen[c.ID] {
-			seen[c.ID] = true
-			out.Configs = append(out.Configs, c.Config)
-		}
-	}
+	out.Secrets, out.Configs = filesOf(v, spec.Template)
+	out.Reload = pendingReload(t)
 	return out
 }
 
@@ -118,7 +107,8 @@ func (s sentTask) same(t *store.Task, svc *store.Service) bool {
 		if !sameAttachmentSpec(s.task, t) || s.task.Beside != t.Beside || s.task.WayOut != t.WayOut || s.task.DesiredState != t.DesiredState || s.task.Stranded != t.Stranded || s.task.SpecVersion != t.SpecVersion || !sameAttachments(s.task, t) {
 			return false
 		}
-		if !reflect.DeepEqual(s.task.Annotations, t.Annotations) || !reflect.DeepEqual(s.task.Volumes, t.Volumes) || s.task.Fenced != t.Fenced {
+		if !reflect.DeepEqual(s.task.Annotations, t.Annotations) || !reflect.DeepEqual(s.task.Volumes, t.Volumes) || s.task.Fenced != t.Fenced ||
+			pendingReload(s.task) != pendingReload(t) {
 			return false
 		}
 	}

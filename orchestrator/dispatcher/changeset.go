@@ -30,7 +30,7 @@ type changeSet struct {
 	nodes map[string]bool
 	// clusterKeys says that gossip keys, certificates or the epoch of encryption keys changed.
 	clusterKeys bool
-	// http says that labels of the swarm changed that the HTTP proxies need.
+	// http says that secrets or labels of the swarm changed that the HTTP proxies need.
 	http bool
 	// staleFeeds are the networks whose feeds have to be refreshed.
 	staleFeeds map[string]bool
@@ -72,6 +72,8 @@ func (c *changeSet) add(e store.Event) {
 		c.clusterKeys = c.clusterKeys || !sameKeys(gossipKeys(oldCluster), gossipKeys(newCluster)) ||
 			!reflect.DeepEqual(trust(oldCluster), trust(newCluster)) || !reflect.DeepEqual(encryption(oldCluster), encryption(newCluster))
 		c.http = c.http || !maps.Equal(httpLabels(oldCluster), httpLabels(newCluster))
+	case store.KindSecret:
+		c.http = c.http || e.Object().(*store.Secret).Versions.Changes > 0
 	default: // other kinds reach nodes only with tasks
 	}
 }

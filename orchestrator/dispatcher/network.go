@@ -65,6 +65,9 @@ func networkHeader(v *store.View, n *store.Network) protocol.Network {
 	var http map[string]string
 	if n.Spec.Ingress {
 		http = httpLabels(v.Cluster())
+		if index := v.SecretsChanged(); index > 0 {
+			http[protocol.SecretsChanged] = fmt.Sprint(index)
+		}
 	}
 	return protocol.Network{
 		HTTP: http,

@@ -191,6 +191,7 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 			started = append(started, &t)
 		}
 		t.Status = status[id]
+		finishReload(&t)
 		if ports := exposed[id]; ports != nil {
 			t.Exposed = ports
 		}

@@ -193,7 +193,7 @@ type Assignment struct {
 	Early   bool `json:",omitempty"`
 	Standby bool `json:",omitempty"`
 	// Reload is set until the managers know its result.
-	Reload *Reload `json:",omitempty"`
+	Reload Reload `json:",omitzero"`
 	// FilesFollow says that secrets and configs did not fit into this message and follow later.
 	FilesFollow bool `json:",omitempty"`
 }

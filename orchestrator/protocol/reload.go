@@ -16,5 +16,10 @@ func (r Reload) Done() string { return fmt.Sprintf("reload %d done", r.Number) }
 // Failed returns the status message of a task that cannot get them.
 func (r Reload) Failed() string { return fmt.Sprintf("reload %d failed", r.Number) }
 
+// EndsWith reports whether a status message is the result of this reload.
+func (r Reload) EndsWith(message string) bool {
+	return r.Number > 0 && (message == r.Done() || message == r.Failed())
+}
+
 // SecretsChanged is a key of Network.HTTP. Its value changes when a secret gets other data.
 const SecretsChanged = "secrets-changed"

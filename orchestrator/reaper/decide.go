@@ -190,6 +190,9 @@ func deadSpecs(svc *store.Service, specs []*store.Spec, tasks, dead []*store.Tas
 	for _, t := range tasks {
 		if !slices.Contains(dead, t) {
 			used[t.SpecVersion] = true
+			if t.Reloading() {
+				used[t.Reload.From] = true
+			}
 		}
 	}
 	var out []*store.Spec

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/container"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -31,6 +32,7 @@ const optSysctls = netopt.Sysctls
 func labels(t agent.Task) map[string]string {
 	out := map[string]string{}
 	maps.Copy(out, t.Task.Spec.ContainerSpec.Labels)
+	delete(out, label.Files) // a reload could not update it
 	maps.Copy(out, t.Task.Labels)
 	maps.Copy(out, map[string]string{
 		netopt.Task:      t.Task.ID,

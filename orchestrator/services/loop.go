@@ -87,7 +87,8 @@ func (l *Loop) Observe(e store.Event) {
 	case *store.Task:
 		old, _ := e.Old.(*store.Task)
 		if e.New == nil || old == nil || stage(old) != stage(o) || stuck(old) != stuck(o) || old.Standby != o.Standby || needsStopFirst(o) ||
-			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo || old.Stranded != o.Stranded {
+			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo || old.Stranded != o.Stranded ||
+			old.Reloading() != o.Reloading() {
 			l.dirty[o.ServiceID] = true
 		}
 	case *store.Deploy:

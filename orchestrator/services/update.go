@@ -47,7 +47,7 @@ type rollout struct {
 
 // reconcileUpdate moves the slots to the current version of the template, a few at a time.
 func (c *cycle) reconcileUpdate(slots []*slot, d *decision) {
-	if c.isNewUpdate() && slices.ContainsFunc(slots, func(s *slot) bool { return c.outdated(s) || c.movesToNewVersion(s) }) {
+	if c.isNewUpdate() && slices.ContainsFunc(slots, func(s *slot) bool { return c.outdated(s) || c.movesToNewVersion(s) || s.reloading() }) {
 		c.startUpdate(d)
 	}
 	status := c.updateStatus(d)
@@ -136,7 +136,7 @@ func (c *cycle) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *decisi
 // partOf reports whether a task is a new one of an update. If a client repeats an update, those of the first attempt that did not run yet count, too.
 func (c *cycle) partOf(t *store.Task, r rollout) bool {
 	inherited := !r.rollback && (starting(t) || t.Status.Timestamp.After(r.started))
-	return c.hasNewVersion(t) && (inherited || !t.CreatedAt.Before(r.started))
+	return c.hasNewVersion(t) && (inherited || reloadedIn(t, r) || !t.CreatedAt.Before(r.started))
 }
 
 // updating reports whether the update of a slot with the new task t is still in progress.
@@ -146,7 +146,7 @@ func (c *cycle) updating(s *slot, t *store.Task, r *rollout, d *decision) bool {
 		d.add(c.stopOldTasks(s, s.incumbent))
 		return true
 	}
-	ready := t.Status.State == swarm.TaskStateRunning && c.servedEverywhere(t, d)
+	ready := t.Status.State == swarm.TaskStateRunning && !t.Reloading() && c.servedEverywhere(t, d)
 	if !c.partOf(t, *r) {
 		return false
 	}
@@ -157,6 +157,9 @@ func (c *cycle) updating(s *slot, t *store.Task, r *rollout, d *decision) bool {
 		r.monitorUntil = latest(r.monitorUntil, t.UpdatedAt.Add(r.config.Monitor))
 	}
 	delayEnd := t.UpdatedAt.Add(r.config.Delay)
+	if reloadedIn(t, *r) { // only time shows whether the process survives its new files
+		delayEnd = latest(delayEnd, t.UpdatedAt.Add(r.config.Monitor))
+	}
 	if !delayEnd.After(c.now) {
 		return false
 	}
@@ -212,8 +215,11 @@ func (c *cycle) updateOrder(r rollout) []*slot {
 	return slices.Concat(stopped, untried, tried, blocked)
 }
 
-// updateSlot returns the step that creates the new task of a slot.
+// updateSlot returns the step that creates the new task of a slot, or reloads its task.
 func (c *cycle) updateSlot(s *slot) step {
+	if t := c.reloaded(s); t != nil {
+		return step{update: []*store.Task{t}}
+	}
 	if s.incumbent == nil || !c.handsOver() {
 		st := c.stopOldTasks(s, nil)
 		st.create = c.nextTask(s)

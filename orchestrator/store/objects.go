@@ -198,6 +198,8 @@ type Spec struct {
 	Template  swarm.TaskSpec
 	// Hook is set if this is not a version of the service, but the template of a pre-start hook.
 	Hook bool `json:",omitempty"`
+	// Base is the first version from which this one differs only in the data of secrets and configs, or zero.
+	Base uint64 `json:",omitempty"`
 	// RegistryAuth is the encoded X-Registry-Auth header to pull the image with.
 	RegistryAuth string `json:",omitempty"`
 }

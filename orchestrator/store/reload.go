@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -22,3 +23,6 @@ type Reload struct {
 func (o *Task) Reloading() bool {
 	return o.Reload != nil && o.Reload.Pending && o.Status.State == swarm.TaskStateRunning
 }
+
+// BaseNumber returns the same number for versions of a service between which a task can be reloaded.
+func (o *Spec) BaseNumber() uint64 { return cmp.Or(o.Base, o.Number) }

@@ -43,6 +43,11 @@ done
 root "$work/redis" redis-server
 publish library/redis:8 "$work/redis" "{\"Env\":[$path],\"User\":\"redis\",\"WorkingDir\":\"/data\",\"Cmd\":[\"redis-server\",\"--protected-mode\",\"no\"]}"
 
+root "$work/nginx" nginx
+echo 'nobody:x:65534:65534::/:' >>"$work/nginx/etc/passwd"
+echo 'nogroup:x:65534:' >>"$work/nginx/etc/group"
+publish library/nginx:latest "$work/nginx" "{\"Env\":[$path],\"Cmd\":[\"nginx\",\"-g\",\"daemon off;\"],\"ExposedPorts\":{\"80/tcp\":{}},\"StopSignal\":\"SIGQUIT\"}"
+
 postgres_root "$work/postgres"
 install -d -o 70 -g 70 -m 700 "$work/postgres/var/lib/postgresql/data"
 install -m 755 /dev/stdin "$work/postgres/entrypoint" <<'END'

@@ -15,10 +15,10 @@ func TestTotalDataLimit(t *testing.T) {
 	for len(all) < limits.Data/limits.Config {
 		all = append(all, largest) // without a copy of the data
 	}
-	if err := h.checkLimits(all, 1); err != nil {
+	if err := h.checkSize(all, 1); err != nil {
 		t.Error(err)
 	}
-	if err := h.checkLimits(all, limits.Config); err == nil || !strings.Contains(err.Error(), "data of all configs") {
+	if err := h.checkSize(all, limits.Config); err == nil || !strings.Contains(err.Error(), "data of all configs") {
 		t.Errorf("above the limit: %v", err)
 	}
 }

@@ -30,7 +30,8 @@ func (h *Handlers) Routes() []wire.Route {
 		base := "/" + d.kind + "s"
 		table = append(table,
 			wire.NewRoute(get, base, m(d.list)), wire.NewRoute(post, base+"/create", m(d.create)),
-			wire.NewRoute(get, base+"/*", m(d.inspect)), wire.NewRoute(del, base+"/*", m(d.remove)), wire.NewRoute(post, base+"/*/update", m(d.update)))
+			wire.NewRoute(get, base+"/*", m(d.inspect)), wire.NewRoute(del, base+"/*", m(d.remove)), wire.NewRoute(post, base+"/*/update", m(d.update)),
+			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData)))
 	}
 	return table
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"maps"
 	"net/http"
 	"slices"
@@ -106,18 +107,6 @@ func (h payloadHandlers) find(v *store.View, ref string) (payload, error) {
 	return all[slices.Index(objects, o)], nil
 }
 
-// checkLimits returns an error if the number of objects or the total size of their data would exceed the limit
-// with one more object of the given size.
-func (h payloadHandlers) checkLimits(all []payload, size int) error {
-	for _, p := range all {
-		size += len(p.spec.Data)
-	}
-	if size > limits.Data {
-		return fault.New(http.StatusConflict, "the data of all %ss would have %d bytes; at most %d are allowed; remove some", h.kind, size, limits.Data)
-	}
-	return spec.CheckObjectCount(h.kind, len(all), h.maxCount)
-}
-
 func (h payloadHandlers) viewWithLabels(p payload) any {
 	p.spec.Labels = wire.OrEmpty(p.spec.Labels)
 	return h.view(p)
@@ -171,7 +160,7 @@ func (h payloadHandlers) create(w http.ResponseWriter, r *http.Request, c member
 		if slices.ContainsFunc(all, func(e payload) bool { return e.spec.Name == want.Name }) {
 			return fault.New(http.StatusConflict, "%s %s already exists", h.kind, want.Name)
 		}
-		if err := h.checkLimits(all, len(want.Data)); err != nil {
+		if err := cmp.Or(h.checkSize(all, h.earlierSize(tx.View)+len(want.Data)), spec.CheckObjectCount(h.kind, len(all), h.maxCount)); err != nil {
 			return err
 		}
 		tx.Create(h.object(p))
@@ -204,12 +193,18 @@ func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member
 		if !tx.Current(p.object, base) {
 			return store.ErrSequence
 		}
-		if want.Name != p.spec.Name || want.Data != nil && !slices.Equal(want.Data, p.spec.Data) {
-			return fault.Invalid("only updates to Labels are allowed: the name and content of %s cannot change, so give the new content a new name (the key name in a stack file)", p.spec.Name)
+		stack := p.spec.Labels[store.StackLabel]
+		switch {
+		case want.Name != p.spec.Name:
+			return fault.Invalid("only updates to Labels are allowed: the name of %s cannot change", p.spec.Name)
+		case want.Data == nil, tx.Level() < store.LevelKinds && slices.Equal(want.Data, p.spec.Data):
+		case stack != "" && stack == want.Labels[store.StackLabel]:
+			p.spec.Data, p.spec.Templating = want.Data, want.Templating
+		case !slices.Equal(want.Data, p.spec.Data):
+			return fault.Invalid(`only updates to Labels are allowed: to change the data, run "meshctl %s update %s FILE"`, h.kind, p.spec.Name)
 		}
 		p.spec.Labels = wire.OrEmpty(maps.Clone(want.Labels))
-		tx.Update(h.object(p))
-		return nil
+		return h.save(tx, p)
 	})
 	if err != nil {
 		return err

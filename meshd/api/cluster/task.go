@@ -108,7 +108,7 @@ func (tf taskFilter) match(v *store.View, t *store.Task) bool {
 		return false
 	}
 	s := v.Service(t.ServiceID)
-	if tf.upToDate && (s == nil || s.SpecVersion != t.SpecVersion) {
+	if tf.upToDate && (s == nil || s.SpecVersion != t.SpecVersion || t.Reloading()) {
 		return false
 	}
 	if len(tf.Filters["label"]) > 0 && !tf.matchLabels(t, s) {

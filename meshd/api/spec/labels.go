@@ -28,6 +28,9 @@ func validateLabels(s *swarm.ServiceSpec) error {
 	if err := order.Check(s); err != nil {
 		return fault.Invalid("%v", err)
 	}
+	if err := validateReload(s); err != nil {
+		return err
+	}
 	if err := validateSchedule(s); err != nil {
 		return err
 	}

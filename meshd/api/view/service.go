@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -14,6 +15,7 @@ import (
 // Service returns a service in Docker's format. As in Docker, it has one virtual IP on the ingress network.
 func Service(v *store.View, s *store.Service) swarm.Service {
 	out, ingress := s.Service, v.Ingress()
+	out.Spec.TaskTemplate = deploy.ShownTemplate(v, s)
 	onIngress := func(a swarm.EndpointVirtualIP) bool { return ingress != nil && a.NetworkID == ingress.ID }
 	if slices.ContainsFunc(out.Endpoint.VirtualIPs, func(a swarm.EndpointVirtualIP) bool { return onIngress(a) && isIPv4(a.Addr) }) {
 		out.Endpoint.VirtualIPs = slices.DeleteFunc(slices.Clone(out.Endpoint.VirtualIPs), func(a swarm.EndpointVirtualIP) bool { return onIngress(a) && !isIPv4(a.Addr) })

@@ -39,20 +39,13 @@ func parseUsers(name string, text []byte, earlier *users) (*users, error) {
 	if earlier != nil && bytes.Equal(earlier.text, text) {
 		return earlier, nil
 	}
-	u := &users{
-		text: text, hashes: map[string][]byte{}, known: map[string][sha256.Size]byte{},
-		logins: newLimiter(route.Rate{Requests: maxLogins, Per: time.Minute}),
+	hashes, err := route.ParseUsers(name, text)
+	if err != nil {
+		return nil, err
 	}
-	for i, line := range strings.Split(string(text), "\n") {
-		line = strings.TrimSpace(line)
-		if line == "" || strings.HasPrefix(line, "#") {
-			continue
-		}
-		user, hash, ok := route.ParseUser(line)
-		if !ok {
-			return nil, fmt.Errorf("secret %s, line %d: want a name and a bcrypt hash as htpasswd -B writes them, or an apr1 or SHA1 hash", name, i+1)
-		}
-		u.hashes[user] = []byte(hash)
+	u := &users{
+		text: text, hashes: hashes, known: map[string][sha256.Size]byte{},
+		logins: newLimiter(route.Rate{Requests: maxLogins, Per: time.Minute}),
 	}
 	if len(u.hashes) == 0 {
 		return nil, fmt.Errorf("secret %s has no users", name)

@@ -50,3 +50,20 @@ func (r *Route) setAuthServer(v string) error {
 	r.AuthServer = v
 	return nil
 }
+
+// ParseUsers returns the password hashes in the secret with a name, by user.
+func ParseUsers(name string, text []byte) (map[string][]byte, error) {
+	hashes := map[string][]byte{}
+	for i, line := range strings.Split(string(text), "\n") {
+		line = strings.TrimSpace(line)
+		if line == "" || strings.HasPrefix(line, "#") {
+			continue
+		}
+		user, hash, ok := ParseUser(line)
+		if !ok {
+			return nil, fmt.Errorf("secret %s, line %d: want a name and a bcrypt hash as htpasswd -B writes them, or an apr1 or SHA1 hash", name, i+1)
+		}
+		hashes[user] = []byte(hash)
+	}
+	return hashes, nil
+}

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// refresh is how long secrets are cached. A secret's content changes only if it is removed and recreated under the same name.
+	// refresh is how long secrets are cached. Managers announce new data, but not that a secret was removed and recreated under the same name.
 	refresh = time.Minute
 	// retry is the pause after a failed request.
 	retry = 2 * time.Second
@@ -42,6 +42,7 @@ type Cache struct {
 
 	mu       sync.Mutex
 	names    []string // the secrets that services refer to
+	stamp    string   // the last argument of Of
 	data     map[string][]byte
 	fetched  time.Time
 	fetching bool
@@ -51,8 +52,8 @@ type Cache struct {
 func New(cfg Config) *Cache { return &Cache{cfg: cfg} }
 
 // Of returns the cached secrets that the services' labels and acme refer to. It does not block; missing secrets are fetched in the
-// background.
-func (c *Cache) Of(services []web.Service, acme web.ACME) map[string][]byte {
+// background. All are fetched again when stamp changes.
+func (c *Cache) Of(services []web.Service, acme web.ACME, stamp string) map[string][]byte {
 	var names []string
 	if acme.Binding != "" && len(services) > 0 {
 		names = append(names, acme.Binding)
@@ -64,8 +65,8 @@ func (c *Cache) Of(services []web.Service, acme web.ACME) map[string][]byte {
 	names = slices.Compact(names)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !slices.Equal(c.names, names) {
-		c.names, c.fetched = names, time.Time{}
+	if !slices.Equal(c.names, names) || c.stamp != stamp {
+		c.names, c.stamp, c.fetched = names, stamp, time.Time{}
 		maps.DeleteFunc(c.data, func(name string, _ []byte) bool { return !slices.Contains(names, name) })
 	}
 	if len(names) > 0 && !c.fetching && time.Since(c.fetched) > refresh {
@@ -79,7 +80,7 @@ func (c *Cache) Of(services []web.Service, acme web.ACME) map[string][]byte {
 func (c *Cache) fetch() {
 	for {
 		c.mu.Lock()
-		names := c.names
+		names, stamp := c.names, c.stamp
 		c.fetching = len(names) > 0
 		c.mu.Unlock()
 		if len(names) == 0 {
@@ -92,7 +93,7 @@ func (c *Cache) fetch() {
 			continue
 		}
 		c.mu.Lock()
-		current := slices.Equal(names, c.names)
+		current := slices.Equal(names, c.names) && stamp == c.stamp
 		changed := !maps.EqualFunc(data, c.data, bytes.Equal)
 		if current {
 			c.data, c.fetched, c.fetching = data, time.Now(), false

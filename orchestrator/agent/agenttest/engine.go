@@ -273,6 +273,11 @@ func (e *Engine) Stop(ctx context.Context, id string) error {
 	return nil
 }
 
+// Reload implements agent.Runner.
+func (e *Engine) Reload(ctx context.Context, id string, _ agent.Task, _ string) error {
+	return e.begin(ctx, "reload", taskOf(id))
+}
+
 // StopSignal implements agent.Runner.
 func (e *Engine) StopSignal(context.Context, string) (syscall.Signal, error) {
 	return syscall.SIGINT, nil

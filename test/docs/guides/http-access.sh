@@ -5,6 +5,9 @@ follow passwords
 await passwords-2
 await passwords-3
 check "a wrong password is rejected" status_is 401 --user ann:barley https://shop.example.com
+sed s/ann/bob/ users.txt | meshctl secret update shop-users - >/dev/null
+check "the proxy gets the changed secret" within status_is 200 --user bob:sesame https://shop.example.com/healthz
+meshctl secret update shop-users users.txt >/dev/null
 
 follow only-for-some-clients
 await only-for-some-clients-2

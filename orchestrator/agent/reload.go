@@ -1,0 +1,69 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
+)
+
+// awaitExit is Runner.Wait. Meanwhile it reloads the task when its assignment asks for that.
+func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		exit, err = w.agent.cfg.Runner.Wait(ctx, w.container.ID)
+	}()
+	for attempt := 1; ; {
+		var retry <-chan time.Time
+		if !w.reload(ctx) {
+			retry = time.After(w.agent.cfg.Backoff.Delay(attempt))
+			attempt++
+		}
+		select {
+		case <-done:
+			return exit, err
+		case <-w.assigned:
+		case <-retry:
+		}
+	}
+}
+
+// reload gives a running task the files of its assignment and the signal, if it needs them. It returns false if it has to be repeated.
+//
+// Versions also change without a request: back after a failed reload, and when the cluster is restored from a backup.
+func (w *worker) reload(ctx context.Context) bool {
+	t := w.assignment()
+	r := cmp.Or(t.Reload, protocol.Reload{Signal: t.Service.Labels[label.Reload]})
+	asked := r.Number > 0 && !r.EndsWith(w.status.Message)
+	if !asked && w.loaded == pinsOf(t) || r.Signal == "" || t.FilesFollow || w.target().interrupts() {
+		return true
+	}
+	err := w.agent.cfg.Runner.Reload(ctx, w.container.ID, Task{Assignment: t, Node: w.agent.desc}, r.Signal)
+	if ctx.Err() != nil || errdefs.IsUnavailable(err) {
+		return false
+	}
+	w.loaded = pinsOf(t)
+	result := r.Done()
+	if err != nil {
+		result = r.Failed()
+		w.agent.log.Warn("cannot reload task", "task", w.id, "error", protocol.Truncate(err.Error(), protocol.MaxStatusText))
+	}
+	if r.Number > 0 {
+		w.publish(func(s *swarm.TaskStatus) { s.Message = result })
+	}
+	return true
+}
+
+// pinsOf returns a text that identifies the versions of a task's secrets and configs.
+func pinsOf(t protocol.Assignment) string {
+	if c := t.Task.Spec.ContainerSpec; c != nil {
+		return c.Labels[label.Files]
+	}
+	return ""
+}
