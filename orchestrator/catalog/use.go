@@ -71,6 +71,9 @@ func usedImages(v *store.View) map[string]bool {
 			images[ImageOf(&version.Template)] = true
 		}
 	}
+	for _, r := range v.Revisions() {
+		images[ImageOf(&r.Spec.TaskTemplate)] = true
+	}
 	keys := map[string]bool{}
 	for image := range images {
 		keys[Parse(image).Key()] = true

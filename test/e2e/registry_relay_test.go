@@ -9,6 +9,7 @@ import (
 	"net/http/httputil"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -29,6 +30,7 @@ const stall = 24 * time.Hour
 type relay struct {
 	backend *http.Transport
 	server  *http.Server
+	layers  atomic.Int32 // that were requested
 
 	mu      sync.Mutex
 	trouble trouble
@@ -80,6 +82,7 @@ func (y *relay) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Transport: y.backend, FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
 		ModifyResponse: func(res *http.Response) error {
 			if r.Method == http.MethodGet && res.ContentLength > freshLayer/16 { // all else is small
+				y.layers.Add(1)
 				res.Body = struct {
 					io.Reader
 					io.Closer

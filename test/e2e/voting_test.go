@@ -34,6 +34,8 @@ func TestVoting(t *testing.T) {
 		{"stack images", testStackImages},
 		{"slow cache", testSlowCache},
 		{"local image", testLocalImage},
+		{"one pull", testOnePull},
+		{"built image", testBuiltImage},
 		{"stalled layer", testStalledLayer},
 		{"packets vanish", testPacketsVanish},
 		{"rollouts", testRollouts},

@@ -46,11 +46,12 @@ func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.
 	return nil
 }
 
-// scheduledService is a service with the state of its schedule. Newer clients also show fields that they do not
+// scheduledService is a service with the state of its schedule and its image. Newer clients also show fields that they do not
 // know.
 type scheduledService struct {
 	swarm.Service
-	Schedule *store.Schedule `json:",omitempty"`
+	Schedule   *store.Schedule `json:",omitempty"`
+	LocalImage *localImage     `json:",omitempty"`
 }
 
 func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -62,7 +63,7 @@ func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c memb
 	err = lookup.View(c.Store(), func(v *store.View) error {
 		o, err := lookup.Service(v, r.PathValue("id"))
 		if err == nil {
-			out = scheduledService{view.Service(v, o), o.Schedule}
+			out = scheduledService{view.Service(v, o), o.Schedule, localImageOf(v, o)}
 		}
 		return err
 	})
@@ -100,6 +101,7 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 		return err
 	}
 	id, failed := store.NewID(), h.failedLookup(&want)
+	c.Store().View(func(v *store.View) { borrowImage(v, &want, failed) })
 	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		if err := spec.CheckNodePorts(tx.View, &want, nil, h.Ports); err != nil {
 			return err

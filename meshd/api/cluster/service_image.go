@@ -1,12 +1,17 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/meshd/api/pinning"
+	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // stackImage is the label in which "stack deploy" records the image as the file names it.
@@ -46,6 +51,41 @@ func keepImage(want, old swarm.ServiceSpec, failed *engine.FailedLookup) swarm.S
 		next.Placement = &placement
 	}
 	return want
+}
+
+// borrowImage gives a new service the digest that another one has for the same tag, if the registry could not be asked. Its nodes can then
+// fetch the image from each other.
+func borrowImage(v *store.View, want *swarm.ServiceSpec, failed *engine.FailedLookup) {
+	if failed == nil || failed.Rejected {
+		return
+	}
+	next := &want.TaskTemplate
+	other := pinning.FromRegistry(v, catalog.Parse(next.ContainerSpec.Image))
+	if other == nil {
+		return
+	}
+	next.ContainerSpec.Image = other.Spec.TaskTemplate.ContainerSpec.Image
+	if p := other.Spec.TaskTemplate.Placement; p != nil {
+		next.Placement = cmp.Or(next.Placement, &swarm.Placement{})
+		next.Placement.Platforms = p.Platforms
+	}
+}
+
+// localImage says that no registry has the image of a service, and names the reachable nodes that keep it.
+type localImage struct{ KeptOn []string }
+
+// localImageOf returns nil for a service whose image is not pinned, or is from a registry.
+func localImageOf(v *store.View, s *store.Service) *localImage {
+	o := v.Image(catalog.Parse(catalog.ImageOf(&s.Spec.TaskTemplate)).Key())
+	if o == nil {
+		return nil
+	}
+	out := &localImage{KeptOn: []string{}}
+	for _, id := range catalog.Available(v, o) {
+		out.KeptOn = append(out.KeptOn, v.Node(id).Hostname())
+	}
+	slices.Sort(out.KeptOn)
+	return out
 }
 
 // imageWarnings says why the client got no digest, and what the service with the stored spec s runs instead.

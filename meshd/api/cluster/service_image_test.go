@@ -47,3 +47,16 @@ func TestStackKeepsDigest(t *testing.T) {
 		})
 	}
 }
+
+func TestNewServiceBorrowsDigest(t *testing.T) {
+	pinned := "app:1@sha256:" + strings.Repeat("a", 64)
+	const body = `{"Name":%q,"TaskTemplate":{"ContainerSpec":{"Image":%q}}}`
+	for failure, want := range map[string]string{"connection refused": pinned, "no basic auth credentials": "app:1"} {
+		r := apitest.New(t)
+		r.Do("POST", "/services/create", fmt.Sprintf(body, "old", pinned)).Want(201, "")
+		r.Engine.Registry = func(w http.ResponseWriter) { wire.Reply(w, 500, map[string]string{"message": failure}) }
+		r.Do("GET", "/distribution/app:1/json", nil).Want(500, failure)
+		r.Do("POST", "/services/create", fmt.Sprintf(body, "new", "app:1")).Want(201, "may be outdated")
+		r.Do("GET", "/services/new", nil).Want(200, `"`+want+`"`)
+	}
+}

@@ -46,16 +46,20 @@ func (i *ownImage) hasDigest(digest string) bool {
 	return slices.ContainsFunc(i.RepoDigests, func(ref string) bool { return catalog.Parse(ref).Digest == digest })
 }
 
-// fromRegistry reports whether the image was pulled from a repository or pushed to it. The registry may then have a newer one.
-func (i *ownImage) fromRegistry(repository string) bool {
+// fromRegistry reports whether the image was pulled from a repository or pushed to it, and whether the engine tells that at all.
+func (i *ownImage) fromRegistry(repository string) (from, known bool) {
 	same := func(ref string) bool { return catalog.Parse(ref).Repository == repository }
-	switch {
-	case !i.hasDigest(i.ID): // containerd's image store lists a digest for every image, and that is its ID
-		return slices.ContainsFunc(i.RepoDigests, same)
-	case i.knowsPulls:
-		return slices.ContainsFunc(i.Identity.Pull, func(p struct{ Repository string }) bool { return same(p.Repository) })
+	if !i.hasDigest(i.ID) { // containerd's image store lists a digest for every image, and that is its ID
+		return slices.ContainsFunc(i.RepoDigests, same), true
 	}
-	return registries.Of(repository) != "docker.io"
+	return slices.ContainsFunc(i.Identity.Pull, func(p struct{ Repository string }) bool { return same(p.Repository) }), i.knowsPulls
+}
+
+// mayBeStale reports whether the image seems to be a copy from a registry, which may have a newer one. If the engine does not tell, a
+// name with the host of a registry counts as such.
+func (i *ownImage) mayBeStale(repository string) bool {
+	from, known := i.fromRegistry(repository)
+	return from || !known && registries.Of(repository) != "docker.io"
 }
 
 func (i *ownImage) built() time.Time {

@@ -1,20 +1,14 @@
 package pinning
 
 import (
-	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"net/http"
-	"slices"
 	"time"
 
-	"github.com/meshd/meshd/meshd/api/engine"
-	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/catalog"
-	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -41,7 +35,7 @@ func (p *Pinner) Routes() []wire.Route {
 // lookup returns the digest and the platforms of an image. Clients treat an error as a warning and continue with the image's name.
 func (p *Pinner) lookup(w http.ResponseWriter, r *http.Request) error {
 	n := catalog.Parse(r.PathValue("id"))
-	c, manager := p.node.Manager()
+	c, manager := member.ManagerOf(r.Context(), p.node)
 	if manager && n.Digest != "" {
 		var o *store.Image
 		c.Store().View(func(v *store.View) { o = v.Image(n.Key()) })
@@ -78,99 +72,6 @@ func replyLocal(w http.ResponseWriter, o *store.Image) error {
 		"Platforms":  []map[string]string{{"os": o.Platform.OS, "architecture": o.Platform.Architecture}},
 	})
 	return nil
-}
-
-// chooseRegistry returns the choice for a tag that its registry has. It warns if the user may have meant another image.
-func (p *Pinner) chooseRegistry(ctx context.Context, c member.Control, n catalog.Name) (ch choice) {
-	own, err := p.inspect(ctx, n.Tagged())
-	c.Store().View(func(v *store.View) {
-		ch.published = v.Image(n.Key()) != nil
-		switch last := latest(v, n); {
-		case err == nil && own.hasDigest(n.Digest):
-		case err == nil && !own.fromRegistry(n.Repository), last != nil && last.Digest != n.Digest && !runsFromRegistry(v, n):
-			ch.note = fmt.Sprintf("uses the registry's image %s (%.19s), not the local one of that name; to deploy that, push it or give it a name that no registry has",
-				n.Tagged(), n.Digest)
-		}
-	})
-	return ch
-}
-
-// chooseLocal returns the choice for a tag whose lookup has failed.
-func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n catalog.Name, failed *engine.FailedLookup) (ch choice) {
-	own, err := p.inspect(ctx, n.Tagged())
-	if err == nil || fault.Of(err).Status == http.StatusNotFound {
-		err = member.Barrier(ctx, c) // another manager may just have pinned the tag
-	}
-	if err != nil {
-		return choice{note: fmt.Sprintf("is not pinned to a local image %s: %v", n.Tagged(), err)}
-	}
-	self := p.node.Status().NodeID
-	c.Store().View(func(v *store.View) { ch = choose(v, n, own, self, failed) })
-	return ch
-}
-
-// choose decides between this manager's image, which may be nil, the one that was last pinned under the tag, and none.
-func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *engine.FailedLookup) choice {
-	last, missing := latest(v, n), registries.Missing(failed.Reason)
-	// Unless the registry says that it lacks the tag, it may have a newer image than a copy that came from there.
-	if own != nil && !missing && own.fromRegistry(n.Repository) && (last == nil || last.Digest != own.ID) {
-		return choice{}
-	}
-	unused := "does not use the local image " + n.Tagged()
-	switch err := supported(v, n); {
-	case own == nil && last == nil:
-		return choice{}
-	case err != nil:
-		return choice{note: fmt.Sprintf("is not pinned to the local image %s: %v", n.Tagged(), err)}
-	case !missing && runsFromRegistry(v, n):
-		return choice{note: unused + ", because the swarm runs that tag from a registry; to deploy it, give it another tag"}
-	}
-	var o *store.Image
-	origin, instead := self, ""
-	if own != nil && (last == nil || replaces(v, own, last, last.Tags[n.Tag].NodeID == self)) {
-		o = own.record(v, n, self)
-	} else {
-		kept := *last
-		kept.Holders = nil
-		o, origin = &kept, last.Tags[n.Tag].NodeID
-		if own != nil {
-			instead = fmt.Sprintf("; the one on %s is not newer", hostname(v, self))
-		}
-	}
-	return choice{local: o, note: fmt.Sprintf("uses the local image %s (%.19s) from %s, because %s%s",
-		n.Tagged(), o.Digest, hostname(v, origin), explain(failed), instead)}
-}
-
-// replaces reports whether this manager's image takes the tag from the last pinned one. What is left of an earlier build must not undo a
-// deploy through another manager.
-func replaces(v *store.View, own *ownImage, last *store.Image, pinnedHere bool) bool {
-	return pinnedHere || own.ID == last.Digest || own.built().After(last.Built) ||
-		own.built().Equal(last.Built) && v.Image(last.Repository+"@"+own.ID) == nil // reproducible builds all have the same time
-}
-
-func explain(failed *engine.FailedLookup) string {
-	switch {
-	case registries.Missing(failed.Reason):
-		return "the registry does not have it"
-	case failed.Rejected:
-		return "the registry does not have it or denies access"
-	}
-	return "the lookup in the registry failed: " + failed.Reason
-}
-
-func hostname(v *store.View, id string) string {
-	if n := v.Node(id); n != nil {
-		return n.Hostname()
-	}
-	return "a former manager"
-}
-
-// runsFromRegistry reports whether a service has a registry's digest for a tag.
-func runsFromRegistry(v *store.View, n catalog.Name) bool {
-	return slices.ContainsFunc(v.Services(), func(s *store.Service) bool {
-		runs := catalog.Parse(catalog.ImageOf(&s.Spec.TaskTemplate))
-		return runs.Tagged() == n.Tagged() && runs.Digest != "" && v.Image(runs.Key()) == nil
-	})
 }
 
 // remember keeps a choice for the service that will name n.

@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -121,11 +122,10 @@ func checkPlatform(v *store.View, n catalog.Name, o *store.Image) error {
 }
 
 // save stores an image, or adds its tags and holders to the stored one. A holder can only be this manager, whose engine then gets a tag
-// that protects the image from the next build.
+// that protects the image from the next build. A draft may be a dry run, so it leaves the tag to the leader's first check of the copy.
 func (p *Pinner) save(ctx context.Context, c member.Control, o *store.Image) error {
-	if len(o.Holders) > 0 {
-		query := url.Values{"repo": {o.Repository}, "tag": {"mesh-" + strings.TrimPrefix(o.Digest, "sha256:")}}
-		if err := p.engine.Do(ctx, http.MethodPost, "/images/"+o.Digest+"/tag?"+query.Encode(), nil); err != nil {
+	if len(o.Holders) > 0 && !c.Store().IsDraft() {
+		if err := p.protect(ctx, o); err != nil {
 			return fmt.Errorf("keep the image %s: %w", o.Key(), err)
 		}
 	}
@@ -149,6 +149,15 @@ func (p *Pinner) save(ctx context.Context, c member.Control, o *store.Image) err
 		}
 		return nil
 	})
+}
+
+func (p *Pinner) protect(ctx context.Context, o *store.Image) error {
+	alias, err := transfer.Alias(o.Key())
+	if err != nil {
+		return err
+	}
+	n := catalog.Parse(alias)
+	return p.engine.Do(ctx, http.MethodPost, "/images/"+o.Digest+"/tag?"+url.Values{"repo": {n.Repository}, "tag": {n.Tag}}.Encode(), nil)
 }
 
 // latest returns the image that was last pinned under a tag, or nil if there is none.

@@ -57,6 +57,8 @@ type Engine struct {
 	Connected bool
 	// Images contains the names of the engine's images. They have the labels of a container of the task "committed".
 	Images map[string]bool
+	// Built maps the names of further images to responses to /images/{name}/json. If it is set, tagging succeeds.
+	Built map[string]string
 }
 
 // New starts an engine, which runs until the test ends.
@@ -133,6 +135,10 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		e.stream(w, r)
 	case strings.HasPrefix(path, "/distribution/"):
 		e.distribution(w, r)
+	case e.Built != nil && strings.HasSuffix(path, "/tag"):
+		w.WriteHeader(http.StatusCreated)
+	case e.Built[strings.TrimSuffix(strings.TrimPrefix(path, "/images/"), "/json")] != "":
+		_, _ = io.WriteString(w, e.Built[strings.TrimSuffix(strings.TrimPrefix(path, "/images/"), "/json")])
 	case strings.HasPrefix(path, "/images/"):
 		if name := strings.TrimSuffix(strings.TrimPrefix(path, "/images/"), "/json"); !e.Images[name] {
 			wire.Reply(w, http.StatusNotFound, map[string]string{"message": "No such image: " + name})

@@ -1,0 +1,130 @@
+package pinning
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/registries"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// chooseRegistry returns the choice for a tag that its registry has. It warns if the user may have meant another image.
+func (p *Pinner) chooseRegistry(ctx context.Context, c member.Control, n catalog.Name) (ch choice) {
+	same, pulled := false, true
+	if own, err := p.inspect(ctx, n.Tagged()); err == nil {
+		same = own.hasDigest(n.Digest)
+		pulled, _ = own.fromRegistry(n.Repository)
+	}
+	c.Store().View(func(v *store.View) {
+		ch.published = v.Image(n.Key()) != nil
+		last := latest(v, n)
+		if !same && (!pulled || last != nil && last.Digest != n.Digest && FromRegistry(v, n) == nil) {
+			ch.note = fmt.Sprintf("uses the registry's image %s (%.19s), not the local one of that name; to deploy that, push it or give it a name that no registry has",
+				n.Tagged(), n.Digest)
+		}
+	})
+	return ch
+}
+
+// chooseLocal returns the choice for a tag whose lookup has failed.
+func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n catalog.Name, failed *engine.FailedLookup) (ch choice) {
+	own, err := p.inspect(ctx, n.Tagged())
+	if err == nil || fault.Of(err).Status == http.StatusNotFound {
+		err = member.Barrier(ctx, c) // another manager may just have pinned the tag
+	}
+	if err != nil {
+		return choice{note: fmt.Sprintf("is not pinned to a local image %s: %v", n.Tagged(), err)}
+	}
+	self := p.node.Status().NodeID
+	c.Store().View(func(v *store.View) { ch = choose(v, n, own, self, failed) })
+	return ch
+}
+
+// choose decides between this manager's image, which may be nil, the one that was last pinned under the tag, and none.
+func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *engine.FailedLookup) choice {
+	last, missing := latest(v, n), registries.Missing(failed.Reason)
+	if own == nil && last == nil {
+		return choice{}
+	}
+	reason := ""
+	switch err := supported(v, n); {
+	case err != nil:
+		reason = err.Error()
+	case missing: // in all other cases, the registry may have a newer image
+	case FromRegistry(v, n) != nil:
+		reason = "the swarm runs that tag from a registry; to deploy the local image, give it another tag"
+	case last == nil && (own.mayBeStale(n.Repository) || !failed.Rejected && runsUnpinned(v, n)):
+		reason = `it may be an old copy of the registry's; to deploy it all the same, first run "meshctl image push ` + n.Tagged() + `"`
+	}
+	if reason != "" {
+		return choice{note: fmt.Sprintf("is not pinned to the local image %s: %s", n.Tagged(), reason)}
+	}
+	var o *store.Image
+	origin, instead := self, ""
+	if own != nil && (last == nil || replaces(v, own, last, last.Tags[n.Tag].NodeID == self)) {
+		o = own.record(v, n, self)
+	} else {
+		kept := *last
+		kept.Holders = nil
+		o, origin = &kept, last.Tags[n.Tag].NodeID
+		if own != nil {
+			instead = fmt.Sprintf("; the one on %s is not newer", hostname(v, self))
+		}
+	}
+	return choice{local: o, note: fmt.Sprintf("uses the local image %s (%.19s) from %s, because %s%s",
+		n.Tagged(), o.Digest, hostname(v, origin), explain(failed), instead)}
+}
+
+// replaces reports whether this manager's image takes the tag from the last pinned one. What is left of an earlier build must not undo a
+// deploy through another manager.
+func replaces(v *store.View, own *ownImage, last *store.Image, pinnedHere bool) bool {
+	return pinnedHere || own.ID == last.Digest || own.built().After(last.Built) ||
+		own.built().Equal(last.Built) && v.Image(last.Repository+"@"+own.ID) == nil // reproducible builds all have the same time
+}
+
+func explain(failed *engine.FailedLookup) string {
+	switch {
+	case registries.Missing(failed.Reason):
+		return "the registry does not have it"
+	case failed.Rejected:
+		return "the registry does not have it or denies access"
+	}
+	return "the lookup in the registry failed: " + failed.Reason
+}
+
+func hostname(v *store.View, id string) string {
+	if n := v.Node(id); n != nil {
+		return n.Hostname()
+	}
+	return "a former manager"
+}
+
+// FromRegistry returns the last updated service that has a registry's digest for a tag, or nil if there is none.
+func FromRegistry(v *store.View, n catalog.Name) (last *store.Service) {
+	for _, s := range v.Services() {
+		runs := catalog.Parse(catalog.ImageOf(&s.Spec.TaskTemplate))
+		if runs.Tagged() == n.Tagged() && runs.Digest != "" && v.Image(runs.Key()) == nil && (last == nil || s.UpdatedAt.After(last.UpdatedAt)) {
+			last = s
+		}
+	}
+	return last
+}
+
+// runsUnpinned reports whether a task runs a tag without a digest, and has not warned of a failed pull.
+func runsUnpinned(v *store.View, n catalog.Name) bool {
+	return slices.ContainsFunc(v.Services(), func(s *store.Service) bool {
+		return catalog.Parse(catalog.ImageOf(&s.Spec.TaskTemplate)) == n && slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
+			return t.Status.State == swarm.TaskStateRunning && !strings.HasPrefix(t.Status.Err, tasklife.LocalImage)
+		})
+	})
+}

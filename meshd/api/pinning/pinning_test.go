@@ -1,0 +1,174 @@
+package pinning_test
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// What registries say.
+const (
+	found   = ""
+	missing = "manifest unknown"
+	denied  = "denied: requested access to the resource is denied"
+	down    = "connection refused"
+)
+
+func digest(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
+
+// image describes an image of the engine. more may override fields.
+func image(letter, more string) string {
+	return fmt.Sprintf(`{"Id":%q,"Os":"linux","Architecture":"amd64","Created":"2020-01-01T00:00:00Z","RootFS":{"Layers":[%q]}%s}`, digest(letter), letter, more)
+}
+
+type rig struct{ *apitest.Rig }
+
+func newRig(t *testing.T, registry string) rig {
+	r := rig{apitest.New(t)}
+	r.Change(func(tx *store.Tx) error {
+		c := *tx.Cluster()
+		c.Level = store.LevelKinds
+		tx.Update(&c)
+		for _, n := range tx.Nodes() {
+			next := *n
+			next.Description = store.WithVersion(n.Description, "test")
+			next.Description.Platform = swarm.Platform{OS: "linux", Architecture: "x86_64"}
+			tx.Update(&next)
+		}
+		return nil
+	})
+	r.answer(registry)
+	return r
+}
+
+// answer sets the registry's error. Without one, all tags have the digest f.
+func (r rig) answer(failure string) {
+	r.Engine.Registry = func(w http.ResponseWriter) {
+		if failure != found {
+			wire.Reply(w, 500, map[string]string{"message": failure})
+			return
+		}
+		wire.Reply(w, 200, map[string]any{"Descriptor": map[string]string{"digest": digest("f")}})
+	}
+}
+
+// resolve adds the digest to a name, as clients do.
+func (r rig) resolve(name string) string {
+	if got := r.Do("GET", "/distribution/"+name+"/json", nil); got.Status == 200 {
+		return name + "@" + apitest.Decode[struct{ Descriptor struct{ Digest string } }](got).Descriptor.Digest
+	}
+	return name
+}
+
+func (r rig) create(image string) apitest.Response {
+	return r.Do("POST", "/services/create", fmt.Sprintf(`{"Name":%q,"TaskTemplate":{"ContainerSpec":{"Image":%q}}}`, store.NewID(), image))
+}
+
+func (r rig) stored() (n int) {
+	r.Control.Store().View(func(v *store.View) { n = len(v.Images()) })
+	return n
+}
+
+func TestWhichImage(t *testing.T) {
+	built, pulled := image("a", ""), image("a", `,"RepoDigests":["app@`+digest("e")+`"]`)
+	const ofContainerd = `,"RepoDigests":["%s@%s"],"Identity":{"Pull":[%s]}`
+	elsewhere := func(year int) func(rig) {
+		return func(r rig) {
+			r.Create(&store.Image{
+				Repository: "app", Digest: digest("b"), Built: time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC),
+				Tags: map[string]store.ImagePin{"1": {At: time.Now(), NodeID: "another"}},
+			})
+		}
+	}
+	earlier := func(own string) func(rig) {
+		return func(r rig) {
+			r.Engine.Built = map[string]string{"app:1": own}
+			r.create(r.resolve("app:1")).Want(201, "local image")
+		}
+	}
+	running := func(r rig) { r.create("app:1@"+digest("e")).Want(201, "") }
+	unpinned := func(r rig) {
+		id := apitest.Decode[swarm.ServiceCreateResponse](r.create("app:1")).ID
+		r.Create(&store.Task{Task: swarm.Task{ID: "t", ServiceID: id, Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}})
+	}
+	newEngine := func(r rig) { r.Engine.Version = wire.V(1, 53) }
+	for title, tt := range map[string]struct {
+		name, registry, own string
+		before              func(rig)
+		want, says          string
+	}{
+		"in no registry":         {registry: denied, own: built, want: "a", says: "uses the local image app:1 (sha256:aaaaaaaaaaaa) from"},
+		"no internet":            {registry: down, own: built, want: "a", says: down},
+		"nowhere":                {registry: denied, says: "the lookup failed"},
+		"in both":                {own: built, want: "f", says: "uses the registry's image"},
+		"pushed and in registry": {before: elsewhere(2020), want: "f", says: "uses the registry's image"},
+		"old copy":               {own: pulled, want: "f"},
+		"old copy, outage":       {registry: down, own: pulled, says: "may be an old copy"},
+		"old copy, no login":     {registry: denied, own: pulled, says: "may be an old copy"},
+		"tag was deleted":        {registry: missing, own: pulled, before: running, want: "a", says: "does not have it"},
+		"runs from registry":     {registry: down, own: built, before: running, says: "runs that tag from a registry"},
+		"runs without digest":    {registry: down, own: built, before: unpinned, says: "may be an old copy"},
+		"unknown origin":         {name: "r.test/app:1", registry: down, own: image("a", fmt.Sprintf(ofContainerd, "r.test/app", digest("a"), "")), says: "may be an old copy"},
+		"known pull":             {registry: down, own: image("a", fmt.Sprintf(ofContainerd, "app", digest("a"), `{"Repository":"docker.io/library/app"}`)), before: newEngine, says: "may be an old copy"},
+		"on another manager":     {registry: denied, before: elsewhere(2020), want: "b", says: "uses the local image"},
+		"newer there":            {registry: denied, own: built, before: elsewhere(2021), want: "b", says: "is not newer"},
+		"newer here":             {registry: denied, own: built, before: elsewhere(2019), want: "a", says: "uses the local image"},
+		"back to a cached build": {registry: denied, own: built, before: earlier(image("b", `,"Created":"2021-01-01T00:00:00Z"`)), want: "a", says: "local"},
+		"equal rebuild":          {registry: denied, own: built, before: earlier(image("b", `,"RootFS":{"Layers":["a"]}`)), want: "b", says: "local"},
+		"other configuration":    {registry: denied, own: built, before: earlier(image("b", `,"RootFS":{"Layers":["a"]},"Config":{"User":"x"}`)), want: "a", says: "local"},
+		"old worker":             {registry: denied, own: built, before: func(r rig) { r.Create(&store.Node{Node: swarm.Node{ID: "old"}}) }, says: "upgrade old"},
+	} {
+		t.Run(title, func(t *testing.T) {
+			r, name := newRig(t, tt.registry), cmp.Or(tt.name, "app:1")
+			if tt.before != nil {
+				tt.before(r)
+			}
+			r.Engine.Built = map[string]string{name: tt.own}
+			got, want := r.resolve(name), name
+			if tt.want != "" {
+				want += "@" + digest(tt.want)
+			}
+			if got != want {
+				t.Errorf("the image is %s, want %s", got, want)
+			}
+			if w := apitest.Decode[swarm.ServiceCreateResponse](r.create(got).Want(201, tt.says)).Warnings; tt.says == "" && len(w) > 0 {
+				t.Errorf("warnings %q, want none", w)
+			}
+		})
+	}
+}
+
+func TestStoredUntilPublished(t *testing.T) {
+	r := newRig(t, missing)
+	r.Engine.Built = map[string]string{"app:1": image("f", "")}
+	ref := r.resolve("app:1")
+	if r.stored() != 0 {
+		t.Error("a lookup has stored the image")
+	}
+	id := apitest.Decode[swarm.ServiceCreateResponse](r.create(ref)).ID
+	r.Do("GET", "/services/"+id, nil).Want(200, `"LocalImage":{"KeptOn":["node1"]}`)
+	r.Do("GET", "/distribution/"+ref+"/json", nil).Want(200, "amd64")
+	r.answer(found)
+	r.create(r.resolve("app:1")).Want(201, "")
+	if r.stored() != 0 {
+		t.Error("the image is still stored, although the registry has it")
+	}
+}
+
+func TestWrongArchitecture(t *testing.T) {
+	r := newRig(t, denied)
+	r.Engine.Built = map[string]string{"app:1": image("a", `,"Architecture":"arm64"`)}
+	r.create(r.resolve("app:1")).Want(400, "image app:1 is built for linux/arm64, but the nodes are linux/x86_64")
+	if r.stored() != 0 {
+		t.Error("the refused image is stored")
+	}
+}
