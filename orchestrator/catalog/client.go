@@ -139,25 +139,14 @@ func (c Client) Permit(ctx context.Context, image, node string) error {
 	return err
 }
 
-// Needed returns those of the images that a current or earlier version of a service names, or that were pinned recently.
-func (c Client) Needed(ctx context.Context, images []string) ([]string, error) {
-	reply, err := c.needs(ctx, images)
-	return reply.Needed, err
-}
-
-// Kept returns those of the images that must stay on this node even if its disk is full, because no registry has them.
-func (c Client) Kept(ctx context.Context, images []string) ([]string, error) {
-	reply, err := c.needs(ctx, images)
-	return reply.Kept, err
-}
-
-func (c Client) needs(ctx context.Context, images []string) (all protocol.ImageReply, err error) {
+// Needed returns those of the images that a current or earlier version of a service names, or that a deploy may name soon.
+func (c Client) Needed(ctx context.Context, images []string) (needed []string, err error) {
 	for part := range slices.Chunk(images, protocol.MaxImages) {
 		reply, err := c.ask(ctx, protocol.ImageRequest{Step: protocol.ImageNeeded, Images: part})
 		if err != nil {
-			return protocol.ImageReply{}, fmt.Errorf("ask which images are needed: %w", err)
+			return nil, fmt.Errorf("ask which images are needed: %w", err)
 		}
-		all.Needed, all.Kept = append(all.Needed, reply.Needed...), append(all.Kept, reply.Kept...)
+		needed = append(needed, reply.Needed...)
 	}
-	return all, nil
+	return needed, nil
 }

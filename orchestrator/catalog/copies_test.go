@@ -86,10 +86,10 @@ func TestImageStaysWhileInHistory(t *testing.T) {
 		after := func(d time.Duration, want int) {
 			c.t.Helper()
 			time.Sleep(d)
-			got, err := c.client("n0").needs(c.t.Context(), []string{appRef, "other@" + app.Digest})
+			got, err := c.client("n0").Needed(c.t.Context(), []string{appRef, "other@" + app.Digest})
 			var stored int
 			c.store.View(func(v *store.View) { stored = len(v.Images()) })
-			if err != nil || len(got.Needed) != want || len(got.Kept) != want || stored != want {
+			if err != nil || len(got) != want || stored != want {
 				c.t.Fatalf("got %+v, %v and %d stored images; want %d of each", got, err, stored, want)
 			}
 		}

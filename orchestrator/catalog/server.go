@@ -124,7 +124,7 @@ func (s *Server) answer(ctx context.Context, req relayed) (reply protocol.ImageR
 		if s.copier.Load() == nil || s.cfg.Confirm(ctx) != nil { // an outdated answer could remove the last copy
 			return reply, rpc.Errorf(errdefs.ErrUnavailable, "the swarm has no leader")
 		}
-		s.cfg.Store.View(func(v *store.View) { reply = needed(v, req.Node, req.Images) })
+		s.cfg.Store.View(func(v *store.View) { reply = needed(v, req.Images) })
 		return reply, nil
 	}
 	image := Parse(req.Images[0])

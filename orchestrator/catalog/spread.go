@@ -150,7 +150,7 @@ func (s *spread) leastBusy(v *store.View, suits func(*store.Node) bool) (best *s
 func (s *spread) fetch(n, peer *store.Node) protocol.ImageReply {
 	s.busy(n.ID, peer.ID)
 	return protocol.ImageReply{
-		Source: protocol.ImageSource{NodeID: peer.ID, Hostname: peer.Hostname(), Manager: isManager(peer)}, Guess: !s.holders[peer.ID],
+		Source: protocol.ImageSource{NodeID: peer.ID, Hostname: peer.Hostname()}, Guess: !s.holders[peer.ID],
 	}
 }
 

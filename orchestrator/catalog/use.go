@@ -82,19 +82,32 @@ func usedImages(v *store.View) map[string]bool {
 }
 
 // needed answers protocol.ImageNeeded.
-func needed(v *store.View, node string, images []string) (reply protocol.ImageReply) {
-	used := usedImages(v)
+func needed(v *store.View, images []string) (reply protocol.ImageReply) {
+	used, tagged := usedImages(v), map[*store.Image]bool{}
+	for _, o := range Tags(v) { // the next deploy may name the tag
+		tagged[o] = true
+	}
 	for _, image := range images {
 		key := Parse(image).Key()
-		o := v.Image(key)
-		if used[key] || o != nil && time.Since(o.Pinned()) < retention {
+		if o := v.Image(key); used[key] || o != nil && (wantsCopies(o, used) || tagged[o]) {
 			reply.Needed = append(reply.Needed, image)
-		}
-		if o != nil && wantsCopies(o, used) && (slices.Contains(o.Holders, node) || len(Available(v, o)) < Copies) {
-			reply.Kept = append(reply.Kept, image)
 		}
 	}
 	return reply
+}
+
+// Tags returns the image that was last pinned under each tag, by Name.Tagged.
+func Tags(v *store.View) map[string]*store.Image {
+	out := map[string]*store.Image{}
+	for _, o := range v.Images() {
+		for tag, pin := range o.Tags {
+			name := Name{Repository: o.Repository, Tag: tag}.Tagged()
+			if other := out[name]; other == nil || pin.At.After(other.Tags[tag].At) {
+				out[name] = o
+			}
+		}
+	}
+	return out
 }
 
 func wantsCopies(o *store.Image, used map[string]bool) bool {

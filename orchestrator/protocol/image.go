@@ -68,13 +68,11 @@ type ImageReply struct {
 	Pull bool `json:",omitempty"`
 	// Wait tells users why the node has to ask again.
 	Wait string `json:",omitempty"`
-	// Needed are the images that the cluster needs, and Kept those of which it relies on the sender's copy.
+	// Needed are the images that the cluster needs.
 	Needed []string `json:",omitempty"`
-	Kept   []string `json:",omitempty"`
 }
 
 // ImageSource is a node to fetch an image from.
 type ImageSource struct {
 	NodeID, Hostname string
-	Manager          bool `json:",omitempty"`
 }

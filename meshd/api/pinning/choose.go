@@ -52,22 +52,16 @@ func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n catalog.Na
 
 // choose decides between this manager's image, which may be nil, the one that was last pinned under the tag, and none.
 func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *engine.FailedLookup) choice {
-	last, missing := latest(v, n), registries.Missing(failed.Reason)
+	last := latest(v, n)
 	if own == nil && last == nil {
 		return choice{}
 	}
-	reason := ""
-	switch err := supported(v, n); {
-	case err != nil:
-		reason = err.Error()
-	case missing: // in all other cases, the registry may have a newer image
-	case FromRegistry(v, n) != nil:
-		reason = "the swarm runs that tag from a registry; to deploy the local image, give it another tag"
-	case last == nil && (own.mayBeStale(n.Repository) || !failed.Rejected && runsUnpinned(v, n)):
-		reason = `it may be an old copy of the registry's; to deploy it all the same, first run "meshctl image push ` + n.Tagged() + `"`
+	unpinned := "is not pinned to the local image " + n.Tagged() + ": "
+	if err := Supported(v); err != nil && last == nil { // a pinned tag stays so when an old node joins
+		return choice{note: unpinned + err.Error()}
 	}
-	if reason != "" {
-		return choice{note: fmt.Sprintf("is not pinned to the local image %s: %s", n.Tagged(), reason)}
+	if !registries.Missing(failed.Reason) && mayDowngrade(v, n, own, last, failed) {
+		return choice{note: unpinned + `the registry may have a newer one; to deploy it all the same, first run "meshctl image push ` + n.Tagged() + `"`}
 	}
 	var o *store.Image
 	origin, instead := self, ""
@@ -83,6 +77,14 @@ func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *e
 	}
 	return choice{local: o, note: fmt.Sprintf("uses the local image %s (%.19s) from %s, because %s%s",
 		n.Tagged(), o.Digest, hostname(v, origin), explain(failed), instead)}
+}
+
+// mayDowngrade reports whether there are signs that the registry has a tag, although it does not say so now. own or last must be set.
+func mayDowngrade(v *store.View, n catalog.Name, own *ownImage, last *store.Image, failed *engine.FailedLookup) bool {
+	if s := FromRegistry(v, n); s != nil {
+		return last == nil || last.Tags[n.Tag].At.Before(s.UpdatedAt)
+	}
+	return last == nil && (own.mayBeStale(n.Repository) || !failed.Rejected && runsUnpinned(v, n))
 }
 
 // replaces reports whether this manager's image takes the tag from the last pinned one. What is left of an earlier build must not undo a

@@ -1,6 +1,7 @@
 package pinning
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"net/http"
@@ -39,7 +40,7 @@ func (p *Pinner) lookup(w http.ResponseWriter, r *http.Request) error {
 	if manager && n.Digest != "" {
 		var o *store.Image
 		c.Store().View(func(v *store.View) { o = v.Image(n.Key()) })
-		if o != nil {
+		if o = cmp.Or(o, p.recall(n).local); o != nil {
 			return replyLocal(w, o)
 		}
 	}

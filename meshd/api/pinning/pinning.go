@@ -52,23 +52,36 @@ type Image struct {
 
 // Pin records an image of this manager's engine under a name, without asking a registry. If id is empty, it is the image with that name.
 func (p *Pinner) Pin(ctx context.Context, c member.Control, name, id string) (Image, error) {
-	n := catalog.Parse(name)
+	image, o, err := p.describe(ctx, c, name, id)
+	if err != nil {
+		return Image{}, err
+	}
+	return image, p.save(ctx, c, o)
+}
+
+// Preview returns what Pin would. As after a lookup, the image is recorded only when a service names it.
+func (p *Pinner) Preview(ctx context.Context, c member.Control, name, id string) (Image, error) {
+	image, o, err := p.describe(ctx, c, name, id)
+	if err == nil {
+		p.remember(catalog.Parse(image.Ref), choice{local: o})
+	}
+	return image, err
+}
+
+func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string) (_ Image, o *store.Image, err error) {
+	n, self := catalog.Parse(name), p.node.Status().NodeID
 	if n.Tag == "" || n.Digest != "" {
-		return Image{}, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
+		return Image{}, nil, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
 	}
 	own, err := p.inspect(ctx, cmp.Or(id, n.Tagged()))
 	if err != nil {
-		return Image{}, err
+		return Image{}, nil, err
 	}
-	var o *store.Image
-	err = lookup.View(c.Store(), func(v *store.View) error {
-		o = own.record(v, n, p.node.Status().NodeID)
-		return cmp.Or(supported(v, n), checkPlatform(v, n, o))
+	c.Store().View(func(v *store.View) {
+		o = own.record(v, n, self)
+		err = cmp.Or(Supported(v), CheckPlatform(v, n, o))
 	})
-	if err != nil {
-		return Image{}, err
-	}
-	return Image{Ref: n.Tagged() + "@" + o.Digest, Platforms: catalog.Platforms(o)}, p.save(ctx, c, o)
+	return Image{Ref: n.Tagged() + "@" + o.Digest, Platforms: catalog.Platforms(o)}, o, err
 }
 
 // Prepare records the image of a spec that is about to be stored, if a lookup has chosen one that no registry has. It returns
@@ -79,7 +92,7 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 	var err error
 	switch {
 	case ch.local != nil:
-		if err = lookup.View(c.Store(), func(v *store.View) error { return checkPlatform(v, n, ch.local) }); err == nil {
+		if err = lookup.View(c.Store(), func(v *store.View) error { return CheckPlatform(v, n, ch.local) }); err == nil {
 			err = p.save(ctx, c, ch.local)
 		}
 	case ch.published:
@@ -100,16 +113,13 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 	return []string{fmt.Sprintf("service %s %s", s.Name, ch.note)}, nil
 }
 
-// supported returns an error if some nodes could not fetch an image. A tag that is pinned already stays so when an old node joins.
-func supported(v *store.View, n catalog.Name) error {
-	if latest(v, n) != nil {
-		return nil
-	}
+// Supported returns an error if some nodes could not fetch an image from the others.
+func Supported(v *store.View) error {
 	return v.Require("deploying an image without a registry", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
 }
 
-// checkPlatform returns an error if no node can run an image.
-func checkPlatform(v *store.View, n catalog.Name, o *store.Image) error {
+// CheckPlatform returns an error if no node can run an image.
+func CheckPlatform(v *store.View, n catalog.Name, o *store.Image) error {
 	have := map[string]bool{}
 	for _, node := range v.Nodes() {
 		if catalog.RunsOn(o, node) {
@@ -161,12 +171,4 @@ func (p *Pinner) protect(ctx context.Context, o *store.Image) error {
 }
 
 // latest returns the image that was last pinned under a tag, or nil if there is none.
-func latest(v *store.View, n catalog.Name) (last *store.Image) {
-	var at time.Time
-	for _, o := range v.Images() {
-		if pin := o.Tags[n.Tag]; o.Repository == n.Repository && pin.At.After(at) {
-			last, at = o, pin.At
-		}
-	}
-	return last
-}
+func latest(v *store.View, n catalog.Name) *store.Image { return catalog.Tags(v)[n.Tagged()] }
