@@ -3,7 +3,7 @@
 // This package is internal to meshd. Other modules should not import it.
 //
 // Each running request has a TCP connection of its own to the other node's control port (mesh-bulk/1), so raft and sessions never wait
-// behind it in a socket. Its congestion control keeps the queues of a shared link short (socket_linux.go).
+// behind it in a socket. The sender keeps the queues of a shared link short (window.go).
 //
 // A firewall or NAT may be in the way, or another program may have the port. Every node reaches the managers, though. So if the direct
 // attempt fails or is slow, a manager relays the connection through a tunnel. It reads what it relays, and vouches for the caller.

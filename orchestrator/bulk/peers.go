@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
@@ -84,14 +85,13 @@ func (p *peers) close() {
 	p.set(nil)
 }
 
-// add prepares a connection with a node for transfers, and tracks it until it is closed. After an error, it is closed.
+// add tracks a connection with a node until it is closed. After an error, it is closed.
 func (p *peers) add(node string, raw net.Conn) (net.Conn, error) {
-	c := &conn{Conn: raw, node: node, peers: p}
+	c := &conn{Conn: raw, node: node, peers: p, window: window{opened: time.Now()}}
 	if err := p.track(c); err != nil {
 		c.Close()
 		return nil, err
 	}
-	keepQueuesShort(socketOf(raw))
 	return c, nil
 }
 
@@ -117,6 +117,20 @@ type conn struct {
 	net.Conn
 	node  string
 	peers *peers
+
+	writing sync.Mutex // protects window
+	window  window
+}
+
+// Write implements net.Conn.
+func (c *conn) Write(b []byte) (written int, err error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	for n := 0; len(b) > 0 && err == nil; b = b[n:] {
+		n, err = c.Conn.Write(b[:c.window.await(socketOf(c.Conn), len(b))])
+		written += n
+	}
+	return written, err
 }
 
 // Close implements net.Conn. It does not block.

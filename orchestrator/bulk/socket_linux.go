@@ -2,19 +2,28 @@ package bulk
 
 import (
 	"net"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// keepQueuesShort makes a TCP socket send with BBR, which paces to the rate of the path. Linux's default, CUBIC, sends until a router's
-// queue overflows. On a slow link that queue holds seconds, and raft's heartbeats would wait in it. The kernel loads the module on
-// demand. If it has none, the socket keeps the default.
-func keepQueuesShort(c net.Conn) {
-	socket, ok := c.(*net.TCPConn)
-	if !ok {
-		return
+// sendStateOf returns false unless c is an established TCP connection whose write deadline has not passed.
+func sendStateOf(c net.Conn) (s sendState, ok bool) {
+	socket, isTCP := c.(*net.TCPConn)
+	if !isTCP {
+		return s, false
 	}
-	if raw, err := socket.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr") })
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return s, false
 	}
+	err = raw.Write(func(fd uintptr) bool {
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err == nil && info.State == unix.BPF_TCP_ESTABLISHED {
+			queued, err := unix.IoctlGetUint32(int(fd), unix.SIOCOUTQ)
+			s, ok = sendState{int64(info.Bytes_acked), int64(queued), time.Duration(info.Min_rtt) * time.Microsecond}, err == nil
+		}
+		return true
+	})
+	return s, ok && err == nil
 }

@@ -4,5 +4,5 @@ package bulk
 
 import "net"
 
-// keepQueuesShort does nothing, because nodes run only on Linux.
-func keepQueuesShort(net.Conn) {}
+// sendStateOf returns false, because nodes run only on Linux.
+func sendStateOf(net.Conn) (sendState, bool) { return sendState{}, false }
