@@ -63,6 +63,7 @@ type Daemon struct {
 	balancer *ipvs.Reconciler // applies the desired state to edge
 	data     *dataplane.Dataplane
 	images   *images.Server
+	runner   *runner.Runner
 	firewall *firewall.Firewall
 	proxy    *launch.Proxy
 	observer *observe.Observer
@@ -107,6 +108,7 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.data.Run(ctx) })
 	g.Go(func() error { return d.firewall.Run(ctx) })
 	g.Go(func() error { return d.recorder.Run(ctx) })
+	g.Go(func() error { return d.runner.CleanImages(ctx) })
 	g.Go(func() error {
 		return machine.Watch(ctx, d.machineChanged, d.log, machine.ResolvConf, machine.EnginePID)
 	})
@@ -148,6 +150,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d.firewall = firewall.New(firewall.Config{File: cfg.nodesFile(), Open: d.overlay.SetNodePorts, Logger: cfg.Logger})
 	d.images = images.NewServer(engine.Images(), clusterLink{d}.permit)
+	d.runner = engine
 	calls := http.NewServeMux()
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
@@ -228,7 +231,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 		trusts = cfg.TLS.Trusts
 	}
 	return api.New(api.Config{
-		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(engine), View: d.data.View,
+		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(engine), View: d.data.View, Images: engine.Images(),
 		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)

@@ -113,6 +113,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	deploying := &dockercmd.CLI{Cli: dockerCLI}
 	dockers := dockercmd.All(deploying)
 	extendContext(dockerCLI, dockers)
+	extendImage(dockerCLI, dockers)
 	extendNode(dockerCLI, dockers)
 	extendService(dockerCLI, dockers)
 	extendSwarm(dockerCLI, dockers)

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/meshd/api/images"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/mesh"
 	"github.com/meshd/meshd/meshd/api/networks"
@@ -67,6 +68,8 @@ type Config struct {
 	HTTPCommand func(context.Context, string, web.Arguments) ([]web.Outcome, error)
 	// StartHolder is needed for builds on networks of the swarm.
 	StartHolder containers.HolderFunc
+	// Images receives the images that clients push. It may be nil.
+	Images images.Store
 	// View returns what this node knows of the swarm, also as a worker. It may be nil.
 	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
@@ -127,6 +130,7 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		pins.Routes(),
+		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		mesh.New(mesh.Config{
 			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,
 			HTTPCommand: c.HTTPCommand, VolumeSizes: e.VolumeSizes, Version: c.Version,

@@ -69,7 +69,11 @@ func (r *Runner) obtain(ctx context.Context, image, auth string, progress *pullP
 		Wait: progress.restart,
 		Pull: func(ctx context.Context) error {
 			progress.restart("")
-			return r.pull(ctx, image, auth, progress)
+			err := r.pull(ctx, image, auth, progress)
+			if err == nil {
+				r.cleaner.Pulled(image)
+			}
+			return err
 		},
 		Fetch: func(ctx context.Context, from protocol.ImageSource) error { return r.fetch(ctx, image, from, progress) },
 	})

@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/images"
+	"github.com/meshd/meshd/orchestrator/images/cleanup"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -78,6 +79,7 @@ type Runner struct {
 	pulls *pulls
 	// fetcher gets images from other nodes.
 	fetcher *images.Fetcher
+	cleaner *cleanup.Cleaner
 	// outages has the registries that tasks do not wait for.
 	outages outages
 
@@ -144,6 +146,7 @@ func New(cfg Config) (*Runner, error) {
 		attachments: make(chan struct{}, 1), volumes: make(chan struct{}, 1), portWarning: rate.Sometimes{Interval: 10 * time.Minute},
 	}
 	r.fetcher = r.newFetcher()
+	r.cleaner = r.newCleaner()
 	r.api.Store(&engineClient{Client: api})
 	return r, nil
 }

@@ -74,6 +74,7 @@ func libraryRules() []libraryRule {
 		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
 		{module + "/meshd/web/proxy", []string{"cmd/meshd-http"}, "nodes that serve no HTTP do not load the proxy's code"},
 		{"github.com/compose-spec/compose-go", []string{"cmd/meshctl/compose"}, "one package knows the formats of stack files"},
+		{"github.com/moby/buildkit", []string{"cmd/meshctl/builder"}, "the engine builds; one package is its client"},
 		{"filippo.io/age", []string{"meshd/backup", "cmd/meshctl/importer"}, "one package knows the format of backups; the other encrypts what it keeps nowhere"},
 		{"github.com/minio", []string{"meshd/backup"}, "one package knows object stores"},
 		{"github.com/docker/cli", []string{"cmd/meshctl"}, "the daemon must not depend on a command-line program"},

@@ -32,6 +32,7 @@ func Command(dockerCLI command.Cli) *cobra.Command {
 			return there.run(cmd, args, run)
 		}
 	}
+	addBuildFlag(dockercmd.Find(stack.Commands(), "deploy"))
 	return stack
 }
 
@@ -77,6 +78,10 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		return source.addLocation(err)
 	}
 	defer it.close()
+	build, err := newStackBuild(s.Cli, cmd, it)
+	if err != nil {
+		return source.addLocation(err)
+	}
 	if cmd.Name() != "config" {
 		if err := it.pruneForSwarm(); err != nil {
 			return source.addLocation(err)
@@ -91,6 +96,9 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		if err := source.check(text); err != nil {
 			return source.addLocation(err)
 		}
+	}
+	if text, err = build.run(cmd.Context(), text); err != nil {
+		return err
 	}
 	if err := files.Replace([]string{"-"}); err != nil {
 		return err

@@ -191,7 +191,7 @@ func (s *composeSource) isVersion3() bool {
 }
 
 // project loads the files according to the Compose Specification.
-func (s *composeSource) project(ctx context.Context) (*types.Project, error) {
+func (s *composeSource) project(ctx context.Context, more ...func(*loader.Options)) (*types.Project, error) {
 	details := types.ConfigDetails{WorkingDir: s.dir, Environment: environ()}
 	for _, text := range s.texts {
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: text.name, Content: text.text})
@@ -205,6 +205,9 @@ func (s *composeSource) project(ctx context.Context) (*types.Project, error) {
 		o.SkipResolveLabels = true      // it reads only UTF-8
 		o.SkipDefaultValues = true
 		o.ResourceLoaders = []loader.ResourceLoader{&includes{source: s, uses: map[string]int{}}}
+		for _, change := range more {
+			change(o)
+		}
 	})
 	if err != nil && s.dockerErr != nil && (s.isVersion3() || errors.Is(err, errWrongType)) {
 		return nil, s.dockerErr

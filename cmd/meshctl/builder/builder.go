@@ -1,0 +1,91 @@
+// Package builder builds images with the BuildKit in a manager's engine. The machine of meshctl needs no engine, and may have another
+// architecture. BuildKit asks it for the files that have changed, and for secrets and credentials when a step needs them.
+//
+// This package is internal to meshd. Other modules should not import it.
+package builder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/cli/command"
+	buildkit "github.com/moby/buildkit/client"
+	"github.com/moby/buildkit/exporter/containerimage/exptypes"
+	"github.com/moby/buildkit/session/auth/authprovider"
+	"github.com/moby/buildkit/util/progress/progressui"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
+	"golang.org/x/sync/errgroup"
+)
+
+// Builder is a connection to BuildKit.
+type Builder struct {
+	cli    command.Cli
+	client *buildkit.Client
+}
+
+// New returns a builder that uses the connection and the registry logins of cli. The caller closes it.
+func New(ctx context.Context, cli command.Cli) (*Builder, error) {
+	conn, err := buildkit.New(ctx, "",
+		buildkit.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return cli.Client().DialHijack(ctx, "/grpc", "h2c", nil)
+		}),
+		buildkit.WithSessionDialer(func(ctx context.Context, protocol string, header map[string][]string) (net.Conn, error) {
+			return cli.Client().DialHijack(ctx, "/session", protocol, header)
+		}))
+	return &Builder{cli, conn}, err
+}
+
+// Close closes the connection.
+func (b *Builder) Close() error { return b.client.Close() }
+
+// Build builds an image and returns its ID in the engine. It shows the steps on progress, which may be a terminal.
+func (b *Builder) Build(ctx context.Context, image Image, progress io.Writer) (id string, err error) {
+	remove, err := image.writeInline()
+	if err != nil {
+		return "", err
+	}
+	defer remove()
+	request, err := image.request()
+	if err != nil {
+		return "", err
+	}
+	request.Session = append(request.Session, authprovider.NewDockerAuthProvider(authprovider.DockerAuthProviderConfig{
+		AuthConfigProvider: authprovider.LoadAuthConfig(b.cli.ConfigFile()),
+	}))
+	offline := request.FrontendAttrs[NetworkOption] == "" && b.lacksBridge(ctx)
+	if offline {
+		request.FrontendAttrs[NetworkOption] = "none"
+	}
+	display, err := progressui.NewDisplay(progress, progressui.AutoMode)
+	if err != nil {
+		return "", err
+	}
+	steps := make(chan *buildkit.SolveStatus)
+	var showing errgroup.Group
+	showing.Go(func() error {
+		_, err := display.UpdateFrom(context.WithoutCancel(ctx), steps) // Solve blocks unless all steps are read
+		return err
+	})
+	result, err := b.client.Solve(ctx, nil, request, steps)
+	if err := errors.Join(err, showing.Wait()); err != nil {
+		if offline && ctx.Err() == nil {
+			fmt.Fprintln(progress, `RUN steps have no network, because the engine has no default bridge. If they need one, add "network: host" to the build.`)
+		}
+		return "", err
+	}
+	if id = result.ExporterResponse[exptypes.ExporterImageDigestKey]; id == "" {
+		return "", errors.New("the engine has not reported the ID of the image")
+	}
+	return id, nil
+}
+
+// lacksBridge reports whether the engine runs without its default network. BuildKit would then fail at each RUN.
+func (b *Builder) lacksBridge(ctx context.Context) bool {
+	_, err := b.cli.Client().NetworkInspect(ctx, network.NetworkBridge, client.NetworkInspectOptions{})
+	return errdefs.IsNotFound(err)
+}

@@ -1,0 +1,144 @@
+package images
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/go-units"
+	"github.com/moby/moby/client"
+	"github.com/moby/moby/client/pkg/progress"
+	"github.com/moby/moby/client/pkg/streamformatter"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/orchestrator/images/transfer"
+)
+
+// Push sends an image to the cluster of cli, and prints its reference there. from is the context or address of the engine that has the
+// image, or empty for an engine of this machine.
+func Push(ctx context.Context, cli command.Cli, image, from string, quiet bool) error {
+	name, err := Tagged(image)
+	if err != nil {
+		return err
+	}
+	if _, err := Pin(ctx, cli, report.PinRequest{}); err != nil {
+		return err
+	}
+	manager, err := cli.Client().ServerVersion(ctx, client.ServerVersionOptions{})
+	if err != nil {
+		return err
+	}
+	engine, err := findSource(ctx, cli, name, from)
+	if err != nil {
+		return err
+	}
+	defer engine.Close()
+	u := upload{api: meshapi.New(cli.Client()), ref: name + "@" + engine.imageID, out: io.Discard}
+	if !quiet {
+		u.out, u.terminal = cli.Out(), cli.Out().IsTerminal()
+	}
+	fmt.Fprintf(u.out, "Reading %s from %s\n", name, terminal.Printable(engine.address))
+	store := transfer.New(transfer.Config{Engine: func() transfer.Engine { return engine }})
+	if u.image, err = store.Export(ctx, u.ref, manager.Os+"/"+manager.Arch); err != nil {
+		return err
+	}
+	defer u.image.Close()
+	if err := u.run(ctx); err != nil {
+		return err
+	}
+	return u.finish(ctx, cli, name)
+}
+
+// upload sends one image to a manager.
+type upload struct {
+	api      meshapi.Client
+	ref      string
+	image    *transfer.Export
+	out      io.Writer
+	terminal bool
+}
+
+// run loads the image into the manager's engine, under its alias.
+func (u *upload) run(ctx context.Context) error {
+	var missing []transfer.Blob
+	if err := u.post(ctx, report.OfferPath, nil, &missing); err != nil {
+		return err
+	}
+	var all []transfer.Blob
+	for _, b := range u.image.Offer.Layers {
+		if !slices.Contains(all, b) {
+			all = append(all, b)
+		}
+	}
+	for _, layers := range [][]transfer.Blob{missing, all} {
+		fmt.Fprintf(u.out, "Sending %d of %d layers (%s)\n", len(layers), len(all), units.HumanSizeWithPrecision(float64(size(layers)), 3))
+		var result report.Uploaded
+		if err := u.post(ctx, report.UploadPath, layers, &result); err != nil || !result.Incomplete {
+			return err
+		}
+	}
+	return transfer.ErrIncomplete
+}
+
+// post sends the offer and the content of some layers.
+func (u *upload) post(ctx context.Context, path string, layers []transfer.Blob, result any) error {
+	head, err := json.Marshal(report.Upload{Offer: u.image.Offer, Layers: layers})
+	if err != nil {
+		return err
+	}
+	parts := []io.Reader{bytes.NewReader(head)}
+	for _, b := range layers {
+		content, err := u.image.Open(b)
+		if err != nil {
+			return err
+		}
+		defer content.Close()
+		parts = append(parts, content)
+	}
+	body := io.MultiReader(parts...)
+	if u.terminal && len(layers) > 0 {
+		body = progress.NewProgressReader(io.NopCloser(body), streamformatter.NewProgressOutput(u.out), int64(len(head))+size(layers), "", "Sending")
+	}
+	response, err := u.api.Send(ctx, http.MethodPost, path, url.Values{"name": {u.ref}}, body)
+	if err != nil {
+		return err
+	}
+	defer response.Close()
+	return json.NewDecoder(io.LimitReader(response, transfer.MaxOffer)).Decode(result)
+}
+
+// finish records the image in the cluster. The tag moves last, so that a refused image does not replace one that works.
+func (u *upload) finish(ctx context.Context, cli command.Cli, name string) error {
+	alias, err := transfer.Alias(u.ref)
+	if err != nil {
+		return err
+	}
+	loaded, err := cli.Client().ImageInspect(ctx, alias) // another image store gives it another ID
+	if err != nil {
+		return err
+	}
+	refs, err := Pin(ctx, cli, report.PinRequest{Images: map[string]string{name: loaded.ID}})
+	if err != nil {
+		return err
+	}
+	if _, err := cli.Client().ImageTag(ctx, client.ImageTagOptions{Source: loaded.ID, Target: name}); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(cli.Out(), terminal.Printable(refs[name]))
+	return err
+}
+
+func size(layers []transfer.Blob) (bytes int64) {
+	for _, b := range layers {
+		bytes += b.Size
+	}
+	return bytes
+}

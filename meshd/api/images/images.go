@@ -1,0 +1,73 @@
+// Package images handles the requests with which meshctl brings images into a cluster without a registry.
+//
+// This package is internal to meshd. Other modules should not import it.
+package images
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/pinning"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+)
+
+// Handlers handles requests about images.
+type Handlers struct {
+	Node member.Node
+	Pins *pinning.Pinner
+	// Store receives uploads. If it is nil, they have no routes.
+	Store Store
+}
+
+// Routes returns the routes of all handlers.
+func (h Handlers) Routes() []wire.Route {
+	routes := []wire.Route{wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin))}
+	if h.Store == nil {
+		return routes
+	}
+	return append(routes,
+		wire.NewRoute(http.MethodPost, report.OfferPath, member.Streaming(h.Node, h.offer)),
+		wire.NewRoute(http.MethodPost, report.UploadPath, member.Unsynced(h.Node, h.upload)))
+}
+
+func (h Handlers) pin(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var request report.PinRequest
+	if err := wire.DecodeBody(w, r, &request); err != nil {
+		return err
+	}
+	if err := lookup.View(c.Store(), pinning.Supported); err != nil {
+		return err
+	}
+	refs, err := pinAll(r.Context(), c, request.Images, h.Pins.Preview) // so that none is recorded if one is refused
+	if err == nil && !request.DryRun {
+		refs, err = pinAll(r.Context(), c, request.Images, h.Pins.Pin)
+	}
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusOK, refs)
+	return nil
+}
+
+type pinFunc func(ctx context.Context, c member.Control, name, id string) (pinning.Image, error)
+
+func pinAll(ctx context.Context, c member.Control, ids map[string]string, pin pinFunc) (map[string]string, error) {
+	refs := map[string]string{}
+	for name, id := range ids {
+		if digest.Digest(id).Validate() != nil {
+			return nil, fault.Invalid("invalid ID of an image: %.100q", id)
+		}
+		image, err := pin(ctx, c, name, id)
+		if err != nil {
+			return nil, err
+		}
+		refs[name] = image.Ref
+	}
+	return refs, nil
+}
