@@ -2,6 +2,14 @@
 # shellcheck source=test/docs/tasks.sh
 . "$repo/test/docs/tasks.sh"
 
+# shellcheck disable=SC2317 # check calls it
+page_is() { [ "$(on node3 sh -c 'docker ps -qf name=hello | xargs -I{} docker exec {} cat /www/index.html')" = "$1" ]; }
+
+follow images-without-a-registry
+follow images-without-a-registry-2
+check "the rollback brings the first build back on another node" within page_is first
+await copies
+
 export REGISTRY_TOKEN=token
 follow private-registries
 task=$(running shop_web ID)
