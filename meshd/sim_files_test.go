@@ -73,6 +73,9 @@ func (c filesCluster) send(query string, replicas uint64) {
 func (c filesCluster) reaches(state swarm.UpdateState, want string) (tasks []string) {
 	c.Helper()
 	c.until("the tasks have "+want, func(v *store.View) error {
+		if v.ServiceByName("web") == nil {
+			return errors.New("the manager has not read its log yet")
+		}
 		var data []string
 		tasks = nil
 		for _, n := range c.nodes {

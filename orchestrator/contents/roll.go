@@ -12,14 +12,14 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/deploy"
-	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // Follows reports whether new data updates a service. That would run a job or a migration again, so these get it with their next update.
 func Follows(s *store.Service) bool {
-	return (!tasklife.IsJob(s.Spec.Mode) || s.Schedule != nil) && s.Spec.Labels[label.Once] != "true"
+	return (!tasklife.IsJob(s.Spec.Mode) || s.Schedule != nil) && !order.Once(&s.Spec)
 }
 
 // Roll updates a service to the current version of a secret or config, also if it was rolled back from that. It does nothing if the

@@ -96,12 +96,9 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 	if err := updateJob(&next, old, now); err != nil {
 		return err
 	}
+	tx.Update(&next) // before its new Spec, so that a concurrent update causes ErrSequence and not ErrExists
 	ch.applyTemplate(tx, old, &next)
-	if err := order.Hold(tx.View, old, &next, ch.Rollback || ch.Restore, now); err != nil {
-		return err
-	}
-	tx.Update(&next)
-	return nil
+	return order.Hold(tx.View, old, &next, ch.Rollback || ch.Restore, now)
 }
 
 // ModeName returns the name of a service's mode, such as "replicated".

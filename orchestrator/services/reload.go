@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -16,7 +17,7 @@ func (c *cycle) reloaded(s *slot) *store.Task {
 	if signal == "" || t == nil || s.moving || len(s.wanted) != 1 || t.Stranded || !c.sameBase(t.SpecVersion, to) {
 		return nil
 	}
-	if n := c.nodes[t.NodeID]; n == nil || n.Capability() < store.LevelKinds {
+	if n := c.nodes[t.NodeID]; n == nil || n.Capability() < store.LevelKinds || order.Once(&c.service.Spec) {
 		return nil
 	}
 	next := *t

@@ -31,8 +31,12 @@ func TestRestore(t *testing.T) {
 	}
 	c.mustDocker("node1", "secret", "create", "password", secret)
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "back")
-	c.mustDocker("node1", "service", "create", "-d", "-q", "--no-resolve-image", "--name", "web", "--replicas", "4", "--network", "back",
+	c.mustDocker("node1", "service", "create", "-d", "-q", "--no-resolve-image", "--name", "web", "--replicas", "0", "--network", "back",
 		"--secret", "password", "--publish", "8080:8080", image)
+	// After a rollback, tasks start only if the backup has the earlier version of the secret.
+	c.mesh("node1", "secret", "update", "-d", "password", key)
+	c.mustDocker("node1", "service", "rollback", "-d", "web")
+	c.mustDocker("node1", "service", "scale", "-d", "web=4")
 	c.running("node1", "web", 4)
 
 	changing := make(chan struct{})
