@@ -84,6 +84,8 @@ type Config struct {
 	HTTPAccessLog string
 	// PreferOffline asks registries only for images that the engine does not have yet.
 	PreferOffline bool
+	// CredentialHelpers names the Docker credential helpers that a manager runs, each as REGISTRY=HELPER.
+	CredentialHelpers []string
 	// Version is the version that the API reports.
 	Version string
 	Logger  *slog.Logger

@@ -42,6 +42,7 @@ import (
 	"github.com/meshd/meshd/meshd/usage/recorder"
 	"github.com/meshd/meshd/meshd/web/launch"
 	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/credentials"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/logs"
@@ -69,6 +70,8 @@ type Daemon struct {
 	observer *observe.Observer
 	recorder *recorder.Recorder
 	api      *api.Server
+
+	credentials *credentials.Helpers
 }
 
 // Run runs a node's daemon until ctx ends or an essential part fails.
@@ -136,7 +139,11 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err := cfg.check(); err != nil {
 		return nil, err
 	}
-	d := &Daemon{log: cfg.Logger, recorder: recorder.New("/proc", cfg.Logger)}
+	helpers, err := credentials.New(cfg.CredentialHelpers)
+	if err != nil {
+		return nil, err
+	}
+	d := &Daemon{log: cfg.Logger, credentials: helpers, recorder: recorder.New("/proc", cfg.Logger)}
 	path, err := d.openDataplane(cfg)
 	if err != nil {
 		return nil, err
@@ -155,7 +162,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
-			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: d.images, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
+			Credentials: d.credentials,
+			Guard:       guard.New(cfg.fenceDir()), Handler: calls, Peers: d.images, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet,
 	})
@@ -232,7 +240,8 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 	}
 	return api.New(api.Config{
 		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(engine), View: d.data.View, Images: engine.Images(),
-		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
+		Credentials: d.credentials,
+		Node:        d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},

@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/orchestrator/credentials"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -32,7 +33,7 @@ func workerRoutes() []string {
 		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at",
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks, protocol.PathAck,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
-		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path,
+		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path,
 	}
 }
 

@@ -124,6 +124,10 @@ func parse(args []string, out io.Writer) (meshd.Config, error) {
 	flags.StringVar(&cfg.MetricsAddr, "metrics-addr", "", "TCP `address` for metrics, in addition to the API's socket; cluster:9323 admits only nodes and their containers")
 	flags.BoolVar(&cfg.AllowPrivileged, "allow-privileged", false, "run tasks with the container labels mesh.devices or mesh.privileged")
 	flags.BoolVar(&cfg.PreferOffline, "prefer-offline-images", false, "pull only images that the engine does not have (DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1 in Swarm)")
+	flags.Func("credential-helper", "`REGISTRY=HELPER` makes a manager get credentials for that registry from docker-credential-HELPER; may be repeated", func(s string) error {
+		cfg.CredentialHelpers = append(cfg.CredentialHelpers, s)
+		return nil
+	})
 	flags.TextVar(&level, "log-level", &level, "lowest `level` that is logged: DEBUG, INFO, WARN or ERROR")
 	if self, err := os.Executable(); err == nil {
 		cfg.HTTPProxy = filepath.Join(filepath.Dir(self), "meshd-http")

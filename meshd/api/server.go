@@ -26,6 +26,7 @@ import (
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/credentials"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -66,6 +67,8 @@ type Config struct {
 	HTTPStatus func(context.Context, *url.URL) (web.Status, error)
 	// HTTPCommand runs a command that changes certificates. If it is nil, these requests fail.
 	HTTPCommand func(context.Context, string, web.Arguments) ([]web.Outcome, error)
+	// Credentials has the credential helpers for registries. It may be nil.
+	Credentials *credentials.Helpers
 	// StartHolder is needed for builds on networks of the swarm.
 	StartHolder containers.HolderFunc
 	// Images receives the images that clients push. It may be nil.
@@ -121,6 +124,7 @@ func New(c Config) *Server {
 	ch := containers.New(containers.Config{Node: c.Node, Engine: e, StartHolder: c.StartHolder, Log: c.Logger})
 	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
 	pins := pinning.New(c.Node, e)
+	pins.Credentials = c.Credentials
 	s.routes = slices.Concat(
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
 		cluster.New(cluster.Config{Node: c.Node, Engine: e, Images: pins, Ports: ports}).Routes(),

@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/catalog"
 	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/orchestrator/credentials"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/journal"
@@ -82,6 +83,8 @@ type Config struct {
 	// Vault holds the key that encrypts RaftDir.
 	Vault  *certs.Vault
 	Client *rpc.Client
+	// Credentials has the credential helpers for registries. It may be nil.
+	Credentials *credentials.Helpers
 	// Version is the version of meshd. Backups contain it.
 	Version string
 	Logger  *slog.Logger
@@ -139,6 +142,7 @@ func Open(cfg Config) (*Manager, error) {
 		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Nodes: mgr.hub, Log: cfg.Logger,
 	})
 	mgr.catalog.Register(mgr.server)
+	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)

@@ -28,6 +28,7 @@ import (
 	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/bulk"
+	"github.com/meshd/meshd/orchestrator/credentials"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -85,6 +86,8 @@ type Config struct {
 	Ports ports.Ports
 	// Moved receives a value when the machine's addresses may have changed.
 	Moved <-chan struct{}
+	// Credentials has the credential helpers for registries. It may be nil.
+	Credentials *credentials.Helpers
 	// Version is the version of meshd.
 	Version string
 	Logger  *slog.Logger
@@ -184,7 +187,7 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 	n.Manager, err = manager.Open(manager.Config{
 		NodeID: n.record.NodeID, ListenAddr: n.record.ListenAddr, Addr: n.record.AdvertiseAddr.String(), Managers: n.record.Managers,
 		RaftDir: n.cfg.Dir.Raft(), Keeper: n.Keeper, Vault: n.Vault, Client: n.Client, Version: n.cfg.Version, Logger: n.log,
-		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip),
+		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip), Credentials: n.cfg.Credentials,
 	})
 	return err
 }

@@ -77,7 +77,7 @@ func (e noManifest) Unwrap() error { return e.error }
 // pull makes one attempt to pull an image.
 func (r *Runner) pull(ctx context.Context, image, auth string, progress *pullProgress) error {
 	began := time.Now()
-	err := r.followPull(ctx, image, auth, progress)
+	err := r.pullRenewing(ctx, image, auth, progress)
 	if err = cmp.Or(context.Cause(ctx), err); err == nil || progress.begun() {
 		return err
 	}
@@ -121,12 +121,13 @@ func (r *Runner) hasImage(ctx context.Context, image string) bool {
 func pullError(image, auth string, err error) error {
 	reason, class := errorText(err), agent.ErrImage
 	switch {
-	case errdefs.IsUnauthorized(err), errdefs.IsPermissionDenied(err), registries.Denied(reason):
+	case errors.As(err, &helperError{}):
+	case accessDenied(err):
 		if auth == "" {
 			reason += " (--with-registry-auth passes credentials on)"
 		}
 		return &engineError{text: "access denied to image " + image + ": " + reason, class: errdefs.ErrPermissionDenied}
-	case errdefs.IsNotFound(err), registries.Missing(reason):
+	case imageMissing(err):
 		return &engineError{text: "No such image: " + image + ": " + reason, class: errdefs.ErrNotFound}
 	case errdefs.IsInvalidArgument(err), errors.Is(err, agent.ErrStalled):
 		class = err

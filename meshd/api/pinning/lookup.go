@@ -44,7 +44,7 @@ func (p *Pinner) lookup(w http.ResponseWriter, r *http.Request) error {
 			return replyLocal(w, o)
 		}
 	}
-	answer := p.engine.Lookup(r)
+	answer := p.engine.LookupRenewing(r, p.Credentials.Get)
 	switch {
 	case !manager || n.Tag == "" || n.Digest != "":
 	case answer.Failed == nil:

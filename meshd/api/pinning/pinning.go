@@ -25,12 +25,16 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/credentials"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Pinner answers lookups, and records images that no registry has.
 type Pinner struct {
+	// Credentials has the credential helpers for registries. It may be nil.
+	Credentials *credentials.Helpers
+
 	node   member.Node
 	engine *engine.Engine
 
