@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/meshd/meshd/orchestrator/images/transfer"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/tick"
 )
 
@@ -50,6 +52,7 @@ func (e *fakeEngine) ImageInspect(context.Context, string, ...client.ImageInspec
 	if !e.has.Load() {
 		return res, errdefs.ErrNotFound
 	}
+	res.ID = digest.FromString(testConfig).String()
 	return res, nil
 }
 
@@ -90,7 +93,7 @@ func newPair(t *testing.T) *pair {
 	from := transfer.New(transfer.Config{Engine: func() transfer.Engine { return &p.sender }, Dir: t.TempDir()})
 	p.server = NewServer(from, func(*http.Request, string) error { return p.denied })
 	t.Cleanup(p.server.Close)
-	p.fetcher.Transport = p
+	p.fetcher.Transport, p.fetcher.Logger = p, slog.New(slog.DiscardHandler)
 	p.fetcher.Store = transfer.New(transfer.Config{Engine: func() transfer.Engine { return &p.receiver }, Room: func(string, int64) error { return p.full }})
 	return p
 }
@@ -121,7 +124,7 @@ func (p *pair) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func (p *pair) fetch(t *testing.T) error {
-	return p.fetcher.Fetch(t.Context(), testImage, "node", func(Progress) {})
+	return p.fetcher.Fetch(t.Context(), testImage, protocol.ImageSource{NodeID: "node"}, func(Progress) {})
 }
 
 func TestFetch(t *testing.T) {
@@ -173,6 +176,14 @@ func TestImageTravelsOnce(t *testing.T) {
 			t.Errorf("%d bytes have travelled, want %d", p.sent, len(testLayer))
 		}
 	})
+}
+
+func TestNoExportWithoutManifest(t *testing.T) {
+	p := newPair(t)
+	_, err := p.server.store.Export(t.Context(), "app@"+digest.FromString("manifest").String(), "linux/amd64")
+	if !errdefs.IsNotFound(err) || p.sender.saves.Load() > 0 {
+		t.Errorf("got %v after %d exports, want a refusal before the first", err, p.sender.saves.Load())
+	}
 }
 
 func TestServerLimits(t *testing.T) {

@@ -20,9 +20,9 @@ const (
 	minProgress  = 32 << 10
 	// exportTimeout limits the wait for a node whose engine exports the image.
 	exportTimeout = 20 * time.Minute
-	// maxResumes limits the attempts to continue a layer that bring no progress. Each waits resumeDelay longer.
-	maxResumes  = 3
-	resumeDelay = time.Second
+	// resumeTimeout is how long a node tries to continue a layer, every resumeDelay. That outlasts a restart of the sender's meshd.
+	resumeTimeout = 6 * time.Second
+	resumeDelay   = time.Second
 )
 
 var (
@@ -110,8 +110,8 @@ func (w *watched) Close() error {
 
 // download is like get, but continues where a connection has broken. It adds the bytes to received.
 func (p peer) download(ctx context.Context, path string, received *atomic.Int64) io.ReadCloser {
-	return &download{received: received, open: func(offset int64, delay time.Duration) (io.ReadCloser, error) {
-		if !tick.Sleep(ctx, delay) {
+	return &download{received: received, open: func(offset int64, again bool) (io.ReadCloser, error) {
+		if again && !tick.Sleep(ctx, resumeDelay) {
 			return nil, ctx.Err()
 		}
 		return p.get(ctx, path, offset)
@@ -119,12 +119,12 @@ func (p peer) download(ctx context.Context, path string, received *atomic.Int64)
 }
 
 type download struct {
-	open     func(offset int64, delay time.Duration) (io.ReadCloser, error)
+	open     func(offset int64, again bool) (io.ReadCloser, error)
 	received *atomic.Int64
 	body     io.ReadCloser // nil without a connection
 	offset   int64
-	// failures counts the attempts that have ended near failedAt.
-	failures int
+	// failed is the time of the first failure near the offset failedAt, or zero.
+	failed   time.Time
 	failedAt int64
 }
 
@@ -137,10 +137,10 @@ func (d *download) Read(p []byte) (int, error) {
 			return n, err
 		}
 		d.Close()
-		if d.offset-d.failedAt >= minProgress {
-			d.failures, d.failedAt = 0, d.offset
+		if d.failed.IsZero() || d.offset-d.failedAt >= minProgress {
+			d.failed, d.failedAt = time.Now(), d.offset
 		}
-		if d.failures++; d.failures > maxResumes {
+		if time.Since(d.failed) >= resumeTimeout {
 			return n, err
 		}
 		if n > 0 {
@@ -151,7 +151,7 @@ func (d *download) Read(p []byte) (int, error) {
 
 func (d *download) read(p []byte) (n int, err error) {
 	if d.body == nil {
-		if d.body, err = d.open(d.offset, time.Duration(d.failures)*resumeDelay); err != nil {
+		if d.body, err = d.open(d.offset, !d.failed.IsZero()); err != nil {
 			return 0, err
 		}
 	}

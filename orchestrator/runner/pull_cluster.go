@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/go-units"
@@ -27,7 +26,7 @@ type Cluster interface {
 
 func (r *Runner) newFetcher() *images.Fetcher {
 	store := transfer.New(transfer.Config{Engine: func() transfer.Engine { return r.engine() }, Dir: r.cfg.ImageDir, Room: checkRoom})
-	return &images.Fetcher{Store: store, Transport: r.cfg.Cluster}
+	return &images.Fetcher{Store: store, Transport: r.cfg.Cluster, Logger: r.log}
 }
 
 // Images returns the engine's images.
@@ -85,21 +84,15 @@ func (r *Runner) obtain(ctx context.Context, image, auth string, progress *pullP
 
 // fetch gets an image from another node.
 func (r *Runner) fetch(ctx context.Context, image string, from protocol.ImageSource, progress *pullProgress) error {
-	began, node := time.Now(), cmp.Or(from.Hostname, from.NodeID)
+	node := cmp.Or(from.Hostname, from.NodeID)
 	var last images.Progress
 	progress.restart("waiting for node " + node)
-	err := r.fetcher.Fetch(ctx, image, from.NodeID, func(p images.Progress) {
+	return r.fetcher.Fetch(ctx, image, from, func(p images.Progress) {
 		if p != last {
 			last = p
 			progress.restart(fmt.Sprintf("%s of %s from node %s", humanSize(p.Received), humanSize(p.Total), node))
 		}
 	})
-	if err == nil {
-		r.log.Info("image fetched", "image", image, "from", node, "bytes", last.Received, "took", time.Since(began).Round(time.Millisecond))
-	} else if ctx.Err() == nil {
-		r.log.Warn("cannot fetch image", "image", image, "from", node, "error", errorText(err))
-	}
-	return err
 }
 
 func humanSize(bytes int64) string { return units.HumanSizeWithPrecision(float64(bytes), 3) }

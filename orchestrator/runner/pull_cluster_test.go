@@ -7,11 +7,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/containerd/errdefs"
@@ -20,6 +22,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
+	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 const baseSize = 1 << 20
@@ -90,12 +93,16 @@ func (n *imageNode) build(t *testing.T, base []byte, version string) string {
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log)
 	}
-	return "app:latest@" + built.ID
+	image := "app:latest@" + built.ID
+	if err := n.store.Keep(t.Context(), image); err != nil {
+		t.Fatal(err)
+	}
+	return image
 }
 
 func (n *imageNode) fetch(t *testing.T, image string, from *imageNode) (received int64, err error) {
-	f := images.Fetcher{Store: n.store, Transport: from}
-	err = f.Fetch(t.Context(), image, "node", func(p images.Progress) { received = p.Received })
+	f := images.Fetcher{Store: n.store, Transport: from, Logger: slog.New(slog.DiscardHandler)}
+	err = f.Fetch(t.Context(), image, protocol.ImageSource{NodeID: "node"}, func(p images.Progress) { received = p.Received })
 	return received, err
 }
 
@@ -133,9 +140,8 @@ func TestImagesTravelBetweenStores(t *testing.T) {
 	containerd1, containerd2 := newImageNode(t, "engine"), newImageNode(t, "engine")
 
 	for name, path := range map[string][]*imageNode{
-		"from classic":       {classic1, containerd1, containerd2, classic2},
-		"through classic":    {containerd1, classic1, classic2, containerd2},
-		"between containerd": {containerd1, containerd2},
+		"from classic":    {classic1, containerd1, containerd2, classic2},
+		"through classic": {containerd1, classic1, classic2, containerd2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			base := randomBase()
@@ -152,6 +158,24 @@ func TestImagesTravelBetweenStores(t *testing.T) {
 			}
 		})
 	}
+
+	t.Run("two images at once", func(t *testing.T) {
+		f := images.Fetcher{Store: containerd2.store, Transport: containerd1, Logger: slog.New(slog.DiscardHandler)}
+		base := randomBase()
+		var received [2]int64
+		var wg sync.WaitGroup
+		for i, image := range []string{containerd1.build(t, base, "one"), containerd1.build(t, base, "two")} {
+			wg.Go(func() {
+				err := f.Fetch(t.Context(), image, protocol.ImageSource{NodeID: "node"}, func(p images.Progress) { received[i] = p.Received })
+				if name, _ := f.Store.Find(t.Context(), image); err != nil || name != image {
+					t.Errorf("the engine has %q, want the original digest: %v", name, err)
+				}
+			})
+		}
+		if wg.Wait(); (received[0]+received[1])/baseSize != 1 {
+			t.Errorf("%d bytes have travelled, want the base once", received)
+		}
+	})
 
 	t.Run("corrupt layer, hidden files", func(t *testing.T) {
 		from := containerd1

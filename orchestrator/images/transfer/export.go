@@ -47,6 +47,12 @@ func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, erro
 	if e.describe(p.digest, target, saved) == nil {
 		return e, nil
 	}
+	if _, found := firstOf(l.content, p.digest); !found && saved == nil {
+		// An export begins at the image's ID. It would take long and prove nothing about another digest.
+		if res, err := s.cfg.Engine().ImageInspect(ctx, name); err == nil && res.ID != p.digest.String() {
+			return nil, notFound("the engine has not kept the manifest of the image")
+		}
+	}
 	if err = s.save(ctx, name, e); err == nil {
 		err = e.describe(p.digest, target, saved)
 	}
