@@ -9,6 +9,7 @@ import (
 	"github.com/docker/cli/cli/command"
 	cliflags "github.com/docker/cli/cli/flags"
 	dockerversion "github.com/docker/cli/cli/version"
+	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
@@ -16,6 +17,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/manual"
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/cmd/version"
 )
@@ -65,7 +67,7 @@ func (t *topLevel) HandleGlobalFlags() (*cobra.Command, []string, error) {
 
 // Initialize hides the embedded method.
 func (t *topLevel) Initialize() error {
-	return t.TopLevelCommand.Initialize(connect.Select(t.opts, t.local))
+	return t.TopLevelCommand.Initialize(connect.Select(t.opts, t.local), command.WithAPIClientOptions(client.WithHTTPRequestHook(stacks.Redirect)))
 }
 
 func newTopLevel(dockerCLI *command.DockerCli) *topLevel {
@@ -109,7 +111,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.Version = version.Read().String()
 	root.SetVersionTemplate("meshctl {{.Version}}\n")
 	root.Flags().BoolP("version", "v", false, "Print version and commit, and quit")
-	root.Annotations["additionalHelp"] = "Every command except dashboard, doctor, import, lab, net, setup, shutdown, task, node add and upgrade, secret and config update, service exec, service restart, service stats, volume release, and swarm backup, backups, level, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + connect.DefaultHost
+	root.Annotations["additionalHelp"] = "Every command except dashboard, doctor, import, lab, net, setup, shutdown, task, node add and upgrade, secret and config update, service exec, service restart, service stats, stack diff, history and rollback, volume release, and swarm backup, backups, level, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + connect.DefaultHost
 	deploying := &dockercmd.CLI{Cli: dockerCLI}
 	dockers := dockercmd.All(deploying)
 	extendContext(dockerCLI, dockers)
@@ -124,6 +126,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.AddCommand(dashboardCommand(dockerCLI), doctorCommand(dockerCLI), httpCommand(dockerCLI), compose.Command(deploying), manualCommand(), netCommand(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
 	root.AddCommand(linuxCommands(dockerCLI)...)
 	dockercmd.AwaitResults(deploying, root.Commands())
+	extendStack(dockerCLI, root.Commands())
 	return root, opts
 }
 

@@ -122,7 +122,12 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 	if !versioned && mesh.ForNode(rest) {
 		return s.forwardToNode(w, r)
 	}
-	segments := strings.Split(rest, "/")[1:]
+	return s.stacks.Serve(w, r, connOf(r))
+}
+
+// route calls the handler for a request whose path has no version.
+func (s *Server) route(w http.ResponseWriter, r *http.Request) error {
+	segments := strings.Split(r.URL.Path, "/")[1:]
 	if err := s.engine.TranslateQuery(r, segments); err != nil {
 		return err
 	}

@@ -42,6 +42,11 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return audit.WithPeer(context.WithValue(ctx, connKey{}, c), c)
 		},
+		ConnState: func(c net.Conn, state http.ConnState) {
+			if state == http.StateClosed {
+				s.stacks.Closed(c, ctx.Err() == nil)
+			}
+		},
 		ReadHeaderTimeout: headerTimeout,
 		MaxHeaderBytes:    maxHeaders,
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
@@ -70,9 +75,10 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 
 type connKey struct{}
 
-// connOf returns the connection of a request that Serve handles.
+// connOf returns the connection of a request that Serve handles, and nil for others.
 func connOf(r *http.Request) net.Conn {
-	return r.Context().Value(connKey{}).(net.Conn) //nolint:forcetypeassert // Serve sets it
+	conn, _ := r.Context().Value(connKey{}).(net.Conn)
+	return conn
 }
 
 // serveTrusted handles a request if the client's certificate is still trusted. The listener has checked it only when the

@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/networks"
 	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/stacks"
 	"github.com/meshd/meshd/meshd/api/system"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
@@ -91,6 +92,7 @@ type Server struct {
 	version string
 	log     *slog.Logger
 	routes  []wire.Route
+	stacks  *stacks.Handlers
 	// forwardToNode forwards requests to other nodes.
 	forwardToNode wire.Handler
 	// bodyTimeout is the time limit for the rest of a body that the handler has not read.
@@ -125,7 +127,9 @@ func New(c Config) *Server {
 	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
 	pins := pinning.New(c.Node, e)
 	pins.Credentials = c.Credentials
+	s.stacks = stacks.New(stacks.Config{Node: c.Node, Ports: ports, Route: s.route, Log: c.Logger})
 	s.routes = slices.Concat(
+		s.stacks.Routes(),
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
 		cluster.New(cluster.Config{Node: c.Node, Engine: e, Images: pins, Ports: ports}).Routes(),
 		networks.New(networks.Config{

@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/contents"
+	"github.com/meshd/meshd/orchestrator/history"
 	"github.com/meshd/meshd/orchestrator/leader"
 	"github.com/meshd/meshd/orchestrator/reaper"
 	"github.com/meshd/meshd/orchestrator/scheduler"
@@ -28,6 +29,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "volumes", Run: volumes.NewLoop(m.store, term, m.log).Run},
 		{Name: "images", Run: func(ctx context.Context) error { return m.catalog.Lead(ctx, term) }},
 		{Name: "contents", Run: contents.NewLoop(m.store, term, m.log).Run},
+		{Name: "history", Run: history.NewLoop(m.store, term, m.log).Run},
 		{Name: "gossip keys", Run: admission.NewGossipKeys(m.store, m.Node, admission.Rotation{}, m.log).Run},
 		{Name: "encryption keys", Run: admission.NewEncryption(m.store, m.Node, m.log).Run},
 		{Name: "roots", Run: admission.NewRoots(m.store, m.Node, m.log).Run},

@@ -76,6 +76,8 @@ const (
 	Networks = 20_000 // the default address pools have 17,920 subnets
 	Secrets  = 20_000
 	Configs  = 20_000
+	// Deploys is how many deploys the history of each stack keeps.
+	Deploys = 10
 	// Data is the size of all secrets together, and of all configs together.
 	Data = 1 << 30
 )

@@ -31,6 +31,8 @@ type Deploy struct {
 	Open bool `json:",omitempty"`
 	// Incomplete is set if a part of the stack was refused, or may not have arrived.
 	Incomplete bool `json:",omitempty"`
+	// Unfinished is set if the deploy had not been rolled out when the next one began.
+	Unfinished bool `json:",omitempty"`
 	// Services has the key of a Revision for each service, by name.
 	Services map[string]string `json:",omitempty"`
 	// Networks has the names of the services' networks, by ID.

@@ -2,12 +2,11 @@ package store
 
 import (
 	"context"
-	"slices"
 	"time"
 )
 
 // Draft returns a private copy of the store, to be changed through its Local proposer. It records the functions of its
-// transactions, so that they can be repeated on the original (Steps, TransactAll). Only one goroutine may use it at a time.
+// transactions, so that they can be repeated on the original (TakeSteps). Only one goroutine may use it at a time.
 func (s *Store) Draft() *Store {
 	d := &Store{watchers: map[*Watcher]struct{}{}, draft: true}
 	s.View(func(v *View) { d.view = *v.copy() })
@@ -17,17 +16,18 @@ func (s *Store) Draft() *Store {
 // IsDraft reports whether the store is a draft. No control loop and no node reacts to its changes.
 func (s *Store) IsDraft() bool { return s.draft }
 
-// Steps returns the transactions that have succeeded on a draft, in order.
-func (s *Store) Steps() []func(*Tx) error { return slices.Clone(s.steps) }
+// TakeSteps returns the transactions that have succeeded on a draft since the last call, in order.
+func (s *Store) TakeSteps() (steps []func(*Tx) error) {
+	steps, s.steps = s.steps, nil
+	return steps
+}
 
-// TransactAll runs several transactions, each of which sees the changes of those before it, and proposes all changes as one batch.
-// Like TransactOnce, it does not retry.
-func TransactAll(ctx context.Context, s *Store, p Proposer, steps []func(*Tx) error) error {
+// Atomically lets fn run transactions on a draft of s, and then proposes all their changes as one batch. Like TransactOnce, it does
+// not retry.
+func Atomically(ctx context.Context, s *Store, p Proposer, fn func(*Store, Proposer) error) error {
 	m := &merger{draft: s.Draft(), before: map[objectID]Object{}}
-	for _, step := range steps {
-		if err := TransactOnce(ctx, m.draft, m, step); err != nil {
-			return err
-		}
+	if err := fn(m.draft, m); err != nil {
+		return err
 	}
 	changes := m.changes()
 	if len(changes) == 0 {

@@ -106,7 +106,7 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 	s.in = streams.NewIn(io.NopCloser(bytes.NewReader(text)))
 	s.API = &stackClient{APIClient: s.Cli.Client(), stack: source.stack, more: it.additions}
 	if cmd.Name() != "config" {
-		return source.addLocation(docker(cmd, args))
+		return s.deploy(cmd, source.stack, func() error { return source.addLocation(docker(cmd, args)) })
 	}
 	var out bytes.Buffer
 	s.out = streams.NewOut(&out)

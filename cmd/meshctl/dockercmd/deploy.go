@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
@@ -50,25 +51,30 @@ func awaitResult(there *CLI, cmd *cobra.Command) {
 		}
 		there.API = api
 		flags.Lookup("timeout").Changed = false // "update --rollback" refuses flags that it does not know
-		if api.wait {
+		if api.wait || isSet(cmd, "dry-run") {
 			if err := flags.Set("detach", "true"); err != nil {
 				return err
 			}
 		}
 		err := run(cmd, args)
-		if len(api.changes) == 0 || err != nil && cmd.Name() != "scale" { // scale goes on with its other arguments
+		if len(api.changes) == 0 || isSet(cmd, "dry-run") || err != nil && cmd.Name() != "scale" { // scale goes on with its other arguments
 			return err
 		}
-		var out io.Writer = there.Out()
-		if isSet(cmd, "quiet") {
-			out = io.Discard
-		}
-		return errors.Join(err, rollout.Waiter{
-			API: api, Timeout: *timeout,
-			Progress: func(line string) { fmt.Fprintln(out, terminal.Printable(line)) },
-			Warn:     func(line string) { fmt.Fprintln(there.Err(), "Warning: "+terminal.Printable(line)) },
-		}.Wait(cmd.Context(), api.changes))
+		return errors.Join(err, Wait(cmd, there, *timeout, api.changes))
 	}
+}
+
+// Wait waits for the results of changes. It prints the progress unless the command has --quiet.
+func Wait(cmd *cobra.Command, dockerCLI command.Cli, timeout time.Duration, changes []rollout.Change) error {
+	var out io.Writer = dockerCLI.Out()
+	if isSet(cmd, "quiet") {
+		out = io.Discard
+	}
+	return rollout.Waiter{
+		API: dockerCLI.Client(), Timeout: timeout,
+		Progress: func(line string) { fmt.Fprintln(out, terminal.Printable(line)) },
+		Warn:     func(line string) { fmt.Fprintln(dockerCLI.Err(), "Warning: "+terminal.Printable(line)) },
+	}.Wait(cmd.Context(), changes)
 }
 
 // isSet reports whether a command has a boolean flag with the value true.

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/input"
@@ -29,11 +30,19 @@ type Dialer interface {
 }
 
 // New returns a client that connects like Docker's client d.
-func New(d Dialer) Client {
+func New(d Dialer) Client { return newClient(d, false) }
+
+// NewLasting is like New, but the client keeps its connection until Close. Over ssh, each connection is a login.
+func NewLasting(d Dialer) Client { return newClient(d, true) }
+
+// Close closes the connection of a lasting client.
+func (c Client) Close() { c.http.CloseIdleConnections() }
+
+func newClient(d Dialer, lasting bool) Client {
 	dial := d.Dialer()
 	return Client{&http.Client{Transport: &http.Transport{
 		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
-		DisableKeepAlives: true,
+		DisableKeepAlives: !lasting,
 	}}}
 }
 
@@ -99,6 +108,9 @@ func (c Client) Send(ctx context.Context, method, path string, query url.Values,
 	var refusal struct{ Message string }
 	if json.Unmarshal(text, &refusal) != nil || refusal.Message == "" {
 		return nil, fmt.Errorf("meshd returned %s: is it an older version, or Docker Engine's own socket?", resp.Status)
+	}
+	if resp.StatusCode == http.StatusServiceUnavailable {
+		return nil, errdefs.ErrUnavailable.WithMessage(terminal.Printable(refusal.Message))
 	}
 	return nil, errors.New(terminal.Printable(refusal.Message))
 }

@@ -57,7 +57,7 @@ type Entry struct {
 //     Passwords belong in secrets, which these paths do not return.
 //   - Programs write logs for others to read, and log collectors follow them all the time.
 //   - Images come from registries, which have their own access logs.
-var sensitiveReads = regexp.MustCompile(`^/(swarm(/unlockkey)?|mesh/backup|configs(/.*)?|containers/.*/(archive|export|attach/ws))$`)
+var sensitiveReads = regexp.MustCompile(`^/(swarm(/unlockkey)?|mesh/backup|(mesh/drafts/[^/]+/)?configs(/.*)?|containers/.*/(archive|export|attach/ws))$`)
 
 // audited reports whether a request is written to the audit log, because it may change something or
 // return a secret. path is without the version.

@@ -67,7 +67,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 			return err
 		}
 	}
-	now, sent, failed := time.Now().UTC(), ch.Spec, h.failedLookup(&ch.Spec)
+	sent, failed := ch.Spec, h.failedLookup(&ch.Spec)
 	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		old, err := lookup.Service(tx.View, r.PathValue("id"))
 		if err != nil {
@@ -84,7 +84,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		if !tx.Current(old, ch.base) {
 			return store.ErrSequence
 		}
-		return ch.Update(tx, old, spec.Admit, now)
+		return ch.Update(tx, old, spec.Admit, time.Now().UTC())
 	})
 	if err != nil {
 		return err

@@ -88,6 +88,17 @@ func ManagerOf(ctx context.Context, n Node) (Control, bool) {
 	return n.Manager()
 }
 
+// Effect calls fn, which changes something outside of the store. If c is a draft, it calls fn only when it is about to be stored.
+func Effect(ctx context.Context, c Control, fn func(context.Context) error) error {
+	if d, ok := c.(interface {
+		Postpone(func(context.Context) error)
+	}); ok {
+		d.Postpone(fn)
+		return nil
+	}
+	return fn(ctx)
+}
+
 // control returns the control plane, or an error for the client that says why this node has none.
 func control(ctx context.Context, n Node) (Control, error) {
 	c, ok := ManagerOf(ctx, n)

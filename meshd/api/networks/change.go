@@ -49,6 +49,9 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if n, err := member.Network(r.Context(), h.Node, kind.Name); err == nil && nameOf(n) == kind.Name && n != nil {
 		return nameTaken(kind.Name)
 	}
+	if c, ok := member.ManagerOf(r.Context(), h.Node); ok && c.Store().IsDraft() { // the engine would create it for real
+		return fault.New(http.StatusForbidden, "The network %s cannot be used with services. Only networks scoped to the swarm can be used, such as those created with the overlay driver.", kind.Name)
+	}
 	if body, err = h.Engine.NetworkForEngine(r, body); err != nil {
 		return err
 	}

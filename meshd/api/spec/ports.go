@@ -61,7 +61,7 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		if other.ID == selfID {
 			continue
 		}
-		for _, q := range portsOf(other) {
+		for _, q := range keptPorts(v, other, spec.Labels[store.StackLabel]) {
 			used := publishedPortOf(q)
 			for _, p := range requested[used.hostPort] {
 				if err := checkConflict(p, used, other); err != nil {
@@ -71,6 +71,20 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		}
 	}
 	return checkTaskPorts(v, requested, selfID)
+}
+
+// keptPorts returns the ports of s that a service of a stack cannot have. A deploy may move a port within its stack, although the
+// allocator has not released it yet.
+func keptPorts(v *store.View, s *store.Service, stack string) []swarm.PortConfig {
+	u := s.Spec.UpdateConfig
+	if s.Stack() != stack || !v.Deploying(stack) || u != nil && u.FailureAction == swarm.UpdateFailureActionRollback {
+		return portsOf(s)
+	}
+	next := *s
+	next.Endpoint.Ports = slices.DeleteFunc(slices.Clone(s.Endpoint.Ports), func(p swarm.PortConfig) bool {
+		return slices.Contains(s.Endpoint.Spec.Ports, p) // not assigned by the allocator, so the spec decides
+	})
+	return portsOf(&next)
 }
 
 // checkConflict returns an error if a service cannot publish p while the service other publishes the same port as used.

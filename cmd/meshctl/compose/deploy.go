@@ -1,0 +1,30 @@
+package compose
+
+import (
+	"context"
+	"io"
+
+	"github.com/docker/cli/cli/streams"
+	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/cmd/meshctl/stacks"
+)
+
+// deploy runs Docker's command on a draft, which is then stored or only shown.
+func (s *stackCLI) deploy(cmd *cobra.Command, stack string, docker func() error) error {
+	ctx := cmd.Context()
+	send := func(drafting context.Context) error {
+		cmd.SetContext(drafting)
+		defer cmd.SetContext(ctx)
+		return docker()
+	}
+	if dry, _ := cmd.Flags().GetBool("dry-run"); !dry {
+		return stacks.Deploy(ctx, s.Client(), stack, send)
+	}
+	s.out = streams.NewOut(io.Discard)
+	plan, err := stacks.DryRun(ctx, s.Client(), stack, send)
+	if err != nil {
+		return err
+	}
+	return stacks.ShowDryRun(s.Cli, plan)
+}

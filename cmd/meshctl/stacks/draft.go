@@ -1,0 +1,122 @@
+// Package stacks deploys a stack in one step, shows what that would change, and lists and undoes earlier deploys.
+//
+// This package is internal to meshd. Other modules should not import it.
+package stacks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/meshd/api/report"
+)
+
+// draft is a copy of the cluster's state on a manager. Docker's own command deploys to it, because Redirect changes its requests.
+type draft struct {
+	api        meshapi.Client
+	path       string
+	redirected bool
+}
+
+type draftKey struct{}
+
+var apiVersion = regexp.MustCompile(`/v\d+\.\d+\b`)
+
+// Redirect is a hook for Docker's client. It sends a request to the draft in its context, if there is one. The draft is a part of the
+// path, so that no server or proxy can ignore it.
+func Redirect(r *http.Request) error {
+	if d, ok := r.Context().Value(draftKey{}).(*draft); ok {
+		if at := apiVersion.FindStringIndex(r.URL.Path); at != nil { // only the ping has no version
+			r.URL.Path, r.URL.RawPath, d.redirected = r.URL.Path[:at[1]]+d.path+r.URL.Path[at[1]:], "", true
+		}
+	}
+	return nil
+}
+
+// begin creates the draft, and returns the context for requests to it.
+func (d *draft) begin(ctx context.Context, docker client.APIClient, stack string) (context.Context, error) {
+	var created report.Draft
+	if err := d.api.Post(ctx, report.DraftsPath+"create", map[string]string{"Name": stack}, &created); err != nil {
+		return nil, explain(err)
+	}
+	d.path = report.DraftsPath + created.ID
+	ctx = context.WithValue(ctx, draftKey{}, d)
+	// Docker's client has a connection of its own, which a load balancer may have led to another manager.
+	_, err := docker.SecretList(ctx, client.SecretListOptions{Filters: client.Filters{}.Add("id", created.ID)})
+	if err == nil && !d.redirected {
+		err = errors.New("this client cannot send requests to a draft")
+	}
+	return ctx, err
+}
+
+// end removes the draft unless it is used up. If that fails, it expires.
+func (d *draft) end(ctx context.Context) {
+	defer d.api.Close()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+	defer cancel()
+	if d.path != "" {
+		_, _ = d.api.Do(ctx, http.MethodDelete, d.path, nil)
+	}
+}
+
+// use returns the path of the draft's last request.
+func (d *draft) use(action string) (path string) {
+	path, d.path = d.path+action, ""
+	return path
+}
+
+// Deploy calls send, and then stores all its changes at once. If the cluster is too old for that, or a proxy passes only Docker's API,
+// send changes the cluster directly.
+func Deploy(ctx context.Context, docker client.APIClient, stack string, send func(context.Context) error) error {
+	d := &draft{api: meshapi.NewLasting(docker)}
+	defer d.end(ctx)
+	drafting, err := d.begin(ctx, docker, stack)
+	if errdefs.IsUnavailable(err) {
+		return err
+	} else if err != nil {
+		return send(ctx)
+	}
+	if err := send(drafting); err != nil {
+		return fmt.Errorf("%w\nThe stack was not changed.", err) //nolint:staticcheck // a sentence for the user
+	}
+	_, err = d.api.Do(ctx, http.MethodPost, d.use("/commit"), url.Values{"name": {stack}}) // the audit log records the name
+	return unknownOutcome(err)
+}
+
+// DryRun calls send, and returns what its requests would change.
+func DryRun(ctx context.Context, docker client.APIClient, stack string, send func(context.Context) error) (p report.Plan, _ error) {
+	d := &draft{api: meshapi.NewLasting(docker)}
+	defer d.end(ctx)
+	drafting, err := d.begin(ctx, docker, stack)
+	if err == nil {
+		err = send(drafting)
+	}
+	if err == nil {
+		err = d.api.Post(ctx, d.use("/plan"), nil, &p)
+	}
+	return p, err
+}
+
+// explain replaces the error for a route that the daemon does not have.
+func explain(err error) error {
+	if err.Error() == "page not found" {
+		return errors.New("this needs a newer meshd on the managers")
+	}
+	return err
+}
+
+// unknownOutcome adds advice to the error of a change that got no response.
+func unknownOutcome(err error) error {
+	if errors.As(err, new(*url.Error)) {
+		return fmt.Errorf(`%w; "meshctl stack history" shows whether the change was stored`, err)
+	}
+	return err
+}

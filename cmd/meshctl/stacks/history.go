@@ -1,0 +1,97 @@
+package stacks
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/command/formatter"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/rollout"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api/report"
+)
+
+// row is a line of "stack history".
+type row struct {
+	terminal.NoHeader
+	Number                      uint64
+	Time, Author, Changed, Note string
+	Images                      map[string]string
+}
+
+// pathOf returns the path of a request about a stack.
+func pathOf(stack, action string) (string, error) {
+	if strings.Trim(stack, ". ") == "" || strings.Contains(stack, "/") {
+		return "", fmt.Errorf("invalid stack name: %q", stack)
+	}
+	return report.StacksPath + stack + action, nil
+}
+
+// History prints the deploys of a stack, oldest first.
+func History(ctx context.Context, dockerCLI command.Cli, stack, format string) error {
+	path, err := pathOf(stack, "/history")
+	if err != nil {
+		return err
+	}
+	var all []report.Deploy
+	if err := meshapi.New(dockerCLI.Client()).Get(ctx, path, nil, &all); err != nil {
+		return explain(err)
+	}
+	var rows []formatter.SubContext
+	for _, d := range all {
+		for i, name := range d.Changed {
+			d.Changed[i] = strings.TrimPrefix(name, stack+"_")
+		}
+		r := &row{Number: d.Number, Time: d.Time.Local().Format(time.DateTime), Author: d.Author, Changed: some(d.Changed, 5), Note: note(d), Images: d.Images}
+		if terminal.ExactFormat(format) {
+			r.Time, r.Changed = d.Time.Format(time.RFC3339), strings.Join(d.Changed, ", ")
+		}
+		rows = append(rows, r)
+	}
+	header := formatter.SubHeaderContext{"Number": "DEPLOY", "Time": "TIME", "Author": "AUTHOR", "Changed": "CHANGED", "Note": "NOTE", "Images": "IMAGES"}
+	return terminal.WriteRows(dockerCLI.Out(), format, "table {{.Number}}\t{{.Time}}\t{{.Author}}\t{{.Changed}}\t{{.Note}}", header, rows)
+}
+
+func note(d report.Deploy) string {
+	var notes []string
+	if d.Restores != 0 {
+		notes = append(notes, fmt.Sprint("rollback to ", d.Restores))
+	}
+	switch {
+	case d.Open:
+		notes = append(notes, "being sent")
+	case d.Incomplete:
+		notes = append(notes, "broke off")
+	case d.Unfinished:
+		notes = append(notes, "not rolled out")
+	case d.Author == "":
+		notes = append(notes, "found running")
+	}
+	return strings.Join(notes, ", ")
+}
+
+// Rollback returns a stack to an earlier deploy, prints what changes, and returns the services to wait for.
+func Rollback(ctx context.Context, dockerCLI command.Cli, stack string, req report.RollbackRequest) (changes []rollout.Change, _ error) {
+	path, err := pathOf(stack, "/rollback")
+	if err != nil {
+		return nil, err
+	}
+	var result report.Rollback
+	if err := meshapi.New(dockerCLI.Client()).Post(ctx, path, req, &result); err != nil {
+		return nil, unknownOutcome(explain(err))
+	}
+	fmt.Fprintf(dockerCLI.Out(), "Rollback of %s to deploy %d:\n", terminal.Printable(stack), result.Number)
+	if req.DryRun {
+		return nil, ShowDryRun(dockerCLI, result.Plan)
+	}
+	printPlan(dockerCLI, result.Plan)
+	for _, s := range result.Services {
+		back := s.UpdateStatus != nil && strings.HasPrefix(string(s.UpdateStatus.State), "rollback")
+		changes = append(changes, rollout.Change{ID: s.ID, Name: s.Spec.Name, Rollback: back, Stored: &s})
+	}
+	return changes, nil
+}

@@ -1,0 +1,85 @@
+package report
+
+import (
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+)
+
+// Paths of the API for stacks.
+const (
+	// DraftsPath is followed by the ID of a draft, and then by a path of Docker's API, by "plan" or by "commit".
+	DraftsPath = "/mesh/drafts/"
+	// StacksPath is followed by the name of a stack, and then by "history" or "rollback".
+	StacksPath = "/mesh/stacks/"
+)
+
+// Draft names a copy of the cluster's state, on which a client prepares a deploy.
+type Draft struct{ ID string }
+
+// Deploy is an entry in the history of a stack. See store.Deploy for the fields.
+type Deploy struct {
+	Number     uint64
+	Time       time.Time
+	Author     string
+	Restores   uint64
+	Open       bool
+	Incomplete bool
+	Unfinished bool
+	Changed    []string
+	// Images has the image of each service, by name.
+	Images map[string]string
+}
+
+// RollbackRequest asks to return a stack to a deploy. Number zero is the one before the last.
+type RollbackRequest struct {
+	Number uint64
+	DryRun bool
+}
+
+// Rollback is the result of a RollbackRequest.
+type Rollback struct {
+	Number uint64
+	// Plan has tasks only for a dry run.
+	Plan Plan
+	// Services are those to wait for, as they were stored.
+	Services []swarm.Service
+}
+
+// Plan is what a deploy would do.
+type Plan struct {
+	Objects  []ObjectPlan
+	Warnings []string
+}
+
+// Actions of an ObjectPlan.
+const (
+	Create = "create"
+	Update = "update"
+	Remove = "remove"
+	// Keep is for a service that stays as it is, but about whose tasks there is something to say.
+	Keep = "keep"
+)
+
+// Changes reports whether the deploy would change anything.
+func (p Plan) Changes() bool {
+	return slices.ContainsFunc(p.Objects, func(o ObjectPlan) bool { return o.Action != Keep })
+}
+
+// ObjectPlan is what happens to a network, secret, config or service.
+type ObjectPlan struct {
+	Action, Kind, Name string
+	Fields             []FieldChange `json:",omitempty"`
+	// Replaced, Reloaded and Stopped name tasks and their nodes. Started is the number of additional tasks.
+	Replaced []string `json:",omitempty"`
+	Reloaded []string `json:",omitempty"`
+	Stopped  []string `json:",omitempty"`
+	Started  int      `json:",omitempty"`
+	// Unplaced counts the tasks that get no node or no address, by reason.
+	Unplaced map[string]int `json:",omitempty"`
+	Notes    []string       `json:",omitempty"`
+}
+
+// FieldChange is a changed setting. Old is empty if it is added, and New if it is removed.
+type FieldChange struct{ Name, Old, New string }

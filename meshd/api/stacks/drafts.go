@@ -1,0 +1,131 @@
+package stacks
+
+import (
+	"net/http"
+	"net/url"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/preview"
+)
+
+const (
+	// draftLife is how long a draft waits for the next request. The client may be asking its user for a password.
+	draftLife = 5 * time.Minute
+	// maxDrafts limits the waiting drafts of a manager, each of which has a copy of the store's tables.
+	maxDrafts = 100
+)
+
+// drafts holds the drafts between their requests. A request takes its draft out, so that it has it for itself.
+type drafts struct {
+	mu   sync.Mutex
+	idle map[string]*draft
+}
+
+func (s *drafts) put(d *draft) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id := d.deploy.ID
+	s.idle[id], d.expiry = d, time.AfterFunc(draftLife, func() { s.take(id) })
+}
+
+// take removes and returns a draft, or returns nil if there is none.
+func (s *drafts) take(id string) *draft {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.idle[id]
+	if d != nil {
+		d.expiry.Stop()
+		delete(s.idle, id)
+	}
+	return d
+}
+
+func (s *drafts) full() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.idle) >= maxDrafts
+}
+
+func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var stack struct{ Name string }
+	if err := wire.DecodeBody(w, r, &stack); err != nil {
+		return err
+	}
+	switch err := supported(c, "a dry run"); {
+	case err != nil:
+		return err
+	case stack.Name == "":
+		return fault.Invalid("the name of the stack is missing")
+	case h.drafts.full():
+		return fault.New(http.StatusServiceUnavailable, "this manager already has %d unfinished deploys: try again later", maxDrafts)
+	}
+	awaitClosed(r.Context(), c, stack.Name)
+	d, err := newDraft(r.Context(), c, h.newDeploy(r, c, stack.Name))
+	if err != nil {
+		return err
+	}
+	h.drafts.put(d)
+	wire.Reply(w, http.StatusCreated, report.Draft{ID: d.deploy.ID})
+	return nil
+}
+
+func (h *Handlers) removeDraft(w http.ResponseWriter, r *http.Request) error {
+	h.drafts.take(r.PathValue("id"))
+	return wire.ReplyOK(w)
+}
+
+// draftable matches the requests of a deploy. Others could change something outside of the draft.
+var draftable = regexp.MustCompile(`^(GET /(info|distribution/.+|(networks|secrets|configs|services)(/[^/]+)?)|` +
+	`POST /networks/create|POST /(secrets|configs|services)/(create|[^/]+/update)|DELETE /services/[^/]+)$`)
+
+// serveDraft handles a request below a draft. A plan or a commit is its last one.
+func (h *Handlers) serveDraft(w http.ResponseWriter, r *http.Request, id, path string) error {
+	d := h.drafts.take(id)
+	if d == nil { // not 404, which clients take for a missing object
+		return fault.New(http.StatusGone, "the manager no longer has this deploy, because it has restarted or waited for %v: try again", draftLife)
+	}
+	request := r.Method + " " + path
+	switch request {
+	case "POST /plan":
+		return d.servePlan(w, r)
+	case "POST /commit":
+		return member.OnManager(h.Node, d.serveCommit)(w, r)
+	}
+	defer h.drafts.put(d)
+	if !draftable.MatchString(request) {
+		return fault.Invalid("%s cannot be a part of a deploy", request)
+	}
+	r = r.WithContext(member.WithControl(r.Context(), d))
+	r.URL = &url.URL{Path: path, RawQuery: r.URL.RawQuery}
+	err := h.Route(w, r)
+	if path == "/networks/create" {
+		d.networks = append(d.networks, d.state.TakeSteps()...)
+	} else {
+		d.steps = append(d.steps, d.state.TakeSteps()...)
+	}
+	return err
+}
+
+func (d *draft) servePlan(w http.ResponseWriter, r *http.Request) error {
+	if err := d.finish(r.Context()); err != nil {
+		return err
+	}
+	plan, err := preview.Plan(r.Context(), d.before, d.state)
+	if err == nil {
+		wire.Reply(w, http.StatusOK, plan)
+	}
+	return err
+}
+
+func (d *draft) serveCommit(w http.ResponseWriter, r *http.Request, _ member.Control) error {
+	if err := d.commit(r.Context()); err != nil {
+		return err
+	}
+	return wire.ReplyOK(w)
+}

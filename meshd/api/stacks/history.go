@@ -1,0 +1,125 @@
+package stacks
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/preview"
+	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// checkStack returns an error if a stack does not exist, or cannot have a history.
+func checkStack(c member.Control, stack string) error {
+	if err := supported(c, "the history of stacks"); err != nil {
+		return err
+	}
+	return lookup.View(c.Store(), func(v *store.View) error {
+		if len(v.DeploysOf(stack)) == 0 && len(history.Services(v, stack)) == 0 {
+			return fault.NotFound("stack", stack)
+		}
+		return nil
+	})
+}
+
+func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	stack := r.PathValue("id")
+	if err := checkStack(c, stack); err != nil {
+		return err
+	}
+	awaitClosed(r.Context(), c, stack)
+	var out []report.Deploy
+	c.Store().View(func(v *store.View) {
+		for _, d := range v.DeploysOf(stack) {
+			images := map[string]string{}
+			for name, digest := range d.Services {
+				images[name] = v.Revision(digest).Spec.TaskTemplate.ContainerSpec.Image
+			}
+			out = append(out, report.Deploy{
+				Number: d.Number, Time: d.CreatedAt, Author: d.Author, Restores: d.Restores,
+				Open: d.Open, Incomplete: d.Incomplete, Unfinished: history.Unfinished(v, d), Changed: d.Changed, Images: images,
+			})
+		}
+	})
+	wire.ReplyList(w, out)
+	return nil
+}
+
+func (h *Handlers) rollback(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var req report.RollbackRequest
+	if err := wire.DecodeBody(w, r, &req); err != nil {
+		return err
+	}
+	d, err := h.draftRollback(r.Context(), c, h.newDeploy(r, c, r.PathValue("id")), req.Number)
+	if err != nil {
+		return err
+	}
+	out := report.Rollback{Number: d.deploy.Restores}
+	if req.DryRun {
+		out.Plan, err = preview.Plan(r.Context(), d.before, d.state)
+	} else {
+		out.Plan, err = preview.Compare(d.before, d.state), d.commit(r.Context())
+		c.Store().View(func(v *store.View) { out.Services = unfinished(v, d.deploy.Stack, out.Plan) })
+	}
+	if err == nil {
+		wire.Reply(w, http.StatusOK, out)
+	}
+	return err
+}
+
+// draftRollback returns a finished draft in which a stack has returned to the deploy with a number.
+func (h *Handlers) draftRollback(ctx context.Context, c member.Control, deploy store.Deploy, number uint64) (*draft, error) {
+	if err := checkStack(c, deploy.Stack); err != nil {
+		return nil, err
+	}
+	if !awaitClosed(ctx, c, deploy.Stack) {
+		return nil, fault.New(http.StatusConflict, "a client is deploying stack %s: try again in a moment", deploy.Stack)
+	}
+	var to *store.Deploy
+	err := lookup.View(c.Store(), func(v *store.View) (err error) { to, err = history.Target(v, deploy.Stack, number); return err })
+	if err != nil {
+		return nil, err
+	}
+	deploy.Restores = to.Number
+	d, err := newDraft(ctx, c, deploy)
+	if err != nil {
+		return nil, err
+	}
+	if err := bookOf(d).Restore(ctx, to, h.admit); err != nil {
+		return nil, fault.New(http.StatusConflict, "cannot return to deploy %d, so nothing was changed: %v", to.Number, err)
+	}
+	d.steps = d.state.TakeSteps()
+	return d, d.finish(ctx)
+}
+
+// admit is the deploy.Admit for specs from the history.
+func (h *Handlers) admit(v *store.View, want *swarm.ServiceSpec, old *store.Service) error {
+	var before *swarm.ServiceSpec
+	if old != nil {
+		before = &old.Spec
+	}
+	if err := spec.CheckNodePorts(v, want, before, h.Ports); err != nil {
+		return err
+	}
+	return spec.Admit(v, want, old)
+}
+
+// unfinished returns the services of a stack that a plan changes, or that are still being updated.
+func unfinished(v *store.View, stack string, p report.Plan) (out []swarm.Service) {
+	for _, s := range history.Services(v, stack) {
+		changed := slices.ContainsFunc(p.Objects, func(o report.ObjectPlan) bool { return o.Kind == string(s.Kind()) && o.Name == s.Spec.Name })
+		if changed || s.UpdateStatus != nil && s.UpdateStatus.CompletedAt == nil {
+			out = append(out, s.Service)
+		}
+	}
+	return out
+}

@@ -1,0 +1,148 @@
+// Package preview says what a deploy would do. It compares two copies of the store, and runs the leader's control loops on the second.
+//
+// This package is internal to meshd. Other modules should not import it.
+package preview
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/order"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// states are the views before and after a deploy. They share the objects to which it has not written.
+type states struct{ before, after *store.View }
+
+func both(before, after *store.Store, fn func(states)) {
+	before.View(func(b *store.View) { after.View(func(a *store.View) { fn(states{b, a}) }) })
+}
+
+// Compare returns the objects that differ between a state and a draft of it, without their tasks.
+func Compare(before, after *store.Store) (p report.Plan) {
+	both(before, after, func(s states) { p.Objects = slices.DeleteFunc(s.objects(), silent) })
+	return p
+}
+
+// silent reports whether there is nothing to say about an object.
+func silent(o report.ObjectPlan) bool {
+	return o.Action == report.Keep && len(o.Notes)+len(o.Unplaced) == 0
+}
+
+// objects returns the objects to which the deploy has written, sorted by kind and name.
+func (s states) objects() (out []report.ObjectPlan) {
+	for _, o := range s.after.Networks() {
+		if s.before.Network(o.ID) == nil {
+			out = append(out, planOf(report.Create, o, o.Spec.Name))
+		}
+	}
+	for _, o := range s.after.Secrets() {
+		out = append(out, s.file(o)...)
+	}
+	for _, o := range s.after.Configs() {
+		out = append(out, s.file(o)...)
+	}
+	for _, o := range s.after.Services() {
+		if old := s.before.Service(o.ID); old != o {
+			out = append(out, s.service(old, o))
+		}
+	}
+	for _, o := range s.before.Services() {
+		if s.after.Service(o.ID) == nil {
+			p := planOf(report.Remove, o, o.Spec.Name)
+			p.Fields = changes(outline(o.Spec), nil)
+			out = append(out, p)
+		}
+	}
+	s.hide(out)
+	slices.SortFunc(out, func(a, b report.ObjectPlan) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+	})
+	return out
+}
+
+func planOf(action string, o store.Object, name string) report.ObjectPlan {
+	return report.ObjectPlan{Action: action, Kind: string(o.Kind()), Name: name}
+}
+
+// file returns the change of a secret or a config, if it has one. It says nothing about the data, not even its size.
+func (s states) file(o store.Object) []report.ObjectPlan {
+	p := planOf(report.Create, o, history.FileName(s.after, o.Key()))
+	old, _ := s.before.Payload(o.Key())
+	if old == o {
+		return nil
+	}
+	if old != nil {
+		p.Action, p.Fields = report.Update, changes(fileLabels(old), fileLabels(o))
+		if !store.ContentOf(old).Equal(store.ContentOf(o)) {
+			p.Notes = []string{"the content changes"}
+		} else if len(p.Fields) == 0 {
+			return nil
+		}
+	}
+	return []report.ObjectPlan{p}
+}
+
+func fileLabels(o store.Object) fields {
+	f := fields{}
+	switch o := o.(type) {
+	case *store.Secret:
+		f.add("Labels", o.Spec.Labels)
+	case *store.Config:
+		f.add("Labels", o.Spec.Labels)
+	}
+	return f
+}
+
+// service returns the change of a service. old is nil if it is new.
+func (s states) service(old, next *store.Service) report.ObjectPlan {
+	p := planOf(report.Create, next, next.Spec.Name)
+	p.Notes = orderNotes(next)
+	if old == nil {
+		p.Fields = changes(nil, outline(next.Spec))
+		return p
+	}
+	p.Action, p.Fields = report.Update, changes(fieldsOf(s.before, old.Spec), fieldsOf(s.after, next.Spec))
+	pins := store.PinsOf(old.Spec.TaskTemplate)
+	for id, number := range store.PinsOf(next.Spec.TaskTemplate) {
+		if was, used := pins[id]; used && was != number {
+			p.Notes = append(p.Notes, "gets the changed content of "+history.FileName(s.after, id))
+		}
+	}
+	if !reflect.DeepEqual(old.JobStatus, next.JobStatus) {
+		p.Notes = append(p.Notes, "the job runs again")
+	}
+	slices.Sort(p.Notes)
+	switch u := old.UpdateStatus; {
+	case len(p.Fields) > 0, old.SpecVersion != next.SpecVersion:
+	case u != nil && (u.State == swarm.UpdateStatePaused || u.State == swarm.UpdateStateRollbackPaused):
+		p.Notes = append(p.Notes, "its paused update is tried again")
+	case tasklife.IsJob(next.Spec.Mode), order.Waits(old), !order.Waits(next):
+		p.Action = report.Keep
+	}
+	return p
+}
+
+// orderNotes says what happens before the new version of a service starts.
+func orderNotes(s *store.Service) (out []string) {
+	if !order.Waits(s) {
+		return nil
+	}
+	if after := s.Spec.Labels[label.After]; after != "" {
+		out = append(out, "first waits for "+after)
+	}
+	if len(order.Hooks(s)) > s.Hold.Done {
+		out = append(out, "runs its pre-start hook")
+	}
+	if order.Once(&s.Spec) {
+		out = append(out, "runs once")
+	}
+	return out
+}

@@ -1,0 +1,105 @@
+package preview
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/web/traefik/stored"
+	"github.com/meshd/meshd/orchestrator/contents"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// simulationTime limits the work for one plan.
+const simulationTime = 20 * time.Second
+
+// Plan is Compare with the consequences: for other services, and for tasks. It changes after.
+func Plan(ctx context.Context, before, after *store.Store) (p report.Plan, _ error) {
+	if err := settle(ctx, after, contents.NewLoop(after, after.Local(), quiet), stored.NewLoop(after, after.Local(), quiet)); err != nil {
+		return p, err
+	}
+	var ids []string // of the services in p.Objects, which come last
+	both(before, after, func(s states) {
+		p.Objects = s.objects()
+		for _, o := range p.Objects {
+			if o.Kind == string(store.KindService) {
+				ids = append(ids, cmp.Or(s.after.ServiceByName(o.Name), s.before.ServiceByName(o.Name)).ID)
+			}
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, simulationTime)
+	defer cancel()
+	if err := simulate(ctx, after, ids); errors.Is(err, context.DeadlineExceeded) {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the lists of tasks are incomplete, because their simulation was stopped after %v", simulationTime))
+	} else if err != nil {
+		return p, err
+	}
+	both(before, after, func(s states) {
+		for i, id := range ids {
+			s.tasks(&p.Objects[len(p.Objects)-len(ids)+i], id)
+		}
+	})
+	p.Objects = slices.DeleteFunc(p.Objects, silent)
+	return p, nil
+}
+
+// slot identifies a replica by its number, or by its node if the service is global.
+func slot(t *store.Task) string {
+	if t.Slot == 0 {
+		return t.NodeID
+	}
+	return fmt.Sprint(t.Slot)
+}
+
+// tasks adds what the simulation has done to the tasks of a service.
+func (s states) tasks(p *report.ObjectPlan, id string) {
+	started, wanted := map[string]bool{}, false
+	p.Unplaced = map[string]int{}
+	for t := range s.after.EachTaskOfService(id) {
+		wanted = wanted || tasklife.Wanted(t)
+		switch old := s.before.Task(t.ID); {
+		case !tasklife.Wanted(t) && t.Status.State != swarm.TaskStateComplete:
+		case !tasklife.Placed(t):
+			p.Unplaced[cmp.Or(t.Status.Err, "it waits for an address or a port")]++
+		case old == nil || !tasklife.Placed(old):
+			started[slot(t)] = true
+		}
+	}
+	if next := s.after.Service(id); next != nil && next.Spec.Mode.Global != nil && next.Hold == nil && !wanted {
+		p.Notes = append(p.Notes, "cannot be placed: no node qualifies")
+	}
+	old := slices.DeleteFunc(s.before.TasksOfService(id), func(t *store.Task) bool {
+		return !tasklife.Wanted(t) || !tasklife.Placed(t) || tasklife.Ended(t) || t.Hook()
+	})
+	slices.SortFunc(old, func(a, b *store.Task) int { return cmp.Or(a.Slot-b.Slot, cmp.Compare(s.where(a), s.where(b))) })
+	for _, t := range old {
+		switch name, now := p.Name+s.where(t), s.after.Task(t.ID); {
+		case started[slot(t)]:
+			p.Replaced = append(p.Replaced, name)
+			delete(started, slot(t))
+		case tasklife.Before(swarm.TaskStateComplete, now.DesiredState):
+			p.Stopped = append(p.Stopped, name)
+		case now.SpecVersion != t.SpecVersion:
+			p.Reloaded = append(p.Reloaded, name)
+		}
+	}
+	p.Started = len(started)
+}
+
+// where returns what follows the service in the name of a task, such as ".2 on node1".
+func (s states) where(t *store.Task) (text string) {
+	if t.Slot > 0 {
+		text = "." + slot(t)
+	}
+	if n := s.before.Node(t.NodeID); n != nil {
+		text += " on " + n.Hostname()
+	}
+	return text
+}
