@@ -1,0 +1,101 @@
+package stacks
+
+import (
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+func TestRequestsAreGroupedIntoDeploys(t *testing.T) {
+	requests := map[string]string{
+		"list":    `GET /networks?filters={"label":["` + store.StackLabel + `=shop"]}`,
+		"lookup":  "GET /distribution/app/json", // takes a minute
+		"config":  "POST /configs/c/update",
+		"service": "POST /services/create",
+		"refused": "POST /services/s/update",
+		"poll":    "GET /tasks",
+	}
+	for steps, want := range map[string]string{
+		"service close":                          "",
+		"list close":                             "",
+		"list config":                            "open",
+		"list config lookup service":             "open",
+		"list service lookup service close":      "complete",
+		"list service poll service":              "complete",
+		"list service idle":                      "complete",
+		"list service idle service close":        "complete complete",
+		"list service list service close":        "complete complete",
+		"list service lookup close":              "incomplete",
+		"list service refused close":             "incomplete",
+		"list service stop":                      "incomplete",
+		"list close service close service close": "open", // a proxy without keep-alive
+		"list close service lookup service idle": "complete",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			node, c := membertest.New(t)
+			c.Upgrade(t)
+			log := slog.New(slog.DiscardHandler)
+			go history.NewLoop(c.Store(), c, log).Run(t.Context())
+			h := New(Config{Node: node, Log: log, Route: func(_ http.ResponseWriter, r *http.Request) error {
+				switch r.Method + " " + r.URL.Path {
+				case requests["lookup"]:
+					time.Sleep(time.Minute)
+				case requests["refused"]:
+					return errors.New("refused")
+				case requests["service"]:
+					s := &store.Service{}
+					s.ID, s.Spec.Name, s.Spec.Labels = store.NewID(), store.NewID(), map[string]string{store.StackLabel: "shop"}
+					c.Create(t, s)
+				}
+				return nil
+			}})
+			conn := new(net.UnixConn)
+			for step := range strings.FieldsSeq(steps) {
+				switch method, path, _ := strings.Cut(requests[step], " "); step {
+				case "idle":
+					time.Sleep(idleTime + checkEvery)
+				case "close", "stop":
+					h.Closed(conn, step == "close")
+					conn = new(net.UnixConn)
+				default:
+					h.Serve(httptest.NewRecorder(), httptest.NewRequest(method, path, strings.NewReader(`{"Labels":{"`+store.StackLabel+`":"shop"}}`)), conn)
+				}
+				synctest.Wait()
+			}
+			if got := states(c.Store()); got != want {
+				t.Errorf("%s: deploys are %q, want %q", steps, got, want)
+			}
+			time.Sleep(2 * sessionLife)
+			if left := h.sessions.find(func(*session) bool { return true }); len(left) > 0 {
+				t.Errorf("%s: a session remains", steps)
+			}
+		})
+	}
+}
+
+func states(s *store.Store) string {
+	var out []string
+	s.View(func(v *store.View) {
+		for _, d := range v.DeploysOf("shop") {
+			switch {
+			case d.Open:
+				out = append(out, "open")
+			case d.Incomplete:
+				out = append(out, "incomplete")
+			default:
+				out = append(out, "complete")
+			}
+		}
+	})
+	return strings.Join(out, " ")
+}
