@@ -136,10 +136,10 @@ func CheckPlatform(v *store.View, n catalog.Name, o *store.Image) error {
 }
 
 // save stores an image, or adds its tags and holders to the stored one. A holder can only be this manager, whose engine then gets a tag
-// that protects the image from the next build. A draft may be a dry run, so it leaves the tag to the leader's first check of the copy.
+// that protects the image from the next build.
 func (p *Pinner) save(ctx context.Context, c member.Control, o *store.Image) error {
-	if len(o.Holders) > 0 && !c.Store().IsDraft() {
-		if err := p.protect(ctx, o); err != nil {
+	if len(o.Holders) > 0 {
+		if err := member.Effect(ctx, c, func(ctx context.Context) error { return p.protect(ctx, o) }); err != nil {
 			return fmt.Errorf("keep the image %s: %w", o.Key(), err)
 		}
 	}
