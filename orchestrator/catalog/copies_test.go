@@ -106,3 +106,12 @@ func TestImageStaysWhileInHistory(t *testing.T) {
 		}
 	})
 }
+
+func TestNeededTags(t *testing.T) {
+	simulate(t, 1, func(c *cluster) {
+		c.create(&store.Spec{ServiceID: "web", Number: 1, Template: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "db"}}})
+		if got, err := c.client("n0").Needed(c.t.Context(), []string{"db:1", "db:latest"}); !slices.Equal(got, []string{"db:latest"}) {
+			c.t.Errorf("needed are %v, %v; want db:latest", got, err)
+		}
+	})
+}

@@ -41,7 +41,13 @@ func Parse(image string) Name {
 }
 
 // Key identifies an image, as store.Image.Key does. It includes the repository, because registries grant access by repository.
-func (n Name) Key() string { return n.Repository + "@" + n.Digest }
+// Without a digest, the tag identifies it.
+func (n Name) Key() string {
+	if n.Digest == "" {
+		return n.Tagged()
+	}
+	return n.Repository + "@" + n.Digest
+}
 
 // Tagged returns the reference without its digest.
 func (n Name) Tagged() string { return n.Repository + ":" + n.Tag }

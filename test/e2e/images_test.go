@@ -77,7 +77,7 @@ func TestImageFaults(t *testing.T) {
 	keptOn := func(want string) {
 		t.Helper()
 		r.eventually("the image is kept on "+want, func() error {
-			if got := r.docker("node2", "service", "inspect", "--format", "{{.LocalImage.KeptOn}}", "app"); got.out != want {
+			if got := r.docker("node2", "inspect", "--type", "service", "--format", "{{.LocalImage.KeptOn}}", "app"); got.out != want {
 				return fmt.Errorf("%v", got)
 			}
 			return nil
