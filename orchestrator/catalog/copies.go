@@ -26,6 +26,9 @@ const (
 	recheck = 10 * time.Minute
 	// pace is the time between two rounds while there is work, and idlePace that at rest.
 	pace, idlePace = time.Second, time.Minute
+	// For settle after a pin, rounds follow each other at quickPace, and copies go only to managers and to the nodes of the image's services.
+	// Their tasks are being placed meanwhile.
+	settle, quickPace = 2 * time.Second, 50 * time.Millisecond
 	// maxCalls limits the copies that are made or checked at a time, and maxNodeCalls those on one node.
 	maxCalls, maxNodeCalls = 16, 2
 	// failurePause is how long an image gets no further copy after a failure. It slows the search for an image that is lost.
@@ -71,7 +74,9 @@ func (c *copier) Reset(*store.View) { c.due = time.Now() }
 // Observe implements control.Loop.
 func (c *copier) Observe(e store.Event) {
 	switch e.Object().(type) {
-	case *store.Image, *store.Node, *store.Service:
+	case *store.Image:
+		c.due = control.Earlier(c.due, c.last.Add(quickPace))
+	case *store.Node, *store.Service:
 		c.due = control.Earlier(c.due, c.last.Add(pace))
 	}
 }
@@ -136,11 +141,17 @@ func (c *copier) startCalls(ctx context.Context, v *store.View) time.Time {
 			c.startLocked(ctx, replica{o.Key(), node})
 		}
 	}
+	if settling(images[0]) {
+		return time.Now().Add(quickPace)
+	}
 	if len(c.running) > 0 || len(c.failed) > 0 {
 		return time.Now().Add(pace)
 	}
 	return time.Now().Add(idlePace)
 }
+
+// settling reports whether an image has just been pinned. The time is from the clock of another manager.
+func settling(o *store.Image) bool { return time.Since(o.Pinned()).Abs() < settle }
 
 // newHoldersLocked returns the nodes that should get the missing copies of an image. Workers get only images that a service uses.
 func (c *copier) newHoldersLocked(v *store.View, o *store.Image, used bool) (out []string) {
@@ -172,7 +183,7 @@ func candidates(v *store.View, o *store.Image) []*store.Node {
 	nodes := slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool {
 		return !serves(n) || slices.Contains(o.Holders, n.ID) || !lost && (!RunsOn(o, n) || placement.FullDisk(n) != "")
 	})
-	if len(nodes) < 2 {
+	if len(nodes) == 0 {
 		return nodes
 	}
 	tasks, ranks := taskNodes(v, Parse(o.Key())), map[*store.Node]uint64{}
@@ -182,6 +193,8 @@ func candidates(v *store.View, o *store.Image) []*store.Node {
 		case isManager(n):
 		case needs:
 			class = 1
+		case settling(o):
+			continue
 		case placement.Usable(n):
 			class = 2
 		default:
@@ -189,8 +202,7 @@ func candidates(v *store.View, o *store.Image) []*store.Node {
 		}
 		ranks[n] = class<<32 | uint64(crc32.ChecksumIEEE([]byte(o.Repository+n.ID)))
 	}
-	slices.SortFunc(nodes, func(a, b *store.Node) int { return cmp.Compare(ranks[a], ranks[b]) })
-	return nodes
+	return slices.SortedFunc(maps.Keys(ranks), func(a, b *store.Node) int { return cmp.Compare(ranks[a], ranks[b]) })
 }
 
 // Platforms returns the platforms for the placement of tasks with an image, as Docker's client writes them.

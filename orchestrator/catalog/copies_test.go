@@ -42,10 +42,11 @@ func TestCopies(t *testing.T) {
 			n.Description = store.WithVersion(n.Description, "test")
 			n.Description.Engine.Labels[label.DiskFull] = "space"
 		})
+		c.pin()
+		time.Sleep(settle / 2)
 		c.task("n4", swarm.TaskStatePreparing)
 		c.task("n5", swarm.TaskStatePreparing)
-		c.pin()
-		c.keptOn(2*fetchTime, "n0 n4 n5")
+		c.keptOn(2*quickPace+fetchTime, "n0 n4 n5")
 		for range 2 {
 			c.setState("n4", swarm.NodeStateDown)
 			c.keptOn(2*fetchTime, "n0 n3 n5")

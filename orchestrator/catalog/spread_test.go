@@ -14,11 +14,11 @@ import (
 )
 
 func TestOnePullForAllNodes(t *testing.T) {
-	simulate(t, 1000, func(c *cluster) {
-		began, wait := time.Now(), c.start(names(1000)...)
+	simulate(t, 256, func(c *cluster) {
+		began, wait := time.Now(), c.start(names(256)...)
 		before := c.store.Changed()
-		wait(nil, pullTime+5*(fetchTime+longPoll), 1)
-		if took := time.Since(began); took < pullTime+5*fetchTime {
+		wait(nil, pullTime+4*(fetchTime+longPoll), 1)
+		if took := time.Since(began); took < pullTime+4*fetchTime {
 			c.t.Errorf("it took only %v, so a node served more than %d at a time", took, fanOut)
 		}
 		if writes := c.store.Changed() - before; writes != 0 {

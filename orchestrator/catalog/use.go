@@ -142,7 +142,7 @@ func hasTask(v *store.View, node string, image Name) bool {
 	return false
 }
 
-// taskNodes returns the nodes that have or had tasks with an image. The value is true if the node has got the image.
+// taskNodes returns the nodes that have or had tasks of the services with an image. The value is true if the node has got the image.
 func taskNodes(v *store.View, image Name) map[string]bool {
 	nodes := map[string]bool{}
 	for _, s := range v.Services() {
@@ -151,8 +151,8 @@ func taskNodes(v *store.View, image Name) map[string]bool {
 				continue
 			}
 			for t := range v.EachTaskOfService(s.ID) {
-				if t.SpecVersion == version.Number && t.NodeID != "" {
-					nodes[t.NodeID] = nodes[t.NodeID] || prepared(t)
+				if t.NodeID != "" {
+					nodes[t.NodeID] = nodes[t.NodeID] || t.SpecVersion == version.Number && prepared(t)
 				}
 			}
 		}
