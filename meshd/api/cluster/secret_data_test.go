@@ -43,7 +43,7 @@ func TestNewData(t *testing.T) {
 	set("").Want(400, "larger than 0")
 	set(strings.Repeat("x", limits.Secret+1)).Want(400, "less than")
 	set("{{").Want(400, "secret key")
-	for _, signal := range []string{"", "true", "KILL", "SIGSTOP", "0", "-1", "999"} {
+	for _, signal := range []string{"", "true", "KILL", "TERM", "SIGSTOP", "0", "-1", "999"} {
 		create(`"Labels":{"mesh.reload":"`+signal+`"}`).Want(400, "such as SIGHUP")
 	}
 	for setting, want := range map[string]string{"certificate": "its key", "auth": "line 1", "client-ca": "no PEM", "dns": "provider"} {

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -28,6 +29,11 @@ func validateReload(s *swarm.ServiceSpec) error {
 	n, err := signal.ParseSignal(name)
 	if err != nil || !signal.ValidSignalForPlatform(n) || n == syscall.SIGKILL || n == signal.SignalMap["STOP"] {
 		return fault.Invalid("label %s=%q: must be a signal that a program can handle, such as SIGHUP", label.Reload, name)
+	}
+	if c := s.TaskTemplate.ContainerSpec; c != nil {
+		if stop, _ := signal.ParseSignal(cmp.Or(c.StopSignal, "TERM")); stop == n {
+			return fault.Invalid("label %s=%s: this signal stops the tasks; use another, such as SIGHUP", label.Reload, name)
+		}
 	}
 	if IsJob(s.Mode) {
 		return fault.Invalid("label %s is not for jobs", label.Reload)
