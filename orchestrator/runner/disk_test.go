@@ -54,3 +54,10 @@ func TestDiskRunsOutOfInodes(t *testing.T) {
 		t.Errorf("the disk has room with %d free inodes, want 15", free)
 	}
 }
+
+func TestCheckRoom(t *testing.T) {
+	dir := t.TempDir()
+	if little, much := checkRoom(dir, 1), checkRoom(dir, 1<<60); little != nil || much == nil {
+		t.Errorf("got %v for a byte and %v for an exabyte", little, much)
+	}
+}

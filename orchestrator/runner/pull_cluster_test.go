@@ -6,12 +6,14 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -19,6 +21,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/client"
+	"github.com/opencontainers/go-digest"
+	oci "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
@@ -175,6 +179,27 @@ func TestImagesTravelBetweenStores(t *testing.T) {
 		if wg.Wait(); (received[0]+received[1])/baseSize != 1 {
 			t.Errorf("%d bytes have travelled, want the base once", received)
 		}
+	})
+
+	t.Run("one platform of an index", func(t *testing.T) {
+		e, err := containerd1.store.Export(t.Context(), containerd1.build(t, nil, "indexed"), transfer.Platform())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer e.Close()
+		entry := func(manifest []byte, os, architecture string) string {
+			return fmt.Sprintf(`{"mediaType": %q, "digest": %q, "size": %d, "platform": {"os": %q, "architecture": %q}}`,
+				oci.MediaTypeImageManifest, digest.FromBytes(manifest), len(manifest), os, architecture)
+		}
+		index := fmt.Appendf(nil, `{"schemaVersion": 2, "manifests": [%s, %s, %s]}`, entry([]byte("foreign"), "linux", "s390x"),
+			entry(e.Offer.Documents[0], "linux", runtime.GOARCH), entry([]byte("attestation"), "unknown", "unknown"))
+		e.Offer.Documents = append(e.Offer.Documents, index)
+		image := "indexed@" + digest.FromBytes(index).String()
+		if err := containerd1.store.Import(t.Context(), image, e.Offer, nil, nil); err != nil {
+			t.Fatal(err)
+		}
+		containerd2.mustFetch(t, image, "indexed", containerd1)
+		classic2.mustFetch(t, image, "indexed", containerd2)
 	})
 
 	t.Run("corrupt layer, hidden files", func(t *testing.T) {
