@@ -6,6 +6,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -65,6 +67,30 @@ func TestAssignmentHasTheTasksOwnPorts(t *testing.T) {
 		}
 		if v.Service("db").Endpoint.Ports[0].PublishedPort != 0 {
 			t.Error("the service object was modified")
+		}
+	})
+}
+
+func TestHookGetsSecretsButNoConnections(t *testing.T) {
+	w := newTestCluster(t)
+	hook := task("h", "db", "n1", 13, swarm.TaskStateRunning)
+	hook.Labels = map[string]string{label.PreStart: "1"}
+	w.add(hook)
+	w.change(func(tx *store.Tx) {
+		s := *tx.Service("db")
+		s.Spec.Labels, s.Endpoint.Ports = map[string]string{label.PreStart: "migrate"}, []swarm.PortConfig{{TargetPort: 80}}
+		tx.Update(&s)
+	})
+	w.store.View(func(v *store.View) {
+		if a := buildAssignment(v, hook); len(a.Secrets) != 1 || a.Endpoint != nil {
+			t.Errorf("secrets %v and ports %v, want one secret and no ports", a.Secrets, a.Endpoint)
+		}
+		network := v.Network(hook.NetworksAttachments[0].Network.ID)
+		if e, _ := buildEndpoint(v, hook, network.ID); e.State != protocol.EndpointStarting || e.ServiceID != "" {
+			t.Errorf("endpoint %+v, want one that is starting and has no service", e)
+		}
+		if labels := buildService(v.Service("db"), network).Labels; len(labels) > 0 {
+			t.Errorf("all nodes get the labels %v, want none", labels)
 		}
 	})
 }
