@@ -35,7 +35,10 @@ func Waits(s *store.Service) bool {
 //
 // A version that was held has never run, so it does not become the previous spec. A rollback therefore needs no hooks.
 func Hold(v *store.View, old, next *store.Service, rollback bool, now time.Time) error {
-	if v.Level() < store.LevelKinds {
+	if err := v.Require("label "+label.PreStart, store.Need{Level: store.LevelKinds}); err != nil {
+		if next.Spec.Labels[label.PreStart] != "" {
+			return err
+		}
 		return nil
 	}
 	old = cmp.Or(old, &store.Service{})
@@ -85,7 +88,7 @@ func newHold(old, next *store.Service, since time.Time) *store.Hold {
 	case old.Hold == nil:
 		h.Done = len(Hooks(next))
 	default:
-		h.Done, h.Task, h.Interrupted = old.Hold.Done, old.Hold.Task, old.Hold.Interrupted
+		h.Done, h.Task = old.Hold.Done, old.Hold.Task
 	}
 	return h
 }
@@ -95,10 +98,11 @@ func runsAgain(v *store.View, s *store.Service) bool {
 	return tasklife.IsJob(s.Spec.Mode) && s.Spec.Labels[label.Schedule] == "" || Once(&s.Spec) && len(FailedRuns(s, v.TasksOfService(s.ID))) > 0
 }
 
-// FailedRuns returns those tasks of a service's current version that have failed and are not being removed.
+// FailedRuns returns those tasks of a service's current version that have failed or were lost, and are not being removed.
 func FailedRuns(s *store.Service, tasks []*store.Task) []*store.Task {
 	return slices.DeleteFunc(slices.Clone(tasks), func(t *store.Task) bool {
-		return t.SpecVersion != s.SpecVersion || !tasklife.Failed(t) || t.DesiredState == swarm.TaskStateRemove
+		failed := tasklife.Failed(t) || !tasklife.Wanted(t) && t.Status.State != swarm.TaskStateComplete
+		return t.SpecVersion != s.SpecVersion || !failed || t.DesiredState == swarm.TaskStateRemove
 	})
 }
 

@@ -68,13 +68,17 @@ func TestSpecOfHook(t *testing.T) {
 	}
 }
 
-func TestOnlyWarnsAtFirstLevel(t *testing.T) {
+func TestFirstLevel(t *testing.T) {
 	state, _ := storetest.New()
 	s := &store.Service{SpecVersion: 1}
 	s.Spec.Labels = map[string]string{label.After: "db"}
 	state.View(func(v *store.View) {
 		if err := Hold(v, nil, s, false, time.Now()); err != nil || s.Hold != nil || !strings.Contains(fmt.Sprint(Warnings(v, s)), "starts at once") {
 			t.Errorf("error %v, hold %v, warnings %q; want only a warning", err, s.Hold, Warnings(v, s))
+		}
+		s.Spec.Labels[label.PreStart] = "migrate"
+		if err := Hold(v, nil, s, false, time.Now()); !strings.Contains(fmt.Sprint(err), "needs cluster level 2") {
+			t.Errorf("got %v, want the refusal of the hook", err)
 		}
 	})
 }

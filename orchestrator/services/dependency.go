@@ -106,10 +106,11 @@ func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
 		switch {
 		case !outdated && slices.ContainsFunc(s.tasks, func(t *store.Task) bool { return p.meets(t, d) }):
 			met++
+		case p.finished(s) && tasklife.Stranded(s.newest()) && p.now.Sub(s.newest().UpdatedAt) < hookPatience: // its node may return
 		case p.finished(s):
-			failure = "failed in " + failureOf(p.lastAttempt(s))
+			failure = failureOf(p.lastAttempt(s))
 		case p.Optional && failed >= 0:
-			failure = "failed in " + failureOf(s.tasks[failed])
+			failure = failureOf(s.tasks[failed])
 		case len(s.wanted) == 1 && !outdated && unschedulable(s.wanted[0]) && (p.Condition != order.Completed || p.Optional):
 			unplaced++
 		}

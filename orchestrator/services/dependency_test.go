@@ -39,8 +39,6 @@ func TestMigrationRunsFirst(t *testing.T) {
 				return []swarm.ServiceSpec{stackSpec("svc", image, label.After, "migrate:completed"), migrate}
 			}
 			cl.sendStack(false, stack("v1")...)
-			cl.node(cl.wantedOf("migrate", 1)[0].NodeID, down)
-			cl.advance(time.Second)
 			cl.shows("", 0, "waiting for service shop_migrate to be completed")
 			cl.finish(cl.wantedOf("migrate", 1)[0], swarm.TaskStateComplete)
 			cl.wantedOf("migrate", 0)
@@ -66,6 +64,30 @@ func TestMigrationRunsFirst(t *testing.T) {
 			cl.shows("v1", 0, "")
 		})
 	}
+}
+
+func TestMigrationLosesItsNode(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(3)
+		stack := []swarm.ServiceSpec{stackSpec("svc", "v1", label.After, "migrate:completed"), stackSpec("migrate", "v1", label.Once, "true")}
+		cl.unprepared = swarm.TaskStatePreparing
+		cl.sendStack(false, stack...)
+		cl.node(cl.wantedOf("migrate", 1)[0].NodeID, down)
+		cl.unprepared = ""
+		cl.advance(time.Second)
+
+		cl.node(cl.wantedOf("migrate", 1)[0].NodeID, down)
+		cl.advance(hookPatience - time.Second)
+		cl.shows("", 0, "waiting for service")
+		cl.advance(3 * time.Second)
+		cl.shows("", 0, "the result is unknown")
+		cl.wantedOf("migrate", 0)
+
+		cl.sendStack(false, stack...)
+		cl.node(cl.wantedOf("migrate", 1)[0].NodeID, drain)
+		cl.finish(cl.wantedOf("migrate", 1)[0], swarm.TaskStateComplete)
+		cl.expect(1, "are wanted", tasklife.Wanted)
+	})
 }
 
 func TestConditions(t *testing.T) {

@@ -162,16 +162,17 @@ func TestHooks(t *testing.T) {
 			cl.finish(cl.hook(), swarm.TaskStateComplete)
 			cl.shows("v2", 1, "")
 		},
-		"the node restarts": func(cl *testCluster) {
-			cl.node(cl.hook().NodeID, down)
-			cl.finish(cl.hook(), swarm.TaskStateFailed)
-			cl.shows("v1", 2, cl.hook().ID)
-		},
-		"the node is lost": func(cl *testCluster) {
+		"the node is lost after the start, and then before it": func(cl *testCluster) {
 			cl.node(cl.hook().NodeID, down)
 			cl.advance(hookPatience + time.Second)
+			cl.shows("v1", 1, "the result is unknown")
+			cl.unprepared = swarm.TaskStatePreparing
+			cl.send(hooked("v2"))
+			cl.node(cl.hook().NodeID, down)
+			cl.unprepared = ""
+			cl.advance(time.Second)
 			cl.finish(cl.hook(), swarm.TaskStateComplete)
-			cl.shows("v2", 2, "")
+			cl.shows("v2", 3, "")
 		},
 		"a service without replicas runs its hook when it gets some": func(cl *testCluster) {
 			cl.finish(cl.hook(), swarm.TaskStateComplete)

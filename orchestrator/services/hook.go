@@ -17,9 +17,10 @@ import (
 )
 
 // A hook is a task of its service with a template of its own and without a slot. It is prepared in the desired state ready. Until it is
-// told to start, the leader knows that it has not run, and can replace it at once.
+// told to start, the leader knows that it has not run, and can replace it at once. After that it is never replaced, because a second
+// run can damage data, and a failed deploy cannot. The same holds for the tasks of a service that runs once.
 
-// hookPatience is how long the node of a hook that may be running can be down before the hook runs elsewhere.
+// hookPatience is how long the node of a hook that may be running can be down before the deploy fails.
 const hookPatience = time.Minute
 
 // splitHooks divides the tasks of a service into replicas and hooks.
@@ -40,47 +41,42 @@ func (g gate) createHook(h order.Hook) {
 	hold := g.change().Hold
 	spec := h.Spec(g.view.Spec(g.id, g.service.SpecVersion), hold.Done+1)
 	for _, s := range g.specs {
-		spec.Number = max(spec.Number, s.Number+2) // a client's update may be taking the next number
+		spec.Number = max(spec.Number, s.Number+1)
 	}
 	t := &store.Task{SpecVersion: spec.Number, Fenced: fence.Requested(g.service.Spec.Labels)}
 	t.ID, t.ServiceID, t.DesiredState = store.NewID(), g.id, swarm.TaskStateReady
 	t.Labels = map[string]string{label.PreStart: strconv.Itoa(hold.Done + 1)}
 	t.Status = swarm.TaskStatus{Timestamp: g.now, State: swarm.TaskStateNew, Message: "created"}
-	hold.Task, hold.Interrupted, g.d.spec = t.ID, false, spec
+	hold.Task, g.d.spec = t.ID, spec
 	g.d.add(step{create: t})
 }
 
 // followHook starts the task of the current step, and records its result.
 func (g gate) followHook(t *store.Task, name string) {
-	n, hold := g.nodes[t.NodeID], g.service.Hold
+	lost := tasklife.Ended(t) || g.hookLost(t)
 	switch {
 	case t.Status.State == swarm.TaskStateComplete:
 		next := g.change().Hold
-		next.Done, next.Task = hold.Done+1, ""
-	case tasklife.Failed(t) && !(hold.Interrupted && killed(t)):
-		g.fail(name + " failed in " + failureOf(t))
-	case tasklife.Ended(t), g.hookLost(t):
+		next.Done, next.Task = next.Done+1, ""
+	case tasklife.Failed(t), lost && t.DesiredState != swarm.TaskStateReady:
+		g.fail(name + " " + failureOf(t))
+	case lost:
 		g.change().Hold.Task = ""
 	case t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady:
 		g.d.add(step{update: []*store.Task{withDesiredState(t, swarm.TaskStateComplete)}})
-	case tasklife.Placed(t) && (!placement.Reached(n) || n.Stopping):
-		if !hold.Interrupted {
-			g.change().Hold.Interrupted = true
-		}
+	case tasklife.Placed(t) && !placement.Reached(g.nodes[t.NodeID]):
 		g.wait(order.Waiting + "the node of " + name + " to return (task " + t.ID + ")")
 	default:
 		g.wait(order.Waiting + name + " (task " + t.ID + ")")
 	}
 }
 
-// killed reports whether a task has failed without an exit status of its program, as it does when its machine restarts.
-func killed(t *store.Task) bool {
-	c := t.Status.ContainerStatus
-	return c == nil || c.ExitCode <= 0 || c.ExitCode > 128
-}
-
+// failureOf describes a task that has failed or was lost. The text follows the name of a step or a service.
 func failureOf(t *store.Task) string {
-	return "task " + t.ID + ": " + cmp.Or(tasklife.Problem(t.Status), string(t.Status.State))
+	if !tasklife.Failed(t) {
+		return "lost task " + t.ID + ", and the result is unknown; check it, and deploy again to repeat it"
+	}
+	return "failed in task " + t.ID + ": " + cmp.Or(tasklife.Problem(t.Status), string(t.Status.State))
 }
 
 // hookLost reports whether a hook has to be given up because of its node. One that has started may finish on a node that is drained.

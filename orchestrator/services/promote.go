@@ -16,6 +16,8 @@ const (
 	stopTimeout = time.Minute
 	// stopPoll is the time after which a task that writes data says that it waits for its predecessor.
 	stopPoll = 2 * time.Second
+	// preparePoll is how often a task that runs once is checked until it is prepared. The loop ignores that event (stage).
+	preparePoll = 100 * time.Millisecond
 )
 
 // promoteReady starts the tasks that have waited long enough in the desired state ready.
@@ -23,6 +25,12 @@ func (c *cycle) promoteReady(slots []*slot, d *decision) {
 	for _, s := range slots {
 		for _, t := range s.wanted {
 			if t.DesiredState != swarm.TaskStateReady || t.Standby || s.incumbent != nil || s.changing {
+				continue
+			}
+			if c.runsOnce() && tasklife.Before(t.Status.State, swarm.TaskStateReady) {
+				if tasklife.Placed(t) {
+					d.wake(c.now.Add(preparePoll))
+				}
 				continue
 			}
 			if at := c.startAt(s, t); at.After(c.now) {

@@ -51,9 +51,6 @@ func (c *cycle) policy() policy {
 // runsOnce reports whether label.Once applies. It does not while managers of an earlier version may lead.
 func (c *cycle) runsOnce() bool { return c.standbys && order.Once(&c.service.Spec) }
 
-// completes reports whether the tasks of the service are meant to finish.
-func (c *cycle) completes() bool { return tasklife.IsJob(c.service.Spec.Mode) || c.runsOnce() }
-
 // finished reports whether the slot had a task and the restart policy allows no further
 // one.
 func (c *cycle) finished(s *slot) bool {
@@ -80,7 +77,7 @@ func (c *cycle) mayRestart(t *store.Task) bool {
 	case tasklife.IsJob(c.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
 		return false
 	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
-		return c.completes() // a lost node does not count as a failure of the job
+		return tasklife.IsJob(c.service.Spec.Mode) // a lost node does not count as a failure of the job
 	case p.condition == swarm.RestartPolicyConditionNone:
 		return false
 	case p.condition == swarm.RestartPolicyConditionOnFailure && t.Status.State == swarm.TaskStateComplete:

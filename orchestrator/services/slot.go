@@ -110,6 +110,7 @@ func (s *slot) olderThan(t *store.Task) []*store.Task { return s.tasks[slices.In
 //	older than another task of the same version               stopTask
 //	has data that a newer task on its node waits for          stopTask
 //	is a successor that is no longer needed                   withdrawTask
+//	runs once, and loses its node before it is told to start  withdrawTask
 //	runs, and has to leave its node                           moveTask
 type action int
 
@@ -129,7 +130,7 @@ func (c *cycle) actionFor(t *store.Task, s *slot, kept []*store.Task) action {
 		return stopTask
 	case s.moving && t == s.incumbent:
 		return moveTask
-	case c.superfluous(s, t):
+	case c.superfluous(s, t), c.runsOnce() && t.DesiredState == swarm.TaskStateReady && !tasklife.Ended(t) && c.mustReplace(t):
 		return withdrawTask
 	case !placement.Reached(c.nodes[t.NodeID]) && c.mayContinue(t) && s.incumbent == nil:
 		return strandTask
@@ -226,6 +227,9 @@ func (c *cycle) mustReplace(t *store.Task) bool {
 		return false
 	}
 	n := c.nodes[t.NodeID]
+	if c.runsOnce() && t.DesiredState == swarm.TaskStateRunning && placement.Reached(n) {
+		return false // it may finish there
+	}
 	if !placement.Usable(n) || c.rebalanced(t) {
 		return true
 	}
@@ -259,6 +263,9 @@ func (c *cycle) newTask(s *slot) *store.Task {
 	t.ServiceID = c.service.ID
 	t.Slot, t.NodeID = s.number, s.node
 	t.DesiredState = c.targetState()
+	if c.runsOnce() { // see hook.go
+		t.DesiredState = swarm.TaskStateReady
+	}
 	if s.stranded && c.stableIP() {
 		t.Standby, t.DesiredState = true, swarm.TaskStateReady
 	}

@@ -66,7 +66,7 @@ func (c *cycle) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision
 	case slices.ContainsFunc(newer, func(o *store.Task) bool {
 		return tasklife.Started(o) && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
 	}):
-	case t.Status.State == swarm.TaskStateComplete && c.completes() && c.isCurrent(t):
+	case t.Status.State == swarm.TaskStateComplete && (tasklife.IsJob(c.service.Spec.Mode) || c.runsOnce()) && c.isCurrent(t):
 		return append(s.withdraw(newer), c.shutDown(t)) // the work is done
 	case !c.mayContinue(t):
 	case returned && t.Returned.IsZero():

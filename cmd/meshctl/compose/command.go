@@ -96,6 +96,9 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		if err := source.check(text); err != nil {
 			return source.addLocation(err)
 		}
+		if err := dockercmd.RequireHooks(cmd.Context(), s.Cli.Client(), it.anyHooks()); err != nil {
+			return err
+		}
 	}
 	if text, err = build.run(cmd.Context(), text); err != nil {
 		return err

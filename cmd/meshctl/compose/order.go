@@ -134,6 +134,14 @@ func runOnce(service map[string]any) {
 	}
 }
 
+// anyHooks returns label.PreStart of some service, or "" if none has it.
+func (r *stackConfig) anyHooks() (hooks string) {
+	for _, service := range services(r.config) {
+		hooks = cmp.Or(hooks, labelOf(service, label.PreStart))
+	}
+	return hooks
+}
+
 func labelOf(service map[string]any, key string) string {
 	value, _ := mapAt(service, "deploy", "labels")[key].(string)
 	return value

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // AwaitResults replaces the waiting of Docker's commands that change services. Docker's own succeeds after a rollback, and never ends if
@@ -96,6 +97,9 @@ type deployClient struct {
 
 // ServiceCreate implements client.APIClient.
 func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
+	if err := RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
+		return client.ServiceCreateResult{}, err
+	}
 	r, err := c.APIClient.ServiceCreate(ctx, o)
 	if err == nil {
 		c.record(ctx, r.ID, o.Spec, false)
@@ -108,6 +112,9 @@ func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreate
 
 // ServiceUpdate implements client.APIClient.
 func (c *deployClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
+	if err := RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
+		return client.ServiceUpdateResult{}, err
+	}
 	o.QueryRegistry = o.QueryRegistry || c.resolve
 	r, err := c.APIClient.ServiceUpdate(ctx, id, o)
 	if err == nil {

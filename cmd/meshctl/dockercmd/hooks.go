@@ -1,0 +1,26 @@
+package dockercmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// RequireHooks returns an error if a value of label.PreStart is not empty, and a manager would accept it without running the steps.
+func RequireHooks(ctx context.Context, api client.NodeAPIClient, hooks string) error {
+	if hooks == "" {
+		return nil
+	}
+	managers, err := api.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", string(swarm.NodeRoleManager))})
+	for _, m := range managers.Items {
+		if n := (&store.Node{Node: m}); n.Capability() < store.LevelKinds {
+			return fmt.Errorf("pre_start and the label %s need a newer meshd on all managers: upgrade %s", label.PreStart, n.Hostname())
+		}
+	}
+	return err
+}
