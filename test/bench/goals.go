@@ -12,7 +12,7 @@ func goals() map[string]float64 {
 		"rolling update": 0.2, containerReplaced: 0.6,
 		"idle manager: daemons' memory,": 1, "idle worker: daemons' memory,": 1,
 		"idle manager: daemons' CPU": 1, "idle worker: daemons' CPU": 1,
-		"name of a service": 5,
+		"name of a service": 5, deployed: 0.4,
 	}
 }
 

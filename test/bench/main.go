@@ -4,6 +4,8 @@
 //
 //	bench create    service create --replicas N until all tasks run, against N
 //	                containers started straight through the engines' API
+//	bench deploy    from a finished build until all nodes serve it: Docker Swarm
+//	                with a registry, and meshd without
 //	bench net       throughput, round trips and new connections between containers,
 //	                through a VIP and a published port, against the bare nodes
 //	                and Docker Swarm's own overlay
@@ -74,14 +76,16 @@ func run(ctx context.Context) error {
 	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
 	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; all if empty")
-	nodes := flag.Int("nodes", 3, "swarm, turnover: number of nodes of each cluster")
+	nodes := flag.Int("nodes", 3, "deploy, swarm, turnover: number of nodes of each cluster")
 	updates := flag.Int("updates", 50, "turnover: number of rolling updates")
 	scaleDowns := flag.Int("scaledowns", 20, "turnover: number of times that the service loses most of its tasks")
 	traefik := flag.String("traefik", "build/bench/conda/bin/traefik", "turnover: path of Traefik")
+	registry := flag.String("registry", "build/registry/usr/bin/docker-registry", "deploy: path of the registry for Docker Swarm")
 	flag.Parse()
 	options := netOptions{rounds: *rounds, services: *services, sample: *sample, meshd: *meshd, image: *image}
 	measure, ok := map[string]benchmark{
 		"create":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchCreate(ctx, l, *rounds) }},
+		"deploy":     {*nodes, 1, func(ctx context.Context, l *lab.Lab) error { return benchDeploy(ctx, l, options, *registry) }},
 		"net":        {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchNet(ctx, l, options) }},
 		"encryption": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchEncryption(ctx, l, options) }},
 		"failover":   {failoverNodes, 3, func(ctx context.Context, l *lab.Lab) error { return benchFailover(ctx, l, *rounds, *sample) }},
@@ -93,7 +97,7 @@ func run(ctx context.Context) error {
 		}},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: create, net, encryption, failover, swarm or turnover")
+		return errors.New("name a benchmark: create, deploy, net, encryption, failover, swarm or turnover")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
@@ -117,11 +121,14 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 		return err
 	}
 	defer os.RemoveAll(dir)
-	there := ""
-	if flag.Arg(0) == "net" || flag.Arg(0) == "encryption" {
+	everywhere, there := "--prefer-offline-images", "" // the lab's engines use no registry
+	switch flag.Arg(0) {
+	case "net", "encryption":
 		there = "--direct-routing=off"
+	case "deploy":
+		everywhere = ""
 	}
-	runs, err := flagged(dir, meshd, there)
+	runs, err := flagged(dir, meshd, everywhere, there)
 	if err != nil {
 		return err
 	}

@@ -202,14 +202,14 @@ func (b *netBench) background(node string, cmd *exec.Cmd) (stop func() error) {
 // tunnelOnly is the node that accepts only packets with VXLAN.
 const tunnelOnly = "node3"
 
-// flagged writes a script to dir that runs meshd with offline images preferred, since the lab's engines use no registry, and with one more flag on tunnelOnly.
-func flagged(dir, meshd, there string) (string, error) {
+// flagged writes a script to dir that runs meshd with one flag on all nodes, and another on tunnelOnly.
+func flagged(dir, meshd, everywhere, there string) (string, error) {
 	meshd, err := filepath.Abs(meshd)
 	if err != nil {
 		return "", err
 	}
 	path := filepath.Join(dir, "meshd")
-	script := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in */%s/*) more=%s;; esac\nexec '%s' \"$@\" --prefer-offline-images $more\n", tunnelOnly, there, meshd)
+	script := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in */%s/*) more=%s;; esac\nexec '%s' \"$@\" %s $more\n", tunnelOnly, there, meshd, everywhere)
 	return path, os.WriteFile(path, []byte(script), 0o755)
 }
 

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -66,7 +67,7 @@ func daemonEnv() []string {
 	env := []string{
 		"PATH=" + os.Getenv("PATH") + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 		"HOME=/root",
-		"DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=1",
+		"DOCKER_SERVICE_PREFER_OFFLINE_IMAGE=" + cmp.Or(os.Getenv("DOCKER_SERVICE_PREFER_OFFLINE_IMAGE"), "1"),
 	}
 	for _, kv := range os.Environ() {
 		name, _, _ := strings.Cut(kv, "=")
