@@ -10,8 +10,8 @@ export CGO_ENABLED := 0
 
 # Says what is missing before it builds anything.
 demo: go-is-there
-	@test/setup.sh lab $(if $(wildcard build/voting/databases.tar),,images)
-	@$(MAKE) --no-print-directory build voting-images
+	@test/setup.sh lab $(if $(and $(wildcard build/voting/databases.tar),$(wildcard build/guestbook/bases.tar)),,images)
+	@$(MAKE) --no-print-directory build voting-images guestbook-images
 	@test/demo/demo.sh
 
 # Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.
@@ -44,6 +44,14 @@ build/voting/app.tar: $(wildcard examples/voting/*.go) examples/voting/go.sum ex
 build/voting/databases.tar: examples/voting/images.sh examples/voting/postgres.sh test/images.sh test/unpack.sh | go-is-there
 	@echo "making images of Redis and PostgreSQL, $@ (the first time takes a minute or two)"
 	@examples/voting/images.sh databases $@
+
+# Stand-ins for the public images of examples/guestbook.
+.PHONY: guestbook-images test-source bench-deploy
+guestbook-images: build/guestbook/bases.tar
+
+build/guestbook/bases.tar: test/demo/bases.sh examples/voting/postgres.sh test/images.sh test/unpack.sh | go-is-there
+	@echo "making images of Python and PostgreSQL, $@"
+	@test/demo/bases.sh $@
 
 # The images of the drills, test/apps: their client, and PostgreSQL, Redis and etcd from this distribution's packages.
 apps-images: build/apps/client.tar build/apps/databases.tar
@@ -155,6 +163,10 @@ test-race-e2e: setup build engine voting-images registry prometheus object-store
 test-upgrade: setup build
 	go test ./test/e2e -count=1 -timeout 20m -v -run TestUpgrade -e2e.upgrade
 
+# examples/guestbook goes from its source to HTTPS on three nodes, while the leader and other nodes lose power: some minutes.
+test-source: setup build engine guestbook-images
+	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 20m -v -run TestSource -e2e.source
+
 # No call is lost while a service moves from a real Docker swarm with its routing mesh: about ten minutes, in a virtual machine. NODES=2 is quicker.
 test-migration: setup build
 	test/vm/setup.sh
@@ -183,7 +195,7 @@ test-packages: setup build
 	@test/hosts/packages.sh
 
 # Runs the guides of the manual in a lab. make test runs some of them. PAGES="services http" selects others.
-test-manual: setup build engine manual-servers
+test-manual: setup build engine manual-servers guestbook-images
 	@test/docs/lab.sh $(PAGES)
 
 # Runs the tutorial from a laptop, over ssh, on three Debian 13 machines with a sudo user.
@@ -247,6 +259,10 @@ bench-swarm: setup build
 	bin/bench $(COMPARE) swarm || status=1; \
 	bin/bench $(COMPARE) -services 0 net || status=1; \
 	bin/vm -kernel 6.12 -memory 6144 -timeout 3h bin/bench $(COMPARE) -nodes 2 -tasks 3 -figures requests,update swarm && exit $$status
+
+# From a finished build until three nodes serve it: Docker Swarm with a registry, and meshd without.
+bench-deploy: setup build engine registry
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) deploy
 
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build

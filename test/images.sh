@@ -37,9 +37,11 @@ root() {
 	rm -rf "$to"/usr/share/{doc,man,locale,info,lintian,bash-completion} "$to"/usr/lib/postgresql/*/lib/bitcode
 }
 
-# image packs a folder: name, folder, the image's configuration as JSON.
+# image packs a folder: name with an optional tag, folder, the image's configuration as JSON.
 image() {
-	local tag=$1:latest name=${1##*/} from=$2 config=$3 sum
+	local tag=$1 name=${1##*/} from=$2 config=$3 sum
+	[[ $name == *:* ]] || tag+=:latest
+	name=${name%:*}
 	tar -C "$from" --sort=name --mtime=@0 --numeric-owner -cf "$out/$name.layer.tar" .
 	sum=$(sha256sum "$out/$name.layer.tar" | cut -d' ' -f1)
 	printf '{"architecture":"%s","os":"linux","created":"2026-01-01T00:00:00Z","config":%s,"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# A demonstration on one machine: three nodes, a cluster with three managers, two services on an overlay network, a published port, and the voting
-# app over HTTPS.
+# A demonstration on one machine: three nodes, a cluster with three managers, two services on an overlay network, a published port, the voting
+# app over HTTPS, and an app that goes from a change of its source to all nodes with one command.
 # The exit status is 0 only if all requests to the services were answered as expected.
 set -Eeuo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -9,6 +9,7 @@ lab=${LAB:-lab}
 # Arguments that select the lab in the commands that are printed.
 for_lab='' name_lab=''
 [ "$lab" = lab ] || for_lab="LAB=$lab " name_lab=" --name $lab"
+unset DOMAIN # the examples read it
 port=8080
 host=web.example.com
 began=$SECONDS
@@ -112,6 +113,39 @@ within 120 voting vote -d vote=a >/dev/null || fail "https://vote.voting.interna
 echo "-- https://result.voting.internal"
 within 120 counted | sed 's/^/   /' || fail "https://result.voting.internal does not count the vote"
 
+say "Build examples/guestbook from its source and deploy it, without a registry; only node1 gets the images of Python and PostgreSQL"
+app=build/demo/$lab
+rm -rf "$app"
+mkdir -p build/demo
+cp -r examples/guestbook "$app"
+mesh load --quiet --input build/guestbook/bases.tar || fail "build/guestbook/bases.tar could not be loaded"
+od -An -N16 -tx1 /dev/urandom | tr -d ' ' | mesh secret create guestbook-password - >/dev/null || fail "secret create"
+deploy=(stack deploy --build -c "$app/compose.yaml" guestbook)
+shown() { echo "-- meshctl $*" && mesh "$@"; }
+guestbook() { meshctl lab exec --name "$lab" client -- curl -fsS -m 5 --cacert "$root" --resolve "guestbook.internal:443:$1" "${@:2}" https://guestbook.internal/; }
+
+# all_serve PATTERN: checks the page on every node.
+all_serve() {
+	while read -r node address; do
+		answer=$(within 60 guestbook "$address") || fail "$node does not serve https://guestbook.internal"
+		echo "-- $node: ${answer//$'\n'/ / }"
+		[[ $answer =~ $1 ]] || fail "$node serves the wrong version of the guestbook"
+	done <<<"$nodes"
+}
+
+shown "${deploy[@]}" || fail "the guestbook could not be deployed"
+all_serve '^Welcome to the Guestbook$'
+guestbook "$first" -d 'Nice place' >/dev/null || fail "the guestbook takes no entry"
+
+say "Change its code, its schema and its config, and run the same command"
+sed -i 's/SELECT message/SELECT message, day/' "$app/app.py"
+echo 'ALTER TABLE entries ADD day date DEFAULT current_date;' >"$app/migrations/002-day.sql"
+sed -i 's/Guestbook/Harbour Inn/' "$app/settings.ini"
+diff -rN -U 0 examples/guestbook "$app" | grep '^[-+][^-]' | cut -f 1 || true
+shown "${deploy[@]}" || fail "the change could not be deployed"
+all_serve '^Welcome to the Harbour Inn.Nice place \| [0-9-]+$'
+shown stack history guestbook
+
 say "Done. Commands to try:"
 cat <<END
   export PATH=$PWD/bin:\$PATH
@@ -121,6 +155,8 @@ cat <<END
   docker service scale web=6
   ip netns exec $lab-client curl -s '$first:$port/?text'    # from outside of the cluster
   meshctl http ls    # host names and certificates
+  meshctl stack rollback guestbook    # the earlier code and config
+  meshctl ${deploy[*]}    # after a change in $app
   meshctl lab kill$name_lab node3    # power failure; then run docker service ps web again
   meshctl lab logs$name_lab node1
 Clean up:
