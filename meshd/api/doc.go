@@ -10,6 +10,7 @@
 // Each of these packages lists the routes of its handlers:
 //
 //	cluster     services, tasks, nodes, secrets, configs, the swarm itself
+//	stacks      drafts of deploys, and the history of stacks
 //	networks    networks of the swarm and of the engine
 //	containers  containers, also on networks of the swarm
 //	system      ping, version, info, events
@@ -27,5 +28,6 @@
 // | one per request              | its response               | with the request  |
 // | system: reader of events     | one stream of the engine   | with the request  |
 // | mesh: shared requests        | one request to all nodes   | with its clients  |
+// | stacks: timers               | a session, or a draft      | within minutes    |
 // | Serve: shutdown              | -                          | with Serve        |
 package api
