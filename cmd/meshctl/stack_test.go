@@ -168,6 +168,7 @@ func TestStackRollbackSkipsDeploysThatNeverRan(t *testing.T) {
 		s.want(0, "deploy")
 	}
 	s.want(0, "history shop", "not rolled out")
+	s.want(1, "rollback -d shop 2", "would skip its hooks")
 	s.want(0, "rollback -d shop", "web:3 -> web:1")
 }
 
