@@ -61,7 +61,7 @@ func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *e
 		return choice{note: unpinned + err.Error()}
 	}
 	if !registries.Missing(failed.Reason) && mayDowngrade(v, n, own, last, failed) {
-		return choice{note: unpinned + `the registry may have a newer one; to deploy it all the same, first run "meshctl image push ` + n.Tagged() + `"`}
+		return choice{note: unpinned + `the registry may have a newer one; to deploy it all the same, first run "meshctl image push --cluster ` + n.Tagged() + `"`}
 	}
 	var o *store.Image
 	origin, instead := self, ""

@@ -111,7 +111,7 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 		return nil, err
 	}
 	p.consume(n)
-	if ch.note == "" {
+	if ch.note == "" || n.Digest == "" && p.engine.FailedLookup(n.Tagged()) == nil { // the latter note is for an earlier command
 		return nil, nil
 	}
 	return []string{fmt.Sprintf("service %s %s", s.Name, ch.note)}, nil
