@@ -60,19 +60,21 @@ func (r *Runner) ensureImage(ctx context.Context, image string, t agent.Task) (s
 
 // obtain makes one attempt to get an image, from where the managers say.
 func (r *Runner) obtain(ctx context.Context, image, auth string, progress *pullProgress) error {
-	if r.cfg.Cluster == nil || !pinned(image) {
+	pull := func(ctx context.Context) error {
+		return r.cleaner.Pull(ctx, image, func() error { return r.pull(ctx, image, auth, progress) })
+	}
+	switch {
+	case r.cfg.Cluster == nil:
 		return r.pull(ctx, image, auth, progress)
+	case !pinned(image):
+		return pull(ctx)
 	}
 	progress.restart("waiting for a manager")
 	err := catalog.Client{Call: r.cfg.Cluster.Call}.Obtain(ctx, image, catalog.Ways{
 		Wait: progress.restart,
 		Pull: func(ctx context.Context) error {
 			progress.restart("")
-			err := r.pull(ctx, image, auth, progress)
-			if err == nil {
-				r.cleaner.Pulled(image)
-			}
-			return err
+			return pull(ctx)
 		},
 		Fetch: func(ctx context.Context, from protocol.ImageSource) error { return r.fetch(ctx, image, from, progress) },
 	})

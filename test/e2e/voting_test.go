@@ -36,6 +36,7 @@ func TestVoting(t *testing.T) {
 		{"local image", testLocalImage},
 		{"one pull", testOnePull},
 		{"built image", testBuiltImage},
+		{"build and push", testBuildAndPush},
 		{"stalled layer", testStalledLayer},
 		{"packets vanish", testPacketsVanish},
 		{"rollouts", testRollouts},

@@ -2,7 +2,7 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// It removes only names that meshd has added, and never by force: the aliases of package transfer, and the digests by which it has
+// It removes only names that meshd has added, and never by force: the aliases of package transfer, and the names by which it has
 // pulled. The engine deletes an image with its last name, and refuses to while a container has the image.
 package cleanup
 
@@ -11,14 +11,11 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
-	"github.com/moby/moby/api/types/image"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/overlay/tick"
 )
 
@@ -34,6 +31,7 @@ const (
 // Engine is the part of Docker's client that a Cleaner uses.
 type Engine interface {
 	ImageList(context.Context, client.ImageListOptions) (client.ImageListResult, error)
+	ImageInspect(context.Context, string, ...client.ImageInspectOption) (client.ImageInspectResult, error)
 	ImageRemove(context.Context, string, client.ImageRemoveOptions) (client.ImageRemoveResult, error)
 }
 
@@ -54,20 +52,12 @@ type Config struct {
 type Cleaner struct {
 	cfg    Config
 	pulled *record
-	// unneeded has the names that the last check has found unneeded.
+	// unneeded has the IDs of the images that the last check has found unneeded.
 	unneeded map[string]bool
 }
 
 // New returns a Cleaner.
 func New(cfg Config) *Cleaner { return &Cleaner{cfg: cfg, pulled: openRecord(cfg.File, cfg.Log)} }
-
-// Pulled records that meshd has pulled an image that the engine did not have. It ignores references without a digest.
-func (c *Cleaner) Pulled(ref string) {
-	if alias, err := transfer.Alias(ref); err == nil {
-		name, _ := transfer.Pinned(alias)
-		c.pulled.add(name)
-	}
-}
 
 // Run removes images until ctx ends.
 func (c *Cleaner) Run(ctx context.Context) {
@@ -83,7 +73,7 @@ func (c *Cleaner) Run(ctx context.Context) {
 	}
 }
 
-// check removes the names that are unneeded now, and were so at the last check.
+// check removes the images that are unneeded now, and were so at the last check.
 func (c *Cleaner) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -95,97 +85,72 @@ func (c *Cleaner) check(ctx context.Context) error {
 	}
 	var needed []string
 	var asked time.Time
-	for i, names := range images {
+	for i, s := range images {
 		if time.Since(asked) > answerLifetime {
-			if needed, err = c.cfg.Needed(ctx, refsOf(slices.Concat(images[i:]...))); err != nil {
+			if needed, err = c.cfg.Needed(ctx, refsOf(images[i:])); err != nil {
 				return err
 			}
 			asked = time.Now()
 		}
 		// The names of an image stay together, because the engine removes digests along with a tag.
-		if slices.ContainsFunc(refsOf(names), func(ref string) bool { return slices.Contains(needed, ref) }) {
+		if slices.ContainsFunc(s.refs, func(ref string) bool { return slices.Contains(needed, ref) }) {
 			continue
 		}
-		for _, name := range names {
-			if !before[name] || !c.remove(ctx, name) {
-				c.unneeded[name] = true
-			}
+		if !before[s.id] || !c.remove(ctx, s) {
+			c.unneeded[s.id] = true
 		}
 	}
 	return nil
 }
 
-// list returns meshd's names of each image that has any. It forgets pulled images that are gone or have become the user's.
-func (c *Cleaner) list(ctx context.Context) (images [][]string, _ error) {
-	pulled := c.pulled.names() // first, so that it has none that are newer than the list
+// list returns the images of which meshd can remove a name. It forgets pulled images that are gone or have become the user's.
+func (c *Cleaner) list(ctx context.Context) (images []share, _ error) {
+	pulled := c.pulled.all() // first, so that it has none that are newer than the list
 	list, err := c.cfg.Engine().ImageList(ctx, client.ImageListOptions{})
 	if err != nil {
 		return nil, err
 	}
 	gone := maps.Clone(pulled)
 	for _, img := range list.Items {
-		names := ownNames(img, pulled)
-		if len(names) > 0 {
-			images = append(images, names)
+		s := shareOf(img, pulled)
+		if len(s.names) > 0 {
+			images = append(images, s)
 		}
-		for _, name := range names {
-			delete(gone, name)
+		for _, entry := range s.entries {
+			delete(gone, entry)
 		}
 	}
 	c.pulled.forget(slices.Collect(maps.Keys(gone))...)
 	return images, nil
 }
 
-// ownNames returns the names of an image that meshd can remove without taking anything from the user.
-func ownNames(img image.Summary, pulled map[string]bool) []string {
-	var aliases, digests []string
-	tagged := false
-	for _, name := range img.RepoTags {
-		_, alias := transfer.Pinned(name)
-		switch {
-		case alias:
-			aliases = append(aliases, name)
-		case !strings.Contains(name, "@"):
-			tagged = tagged || name != "<none>:<none>"
-		case !pulled[name]:
-			return nil // the user has pulled it by digest into containerd's store
-		}
-	}
-	if tagged {
-		return aliases
-	}
-	for _, name := range img.RepoDigests {
-		if pulled[name] {
-			digests = append(digests, name)
-		} else if !strings.HasSuffix(name, "@"+img.ID) { // containerd's store derives these from the tags
-			return nil
-		}
-	}
-	return append(aliases, digests...)
-}
-
-// refsOf returns the references with digests that names stand for.
-func refsOf(names []string) []string {
-	refs := slices.Clone(names)
-	for i, name := range names {
-		if ref, ok := transfer.Pinned(name); ok {
-			refs[i] = ref
-		}
+func refsOf(images []share) (refs []string) {
+	for _, s := range images {
+		refs = append(refs, s.refs...)
 	}
 	return refs
 }
 
-// remove removes a name, and reports whether it is gone.
-func (c *Cleaner) remove(ctx context.Context, name string) bool {
-	switch _, err := c.cfg.Engine().ImageRemove(ctx, name, client.ImageRemoveOptions{}); {
-	case err == nil:
-		c.cfg.Log.Info("unneeded image removed", "image", name)
-	case errdefs.IsConflict(err): // a container has it
-		return false
-	case !errdefs.IsNotFound(err):
-		c.cfg.Log.Warn("cannot remove unneeded image", "image", name, "error", err)
-		return false
+// remove removes meshd's names of an image, and reports whether they are gone.
+func (c *Cleaner) remove(ctx context.Context, s share) bool {
+	for _, name := range s.names {
+		now, err := c.cfg.Engine().ImageInspect(ctx, name)
+		if err == nil {
+			if now.ID != s.id { // the user has just moved the tag
+				return false
+			}
+			_, err = c.cfg.Engine().ImageRemove(ctx, name, client.ImageRemoveOptions{})
+		}
+		switch {
+		case err == nil:
+			c.cfg.Log.Info("unneeded image removed", "image", name)
+		case errdefs.IsConflict(err): // a container has it
+			return false
+		case !errdefs.IsNotFound(err):
+			c.cfg.Log.Warn("cannot remove unneeded image", "image", name, "error", err)
+			return false
+		}
 	}
-	c.pulled.forget(name)
+	c.pulled.forget(s.entries...)
 	return true
 }

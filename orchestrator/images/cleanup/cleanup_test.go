@@ -11,12 +11,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/image"
 	"github.com/moby/moby/client"
 )
 
 var (
-	hex        = strings.Repeat("a", 64)
+	hex        = strings.Repeat("0", 64)
 	ref, alias = "app@sha256:" + hex, "app:mesh-" + hex
 )
 
@@ -31,6 +32,13 @@ func (e *oneImage) ImageList(context.Context, client.ImageListOptions) (list cli
 		list.Items = []image.Summary{e.image}
 	}
 	return list, nil
+}
+
+func (e *oneImage) ImageInspect(context.Context, string, ...client.ImageInspectOption) (found client.ImageInspectResult, err error) {
+	if found.ID = e.image.ID; found.ID == "" {
+		err = errdefs.ErrNotFound
+	}
+	return found, err
 }
 
 func (e *oneImage) ImageRemove(_ context.Context, name string, _ client.ImageRemoveOptions) (client.ImageRemoveResult, error) {
@@ -64,6 +72,7 @@ func TestOnlyOwnNamesAreRemoved(t *testing.T) {
 		"from a peer, containerd":       {hex, false, names{alias}, names{ref}, names{alias}},
 		"pulled":                        {"config", true, nil, names{ref}, names{ref}},
 		"pulled, containerd":            {hex, true, names{ref}, names{ref}, names{ref}},
+		"pulled, digest without a name": {hex, true, names{ref}, names{"sha256:" + hex}, names{ref}},
 		"pulled, then tagged by a user": {"config", true, names{"app:1"}, names{ref}, nil},
 		"built by a user":               {hex, false, names{"app:1", alias}, names{ref}, names{alias}},
 		"pulled by a user":              {"config", false, names{alias}, names{ref}, nil},
@@ -74,7 +83,7 @@ func TestOnlyOwnNamesAreRemoved(t *testing.T) {
 		e := &oneImage{image: image.Summary{ID: "sha256:" + tt.id, RepoTags: tt.tags, RepoDigests: tt.digests}}
 		cfg := e.config(t)
 		if tt.pulled {
-			New(cfg).Pulled("docker.io/library/app:1@sha256:" + hex) // before a restart
+			New(cfg).Pull(t.Context(), "docker.io/library/app:1@sha256:"+hex, func() error { return nil }) // before a restart
 		}
 		if runFor(t, cfg, 3*interval); !slices.Equal(e.removed, tt.want) {
 			t.Errorf("%s: removed %v, want %v", name, e.removed, tt.want)
@@ -90,7 +99,7 @@ func TestWhenImagesAreRemoved(t *testing.T) {
 		{"u", false, false}, {"uu", false, true}, {"u", true, false}, {"uu", true, true},
 		{"nnn", true, false}, {"unu", true, false}, {"ueeu", true, false}, {"neuu", true, true},
 	} {
-		e := &oneImage{image: image.Summary{RepoTags: []string{alias}}}
+		e := &oneImage{image: image.Summary{ID: "id", RepoTags: []string{alias}}}
 		cfg, checks := e.config(t), 0
 		cfg.Tight = func() bool { return tt.tight }
 		cfg.Needed = func(context.Context, []string) ([]string, error) {
@@ -108,6 +117,27 @@ func TestWhenImagesAreRemoved(t *testing.T) {
 		}
 		if runFor(t, cfg, time.Duration(len(tt.answers))*period+time.Second); (e.removed != nil) != tt.want {
 			t.Errorf("%+v: removed %v", tt, e.removed)
+		}
+	}
+}
+
+func TestImagesPulledByTag(t *testing.T) {
+	for name, tt := range map[string]struct{ before, pulls, tags, digests, want string }{
+		"new":                      {"", "a", "app:1", ref, "app:1 " + ref},
+		"moved twice":              {"", "a b", "app:1", "", "app:1"},
+		"the user had the image":   {"a", "a", "app:1", ref, ""},
+		"the user had the tag":     {"a", "b", "app:1", ref, ""},
+		"the tag has moved on":     {"a", "b", "", ref, ref},
+		"moved on with containerd": {"", "a", "", "", "a"},
+		"tagged by the user":       {"", "a", "app:1 mine:1", ref, "app:1"},
+	} {
+		e := &oneImage{image: image.Summary{ID: tt.before, RepoTags: strings.Fields(tt.tags), RepoDigests: strings.Fields(tt.digests)}}
+		cfg := e.config(t)
+		for id := range strings.FieldsSeq(tt.pulls) {
+			New(cfg).Pull(t.Context(), "app:1", func() error { e.image.ID = id; return nil })
+		}
+		if runFor(t, cfg, 3*interval); strings.Join(e.removed, " ") != tt.want {
+			t.Errorf("%s: removed %v, want %q", name, e.removed, tt.want)
 		}
 	}
 }

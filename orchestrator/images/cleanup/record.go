@@ -35,16 +35,18 @@ func openRecord(file string, log *slog.Logger) *record {
 	return r
 }
 
-func (r *record) names() map[string]bool {
+func (r *record) all() map[string]bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return maps.Clone(r.set)
 }
 
-func (r *record) add(name string) {
+func (r *record) add(names ...string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.set[name] = true
+	for _, name := range names {
+		r.set[name] = true
+	}
 	r.saveLocked()
 }
 
