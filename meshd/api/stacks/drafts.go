@@ -81,7 +81,7 @@ func (h *Handlers) removeDraft(w http.ResponseWriter, r *http.Request) error {
 }
 
 // draftable matches the requests of a deploy. Others could change something outside of the draft.
-var draftable = regexp.MustCompile(`^(GET /(info|distribution/.+|(networks|secrets|configs|services)(/[^/]+)?)|` +
+var draftable = regexp.MustCompile(`^(GET /(info|nodes|distribution/.+|(networks|secrets|configs|services)(/[^/]+)?)|` +
 	`POST /networks/create|POST /(secrets|configs|services)/(create|[^/]+/update)|DELETE /services/[^/]+)$`)
 
 // serveDraft handles a request below a draft. A plan or a commit is its last one.
