@@ -149,7 +149,7 @@ func (c *cluster) mustEcho(from, to string, within time.Duration) {
 	}
 }
 
-func (c *cluster) download(from, to string) io.Reader {
+func (c *cluster) download(from, to string) io.ReadCloser {
 	c.t.Helper()
 	resp, err := (&http.Client{Transport: c.nodes[from]}).Get("http://" + to + "/endless")
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/test/eventually"
 )
 
 var (
@@ -125,6 +126,27 @@ func TestSlowLink(t *testing.T) {
 			if slices.Max(trips) > 400*time.Millisecond || mbit < 0.7*float64(*linkRate) {
 				t.Error("want at most 400 ms, and 70% of the link")
 			}
+		})
+	}
+}
+
+// A writer that waits for its window notices when the reader is gone.
+func TestWriteEndsWithItsConnection(t *testing.T) {
+	c := newCluster(t, func(string) (rpc.Network, string) { return rpc.TCP(), "127.0.0.1:0" })
+	for _, addr := range []string{c.addr("b"), c.addr("c")} { // direct, relayed
+		c.addrs.Store("b", addr)
+		began, body := time.Now(), c.download("a", "b")
+		if _, err := io.CopyN(io.Discard, body, 20<<20); err != nil {
+			t.Fatal(err)
+		}
+		t.Log("20 MiB in", time.Since(began))
+		time.Sleep(4 * targetDelay) // the buffers fill
+		body.Close()
+		eventually.True(t, "the server closes the connection", func() bool {
+			p := c.nodes["b"].peers
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return len(p.open) == 0
 		})
 	}
 }

@@ -20,7 +20,8 @@ func TestVoting(t *testing.T) {
 		}
 	}
 	c := prepare(t, labname.Of("e2e-voting"))
-	c.wrap(lab.Meshd)("node3", "--prefer-offline-images")
+	flags := c.wrap(lab.Meshd)
+	flags("node3", "--prefer-offline-images")
 	c.up("--nodes", "3", "--managers", "1")
 	r := newRegistry(t, c)
 	for _, step := range []struct {
@@ -42,6 +43,8 @@ func TestVoting(t *testing.T) {
 		{"rollouts", testRollouts},
 		{"deploy", testDeploy},
 		{"votes", testVotes},
+		{"relayed image", testRelayedImage},
+		{"credential helper", func(t *testing.T, r *registry) { testCredentialHelper(t, r, flags) }},
 	} {
 		ok := t.Run(step.name, func(t *testing.T) {
 			sub := *r
