@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/api/report"
@@ -191,6 +192,20 @@ func TestStackBeforeAnUpgrade(t *testing.T) {
 	s.want(0, "deploy")
 	s.want(0, "history shop", "found running")
 	s.want(0, "rollback -d shop", "web:2 -> web:1")
+}
+
+func TestStackOnADaemonWithoutDrafts(t *testing.T) {
+	s := newShop(t)
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(r.URL.Path, "/mesh/") {
+			http.Error(w, `{"message":"page not found"}`, http.StatusNotFound)
+			return
+		}
+		s.Server.ServeHTTP(w, r)
+	})))
+	s.want(1, "diff", "needs a newer meshd")
+	s.want(0, "deploy", "Creating service shop_web")
+	s.want(0, "ls", "shop")
 }
 
 func TestDraftLosesAgainstAnotherChange(t *testing.T) {
