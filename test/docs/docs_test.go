@@ -49,6 +49,9 @@ func TestCommandsExist(t *testing.T) {
 			case "make":
 				problem = missingTarget(targets, words[1:])
 			case "docker", "meshctl":
+				if i := slices.Index(words, "build"); words[0] == "docker" && i > 0 && words[i-1] != "image" {
+					words = slices.Insert(words, i, "image") // meshctl has only the long form
+				}
 				problem = h.check(words[1:])
 			}
 			if problem != "" {
