@@ -2,6 +2,7 @@ package dockercmd
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/docker/cli/cli"
 	"github.com/moby/moby/api/types/swarm"
@@ -39,6 +40,9 @@ func AddDataUpdates(there *CLI, all []*cobra.Command) {
 
 // updateData sends the content of a file, and records the services for awaitResult.
 func updateData(cmd *cobra.Command, there *CLI, kind, name, file string) (err error) {
+	if name == "" || strings.Contains(name, "/") {
+		return fmt.Errorf("%q is not the name of a %s", name, kind)
+	}
 	var want report.NewData
 	if file == "-" {
 		want.Data, err = input.ReadAtMost(there.In(), "standard input", input.MaxFile)
