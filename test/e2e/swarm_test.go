@@ -193,9 +193,9 @@ func testUpdate(t *testing.T, c *cluster) {
 	c.running("node3", "web", 3)
 	c.mustDocker("node1", "service", "update", "--detach=false", "-q", "--image", "meshd/sample:2", "api")
 	for _, tk := range c.tasks("node1", "api") {
-		out := c.mustDocker(tk.Node, "inspect", "--format", "{{.Config.Image}}", tk.Name+"."+tk.ID)
-		if out != "meshd/sample:2" {
-			t.Errorf("%s runs %s after the update", tk.Name, out)
+		out := c.mustDocker(tk.Node, "inspect", "--format", `{{index .Config.Labels "meshd.sample.version"}}`, tk.Name+"."+tk.ID)
+		if out != "2" {
+			t.Errorf("%s runs version %s after the update", tk.Name, out)
 		}
 	}
 	c.running("node1", "api", 2)
