@@ -34,6 +34,12 @@ func (r *registry) restartMeshd(node string) {
 	r.t.Helper()
 	r.signal(node, lab.Meshd, syscall.SIGTERM)
 	r.cluster.must("meshctl", "lab", "start", "--name", r.name, node)
+	r.eventually("the manager accepts changes", func() error {
+		if got := r.docker("node1", "node", "update", "--availability", "active", node); got.code != 0 {
+			return fmt.Errorf("%v", got)
+		}
+		return nil
+	})
 }
 
 // testCredentialHelper checks that the manager's helper replaces expired credentials, for lookups and for the pulls of a worker.
@@ -45,12 +51,6 @@ func testCredentialHelper(t *testing.T, r *registry, flags func(node, flags stri
 	}
 	flags("node1", "--credential-helper "+r.addr+"="+helper)
 	r.restartMeshd("node1")
-	r.eventually("node1 leads again", func() error {
-		if got := r.docker("node1", "node", "update", "--label-add", "helper", "node1"); got.code != 0 {
-			return fmt.Errorf("%v", got)
-		}
-		return nil
-	})
 	image := r.publish("helped:1", "first")
 	got := r.as(r.other, "node1", "service", "create", "-d", "--with-registry-auth", "--name", "helped", "--constraint", "node.hostname==node2", image)
 	if !strings.Contains(got.err, "no role") {
@@ -65,4 +65,6 @@ func testCredentialHelper(t *testing.T, r *registry, flags func(node, flags stri
 	}
 	r.versionRuns("helped", "second", 1)
 	r.remove("helped")
+	flags("node1", "") // later steps test stored credentials
+	r.restartMeshd("node1")
 }

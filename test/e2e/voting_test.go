@@ -41,10 +41,10 @@ func TestVoting(t *testing.T) {
 		{"stalled layer", testStalledLayer},
 		{"packets vanish", testPacketsVanish},
 		{"rollouts", testRollouts},
-		{"deploy", testDeploy},
-		{"votes", testVotes},
 		{"relayed image", testRelayedImage},
 		{"credential helper", func(t *testing.T, r *registry) { testCredentialHelper(t, r, flags) }},
+		{"deploy", testDeploy},
+		{"votes", testVotes},
 	} {
 		ok := t.Run(step.name, func(t *testing.T) {
 			sub := *r
