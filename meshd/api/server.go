@@ -125,7 +125,7 @@ func New(c Config) *Server {
 	}
 	ch := containers.New(containers.Config{Node: c.Node, Engine: e, StartHolder: c.StartHolder, Log: c.Logger})
 	ports := spec.NodePorts{Gossip: c.GossipPort, WireGuard: c.WireGuardPort, GossipGiven: c.GivenPorts.Gossip, WireGuardGiven: c.GivenPorts.WireGuard}
-	pins := pinning.New(c.Node, e)
+	pins := pinning.New(c.Node, e, c.Logger)
 	pins.Credentials = c.Credentials
 	s.stacks = stacks.New(stacks.Config{Node: c.Node, Ports: ports, Route: s.route, Log: c.Logger})
 	s.routes = slices.Concat(

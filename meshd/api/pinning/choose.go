@@ -42,6 +42,9 @@ func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n catalog.Na
 	if err == nil || fault.Of(err).Status == http.StatusNotFound {
 		err = member.Barrier(ctx, c) // another manager may just have pinned the tag
 	}
+	if err == nil && own != nil {
+		err = p.findTwin(ctx, c.Store(), n, own)
+	}
 	if err != nil {
 		return choice{note: fmt.Sprintf("is not pinned to a local image %s: %v", n.Tagged(), err)}
 	}

@@ -5,13 +5,16 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -26,6 +29,8 @@ type ownImage struct {
 	Identity                  struct{ Pull []struct{ Repository string } }
 	// knowsPulls is set if the engine reports Identity.
 	knowsPulls bool
+	// twin is the digest of the image that was last pinned under the name, if it has the same content and the engine still has it.
+	twin string
 }
 
 // inspect returns the image with a valid name or an ID.
@@ -39,6 +44,29 @@ func (p *Pinner) inspect(ctx context.Context, ref string) (*ownImage, error) {
 		return nil, err
 	}
 	return own, nil
+}
+
+// findTwin sets own.twin. It asks the engine, because the store learns only after minutes that a user has removed the copies.
+func (p *Pinner) findTwin(ctx context.Context, s *store.Store, n catalog.Name, own *ownImage) error {
+	var last *store.Image
+	s.View(func(v *store.View) { last = latest(v, n) })
+	if last == nil || last.Digest == own.ID || last.Content != own.content() || !last.Unused.IsZero() {
+		return nil
+	}
+	alias, err := transfer.Alias(last.Key())
+	if err != nil {
+		return err
+	}
+	if _, err = p.inspect(ctx, alias); err == nil {
+		own.twin = last.Digest
+	} else if fault.Of(err).Status != http.StatusNotFound {
+		return err
+	}
+	return nil
+}
+
+func (i *ownImage) content() string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s %s", i.Os, i.Architecture, i.Variant, i.Config, i.RootFS)))
 }
 
 // hasDigest reports whether the image is the one with a registry's digest.
@@ -67,7 +95,7 @@ func (i *ownImage) built() time.Time {
 	return at.UTC()
 }
 
-// record returns what pinning the image under a name adds to the store. If the cluster has an image with the same content, it is that one:
+// record returns what pinning the image under a name adds to the store. If the image has a twin, it is that one:
 // BuildKit gives each build another ID, even if all steps were cached.
 func (i *ownImage) record(v *store.View, n catalog.Name, self string) *store.Image {
 	pin, last := store.ImagePin{At: time.Now().UTC(), NodeID: self}, latest(v, n)
@@ -76,11 +104,10 @@ func (i *ownImage) record(v *store.View, n catalog.Name, self string) *store.Ima
 	}
 	o := &store.Image{
 		Repository: n.Repository, Digest: i.ID, Tags: map[string]store.ImagePin{n.Tag: pin}, Holders: []string{self},
-		Platform: swarm.Platform{OS: i.Os, Architecture: i.Architecture}, Built: i.built(),
-		Content: fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s %s", i.Os, i.Architecture, i.Variant, i.Config, i.RootFS))),
+		Platform: swarm.Platform{OS: i.Os, Architecture: i.Architecture}, Built: i.built(), Content: i.content(),
 	}
-	if last != nil && last.Digest != o.Digest && last.Content == o.Content && last.Unused.IsZero() && len(catalog.Available(v, last)) > 0 {
-		o.Digest, o.Holders = last.Digest, nil
+	if i.twin != "" {
+		o.Digest, o.Holders = i.twin, nil
 	}
 	return o
 }

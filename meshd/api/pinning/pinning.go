@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/url"
@@ -37,14 +38,15 @@ type Pinner struct {
 
 	node   member.Node
 	engine *engine.Engine
+	log    *slog.Logger
 
 	mu      sync.Mutex
 	choices map[catalog.Name]choice
 }
 
 // New returns a Pinner.
-func New(node member.Node, e *engine.Engine) *Pinner {
-	return &Pinner{node: node, engine: e, choices: map[catalog.Name]choice{}}
+func New(node member.Node, e *engine.Engine, log *slog.Logger) *Pinner {
+	return &Pinner{node: node, engine: e, log: log, choices: map[catalog.Name]choice{}}
 }
 
 // Image is what a service needs to know of a pinned image.
@@ -78,6 +80,9 @@ func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string
 		return Image{}, nil, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
 	}
 	own, err := p.inspect(ctx, cmp.Or(id, n.Tagged()))
+	if err == nil {
+		err = p.findTwin(ctx, c.Store(), n, own)
+	}
 	if err != nil {
 		return Image{}, nil, err
 	}
@@ -114,7 +119,11 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 	if ch.note == "" || n.Digest == "" && p.engine.FailedLookup(n.Tagged()) == nil { // the latter note is for an earlier command
 		return nil, nil
 	}
-	return []string{fmt.Sprintf("service %s %s", s.Name, ch.note)}, nil
+	err = member.Effect(ctx, c, func(context.Context) error { // "docker stack deploy" drops the notes for new services
+		p.log.Info("image chosen", "service", s.Name, "choice", ch.note)
+		return nil
+	})
+	return []string{fmt.Sprintf("service %s %s", s.Name, ch.note)}, err
 }
 
 // Supported returns an error if some nodes could not fetch an image from the others.

@@ -95,6 +95,9 @@ func TestWhichImage(t *testing.T) {
 			r.create(r.resolve("app:1")).Want(201, "local image")
 		}
 	}
+	equal := earlier(image("b", `,"RootFS":{"Layers":["a"]}`))
+	other := earlier(image("b", `,"RootFS":{"Layers":["a"]},"Config":{"User":"x"}`))
+	kept := func(r rig) { r.Engine.Images = map[string]bool{"app:mesh-" + strings.Repeat("b", 64): true} }
 	running := func(r rig) { r.create("app:1@"+digest("e")).Want(201, "") }
 	unpinned := func(r rig) {
 		id := apitest.Decode[swarm.ServiceCreateResponse](r.create("app:1")).ID
@@ -125,8 +128,9 @@ func TestWhichImage(t *testing.T) {
 		"newer there":            {registry: denied, own: built, before: elsewhere(2021), want: "b", says: "is not newer"},
 		"newer here":             {registry: denied, own: built, before: elsewhere(2019), want: "a", says: "uses the local image"},
 		"back to a cached build": {registry: denied, own: built, before: earlier(image("b", `,"Created":"2021-01-01T00:00:00Z"`)), want: "a", says: "local"},
-		"equal rebuild":          {registry: denied, own: built, before: earlier(image("b", `,"RootFS":{"Layers":["a"]}`)), want: "b", says: "local"},
-		"other configuration":    {registry: denied, own: built, before: earlier(image("b", `,"RootFS":{"Layers":["a"]},"Config":{"User":"x"}`)), want: "a", says: "local"},
+		"equal rebuild":          {registry: denied, own: built, before: func(r rig) { equal(r); kept(r) }, want: "b", says: "local"},
+		"rebuild after a prune":  {registry: denied, own: built, before: equal, want: "a", says: "local"},
+		"other configuration":    {registry: denied, own: built, before: func(r rig) { other(r); kept(r) }, want: "a", says: "local"},
 		"old worker":             {registry: denied, own: built, before: func(r rig) { r.Create(&store.Node{Node: swarm.Node{ID: "old"}}) }, says: "upgrade old"},
 	} {
 		t.Run(title, func(t *testing.T) {
