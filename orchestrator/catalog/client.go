@@ -65,6 +65,11 @@ func (c Client) trySources(ctx context.Context, image string, ways Ways) error {
 			return pullAlone(ctx, ways, err)
 		case reply.Wait != "":
 			ways.Wait(reply.Wait)
+		case reply.Pull && reply.Guess:
+			if c.during(ctx, image, registry, func() error { return ways.Pull(ctx) }) == nil {
+				return nil
+			}
+			return failure
 		case reply.Pull:
 			failure, req.PullFailed = c.during(ctx, image, registry, func() error { return ways.Pull(ctx) }), true
 			if failure == nil || rejected(failure) {

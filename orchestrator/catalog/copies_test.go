@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -75,8 +76,11 @@ func TestLostImage(t *testing.T) {
 		if s := c.keptOn(time.Minute, ""); len(s.Lost) != 1 {
 			c.t.Errorf("the shortage is %+v, want a lost image", s)
 		}
-		c.start("n1")(ErrNoSource, 0, 0)
+		c.registry = func(context.Context, string) error { return errDown }
+		c.resign() // so that only the task asks
+		c.start("n1")(ErrNoSource, pullTime, 1)
 		c.locked(func() { c.has["n1"] = true }) // docker load
+		c.elect()
 		c.keptOn(2*recheck, "n0 n1")
 	})
 }

@@ -102,18 +102,30 @@ func (s *spread) end(node string, success bool) {
 
 // locate tells a node what to try next, and records the transfer.
 func (s *spread) locate(v *store.View, n *store.Node, req protocol.ImageRequest) protocol.ImageReply {
+	if t := s.transfers[n.ID]; slices.Contains(req.Failed, t.source) {
+		delete(s.holders, t.source) // it may have removed the image
+	}
 	s.end(n.ID, false)
 	s.refresh(v)
 	delete(s.holders, n.ID)
-	local := v.Image(s.image.Key()) != nil
+	stored := v.Image(s.image.Key())
+	local := stored != nil
 	mayPull := !local && !req.PullFailed
+	// A registry may have got a local image since it was pinned. The search for lost copies never ends, so it does not ask there.
+	mayPullLast := local && hasTask(v, n.ID, s.image)
 	// A registry's digest may stand for several platforms, of which each node has only its own.
 	suits := func(peer *store.Node) bool {
 		_, lacks := s.transfers[peer.ID]
 		return peer.ID != n.ID && !lacks && serves(peer) && !slices.Contains(req.Failed, peer.ID) &&
 			(local || peer.Description.Platform == n.Description.Platform)
 	}
-	switch peer, load := s.leastBusy(v, suits); {
+	peer, load := s.leastBusy(v, suits)
+	if local && len(req.Failed) >= peersBeforePull { // the nodes that keep copies take the place of the registry
+		if keeper, busy := s.leastBusy(v, func(p *store.Node) bool { return slices.Contains(stored.Holders, p.ID) && suits(p) }); keeper != nil {
+			peer, load = keeper, busy
+		}
+	}
+	switch {
 	case mayPull && len(req.Failed) >= peersBeforePull:
 		return s.pull(v, n, false)
 	case peer != nil && load < fanOut:
@@ -125,7 +137,11 @@ func (s *spread) locate(v *store.View, n *store.Node, req protocol.ImageRequest)
 	}
 	// A node may have the image without a task, for example because a user has pulled it there.
 	others := slices.DeleteFunc(v.Nodes(), func(peer *store.Node) bool { return !suits(peer) })
-	if len(others) == 0 {
+	switch {
+	case mayPullLast && (len(others) == 0 || len(req.Failed) == protocol.MaxImageSources-1):
+		s.busy(n.ID, registry)
+		return protocol.ImageReply{Pull: true, Guess: true}
+	case len(others) == 0:
 		return protocol.ImageReply{}
 	}
 	return s.fetch(n, others[rand.IntN(len(others))])

@@ -137,3 +137,31 @@ func FuzzRequest(f *testing.F) {
 		})
 	})
 }
+
+func TestRegistryHasLostImage(t *testing.T) {
+	for _, nodes := range []int{2, 2 * protocol.MaxImageSources} {
+		simulate(t, nodes, func(c *cluster) {
+			c.resign()
+			c.pin()
+			clear(c.has)
+			c.start("n1")(nil, pullTime, 1)
+		})
+	}
+}
+
+// All nodes but n0 have fetched the image once, and have removed it since.
+func TestPrunedNodes(t *testing.T) {
+	const nodes = 200
+	simulate(t, nodes, func(c *cluster) {
+		c.resign()
+		c.pin()
+		c.start(names(nodes)[1:]...)(nil, time.Minute, 0)
+		for _, id := range names(4)[1:] {
+			c.has = map[string]bool{"n0": true}
+			c.start(id)(nil, fetchTime, 0)
+		}
+		if n := len(c.server.spreads[app.Key()].holders); n == nodes {
+			c.t.Errorf("%d holders, want none of those that have failed", n)
+		}
+	})
+}

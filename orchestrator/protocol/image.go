@@ -62,7 +62,7 @@ func (r ImageRequest) Validate() error {
 // ImageReply answers an ImageRequest. For ImageLocate, one of Source, Pull and Wait is set, unless nothing is left to try.
 type ImageReply struct {
 	Source ImageSource `json:",omitzero"`
-	// Guess says that Source is not known to have the image.
+	// Guess says that Source, or the registry, is not known to have the image.
 	Guess bool `json:",omitempty"`
 	// Pull lets the node pull from the registry.
 	Pull bool `json:",omitempty"`
