@@ -117,6 +117,9 @@ func (n *imageNode) mustFetch(t *testing.T, image, version string, from *imageNo
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := n.store.Keep(t.Context(), image); err != nil {
+		t.Fatal(err)
+	}
 	name, _ := n.store.Find(t.Context(), image)
 	c, err := n.ContainerCreate(t.Context(), client.ContainerCreateOptions{Config: &container.Config{Image: name, Cmd: []string{"/none"}}})
 	if err != nil {
@@ -200,6 +203,29 @@ func TestImagesTravelBetweenStores(t *testing.T) {
 		}
 		containerd2.mustFetch(t, image, "indexed", containerd1)
 		classic2.mustFetch(t, image, "indexed", containerd2)
+	})
+
+	t.Run("damaged copies", func(t *testing.T) {
+		image := containerd1.build(t, randomBase(), "damaged")
+		classic2.mustFetch(t, image, "damaged", containerd1)
+		reinstalled := transfer.New(transfer.Config{Engine: func() transfer.Engine { return classic2 }, Dir: t.TempDir()})
+		if err := reinstalled.Keep(t.Context(), image); !errdefs.IsNotFound(err) {
+			t.Errorf("got %v, want an error for a copy without its manifest", err)
+		}
+		e, err := containerd1.store.Export(t.Context(), image, transfer.Platform())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer e.Close()
+		layer, err := e.Open(e.Offer.Layers[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer layer.Close()
+		os.Remove(layer.(*os.File).Name())
+		if err := containerd1.store.Keep(t.Context(), image); !errdefs.IsNotFound(err) {
+			t.Errorf("got %v, want an error for a copy without a layer", err)
+		}
 	})
 
 	t.Run("corrupt layer, hidden files", func(t *testing.T) {

@@ -47,11 +47,8 @@ func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, erro
 	if e.describe(p.digest, target, saved) == nil {
 		return e, nil
 	}
-	if _, found := firstOf(l.content, p.digest); !found && saved == nil {
-		// An export begins at the image's ID. It would take long and prove nothing about another digest.
-		if res, err := s.cfg.Engine().ImageInspect(ctx, name); err == nil && res.ID != p.digest.String() {
-			return nil, notFound("the engine has not kept the manifest of the image")
-		}
+	if err := s.checkManifest(ctx, l, p, name); err != nil {
+		return nil, err
 	}
 	if err = s.save(ctx, name, e); err == nil {
 		err = e.describe(p.digest, target, saved)
@@ -61,6 +58,36 @@ func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, erro
 		return nil, fmt.Errorf("cannot export the image: %w", err)
 	}
 	return e, nil
+}
+
+// checkManifest returns an error if nothing links an image to its digest. The engine's archive begins at the image's ID.
+func (s *Store) checkManifest(ctx context.Context, l *layout, p pin, name string) error {
+	if _, found := firstOf(l.content, p.digest); found || s.savedDocuments(p) != nil {
+		return nil
+	}
+	res, err := s.cfg.Engine().ImageInspect(ctx, name)
+	if err == nil && res.ID != p.digest.String() {
+		return notFound("the engine has not kept the manifest of the image")
+	}
+	return err
+}
+
+// checkParts returns an error if an image lacks a part that Export needs, as far as that shows without reading its layers. The engine can
+// run such an image, because it has unpacked it.
+func (s *Store) checkParts(ctx context.Context, p pin, name string) error {
+	l, err := s.currentLayout(ctx)
+	if err != nil {
+		return err
+	}
+	e := &Export{content: l.content}
+	err = e.describe(p.digest, platforms.DefaultSpec(), s.savedDocuments(p))
+	if documents := e.Offer.Documents; l.containerd && len(documents) > 0 {
+		// The layers belong in the same directory as the configuration.
+		if _, visible := firstOf(l.content, digest.FromBytes(documents[len(documents)-1])); visible {
+			return err
+		}
+	}
+	return s.checkManifest(ctx, l, p, name)
 }
 
 // describe sets the Offer, if all parts of the image are there.

@@ -71,13 +71,15 @@ func (s *Store) Find(ctx context.Context, ref string) (string, error) {
 	return "", notFound("No such image: %s", ref)
 }
 
-// Keep gives an image its Alias, so that it outlasts its other tags.
+// Keep gives an image its Alias, so that it outlasts its other tags. It also returns an error if the image cannot be passed on.
 func (s *Store) Keep(ctx context.Context, ref string) error {
 	name, err := s.Find(ctx, ref)
 	if err != nil {
 		return err
 	}
-	alias, _ := Alias(ref) // Find has parsed it
-	_, err = s.cfg.Engine().ImageTag(ctx, client.ImageTagOptions{Source: name, Target: alias})
-	return err
+	p, _ := parsePin(ref) // Find has parsed it
+	if _, err := s.cfg.Engine().ImageTag(ctx, client.ImageTagOptions{Source: name, Target: p.alias()}); err != nil {
+		return err
+	}
+	return s.checkParts(ctx, p, name)
 }
