@@ -85,6 +85,8 @@ func (h Hook) Check() error {
 	switch {
 	case len(h.Command)+len(h.Entrypoint)+len(h.Environment) == 0 && h.Image == "":
 		return errors.New("the command is missing")
+	case len(h.Command) > 0 && strings.ContainsRune(h.Command[0], '\u00a0'):
+		return fmt.Errorf("the command %.80q has a no-break space; use a plain one", h.Command[0])
 	case h.Image != "" && registryOf(h.Image) == "":
 		return fmt.Errorf("%.80q is not the name of an image", h.Image)
 	case h.WorkingDir != "" && !path.IsAbs(h.WorkingDir):

@@ -27,6 +27,9 @@ var movedKeys = map[string][]string{
 
 // convert converts the configuration to version 3.x.
 func (r *stackConfig) convert(p *types.Project) error {
+	if err := r.source.checkHookLines(); err != nil {
+		return err
+	}
 	for name, service := range services(r.config) {
 		if err := r.convertOrder(p.Services[name], service); err != nil {
 			return err

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+	dockerloader "github.com/docker/cli/cli/compose/loader"
+	"github.com/mattn/go-shellwords"
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/order"
@@ -47,6 +49,27 @@ func (r *stackConfig) convertOrder(s types.ServiceConfig, service map[string]any
 	})
 	delete(service, "pre_start")
 	return addHooks(s, service)
+}
+
+// checkHookLines refuses a step such as "migrate && seed". compose-go would drop all but its first command, and the step would succeed.
+func (s *composeSource) checkHookLines() error {
+	for _, file := range s.allFiles() {
+		config, _ := dockerloader.ParseYAML(file.text) // the loader reports errors
+		for name, service := range services(config) {
+			err := eachMap(service["pre_start"], func(step map[string]any) error {
+				line, _ := step["command"].(string)
+				parser := shellwords.NewParser()
+				if _, err := parser.Parse(line); err == nil && parser.Position >= 0 {
+					return fmt.Errorf("services.%s.pre_start: %q needs a shell: write sh -c '...'", name, line)
+				}
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // addHooks sets label.PreStart if the service has pre_start.

@@ -21,6 +21,9 @@ func TestOrderBecomesLabels(t *testing.T) {
 		{"depends_on: [db]", "depends_on: [web]", "cycle: web -> db -> web", "shop_"},
 		{"pre_start: [{image: x, command: echo $$A, environment: [KEY]}]", "", `[{\"command\":[\"echo\",\"$A\"],\"environment\":{\"KEY\":\"sesame\"}}]`, "Ignoring"},
 		{"pre_start: [{command: a, per_replica: true}]", "", "options: pre_start.per_replica\n", "pre_start.command"},
+		{"pre_start: [{command: a && b}]", "", "needs a shell", "shop_"},
+		{"pre_start: [{command: sh -c 'a && b'}]", "", "mesh.pre-start", "needs a shell"},
+		{"pre_start: [{command: app\u00a0migrate}]", "", "no-break space", "shop_"},
 		{"pre_start: [{user: root}]", "", "the command is missing", "shop_"},
 		{"pre_start: [{command: a}], deploy: {labels: [mesh.pre-start=b]}", "", "keep one of them", "shop_"},
 	} {

@@ -3,11 +3,9 @@
 . "$repo/test/docs/tasks.sh"
 
 follow wait-for-other-services
-follow wait-for-other-services-2
 old=$(running shop_web ID)
 
-follow run-a-command-before-a-new-version
-fails run-a-command-before-a-new-version-2
+fails run-a-command-before-a-new-version
 check "the old task still serves" prints "$old" running shop_web ID
 
 follow with-the-docker-client
