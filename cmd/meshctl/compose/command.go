@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
@@ -96,7 +97,7 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		if err := source.check(text); err != nil {
 			return source.addLocation(err)
 		}
-		if err := dockercmd.RequireHooks(cmd.Context(), s.Cli.Client(), it.anyHooks()); err != nil {
+		if err := rollout.RequireHooks(cmd.Context(), s.Cli.Client(), it.anyHooks()); err != nil {
 			return err
 		}
 	}

@@ -97,7 +97,7 @@ type deployClient struct {
 
 // ServiceCreate implements client.APIClient.
 func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
-	if err := RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
+	if err := rollout.RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
 		return client.ServiceCreateResult{}, err
 	}
 	r, err := c.APIClient.ServiceCreate(ctx, o)
@@ -112,7 +112,7 @@ func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreate
 
 // ServiceUpdate implements client.APIClient.
 func (c *deployClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
-	if err := RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
+	if err := rollout.RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
 		return client.ServiceUpdateResult{}, err
 	}
 	o.QueryRegistry = o.QueryRegistry || c.resolve

@@ -1,4 +1,4 @@
-package dockercmd
+package rollout
 
 import (
 	"context"
