@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // shop runs meshctl against the real API, in a folder with a stack file.
@@ -173,6 +175,24 @@ func TestStackRollbackSkipsDeploysThatNeverRan(t *testing.T) {
 	s.want(0, "rollback -d shop", "web:3 -> web:1")
 }
 
+func TestStackRollbackDoesNotSkipAJob(t *testing.T) {
+	s := runningShop(t)
+	s.edit("web:1", "web:2", "mesh.vip", "mesh.after: 'job:completed', mesh.vip", "  cache:", "  job:\n    deploy: {mode: replicated-job}")
+	s.want(0, "deploy")
+	s.want(0, "rollback -d shop")
+	s.want(1, "rollback -d shop 2", "would skip its hooks")
+}
+
+func TestStackRollbackAfterThatOfAService(t *testing.T) {
+	s := runningShop(t)
+	s.edit("first-config", "second-config")
+	s.want(0, "deploy")
+	web := s.Control.Service("shop_web")
+	s.Do(http.MethodPost, fmt.Sprint("/services/shop_web/update?rollback=previous&version=", web.Version.Index), web.Spec).Want(http.StatusOK, "")
+	s.want(0, "rollback -d shop 2", "gets the changed content of shop_conf")
+	s.want(0, "diff")
+}
+
 func TestStackRollbackMovesAPort(t *testing.T) {
 	s := runningShop(t)
 	s.edit(`ports: ["8080:80"]`, "")
@@ -206,6 +226,16 @@ func TestStackOnADaemonWithoutDrafts(t *testing.T) {
 	s.want(1, "diff", "needs a newer meshd")
 	s.want(0, "deploy", "Creating service shop_web")
 	s.want(0, "ls", "shop")
+}
+
+func TestDraftIgnoresStatusWrites(t *testing.T) {
+	s := runningShop(t)
+	draft := report.DraftsPath + apitest.Decode[report.Draft](s.Do(http.MethodPost, report.DraftsPath+"create", `{"Name":"shop"}`)).ID
+	cache := *s.Control.Service("shop_cache")
+	s.Do(http.MethodPost, fmt.Sprint(draft, "/services/shop_cache/update?version=", cache.Version.Index), cache.Spec).Want(http.StatusOK, "")
+	cache.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateCompleted}
+	s.Control.Change(t, func(tx *store.Tx) error { tx.Update(&cache); return nil })
+	s.Do(http.MethodPost, draft+"/commit", nil).Want(http.StatusOK, "")
 }
 
 func TestDraftLosesAgainstAnotherChange(t *testing.T) {

@@ -23,8 +23,6 @@ type Change struct {
 	Rollback bool
 	// Restore says that Spec is from the history of its stack. It names its image, secrets and configs exactly.
 	Restore bool
-	// ExactFiles keeps the versions of secrets and configs that Spec names. It is for specs that were stored before.
-	ExactFiles bool
 	// Auth holds registry credentials. If it is empty, Update keeps those of the current spec, or with PreviousAuth those of the previous one.
 	Auth         string
 	PreviousAuth bool
@@ -44,7 +42,7 @@ func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) err
 		return err
 	}
 	var err error
-	if s.FileChanges, err = pinFiles(tx.View, &s.Spec, nil, ch.ExactFiles); err != nil {
+	if s.FileChanges, err = pinFiles(tx.View, &s.Spec, nil, ch.Restore); err != nil {
 		return err
 	}
 	if err := updateJob(s, nil, now); err != nil {
@@ -85,7 +83,7 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 		return err
 	}
 	var err error
-	if next.FileChanges, err = pinFiles(tx.View, &want, old, ch.ExactFiles || ch.Rollback); err != nil {
+	if next.FileChanges, err = pinFiles(tx.View, &want, old, ch.Restore || ch.Rollback); err != nil {
 		return err
 	}
 	previous := old.Spec

@@ -82,15 +82,24 @@ func (l *Loop) Round(ctx context.Context) (again time.Time, err error) {
 	return again, nil
 }
 
+// stackExists reports whether a stack has a service or a network. "stack deploy --prune" may remove all services before it creates
+// others, but only "stack rm" removes networks.
+func stackExists(v *store.View, stack string) bool {
+	for name := range last(v.DeploysOf(stack)).Services { // a new leader must not read all services for each stack
+		if s := v.ServiceByName(name); s != nil && s.Stack() == stack {
+			return true
+		}
+	}
+	return len(Services(v, stack)) > 0 ||
+		slices.ContainsFunc(v.Networks(), func(n *store.Network) bool { return n.Spec.Labels[store.StackLabel] == stack })
+}
+
 // prune removes what the history of a stack no longer needs.
 func prune(tx *store.Tx, stack string) {
 	if tx.Deploying(stack) {
 		return
 	}
-	// "stack deploy --prune" may remove all services before it creates others. Only "stack rm" removes networks.
-	exists := len(Services(tx.View, stack)) > 0 ||
-		slices.ContainsFunc(tx.Networks(), func(n *store.Network) bool { return n.Spec.Labels[store.StackLabel] == stack })
-	used := map[string]bool{}
+	exists, used := stackExists(tx.View, stack), map[string]bool{}
 	for _, d := range tx.DeploysOf(stack) {
 		if !exists {
 			tx.Remove(d)

@@ -160,9 +160,14 @@ func addEntry(tx *store.Tx, d *store.Deploy) {
 		}
 	}
 	slices.Sort(d.Changed)
-	if completes := previous.Incomplete && !d.Incomplete; len(d.Changed) == 0 && !completes {
+	switch {
+	case len(d.Changed) > 0, previous.Incomplete && !d.Incomplete:
+	case !blocks(tx.View, d):
 		tx.Remove(d)
 		return
+	case previous.Incomplete && !blocks(tx.View, previous): // d takes its place
+		tx.Remove(previous)
+		d.Changed, entries = previous.Changed, entries[:len(entries)-1]
 	}
 	if previous.Number > d.Number { // it began later, and ended sooner
 		d.Number = last(tx.DeploysOf(d.Stack)).Number + 1

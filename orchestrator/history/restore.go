@@ -13,8 +13,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/deploy"
-	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -33,20 +31,6 @@ func Target(v *store.View, stack string, number uint64) (*store.Deploy, error) {
 		missing = fmt.Sprint("deploy ", number)
 	}
 	return nil, errdefs.ErrNotFound.WithMessage(fmt.Sprintf(`stack %s has no %s: see "meshctl stack history"`, stack, missing))
-}
-
-// checkMigrations returns an error if a rollback to d could start code whose migration has never run.
-func checkMigrations(v *store.View, d *store.Deploy) error {
-	if !d.Incomplete && !Unfinished(v, d) {
-		return nil
-	}
-	for _, digest := range d.Services {
-		if s := &v.Revision(digest).Spec; s.Labels[label.PreStart] != "" || order.Once(s) {
-			return errdefs.ErrFailedPrecondition.WithMessage(fmt.Sprintf(
-				"deploy %d was not rolled out, and a rollback would skip its hooks and migrations: deploy its files again", d.Number))
-		}
-	}
-	return nil
 }
 
 // Unfinished reports whether a deploy has not been rolled out: a service waits for its turn, or its update has failed. The result is

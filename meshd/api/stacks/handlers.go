@@ -64,7 +64,9 @@ func (h *Handlers) Serve(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 }
 
 // Closed ends the deploys of a connection that was closed. byClient is false if the server is stopping.
-func (h *Handlers) Closed(conn net.Conn, byClient bool) { h.sessions.closed(conn, byClient) }
+func (h *Handlers) Closed(conn net.Conn, byClient bool) {
+	h.sessions.finish(conn, func(s *session) { s.complete = s.complete && byClient })
+}
 
 // supported returns an error if the cluster cannot store deploys yet.
 func supported(c member.Control, feature string) (err error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/preview"
 	"github.com/meshd/meshd/orchestrator/history"
@@ -118,7 +119,7 @@ func unfinished(v *store.View, stack string, p report.Plan) (out []swarm.Service
 	for _, s := range history.Services(v, stack) {
 		changed := slices.ContainsFunc(p.Objects, func(o report.ObjectPlan) bool { return o.Kind == string(s.Kind()) && o.Name == s.Spec.Name })
 		if changed || s.UpdateStatus != nil && s.UpdateStatus.CompletedAt == nil {
-			out = append(out, s.Service)
+			out = append(out, view.Service(v, s))
 		}
 	}
 	return out

@@ -7,9 +7,12 @@ import (
 	"net"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -27,6 +30,8 @@ import (
 //	lists tasks, or disconnects           the deploy closes
 //
 // Behind a proxy, connections say nothing about clients. The deploy then closes after idleTime.
+//
+// A client that dies between two services looks like one that has finished, unless it has left out a migration.
 
 const (
 	// idleTime is how long a deploy stays open without a request in flight.
@@ -58,7 +63,9 @@ type session struct {
 	conn   net.Conn // nil once the client has used another one
 	deploy string   // the ID of the open deploy, or ""
 	// complete is set if the last step was an accepted service. Otherwise the client had more to send.
-	complete        bool
+	complete bool
+	// sent has the names of the accepted services, until the client shows that it has no others.
+	sent            []string
 	inFlight        int
 	active, written time.Time
 }
@@ -78,7 +85,7 @@ func (t *sessions) serve(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 	case get && path == "/networks":
 		t.begin(r, conn)
 	case get && path == "/tasks":
-		t.closed(conn, true)
+		t.finish(conn, func(s *session) { s.sent = nil })
 	case get && strings.HasPrefix(path, "/distribution/"):
 		from := clientOf(r)
 		for _, s := range t.find(func(s *session) bool { return s.client == from && (s.conn == nil || s.conn == conn) }) {
@@ -140,7 +147,7 @@ func (t *sessions) write(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 		return err
 	}
 	r = wire.WithBody(r, body)
-	var object struct{ Labels map[string]string }
+	var object swarm.Annotations
 	_ = json.Unmarshal(body, &object) // the handler reports errors
 	var s *session
 	if t.locked(func() { s = t.all[sessionKey{from, object.Labels[store.StackLabel]}] }); s == nil {
@@ -155,7 +162,11 @@ func (t *sessions) write(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 	if err == nil {
 		err = t.Route(w, r)
 	}
-	t.locked(func() { s.complete = err == nil && strings.HasPrefix(r.URL.Path, "/services/") })
+	t.locked(func() {
+		if s.complete = err == nil && strings.HasPrefix(r.URL.Path, "/services/"); s.complete && !slices.Contains(s.sent, object.Name) {
+			s.sent = append(s.sent, object.Name)
+		}
+	})
 	return err
 }
 
@@ -176,10 +187,10 @@ func (t *sessions) open(r *http.Request, c member.Control, s *session) error {
 	return bookOf(c).Open(r.Context(), d)
 }
 
-// closed ends the sessions that have written through a connection, and through no other.
-func (t *sessions) closed(conn net.Conn, byClient bool) {
+// finish changes and ends the sessions that have written through a connection, and through no other.
+func (t *sessions) finish(conn net.Conn, change func(*session)) {
 	for _, s := range t.find(func(s *session) bool { return s.conn == conn && s.deploy != "" }) {
-		t.locked(func() { s.complete = s.complete && byClient })
+		t.locked(func() { change(s) })
 		t.end(s)
 	}
 }
@@ -213,7 +224,9 @@ func (t *sessions) end(s *session) {
 func (t *sessions) close(s *session) {
 	var was session
 	t.locked(func() { was, s.deploy = *s, "" })
-	t.record(was, func(ctx context.Context, b history.Book) error { return b.Close(ctx, was.deploy, was.complete) })
+	t.record(was, func(ctx context.Context, b history.Book) error {
+		return b.Close(ctx, was.deploy, was.complete && !b.LacksMigration(was.sent))
+	})
 }
 
 // record changes the open deploy of a session, if it has one. It retries for as long as the leader would keep the deploy open.

@@ -13,6 +13,8 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -79,6 +81,59 @@ func TestRequestsAreGroupedIntoDeploys(t *testing.T) {
 			if left := h.sessions.find(func(*session) bool { return true }); len(left) > 0 {
 				t.Errorf("%s: a session remains", steps)
 			}
+		})
+	}
+}
+
+func TestDeployWithoutItsMigration(t *testing.T) {
+	for steps, want := range map[string]string{
+		"web migrate close":                "complete",
+		"web close":                        "incomplete",
+		"web poll":                         "complete", // the file has no other services
+		"web close list web close":         "incomplete",
+		"web close list web migrate close": "incomplete complete",
+		"web migrate close list web close": "complete incomplete",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			node, c := membertest.New(t)
+			c.Upgrade(t)
+			h := New(Config{Node: node, Log: slog.New(slog.DiscardHandler), Route: func(http.ResponseWriter, *http.Request) error { return nil }})
+			conn := new(net.UnixConn)
+			send := func(method, path, name string) {
+				body := strings.NewReader(`{"Name":"` + name + `","Labels":{"` + store.StackLabel + `":"shop"}}`)
+				h.Serve(httptest.NewRecorder(), httptest.NewRequest(method, path, body), conn)
+			}
+			for name, after := range map[string]string{"db": "", "migrate": "", "web": "db,migrate:completed"} {
+				s := &store.Service{}
+				s.ID, s.Spec.Name, s.Spec.Labels = name, name, map[string]string{store.StackLabel: "shop", label.After: after}
+				c.Create(t, s)
+			}
+			for step := range strings.FieldsSeq("list " + steps) {
+				switch time.Sleep(time.Second); step {
+				case "list":
+					send(http.MethodGet, `/networks?filters={"label":["`+store.StackLabel+`=shop"]}`, "")
+				case "poll":
+					send(http.MethodGet, "/tasks", "")
+				case "close":
+					h.Closed(conn, true)
+				default:
+					send(http.MethodPost, "/services/"+step+"/update", step)
+					c.Change(t, func(tx *store.Tx) error {
+						next := *tx.Service(step)
+						next.SpecVersion, next.Spec.TaskTemplate.Runtime = 2, "new"
+						tx.Update(&next)
+						return order.Hold(tx.View, tx.Service(step), &next, false, time.Now())
+					})
+				}
+			}
+			if got := strings.TrimPrefix(states(c.Store()), "complete "); got != want { // the first was found running
+				t.Errorf("%s: deploys are %q, want %q", steps, got, want)
+			}
+			c.Store().View(func(v *store.View) {
+				if all := v.DeploysOf("shop"); !all[len(all)-1].CreatedAt.Equal(v.Service("web").Hold.Since) {
+					t.Errorf("%s: the deploy that web waits for is not in the history", steps)
+				}
+			})
 		})
 	}
 }
