@@ -193,6 +193,34 @@ func TestStackRollbackAfterThatOfAService(t *testing.T) {
 	s.want(0, "diff")
 }
 
+func TestStackRollbackOfAServiceThatWasNotSent(t *testing.T) {
+	s := runningShop(t)
+	s.edit("cache:1", "cache:1\n    configs: [conf]")
+	s.want(0, "deploy")
+	s.edit("first-config", "second-config", "  cache:\n    image: cache:1\n", "")
+	s.want(0, "deploy")
+	s.edit("first-config", "second-config", "cache:1", "cache:2\n    configs: [conf]")
+	s.want(0, "deploy")
+	s.want(0, "rollback -d shop", "cache:2 -> cache:1", "!changed content")
+}
+
+func TestStackThatSendsAConfigTwice(t *testing.T) {
+	s := newShop(t)
+	s.Control.Upgrade(t)
+	s.edit("  conf:", "  again: {name: shop_conf, content: first-config}\n  conf:", "[conf]", "[conf, again]")
+	other := &store.Secret{}
+	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/commit") { // the versions in the draft are no longer those of the cluster
+			other.ID = store.NewID()
+			other.Spec.Name = other.ID
+			s.Create(other)
+		}
+		s.Server.ServeHTTP(w, r)
+	})))
+	s.want(0, "deploy")
+	s.want(0, "deploy")
+}
+
 func TestStackRollbackMovesAPort(t *testing.T) {
 	s := runningShop(t)
 	s.edit(`ports: ["8080:80"]`, "")

@@ -43,7 +43,9 @@ func (l *Loop) Observe(e store.Event) {
 	switch o := e.Object().(type) {
 	case *store.Service:
 		l.services[o.ID] = true
-	case *store.Content, *store.Deploy: // each change of data creates a Content
+	case *store.Deploy:
+		l.all = l.all || !o.Open || e.New == nil
+	case *store.Content: // each change of data creates a Content
 		l.all = true
 	case *store.Secret, *store.Config, *store.Spec, *store.Revision:
 	default:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/contents"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -23,6 +24,19 @@ func fileVersions(v *store.View, stack string) map[string]uint64 {
 		}
 	}
 	return out
+}
+
+// specAfter returns the spec that a deploy leaves a service with. If the client has not sent the service, the leader is about to give it
+// the changed files.
+func specAfter(v *store.View, d *store.Deploy, s *store.Service) swarm.ServiceSpec {
+	spec, pins := s.Spec, store.PinsOf(s.Spec.TaskTemplate)
+	for id := range pins {
+		if _, versions := v.Payload(id); !d.Incomplete && contents.Follows(s) && s.FileChanges[id] != versions.Changes {
+			pins[id] = versions.Current
+		}
+	}
+	spec.TaskTemplate = store.WithPins(spec.TaskTemplate, pins.String())
+	return spec
 }
 
 // FileName returns the name of a secret or a config, or "" if there is none with the ID.

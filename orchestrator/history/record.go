@@ -110,7 +110,7 @@ func recordServices(tx *store.Tx, d *store.Deploy) bool {
 	d.Services, d.Networks = map[string]string{}, map[string]string{}
 	written := 0
 	for _, s := range Services(tx.View, d.Stack) {
-		r, size := revisionOf(s.Spec)
+		r, size := revisionOf(specAfter(tx.View, d, s))
 		if version := tx.Spec(s.ID, s.SpecVersion); version != nil {
 			r.RegistryAuth = version.RegistryAuth
 		}

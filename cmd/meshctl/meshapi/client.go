@@ -115,6 +115,14 @@ func (c Client) Send(ctx context.Context, method, path string, query url.Values,
 	return nil, errors.New(terminal.Printable(refusal.Message))
 }
 
+// Explain replaces the error for a route that the daemon does not have.
+func Explain(err error) error {
+	if err.Error() == "page not found" {
+		return errors.New("this needs a newer meshd on the managers")
+	}
+	return err
+}
+
 // NodesPath is the path below which a manager forwards requests to a node.
 const NodesPath = "/mesh/nodes/"
 

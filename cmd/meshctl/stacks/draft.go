@@ -45,7 +45,7 @@ func Redirect(r *http.Request) error {
 func (d *draft) begin(ctx context.Context, docker client.APIClient, stack string) (context.Context, error) {
 	var created report.Draft
 	if err := d.api.Post(ctx, report.DraftsPath+"create", map[string]string{"Name": stack}, &created); err != nil {
-		return nil, explain(err)
+		return nil, meshapi.Explain(err)
 	}
 	d.path = report.DraftsPath + created.ID
 	ctx = context.WithValue(ctx, draftKey{}, d)
@@ -103,14 +103,6 @@ func DryRun(ctx context.Context, docker client.APIClient, stack string, send fun
 		err = d.api.Post(ctx, d.use("/plan"), nil, &p)
 	}
 	return p, err
-}
-
-// explain replaces the error for a route that the daemon does not have.
-func explain(err error) error {
-	if err.Error() == "page not found" {
-		return errors.New("this needs a newer meshd on the managers")
-	}
-	return err
 }
 
 // unknownOutcome adds advice to the error of a change that got no response.

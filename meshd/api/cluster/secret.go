@@ -190,7 +190,9 @@ func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member
 		if err != nil {
 			return err
 		}
-		if !tx.Current(p.object, base) {
+		// A stack file may name an object twice. The second request then has a version that only the draft knows.
+		repeated := c.Store().IsDraft() && slices.Equal(want.Data, p.spec.Data) && maps.Equal(want.Labels, p.spec.Labels)
+		if !tx.Current(p.object, base) && !repeated {
 			return store.ErrSequence
 		}
 		stack := p.spec.Labels[store.StackLabel]
