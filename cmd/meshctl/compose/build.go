@@ -60,9 +60,12 @@ func newStackBuild(cli command.Cli, cmd *cobra.Command, stack *stackConfig) (_ *
 		case flag("build"):
 			all[name]["image"] = stack.defaultImage(name)
 		default:
-			if all[name]["image"], err = b.deployedImage(cmd.Context(), name); err != nil {
+			image, err := b.deployedImage(cmd.Context(), name)
+			if err != nil {
 				return nil, err
 			}
+			all[name]["image"] = image
+			stack.pinHooks(map[string]string{stack.defaultImage(name): image})
 		}
 	}
 	return b, nil
@@ -104,6 +107,7 @@ func (b *stackBuild) run(ctx context.Context, text []byte) ([]byte, error) {
 			service["image"] = ref
 		}
 	}
+	b.stack.pinHooks(refs)
 	return b.stack.yaml(false) // it has been escaped
 }
 

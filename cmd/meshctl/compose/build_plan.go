@@ -82,11 +82,7 @@ func (p *buildPlanner) add(service string) error {
 }
 
 func (p *buildPlanner) addBases(s types.ServiceConfig) error {
-	for _, source := range slices.Sorted(maps.Values(s.Build.AdditionalContexts)) {
-		base, ok := strings.CutPrefix(source, types.ServicePrefix)
-		if !ok {
-			continue
-		}
+	for _, base := range basesOf(s) {
 		if err := p.add(base); err != nil {
 			return err
 		}
@@ -95,11 +91,27 @@ func (p *buildPlanner) addBases(s types.ServiceConfig) error {
 		}
 	}
 	for _, other := range slices.Sorted(maps.Keys(s.DependsOn)) {
+		if len(basesOf(p.project.Services[other])) > 0 { // it may be built on the service that waits for it
+			continue
+		}
 		if err := p.add(other); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// basesOf returns the services whose images are additional contexts of a service's build.
+func basesOf(s types.ServiceConfig) (names []string) {
+	if s.Build == nil {
+		return nil
+	}
+	for _, source := range slices.Sorted(maps.Values(s.Build.AdditionalContexts)) {
+		if base, ok := strings.CutPrefix(source, types.ServicePrefix); ok {
+			names = append(names, base)
+		}
+	}
+	return names
 }
 
 // defaultImage returns the image's name for a service that has a build section and no image.

@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 func TestBuildsArePlanned(t *testing.T) {
@@ -64,5 +65,21 @@ func TestRefusedBuildsChangeNothing(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), tt.want) || len(have["networks"]) > 0 {
 			t.Errorf("%s: error %v, objects %v; want %q and none", tt.services, err, have, tt.want)
 		}
+	}
+}
+
+func TestMigrationIsBuiltOnTheApp(t *testing.T) {
+	_, stack := stackOf(t, clitest.File(t, `
+services:
+  app: {build: ., depends_on: [migrate], pre_start: [{image: shop_migrate}, {image: busybox}, {command: a}]}
+  migrate: {build: {additional_contexts: {app: "service:app"}}}
+`))
+	if builds, err := stack.planBuilds(t.Context()); err != nil || len(builds) != 2 || builds[0].service != "app" {
+		t.Errorf("builds %v, error %v; want app and then migrate", builds, err)
+	}
+	stack.pinHooks(map[string]string{"shop_migrate:latest": "pinned"})
+	const want = `[{"image":"pinned"},{"image":"busybox"},{"command":["a"]}]`
+	if got := labelOf(services(stack.config)["app"], label.PreStart); got != want {
+		t.Errorf("steps %s, want %s", got, want)
 	}
 }

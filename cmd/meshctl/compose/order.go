@@ -13,6 +13,7 @@ import (
 	dockerloader "github.com/docker/cli/cli/compose/loader"
 	"github.com/mattn/go-shellwords"
 
+	"github.com/meshd/meshd/cmd/meshctl/images"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/order"
 )
@@ -172,4 +173,19 @@ func labelOf(service map[string]any, key string) string {
 
 func setLabel(service map[string]any, key, value string) {
 	child(child(service, "deploy"), "labels")[key] = value
+}
+
+// pinHooks replaces the images of pre-start steps that are in refs, which has references with digests by name and tag. Managers pin only
+// the image of the service itself.
+func (r *stackConfig) pinHooks(refs map[string]string) {
+	for _, service := range services(r.config) {
+		hooks, _ := order.ParseHooks(labelOf(service, label.PreStart)) // the API reports an invalid label
+		for i, h := range hooks {
+			if name, _ := images.Tagged(h.Image); refs[name] != "" {
+				hooks[i].Image = refs[name]
+				text, _ := json.Marshal(hooks) // they have only strings
+				setLabel(service, label.PreStart, string(text))
+			}
+		}
+	}
 }
