@@ -106,6 +106,8 @@ func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
 		switch {
 		case !outdated && slices.ContainsFunc(s.tasks, func(t *store.Task) bool { return p.meets(t, d) }):
 			met++
+		case p.Condition == order.Started && p.finished(s) && !p.runsOnce() && !tasklife.Failed(p.lastAttempt(s)): // stopped with its node, for good
+			met++
 		case p.finished(s) && tasklife.Stranded(s.newest()) && p.now.Sub(s.newest().UpdatedAt) < hookPatience: // its node may return
 		case p.finished(s):
 			failure = failureOf(p.lastAttempt(s))
@@ -115,7 +117,7 @@ func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
 			unplaced++
 		}
 	}
-	return (met > 0 || p.Optional) && met+unplaced >= want, failure
+	return (met > 0 || p.Optional || want == 0 && p.Condition == order.Started) && met+unplaced >= want, failure
 }
 
 // expectedSlots returns the slots that count, and how many there should be.

@@ -147,3 +147,19 @@ func TestCycleIsRefusedButNotAReversal(t *testing.T) {
 		cl.sendStack(false, reversed, stackSpec("db", "v1"))
 	})
 }
+
+func TestStartedDoesNotAwaitTasksThatNeverCome(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(2)
+		gpu, tool := stackSpec("gpu", "v1"), stackSpec("tool", "v1")
+		gpu.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
+		gpu.TaskTemplate.Placement = &swarm.Placement{Constraints: []string{"node.labels.gpu==yes"}}
+		tool.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: swarm.RestartPolicyConditionNone}
+		cl.send(gpu, tool)
+		cl.node(cl.wantedOf("tool", 1)[0].NodeID, drain)
+		cl.advance(time.Minute)
+		cl.wantedOf("tool", 0)
+		cl.send(stackSpec("svc", "v1", label.After, "gpu:started,tool:started"))
+		cl.shows("v1", 0, "")
+	})
+}
