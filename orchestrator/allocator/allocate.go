@@ -65,8 +65,8 @@ func isBuiltinNetwork(name string) bool { return name == "host" || name == "none
 // nothing changes.
 func (al *allocations) allocateService(v clusterState, s *store.Service) (*store.Service, error) {
 	spec := swarm.EndpointSpec{}
-	if s.Spec.EndpointSpec != nil {
-		spec = *s.Spec.EndpointSpec
+	if s.Active().EndpointSpec != nil {
+		spec = *s.Active().EndpointSpec
 	}
 	if spec.Mode == "" {
 		spec.Mode = swarm.ResolutionModeVIP
@@ -150,7 +150,7 @@ func previousPort(previous *[]swarm.PortConfig, p swarm.PortConfig) uint32 {
 // allocateVIPs keeps the virtual addresses on networks that the service still uses and
 // allocates missing ones.
 func (al *allocations) allocateVIPs(v clusterState, s *store.Service, mode swarm.ResolutionMode, published bool) ([]swarm.EndpointVirtualIP, error) {
-	used, err := resolve(v, s.Spec.TaskTemplate.Networks)
+	used, err := resolve(v, s.Active().TaskTemplate.Networks)
 	if err != nil || mode != swarm.ResolutionModeVIP {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ func (al *allocations) allocateVIPs(v clusterState, s *store.Service, mode swarm
 	if mesh := v.Ingress(); published && mesh != nil && mesh.Ready && !slices.Contains(networks, mesh) {
 		networks = append([]*store.Network{mesh}, networks...)
 	}
-	wanted, err := assignVIPs(v, s.Spec.Labels, used.overlays)
+	wanted, err := assignVIPs(v, s.Active().Labels, used.overlays)
 	if err != nil {
 		return nil, err
 	}
@@ -222,7 +222,7 @@ func (al *allocations) allocateTask(v clusterState, t *store.Task, template *swa
 		return nil, nil, err
 	}
 	networks := used.overlays
-	if s := v.Service(t.ServiceID); !used.nodeLocal || len(networks) > 0 || s != nil && protocol.UsesIngress(s.Spec.EndpointSpec) {
+	if s := v.Service(t.ServiceID); !used.nodeLocal || len(networks) > 0 || s != nil && protocol.UsesIngress(s.Active().EndpointSpec) {
 		mesh := v.Ingress()
 		if mesh == nil || !mesh.Ready {
 			return nil, nil, fmt.Errorf("service needs ingress network, but no ingress network is present: it carries the default route of every task; create one with \"docker network create --driver overlay --ingress NAME\"")

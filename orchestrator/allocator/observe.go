@@ -80,7 +80,7 @@ func (l *Loop) observeService(s *store.Service) {
 	addrs, ports := claimsOfService(s)
 	l.warnConflict(l.allocs.setAddrs(s.ID, addrs))
 	l.allocs.setPorts(s.ID, ports)
-	stable, _ := StableIP(s.Spec.Labels)
+	stable, _ := StableIP(s.Active().Labels)
 	if stable && !l.allocs.stable[s.ID] {
 		clear(l.exhausted) // its tasks may inherit addresses that are not free
 		l.allocs.freed = true

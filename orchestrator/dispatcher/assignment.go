@@ -22,11 +22,11 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}
 	if s := v.Service(t.ServiceID); s != nil {
-		out.ServiceName, out.Service = s.Spec.Name, s.Spec.Annotations
+		out.ServiceName, out.Service = s.Spec.Name, s.Active().Annotations
 		out.Endpoint, out.Exclusive = withTaskPorts(endpointSpec(s), t), exclusive(s)
-	}
-	if t.Hook() {
-		out.Endpoint, out.Exclusive = nil, false
+		if t.Hook() {
+			out.Service, out.Endpoint, out.Exclusive = s.Spec.Annotations, nil, false
+		}
 	}
 	if t.Attached() && len(t.Status.PortStatus.Ports) > 0 {
 		out.Endpoint = &swarm.EndpointSpec{Ports: t.Status.PortStatus.Ports}
@@ -52,16 +52,16 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 	return out
 }
 
-func exclusive(s *store.Service) bool { return len(volumes.Exclusive(&s.Spec)) > 0 }
+func exclusive(s *store.Service) bool { return len(volumes.Exclusive(s.Active())) > 0 }
 
 // endpointSpec returns the endpoint of a service with its allocated ports.
 func endpointSpec(s *store.Service) *swarm.EndpointSpec {
-	if s.Spec.EndpointSpec == nil && len(s.Endpoint.Ports) == 0 {
+	if s.Active().EndpointSpec == nil && len(s.Endpoint.Ports) == 0 {
 		return nil
 	}
 	out := swarm.EndpointSpec{Mode: s.Endpoint.Spec.Mode}
-	if s.Spec.EndpointSpec != nil {
-		out = *s.Spec.EndpointSpec
+	if s.Active().EndpointSpec != nil {
+		out = *s.Active().EndpointSpec
 	}
 	if len(s.Endpoint.Ports) > 0 {
 		out.Ports = s.Endpoint.Ports

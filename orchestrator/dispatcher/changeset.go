@@ -183,7 +183,7 @@ func (c *changeSet) addService(old, next *store.Service) {
 		for _, vip := range s.Endpoint.VirtualIPs {
 			c.networks[vip.NetworkID] = true
 		}
-		for _, a := range s.Spec.TaskTemplate.Networks {
+		for _, a := range s.Active().TaskTemplate.Networks {
 			c.networks[a.Target] = true
 		}
 	}
@@ -191,10 +191,10 @@ func (c *changeSet) addService(old, next *store.Service) {
 
 // sameService compares what networks and assignments show of a service.
 func sameService(a, b *store.Service) bool {
-	return reflect.DeepEqual(a.Spec.Annotations, b.Spec.Annotations) &&
+	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) &&
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) &&
-		reflect.DeepEqual(a.Spec.EndpointSpec, b.Spec.EndpointSpec) &&
-		reflect.DeepEqual(a.Spec.TaskTemplate.Networks, b.Spec.TaskTemplate.Networks) && exclusive(a) == exclusive(b)
+		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) &&
+		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
 }
 
 // samePeer compares what all nodes are sent about a node.

@@ -59,7 +59,7 @@ func valuesOf(v *store.View, t *store.Task) placeholder.Values {
 	var out placeholder.Values
 	out.Service.ID = t.ServiceID
 	if s := v.Service(t.ServiceID); s != nil {
-		out.Service.Name, out.Service.Labels = s.Spec.Name, s.Spec.Labels
+		out.Service.Name, out.Service.Labels = s.Spec.Name, s.Active().Labels
 	}
 	out.Node.ID = t.NodeID
 	if n := v.Node(t.NodeID); n != nil {

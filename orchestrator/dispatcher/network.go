@@ -26,7 +26,7 @@ func publishedPorts(s *store.Service) []swarm.PortConfig {
 // everywhere reports whether all nodes know the tasks of a service, because clients call them at each node: by a published port, or by
 // HTTP and host name.
 func everywhere(s *store.Service) bool {
-	return len(publishedPorts(s)) > 0 || label.AsksHTTP(s.Spec.Labels)
+	return len(publishedPorts(s)) > 0 || label.AsksHTTP(s.Active().Labels)
 }
 
 // ingressNetwork returns the network of the routing mesh, or nil until the allocator has set it up.
@@ -119,7 +119,7 @@ func usesNetwork(s *store.Service, n *store.Network) bool {
 			return true
 		}
 	}
-	for _, a := range s.Spec.TaskTemplate.Networks {
+	for _, a := range s.Active().TaskTemplate.Networks {
 		if a.Target == n.ID || a.Target == n.Spec.Name {
 			return true
 		}
@@ -128,14 +128,14 @@ func usesNetwork(s *store.Service, n *store.Network) bool {
 }
 
 func buildService(s *store.Service, n *store.Network) protocol.Service {
-	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Spec.Labels}
+	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Active().Labels}
 	if out.Labels[label.PreStart] != "" { // it may contain a password, and nodes without the service's tasks get these labels
 		out.Labels = maps.Clone(out.Labels)
 		delete(out.Labels, label.PreStart)
 	}
 	if n.Spec.Ingress {
 		out.Ports = publishedPorts(s)
-		if label.AsksHTTP(s.Spec.Labels) {
+		if label.AsksHTTP(s.Active().Labels) {
 			out.Created, out.Labels = s.CreatedAt, label.GuardHTTP(out.Labels)
 		}
 	} else {
@@ -146,7 +146,7 @@ func buildService(s *store.Service, n *store.Network) protocol.Service {
 			out.VIPs = append(out.VIPs, vip.Addr.Addr())
 		}
 	}
-	for _, a := range s.Spec.TaskTemplate.Networks {
+	for _, a := range s.Active().TaskTemplate.Networks {
 		if a.Target == n.ID || a.Target == n.Spec.Name {
 			out.Aliases = append(out.Aliases, a.Aliases...)
 		}
@@ -166,7 +166,7 @@ func buildEndpoint(v *store.View, t *store.Task, networkID string) (protocol.End
 	host, claimed := hostname(v, t)
 	var exposed []uint16
 	if n := v.Ingress(); n != nil && n.ID == networkID && len(t.Exposed) > 0 {
-		if s := v.Service(t.ServiceID); s != nil && label.AsksHTTP(s.Spec.Labels) {
+		if s := v.Service(t.ServiceID); s != nil && label.AsksHTTP(s.Active().Labels) {
 			exposed = t.Exposed
 		}
 	}

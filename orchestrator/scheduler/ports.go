@@ -37,9 +37,9 @@ type publishedPorts struct {
 func publishedPortsOf(s *store.Service) publishedPorts {
 	out := publishedPorts{name: s.Spec.Name}
 	ports := s.Endpoint.Ports
-	if s.Spec.EndpointSpec != nil {
-		ports = append(slices.Clone(s.Spec.EndpointSpec.Ports), ports...)
-		out.host = slices.DeleteFunc(slices.Clone(s.Spec.EndpointSpec.Ports), func(p swarm.PortConfig) bool {
+	if s.Active().EndpointSpec != nil {
+		ports = append(slices.Clone(s.Active().EndpointSpec.Ports), ports...)
+		out.host = slices.DeleteFunc(slices.Clone(s.Active().EndpointSpec.Ports), func(p swarm.PortConfig) bool {
 			return p.PublishMode != swarm.PortConfigPublishModeHost
 		})
 	}
@@ -51,7 +51,7 @@ func publishedPortsOf(s *store.Service) publishedPorts {
 	for i := range out.host {
 		out.host[i].Name = "" // it may be long, and is stored with each task
 		out.host[i].Protocol = cmp.Or(out.host[i].Protocol, network.TCP)
-		if onHostNetwork(s.Spec.TaskTemplate.Networks) {
+		if onHostNetwork(s.Active().TaskTemplate.Networks) {
 			out.host[i].PublishedPort = out.host[i].TargetPort // the task opens ports on the node itself
 		}
 	}

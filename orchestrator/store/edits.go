@@ -63,9 +63,13 @@ func (c Change) edits(fields []string, old, next Object) bool {
 // "docker stack deploy" must still be able to update the service with the version that it read before.
 func onlyTranslates(old, next *Service) bool {
 	a, b := old.Spec, next.Spec
+	restBefore, restAfter := old.PreviousSpec, next.PreviousSpec
+	if old.Active() == old.PreviousSpec && next.Active() == next.PreviousSpec {
+		a, b, restBefore, restAfter = *old.PreviousSpec, *next.PreviousSpec, &old.Spec, &next.Spec
+	}
 	if maps.Equal(a.Labels, b.Labels) || !maps.Equal(label.WithoutTranslated(a.Labels), label.WithoutTranslated(b.Labels)) {
 		return false
 	}
 	a.Labels, b.Labels = nil, nil
-	return reflect.DeepEqual(a, b) && reflect.DeepEqual(old.PreviousSpec, next.PreviousSpec)
+	return reflect.DeepEqual(a, b) && reflect.DeepEqual(restBefore, restAfter)
 }

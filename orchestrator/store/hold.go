@@ -3,6 +3,8 @@ package store
 import (
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -15,10 +17,16 @@ type Hold struct {
 	// Done is the number of hooks that have succeeded, and Task the ID of the task that runs the next one, if any.
 	Done int    `json:",omitempty"`
 	Task string `json:",omitempty"`
-	// Interrupted is set if the node of that task was down or shutting down at some time.
-	Interrupted bool `json:",omitempty"`
 	// Failed is set if a hook or a dependency has failed. The service's UpdateStatus has the reason.
 	Failed bool `json:",omitempty"`
+}
+
+// Active returns the spec whose ports, networks and routes are in effect. While the current one is held, it is that of the version that serves.
+func (o *Service) Active() *swarm.ServiceSpec {
+	if o.Hold != nil && o.Hold.Serving != 0 && o.PreviousSpec != nil {
+		return o.PreviousSpec
+	}
+	return &o.Spec
 }
 
 // Hook reports whether the task runs a pre-start hook. Such a task is not a replica of its service.

@@ -6,13 +6,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-// PossibleSpecs returns the current spec of the service. If the service is being updated and a failure would restore its
-// previous spec, PossibleSpecs also returns that.
+// PossibleSpecs returns the current spec of the service. It also returns the previous spec if that is still active, or if the
+// service is being updated and a failure would restore it.
 func (o *Service) PossibleSpecs() []*swarm.ServiceSpec {
 	out := []*swarm.ServiceSpec{&o.Spec}
 	u, c := o.UpdateStatus, o.Spec.UpdateConfig
 	rollsBack := u != nil && u.State == swarm.UpdateStateUpdating && c != nil && c.FailureAction == swarm.UpdateFailureActionRollback
-	if rollsBack && o.PreviousSpec != nil {
+	if rollsBack && o.PreviousSpec != nil || o.Active() == o.PreviousSpec {
 		out = append(out, o.PreviousSpec)
 	}
 	return out

@@ -64,7 +64,7 @@ func (l *Loop) Observe(e store.Event) {
 		old, _ := e.Old.(*store.Task)
 		switch s := l.services[o.ServiceID]; {
 		case s == nil || old == nil || tasklife.Wanted(old) == tasklife.Wanted(o):
-		case single(s.Spec.Mode):
+		case single(s.Active().Mode):
 			l.dirty[s.ID] = true
 		case tasklife.Wanted(o):
 			l.tasks[o.ID] = true
@@ -79,11 +79,11 @@ func (l *Loop) Observe(e store.Event) {
 }
 
 func (l *Loop) observeService(s *store.Service, gone bool) {
-	if gone || len(Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) == 0 {
+	if gone || len(Owned(s.Active().Mode, &s.Active().TaskTemplate)) == 0 {
 		delete(l.services, s.ID)
 		return
 	}
-	if l.services[s.ID] == nil || single(s.Spec.Mode) {
+	if l.services[s.ID] == nil || single(s.Active().Mode) {
 		l.dirty[s.ID] = true
 	}
 	l.services[s.ID] = s
@@ -132,7 +132,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 // because it is not known yet which one stays.
 func settledTasks(v *store.View, id string) []*store.Task {
 	tasks := slices.DeleteFunc(v.TasksOfService(id), func(t *store.Task) bool { return !tasklife.Wanted(t) || tasklife.Ended(t) })
-	if s := v.Service(id); s == nil || single(s.Spec.Mode) && len(tasks) > 1 {
+	if s := v.Service(id); s == nil || single(s.Active().Mode) && len(tasks) > 1 {
 		return nil
 	}
 	return tasks

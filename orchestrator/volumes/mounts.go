@@ -57,7 +57,7 @@ func Owned(mode swarm.ServiceMode, template *swarm.TaskSpec) []mount.Mount {
 func namesOf(s *store.Service, template *swarm.TaskSpec, slot int) (out []string) {
 	var v placeholder.Values
 	v.Service.ID, v.Service.Name, v.Service.Labels, v.Task.Slot = s.ID, s.Spec.Name, s.Spec.Labels, strconv.Itoa(slot)
-	for _, m := range Owned(s.Spec.Mode, template) {
+	for _, m := range Owned(s.Active().Mode, template) {
 		if slot == 0 && PerSlot(m) {
 			continue // in the first slot of a job, the template yields the ID of the node
 		}

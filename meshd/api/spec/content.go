@@ -70,6 +70,10 @@ func checkProxySecret(v *store.View, name string, data []byte) error {
 	used := false
 	for _, s := range v.Services() {
 		routes, _ := route.Parse(s.Spec.Labels) // the proxy ignores invalid ones, too
+		if s.Hold != nil {
+			active, _ := route.Parse(s.Active().Labels)
+			routes = append(routes, active...)
+		}
 		for _, r := range routes {
 			var err error
 			switch name {

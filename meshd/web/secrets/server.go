@@ -66,8 +66,8 @@ func find(cluster *store.Cluster, services []*store.Service, secrets []*store.Se
 		asked[name] = true
 	}
 	for _, s := range services {
-		if label.AsksHTTP(s.Spec.Labels) {
-			for _, name := range route.Secrets(s.Spec.Labels) {
+		if label.AsksHTTP(s.Active().Labels) {
+			for _, name := range route.Secrets(s.Active().Labels) {
 				named[name] = asked[name]
 			}
 		}

@@ -33,18 +33,21 @@ func mode(c *store.Cluster) string {
 }
 
 // Translate returns the translations by service name. It may omit services for which there is nothing to translate. If next is not
-// nil, it counts as stored.
+// nil, it counts as stored, and versions that are held count as active.
 func Translate(v *store.View, next *swarm.ServiceSpec) map[string]traefik.Result {
 	return traefik.Translate(input(v, next))
 }
 
 func input(v *store.View, next *swarm.ServiceSpec) (services []traefik.Service, cfg traefik.Config) {
-	all := v.Services()
+	all, planned := v.Services(), next != nil
 	slices.SortFunc(all, func(a, b *store.Service) int {
 		return cmp.Or(a.CreatedAt.Compare(b.CreatedAt), cmp.Compare(a.ID, b.ID))
 	})
 	for _, s := range all {
 		spec := &s.Spec
+		if !planned {
+			spec = s.Active()
+		}
 		if next != nil && next.Name == spec.Name {
 			spec, next = next, nil
 		}
@@ -58,7 +61,7 @@ func input(v *store.View, next *swarm.ServiceSpec) (services []traefik.Service, 
 	}
 	// A node that joins has no capability until its first session. That must not close the routes of an upgraded swarm.
 	upgraded := RequireNodes(v) == nil || slices.ContainsFunc(all, func(s *store.Service) bool {
-		return traefik.Concerns(s.Spec.Labels) && label.NewerHTTP(s.Spec.Labels) != ""
+		return traefik.Concerns(s.Active().Labels) && label.NewerHTTP(s.Active().Labels) != ""
 	})
 	return services, traefik.Config{Mode: mode(v.Cluster()), OldNodes: !upgraded}
 }
@@ -99,8 +102,8 @@ func (l *Loop) Observe(e store.Event) {
 
 // routeLabels returns the labels of a service if they can affect a translation.
 func routeLabels(o store.Object) map[string]string {
-	if s, ok := o.(*store.Service); ok && (traefik.Concerns(s.Spec.Labels) || label.AsksHTTP(s.Spec.Labels)) {
-		return s.Spec.Labels
+	if s, ok := o.(*store.Service); ok && (traefik.Concerns(s.Active().Labels) || label.AsksHTTP(s.Active().Labels)) {
+		return s.Active().Labels
 	}
 	return nil
 }
@@ -113,9 +116,12 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	err := store.TransactOnce(ctx, l.store, l.proposer, func(tx *store.Tx) error {
 		results := Translate(tx.View, nil)
 		for _, s := range tx.Services() {
-			if r, ok := results[s.Spec.Name]; ok && !maps.Equal(r.Labels, s.Spec.Labels) {
+			if r, ok := results[s.Spec.Name]; ok && !maps.Equal(r.Labels, s.Active().Labels) {
 				next := *s
-				next.Spec.Labels = r.Labels
+				if s.Active() == s.PreviousSpec {
+					next.PreviousSpec = new(*s.PreviousSpec)
+				}
+				next.Active().Labels = r.Labels
 				tx.Update(&next)
 			}
 		}
