@@ -159,7 +159,6 @@ func addEntry(tx *store.Tx, d *store.Deploy) {
 			d.Changed = append(d.Changed, name)
 		}
 	}
-	slices.Sort(d.Changed)
 	switch {
 	case len(d.Changed) > 0, previous.Incomplete && !d.Incomplete:
 	case !blocks(tx.View, d):
@@ -167,8 +166,13 @@ func addEntry(tx *store.Tx, d *store.Deploy) {
 		return
 	case previous.Incomplete && !blocks(tx.View, previous): // d takes its place
 		tx.Remove(previous)
-		d.Changed, entries = previous.Changed, entries[:len(entries)-1]
+		entries = entries[:len(entries)-1]
 	}
+	if previous.Incomplete { // d rolls out those changes, and fails if they do
+		d.Changed = append(d.Changed, previous.Changed...)
+	}
+	slices.Sort(d.Changed)
+	d.Changed = slices.Compact(d.Changed)
 	if previous.Number > d.Number { // it began later, and ended sooner
 		d.Number = last(tx.DeploysOf(d.Stack)).Number + 1
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -130,8 +131,9 @@ func TestDeployWithoutItsMigration(t *testing.T) {
 				t.Errorf("%s: deploys are %q, want %q", steps, got, want)
 			}
 			c.Store().View(func(v *store.View) {
-				if all := v.DeploysOf("shop"); !all[len(all)-1].CreatedAt.Equal(v.Service("web").Hold.Since) {
-					t.Errorf("%s: the deploy that web waits for is not in the history", steps)
+				all := v.DeploysOf("shop")
+				if d := all[len(all)-1]; !d.CreatedAt.Equal(v.Service("web").Hold.Since) || !d.Incomplete && !slices.Contains(d.Changed, "web") {
+					t.Errorf("%s: the last deploy is %+v, want the one that rolls out web", steps, d)
 				}
 			})
 		})
