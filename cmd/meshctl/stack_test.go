@@ -279,3 +279,11 @@ func TestDraftLosesAgainstAnotherChange(t *testing.T) {
 	s.Do(http.MethodPost, draft+"/commit", nil).Want(http.StatusConflict, "another command has changed")
 	s.Do(http.MethodPost, draft+"/commit", nil).Want(http.StatusGone, "no longer has this deploy")
 }
+
+// For a hook, meshctl also reads the managers' versions during the deploy.
+func TestStackWithHook(t *testing.T) {
+	s := runningShop(t)
+	s.edit("image: web:1", "image: web:2\n    pre_start: [{command: migrate}]")
+	s.want(2, "diff", "runs its pre-start hook")
+	s.want(0, "deploy")
+}
