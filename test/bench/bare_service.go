@@ -15,12 +15,13 @@ const rawAtOnce = 8
 // bareService does the work of a replicated service with the fewest calls of the engines, and without any swarm.
 type bareService struct {
 	engines  []*client.Client
+	image    string
 	networks []string
 	slots    []string // IDs of containers
 }
 
 func newBareService(engines []*client.Client, replicas int, networks []string) *bareService {
-	return &bareService{engines: engines, networks: networks, slots: make([]string, replicas)}
+	return &bareService{engines: engines, image: benchImage, networks: networks, slots: make([]string, replicas)}
 }
 
 func (s *bareService) engine(slot int) *client.Client { return s.engines[slot%len(s.engines)] }
@@ -38,7 +39,7 @@ func (s *bareService) each(atOnce int, do func(slot int) error) error {
 // create puts a new container into a slot.
 func (s *bareService) create(ctx context.Context, slot int) error {
 	r, err := s.engine(slot).ContainerCreate(ctx, client.ContainerCreateOptions{
-		Config:     &container.Config{Image: benchImage, Labels: map[string]string{bareLabel: ""}},
+		Config:     &container.Config{Image: s.image, Labels: map[string]string{bareLabel: ""}},
 		HostConfig: &container.HostConfig{NetworkMode: container.NetworkMode(s.networks[0])},
 	})
 	if err != nil {

@@ -41,15 +41,21 @@ networks:
 `
 
 // rollout is a choice of update settings.
-type rollout struct{ name, settings string }
-
-func rollouts() []rollout {
-	return []rollout{
-		{"default order", ""},
-		{"start-first", "order: start-first"},
-		{"start-first, all at once", "order: start-first, parallelism: 0"},
-	}
+type rollout struct {
+	order       swarm.UpdateOrder
+	parallelism int // 1, or 0 for all tasks
 }
+
+// rollouts returns Docker's default settings, and two quicker ones.
+func rollouts() []rollout {
+	return []rollout{{swarm.UpdateOrderStopFirst, 1}, {swarm.UpdateOrderStartFirst, 1}, {swarm.UpdateOrderStartFirst, 0}}
+}
+
+func (r rollout) String() string {
+	return fmt.Sprintf("order: %s, parallelism: %d", r.order, r.parallelism)
+}
+
+func (r rollout) row(what, unit string) string { return fmt.Sprintf("%s, %v, %s", what, r, unit) }
 
 // deployer builds versions of an image on the manager of a cluster, and deploys them with the docker client.
 type deployer struct {
@@ -96,6 +102,7 @@ func benchDeploy(ctx context.Context, l *lab.Lab, o netOptions, registry string)
 		slices.Reverse(deployers) // the first measurement may affect the second
 	}
 	t.print(os.Stdout)
+	printEnginesAlone(os.Stdout, t)
 	return nil
 }
 
@@ -113,7 +120,7 @@ func (d *deployer) prepare(ctx context.Context) (err error) {
 	if err := errors.Join(d.build(ctx, benchImage, baseImage, baseSize), d.build(ctx, baseImage, d.tag, changeSize)); err != nil {
 		return err
 	}
-	if err := d.submit(ctx, rollout{}); err != nil {
+	if err := d.submit(ctx, rollouts()[0]); err != nil {
 		return err
 	}
 	return d.wait(ctx, func(ctx context.Context) (bool, error) {
@@ -129,7 +136,7 @@ func (d *deployer) submit(ctx context.Context, how rollout) error {
 			return err
 		}
 	}
-	return d.docker(ctx, fmt.Sprintf(stackFile, d.tag, d.endpoint(swarm.PortConfig{}).Mode, how.settings), "stack", "deploy", "-c", "-", "app")
+	return d.docker(ctx, fmt.Sprintf(stackFile, d.tag, d.endpoint(swarm.PortConfig{}).Mode, how), "stack", "deploy", "-c", "-", "app")
 }
 
 func (d *deployer) docker(ctx context.Context, input string, args ...string) error {
@@ -153,7 +160,7 @@ func (d *deployer) measure(ctx context.Context, t *table, how rollout) error {
 		return err
 	}
 	defer func() { _ = p.Stop() }() // a second call has no effect
-	const warmUp = 50 // calls
+	const warmUp = 50               // calls
 	if err := d.wait(ctx, func(context.Context) (bool, error) { return len(p.Between(time.Time{}, time.Now())) >= warmUp, nil }); err != nil {
 		return err
 	}
@@ -174,12 +181,15 @@ func (d *deployer) measure(ctx context.Context, t *table, how rollout) error {
 		return err
 	}
 	add := func(what, unit string, value float64) {
-		t.add(fmt.Sprintf("%s, %s, %s", what, how.name, unit), d.name, value)
+		t.add(how.row(what, unit), d.name, value)
 	}
 	add(deployed, "s", served[len(served)-1].Sub(begun).Seconds())
 	add("until the commands return", "s", submitted.Seconds())
 	add("until the first node serves", "s", served[0].Sub(begun).Seconds())
 	add("calls lost", "%", 100*float64(len(lost))/float64(len(calls)))
+	if d.push && how.order == swarm.UpdateOrderStartFirst {
+		return d.measureEngines(ctx, t, how)
+	}
 	return nil
 }
 
