@@ -37,7 +37,7 @@ func benchmarkDecide(b *testing.B, count int, constraints []string) {
 			}
 			decide(snapshot{
 				id: "svc", service: v.Service("svc"), tasks: v.TasksOfService("svc"), specs: v.SpecsOf("svc"),
-				nodes: nodes, rules: rules, now: time.Now().UTC(),
+				nodes: nodes, view: v, rules: rules, now: time.Now().UTC(),
 			})
 		})
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/catalog"
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -195,10 +196,12 @@ func (c *cycle) updateMore(r rollout, d *decision) {
 	}
 }
 
-// updateOrder returns the outdated slots. Those whose tasks do not run come first, because that interrupts nothing. Slots in which the
+// updateOrder returns the outdated slots. Those whose tasks do not run come first, because that interrupts nothing. Next are those
+// on nodes that keep the new image, so that the others get their copies meanwhile. Slots in which the
 // new version has failed come later, in turn. The last are on nodes that take no new tasks, because they may have to wait.
 func (c *cycle) updateOrder(r rollout) []*slot {
-	var stopped, untried, tried, blocked []*slot
+	var stopped, quick, untried, tried, blocked []*slot
+	holders := c.imageHolders()
 	for _, s := range r.outdated {
 		switch n := c.nodes[s.nodeID()]; {
 		case !s.running:
@@ -207,12 +210,22 @@ func (c *cycle) updateOrder(r rollout) []*slot {
 			blocked = append(blocked, s)
 		case s.newest().UpdatedAt.After(r.started):
 			tried = append(tried, s)
+		case slices.Contains(holders, s.nodeID()):
+			quick = append(quick, s)
 		default:
 			untried = append(untried, s)
 		}
 	}
 	slices.SortStableFunc(tried, func(a, b *slot) int { return a.newest().UpdatedAt.Compare(b.newest().UpdatedAt) })
-	return slices.Concat(stopped, untried, tried, blocked)
+	return slices.Concat(stopped, quick, untried, tried, blocked)
+}
+
+// imageHolders returns the IDs of the nodes that keep the service's image, if no registry has it.
+func (c *cycle) imageHolders() []string {
+	if image := c.view.Image(catalog.Parse(catalog.ImageOf(&c.service.Spec.TaskTemplate)).Key()); image != nil {
+		return image.Holders
+	}
+	return nil
 }
 
 // updateSlot returns the step that creates the new task of a slot, or reloads its task.

@@ -349,3 +349,23 @@ func TestUpdateSupersedesRunningUpdate(t *testing.T) {
 		cl.expectUpdate(swarm.UpdateStateCompleted)
 	})
 }
+
+func TestUpdateBeginsOnTheNodeWithTheImage(t *testing.T) {
+	for _, holder := range []string{"n1", "n2", "n3"} {
+		runCluster(t, func(cl *testCluster) {
+			cl.nodes(3)
+			cl.createService(swarm.ServiceMode{Global: &swarm.GlobalService{}}, withUpdateConfig(swarm.UpdateConfig{Parallelism: 1, Delay: time.Hour}))
+			cl.advance(time.Second)
+			digest := "sha256:" + strings.Repeat("a", 64)
+			cl.do(func(tx *store.Tx) {
+				tx.Create(&store.Image{Repository: "app", Digest: digest, Holders: []string{holder}})
+			})
+			cl.update(func(s *swarm.ServiceSpec) {
+				forceUpdate(s)
+				s.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Image: "app:latest@" + digest}
+			})
+			cl.advance(5 * time.Second)
+			cl.expect(1, "at version 2 on "+holder, func(t *store.Task) bool { return atVersion(2)(t) && t.NodeID == holder })
+		})
+	}
+}
