@@ -156,7 +156,7 @@ cat <<END
   ip netns exec $lab-client curl -s '$first:$port/?text'    # from outside of the cluster
   meshctl http ls    # host names and certificates
   meshctl stack rollback guestbook    # the earlier code and config
-  meshctl ${deploy[*]}    # after a change in $app
+  meshctl stack deploy --build -c $app/compose.yaml guestbook    # after a change in $app
   meshctl lab kill$name_lab node3    # power failure; then run docker service ps web again
   meshctl lab logs$name_lab node1
 Clean up:
