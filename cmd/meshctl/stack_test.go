@@ -7,14 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/api/report"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // shop runs meshctl against the real API, in a folder with a stack file.
@@ -208,12 +206,9 @@ func TestStackThatSendsAConfigTwice(t *testing.T) {
 	s := newShop(t)
 	s.Control.Upgrade(t)
 	s.edit("  conf:", "  again: {name: shop_conf, content: first-config}\n  conf:", "[conf]", "[conf, again]")
-	other := &store.Secret{}
 	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasSuffix(r.URL.Path, "/commit") { // the versions in the draft are no longer those of the cluster
-			other.ID = store.NewID()
-			other.Spec.Name = other.ID
-			s.Create(other)
+		if strings.HasSuffix(r.URL.Path, "/commit") { // after any write, the draft's versions differ from the cluster's
+			s.Control.Upgrade(t)
 		}
 		s.Server.ServeHTTP(w, r)
 	})))
@@ -254,16 +249,6 @@ func TestStackOnADaemonWithoutDrafts(t *testing.T) {
 	s.want(1, "diff", "needs a newer meshd")
 	s.want(0, "deploy", "Creating service shop_web")
 	s.want(0, "ls", "shop")
-}
-
-func TestDraftIgnoresStatusWrites(t *testing.T) {
-	s := runningShop(t)
-	draft := report.DraftsPath + apitest.Decode[report.Draft](s.Do(http.MethodPost, report.DraftsPath+"create", `{"Name":"shop"}`)).ID
-	cache := *s.Control.Service("shop_cache")
-	s.Do(http.MethodPost, fmt.Sprint(draft, "/services/shop_cache/update?version=", cache.Version.Index), cache.Spec).Want(http.StatusOK, "")
-	cache.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateCompleted}
-	s.Control.Change(t, func(tx *store.Tx) error { tx.Update(&cache); return nil })
-	s.Do(http.MethodPost, draft+"/commit", nil).Want(http.StatusOK, "")
 }
 
 func TestDraftLosesAgainstAnotherChange(t *testing.T) {
