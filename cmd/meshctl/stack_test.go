@@ -216,6 +216,15 @@ func TestStackThatSendsAConfigTwice(t *testing.T) {
 	s.want(0, "deploy")
 }
 
+func TestStackWithEmptyFiles(t *testing.T) {
+	s := runningShop(t)
+	if err := os.WriteFile("empty", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s.edit("content: first-config", "file: empty", "environment: KEY", "file: empty")
+	s.want(0, "diff", "No changes.", "config shop_conf keeps its data", "secret shop_key keeps its data")
+}
+
 func TestStackRollbackMovesAPort(t *testing.T) {
 	s := runningShop(t)
 	s.edit(`ports: ["8080:80"]`, "")

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/streams"
-	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -108,7 +106,7 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		return err
 	}
 	s.in = streams.NewIn(io.NopCloser(bytes.NewReader(text)))
-	s.API = &stackClient{APIClient: s.Cli.Client(), stack: source.stack, more: it.additions}
+	s.API = &stackClient{APIClient: s.Cli.Client(), stack: source.stack, more: it.additions, warnings: s.Err()}
 	if cmd.Name() != "config" {
 		return s.deploy(cmd, source.stack, func() error { return source.addLocation(docker(cmd, args)) })
 	}
@@ -136,44 +134,6 @@ func (s *composeSource) warn(w io.Writer, ignored []string) {
 		fmt.Fprintf(w, "Ignoring unsupported options: %s\n\n", terminal.Printable(strings.Join(slices.Compact(ignored), ", ")))
 	}
 }
-
-// stackClient applies the additions to the objects that Docker's command creates.
-type stackClient struct {
-	client.APIClient
-	stack string
-	more  additions
-}
-
-// ServiceCreate implements client.APIClient.
-func (c *stackClient) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
-	if add := c.more.services[c.local(o.Spec.Name)]; add != nil {
-		add(&o.Spec)
-	}
-	return c.APIClient.ServiceCreate(ctx, o)
-}
-
-// ServiceUpdate implements client.APIClient.
-func (c *stackClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
-	if add := c.more.services[c.local(o.Spec.Name)]; add != nil {
-		add(&o.Spec)
-	}
-	return c.APIClient.ServiceUpdate(ctx, id, o)
-}
-
-// NetworkCreate implements client.APIClient.
-func (c *stackClient) NetworkCreate(ctx context.Context, name string, o client.NetworkCreateOptions) (client.NetworkCreateResult, error) {
-	add := c.more.networks[name]
-	if add == nil {
-		add = c.more.networks[c.local(name)]
-	}
-	if add != nil {
-		add(&o)
-	}
-	return c.APIClient.NetworkCreate(ctx, name, o)
-}
-
-// local returns a name without the stack's prefix.
-func (c *stackClient) local(name string) string { return strings.TrimPrefix(name, c.stack+"_") }
 
 // environ returns the environment of this process for Compose files.
 func environ() map[string]string {
