@@ -78,7 +78,7 @@ func (n *Node) Run(ctx context.Context) error {
 		Handler: n.mux, MaxHeaderBytes: maxHeader, ReadHeaderTimeout: 2 * idleTimeout, IdleTimeout: 2 * idleTimeout,
 		ErrorLog:    slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelWarn),
 		BaseContext: func(net.Listener) context.Context { return ctx },
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return WithCaller(ctx, c.(*conn).node) },
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return withConn(ctx, c.(*conn)) },
 		ConnState: func(_ net.Conn, s http.ConnState) {
 			switch s {
 			case http.StateNew:
@@ -120,7 +120,18 @@ func (n *Node) serve(caller string, raw net.Conn) {
 	n.accepted.put(c)
 }
 
-type callerKey struct{}
+type (
+	callerKey struct{}
+	// directKey is set for connections that arrived at the control port.
+	directKey struct{}
+)
+
+func withConn(ctx context.Context, c *conn) context.Context {
+	if rpc.PeerOf(c.Conn).NodeID != "" {
+		ctx = context.WithValue(ctx, directKey{}, true)
+	}
+	return WithCaller(ctx, c.node)
+}
 
 // Caller returns the verified ID of the node that sent a request.
 func Caller(r *http.Request) string {

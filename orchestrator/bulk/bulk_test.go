@@ -245,6 +245,15 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("a worker at the manager's address: %v", err)
 		}
 	})
+	simulate(t, "a manager does not extend a relayed connection", func(t *testing.T, c *cluster, _ *rpctest.Network) {
+		conn, err := c.nodes["m"].dialTunnel(t.Context(), "a", "m") // as another manager would
+		if err == nil {
+			_, err = handshake(t.Context(), conn, pathConnect, "b")
+		}
+		if err == nil || !strings.Contains(err.Error(), "only once") {
+			t.Errorf("got %v, want a refusal", err)
+		}
+	})
 	simulate(t, "a call for a manager can go to another", func(t *testing.T, c *cluster, _ *rpctest.Network) {
 		err := c.nodes["a"].client.Call(t.Context(), c.addr("b"), protocol.PathStatus, nil, nil)
 		if !errors.Is(err, rpc.ErrNotSent) || !strings.Contains(err.Error(), "is a worker") {

@@ -71,6 +71,8 @@ func (n *Node) handleConnect(w http.ResponseWriter, r *http.Request) {
 	switch node := r.URL.Query().Get("node"); {
 	case node == n.cfg.NodeID:
 		w.WriteHeader(http.StatusNoContent)
+	case r.Context().Value(directKey{}) == nil: // with chains, a node would evade the control port's limit and use up those of others
+		http.Error(w, "a connection is relayed only once", http.StatusLoopDetected)
 	case n.cfg.Tunnel == nil:
 		http.Error(w, "only managers relay connections", http.StatusMisdirectedRequest)
 	default:
