@@ -1,6 +1,4 @@
 # Prometheus and Grafana for a meshd cluster: docs/observing.md explains how to start them.
-#
-# Swarm's configs never change. After an edit of one of the files below, deploy with another REVISION.
 version: "3.8"
 
 services:
@@ -63,17 +61,12 @@ secrets:
 
 configs:
   prometheus:
-    name: monitoring-prometheus-${REVISION:-1}
     file: prometheus.yml
   alerts:
-    name: monitoring-alerts-${REVISION:-1}
     file: alerts.yml
   grafana-source:
-    name: monitoring-grafana-source-${REVISION:-1}
     file: grafana/source.yml
   grafana-boards:
-    name: monitoring-grafana-boards-${REVISION:-1}
     file: grafana/boards.yml
   grafana-meshd:
-    name: monitoring-grafana-meshd-${REVISION:-1}
     file: grafana/meshd.json
