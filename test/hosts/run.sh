@@ -176,7 +176,7 @@ check() {
 		try "m$i: secret" inside "$i" "$c" show /run/secrets/key
 		if [[ " $firewalls " == *" $1 "* ]]; then
 			try "m$i: gossip port open for nodes only" for_nodes_only "$i" 7946
-			[ "$i" != 1 ] || try "m$i: control port open for nodes only" for_nodes_only "$i" 2377
+			try "m$i: control port open for nodes only" for_nodes_only "$i" 2377
 		fi
 		try "m$i: virtual address" inside "$i" "$c" get http://web:8080/
 		try "m$i: containers of both nodes" each_address "$i" "$c"
