@@ -22,7 +22,7 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 	status := view.ServiceStatus(s, tasks)
 	out := Service{
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[plan.LabelStack], Mode: deploy.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
-		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Spec.Labels),
+		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Active().Labels),
 		UpdatedAt: s.UpdatedAt, Version: s.Version.Index,
 	}
 	if order.Once(&s.Spec) { // it lacks no task when it has finished, and a failure is a problem of its own

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { rollBack, setAvailability } from "./change"
+import { changeImage, rollBack, setAvailability } from "./change"
 
 /** serve returns one of the specs to each read, and accepts an update only for the last. It returns the accepted updates. */
 function serve(...specs: object[]) {
@@ -10,7 +10,7 @@ function serve(...specs: object[]) {
     if (!init?.body) return new Response(JSON.stringify({ Spec: specs[reads++], Version: { Index: reads } }))
     if (!String(url).endsWith(`version=${specs.length}`)) return new Response("update out of sequence", { status: 500 })
     accepted.push(JSON.parse(String(init.body)))
-    return new Response("{}")
+    return new Response("")
   }
   return accepted
 }
@@ -19,6 +19,15 @@ test("an action keeps a change that came in between", async () => {
   const accepted = serve({ Role: "worker" }, { Role: "manager" })
   await setAvailability("a", "drain")
   assert.deepEqual(accepted, [{ Role: "manager", Availability: "drain" }])
+})
+
+test("a new image returns the note on which one is used", async () => {
+  const service = { Spec: { TaskTemplate: { ContainerSpec: {} } }, Version: { Index: 1 } }
+  globalThis.fetch = async (url, init) => {
+    if (String(url).includes("distribution")) return new Response("", { status: 404 })
+    return new Response(JSON.stringify(init?.body ? { Warnings: ["local image"] } : service))
+  }
+  assert.deepEqual(await changeImage("a", "app"), ["local image"])
 })
 
 test("a rollback tries again only for the same spec", async () => {

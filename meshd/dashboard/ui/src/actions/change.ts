@@ -32,7 +32,7 @@ export const changeService = (id: string, change: (spec: ServiceSpec) => Service
 /** changeImage gives a service another image. The nodes find it by themselves if the registry cannot be asked from here. */
 export async function changeImage(id: string, image: string) {
   const found = await get<Distribution>(`distribution/${image}/json`).catch(() => undefined)
-  await changeService(id, spec => withImage(spec, image, found))
+  return changeService(id, spec => withImage(spec, image, found))
 }
 
 /** rollBack fails if the spec changes meanwhile, since a second rollback would undo one that has just begun. */

@@ -14,7 +14,8 @@ interface Props {
   /** confirm is the text of the button. */
   confirm: string
   disabled?: boolean
-  run: () => Promise<unknown>
+  /** run makes the change, and returns its warnings. */
+  run: () => Promise<string[]>
   /** done is the message after success. */
   done: string
   /** children are the fields to fill in. */
@@ -30,9 +31,9 @@ export function Confirm({ title, effects, command, confirm, disabled, run, done,
     setRunning(true)
     setError("")
     try {
-      await run()
+      const warnings = await run()
       closeDialog()
-      notify(done)
+      notify([done, ...warnings].join(" Note: "))
     } catch (e) {
       setError(messageOf(e))
       setRunning(false)

@@ -59,10 +59,12 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   return (await request(`./api/${path}`, { signal: signal ?? null })).json()
 }
 
-/** post sends JSON to Docker's API. */
-export async function post(path: string, body?: unknown): Promise<void> {
+/** post sends JSON to Docker's API, and returns the warnings of the response. */
+export async function post(path: string, body?: unknown): Promise<string[]> {
   const headers = { "Content-Type": "application/json" }
-  await request(`./api/${path}`, { method: "POST", headers, body: JSON.stringify(body ?? {}) })
+  const response = await request(`./api/${path}`, { method: "POST", headers, body: JSON.stringify(body ?? {}) })
+  const result: { Warnings?: string[] | null } = JSON.parse((await response.text()) || "{}")
+  return result.Warnings ?? []
 }
 
 /** query encodes the parameters of a URL. Docker expects filters as JSON. */
