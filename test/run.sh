@@ -66,7 +66,7 @@ mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,d
 # Those with the longest tests come first, so that none of them runs alone at the end.
 mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
 	grep -vE '/test/(e2e|apps|churn|migration|dashboard)' | grep -vxFf <(printf '%s\n' "${light[@]}"))
-step "engines, images, servers and browser for tests" make --no-print-directory engine old-engine voting-images apps-images manual-servers prometheus browser
+step "engines, images, servers and browser for tests" make --no-print-directory engine old-engine voting-images guestbook-images apps-images manual-servers prometheus browser
 step "scripts of the dashboard" meshd/dashboard/ui/check.sh
 start_background go list -test -export ./... # compiles the tests, which report errors later
 # A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the dashboard.
@@ -78,7 +78,7 @@ step "end to end, on Engine 20.10" with_engine old-engine tests $verbose -parall
 step "updates and migrations without lost calls" with_engine engine tests $verbose -p 1 ./test/churn ./test/migration
 step "drills with databases" with_engine engine tests $verbose ./test/apps
 # The quick guides. make test-manual runs all of them.
-step "guides of the manual" test/docs/lab.sh stacks history jobs order http http-access traefik publishing data-path api backups upgrades lab
+step "guides of the manual" test/docs/lab.sh source stacks jobs order http http-access traefik publishing data-path api backups upgrades lab
 step "packages that ran in the background" end_background
 # Many tests wait for timers, so that more packages than processors can run at the same time.
 step "packages that need the kernel or real time" with_engine engine tests -p $(($(nproc) * 2)) "${heavy[@]}"
