@@ -99,7 +99,10 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	}
 	containers := <-containerTrials
 	containers.addTo(reports)
-	return doctor.Reports{Reports: reports, Cluster: slices.Concat([]doctor.Finding{quorum(ctx, c, nodes), doctor.ClusterLevel(levelOf(c))}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), volumeFindings(c), imageFindings(c), labelFindings(c), h.httpsFindings(ctx), connections, containers.summary())}
+	return doctor.Reports{Reports: reports, Cluster: slices.Concat(
+		[]doctor.Finding{quorum(ctx, c, nodes), doctor.ClusterLevel(levelOf(c))}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c),
+		volumeFindings(c), imageFindings(c), deployFindings(c), labelFindings(c), h.httpsFindings(ctx), connections, containers.summary(),
+	)}
 }
 
 // membershipFindings returns what a node that is not a manager knows about its swarm, or nil if it is in none.

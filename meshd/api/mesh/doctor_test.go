@@ -38,3 +38,23 @@ func TestNodesThatTakeNoPart(t *testing.T) {
 		}
 	}
 }
+
+func TestVersionsThatDoNotStart(t *testing.T) {
+	for _, test := range []struct {
+		hold     store.Hold
+		message  string
+		problems int
+	}{
+		{store.Hold{Failed: true}, "update paused because pre-start step 1 of 1 failed", 1},
+		{store.Hold{}, "waiting for service migrat to be created", 1},
+		{store.Hold{}, "waiting for service migrate to be completed", 0},
+	} {
+		_, c := membertest.New(t)
+		s := &store.Service{Hold: &test.hold}
+		s.ID, s.Spec.Name, s.UpdateStatus = "webid", "web", &swarm.UpdateStatus{Message: test.message}
+		c.Create(t, s)
+		if found := deployFindings(c); len(found) != test.problems {
+			t.Errorf("%s: found %+v, want %d problems", test.message, found, test.problems)
+		}
+	}
+}
