@@ -216,6 +216,16 @@ func TestStackThatSendsAConfigTwice(t *testing.T) {
 	s.want(0, "deploy")
 }
 
+func TestStackSaysThatItUndoesARotation(t *testing.T) {
+	s := runningShop(t)
+	_, errs, err := meshctlHere(t, "rotated", "secret", "update", "--detach", "shop_key", "-")
+	if err != nil || !strings.Contains(errs, "the next deploy of stack shop replaces") {
+		t.Fatalf("secret update: %v, %q; want a warning", err, errs)
+	}
+	s.want(0, "deploy", "Updated secret shop_key", "!Updated config")
+	s.want(0, "deploy", "!Updated")
+}
+
 func TestStackWithEmptyFiles(t *testing.T) {
 	s := runningShop(t)
 	if err := os.WriteFile("empty", nil, 0o600); err != nil {

@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -37,6 +38,17 @@ func specAfter(v *store.View, d *store.Deploy, s *store.Service) swarm.ServiceSp
 	}
 	spec.TaskTemplate = store.WithPins(spec.TaskTemplate, pins.String())
 	return spec
+}
+
+// ChangedFiles returns the kinds and names of those secrets and configs of a stack that have other data in two views.
+func ChangedFiles(before, after *store.View, stack string) (out []string) {
+	for id, number := range fileVersions(after, stack) {
+		if o, versions := before.Payload(id); o != nil && versions.Current != number {
+			out = append(out, string(o.Kind())+" "+FileName(after, id))
+		}
+	}
+	slices.Sort(out)
+	return out
 }
 
 // FileName returns the name of a secret or a config, or "" if there is none with the ID.

@@ -2,12 +2,14 @@ package compose
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/docker/cli/cli/streams"
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
 // deploy runs Docker's command on a draft, which is then stored or only shown.
@@ -19,7 +21,11 @@ func (s *stackCLI) deploy(cmd *cobra.Command, stack string, docker func() error)
 		return docker()
 	}
 	if dry, _ := cmd.Flags().GetBool("dry-run"); !dry {
-		return stacks.Deploy(ctx, s.Client(), stack, send)
+		done, err := stacks.Deploy(ctx, s.Client(), stack, send)
+		for _, object := range done.NewData {
+			fmt.Fprintln(s.Out(), "Updated "+terminal.Printable(object))
+		}
+		return err
 	}
 	s.out = streams.NewOut(io.Discard)
 	plan, err := stacks.DryRun(ctx, s.Client(), stack, send)

@@ -5,6 +5,7 @@ package stacks
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -75,20 +76,23 @@ func (d *draft) use(action string) (path string) {
 
 // Deploy calls send, and then stores all its changes at once. If the cluster is too old for that, or a proxy passes only Docker's API,
 // send changes the cluster directly.
-func Deploy(ctx context.Context, docker client.APIClient, stack string, send func(context.Context) error) error {
+func Deploy(ctx context.Context, docker client.APIClient, stack string, send func(context.Context) error) (done report.Commit, _ error) {
 	d := &draft{api: meshapi.NewLasting(docker)}
 	defer d.end(ctx)
 	drafting, err := d.begin(ctx, docker, stack)
 	if errdefs.IsUnavailable(err) {
-		return err
+		return done, err
 	} else if err != nil {
-		return send(ctx)
+		return done, send(ctx)
 	}
 	if err := send(drafting); err != nil {
-		return fmt.Errorf("%w\nThe stack was not changed.", err) //nolint:staticcheck // a sentence for the user
+		return done, fmt.Errorf("%w\nThe stack was not changed.", err) //nolint:staticcheck // a sentence for the user
 	}
-	_, err = d.api.Do(ctx, http.MethodPost, d.use("/commit"), url.Values{"name": {stack}}) // the audit log records the name
-	return unknownOutcome(err)
+	body, err := d.api.Do(ctx, http.MethodPost, d.use("/commit"), url.Values{"name": {stack}}) // the audit log records the name
+	if err == nil {
+		err = json.Unmarshal(body, &done)
+	}
+	return done, unknownOutcome(err)
 }
 
 // DryRun calls send, and returns what its requests would change.

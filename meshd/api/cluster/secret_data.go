@@ -92,6 +92,9 @@ func (h payloadHandlers) updateData(w http.ResponseWriter, r *http.Request, c me
 			return fmt.Errorf("%s %s has the new data, but service %s was not updated yet: %w", h.kind, p.spec.Name, id, err)
 		}
 	}
+	if stack := p.spec.Labels[store.StackLabel]; stack != "" && out.Changed {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the next deploy of stack %s replaces this data with what its stack file names", stack))
+	}
 	wire.Reply(w, http.StatusOK, out)
 	return nil
 }

@@ -18,6 +18,12 @@ const (
 // Draft names a copy of the cluster's state, on which a client prepares a deploy.
 type Draft struct{ ID string }
 
+// Commit is the result of storing a draft.
+type Commit struct {
+	// NewData names the secrets and configs whose data has changed, such as "secret shop_key".
+	NewData []string `json:",omitempty"`
+}
+
 // Deploy is an entry in the history of a stack. See store.Deploy for the fields.
 type Deploy struct {
 	Number     uint64

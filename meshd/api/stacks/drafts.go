@@ -12,6 +12,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/preview"
+	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 const (
@@ -127,5 +129,10 @@ func (d *draft) serveCommit(w http.ResponseWriter, r *http.Request, _ member.Con
 	if err := d.commit(r.Context()); err != nil {
 		return err
 	}
-	return wire.ReplyOK(w)
+	var out report.Commit
+	d.before.View(func(before *store.View) {
+		d.state.View(func(after *store.View) { out.NewData = history.ChangedFiles(before, after, d.deploy.Stack) })
+	})
+	wire.Reply(w, http.StatusOK, out)
+	return nil
 }
