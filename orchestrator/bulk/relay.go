@@ -43,7 +43,7 @@ func handshake(ctx context.Context, c net.Conn, path, node string) (net.Conn, er
 func readHandshake(r io.Reader) error {
 	resp, err := http.ReadResponse(bufio.NewReader(io.LimitReader(r, maxHandshake)), nil)
 	if err != nil {
-		return fmt.Errorf("connection not accepted: %.200q", err)
+		return fmt.Errorf("connection not accepted: %.200q", err.Error())
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusNoContent {
