@@ -226,6 +226,16 @@ func TestStackSaysThatItUndoesARotation(t *testing.T) {
 	s.want(0, "deploy", "!Updated")
 }
 
+func TestStackDiffHidesQuotedAndEarlierSecrets(t *testing.T) {
+	s := runningShop(t)
+	t.Setenv("KEY", `odd"&\value`)
+	s.want(0, "deploy")
+	s.edit("COPY: first-secret", "COPY: gone", "image: cache:1", `image: cache:1
+    command: [-a, "${KEY}"]
+    volumes: [{type: tmpfs, target: "/${KEY}"}]`)
+	s.want(2, "diff", "Env.COPY", "Args", "Mounts", "!first-secret", "!odd")
+}
+
 func TestStackWithEmptyFiles(t *testing.T) {
 	s := runningShop(t)
 	if err := os.WriteFile("empty", nil, 0o600); err != nil {

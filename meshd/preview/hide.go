@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"regexp"
 	"slices"
+	"strconv"
 
 	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Plans end up in the logs of CI, and many stacks have passwords in variables, labels and arguments.
@@ -19,14 +21,12 @@ var (
 // shortSecret is the length below which the data of a secret occurs in other text by chance.
 const shortSecret = 6
 
+// longSecret is how many bytes of a secret are enough to recognize it.
+const longSecret = 1 << 10
+
 // hide replaces the values that contain the data of a secret, or that seem to contain a password.
 func (s states) hide(objects []report.ObjectPlan) {
-	var secrets [][]byte
-	for _, o := range slices.Concat(s.before.Secrets(), s.after.Secrets()) {
-		if data := bytes.TrimSpace(o.Spec.Data); len(data) >= shortSecret {
-			secrets = append(secrets, data)
-		}
-	}
+	secrets := slices.Concat(secretsIn(s.before), secretsIn(s.after))
 	shown := func(name, value string) string {
 		text := []byte(value)
 		sensitive := sensitiveName.MatchString(name) || sensitiveValue.Match(text) ||
@@ -41,4 +41,23 @@ func (s states) hide(objects []report.ObjectPlan) {
 			o.Fields[i].Old, o.Fields[i].New = shown(f.Name, f.Old), shown(f.Name, f.New)
 		}
 	}
+}
+
+// secretsIn returns all versions of all secrets. Lists and objects quote their texts, so it adds these forms.
+func secretsIn(v *store.View) (out [][]byte) {
+	add := func(data []byte) {
+		if data = bytes.TrimSpace(data); len(data) >= shortSecret {
+			data = data[:min(len(data), longSecret)]
+			out = append(out, data, []byte(inline(string(data))), bytes.Trim(strconv.AppendQuote(nil, string(data)), `"`))
+		}
+	}
+	for _, o := range v.Secrets() {
+		add(o.Spec.Data)
+	}
+	for _, c := range v.EarlierContents() {
+		if v.Secret(c.ObjectID) != nil {
+			add(c.Data)
+		}
+	}
+	return out
 }
