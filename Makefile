@@ -199,7 +199,7 @@ test-manual: setup build engine manual-servers guestbook-images
 	@test/docs/lab.sh $(PAGES)
 
 # Runs the tutorial from a laptop, over ssh, on three Debian 13 machines with a sudo user.
-test-tutorial: setup build manual-servers
+test-tutorial: setup build manual-servers guestbook-images
 	@test/hosts/tutorial.sh
 
 test-setup: setup build

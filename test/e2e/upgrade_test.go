@@ -57,6 +57,7 @@ func TestUpgrade(t *testing.T) {
 	c.env = append(c.env, "MESHD="+c.old)
 	c.up("--nodes", "4", "--managers", "3")
 	c.populate()
+	c.checkStack()
 	managers := []string{"node1", "node2", "node3"}
 	containers := c.containers(managers)
 	k := &calls{c: c.cluster}
@@ -215,6 +216,7 @@ func (c *upgraded) checkOldNode() {
 	c.checkCertificate("node4")
 	c.checkSecret("old-reader", "node4")
 	c.checkSecret("upgraded-reader", "node2")
+	c.checkChangedStack()
 }
 
 // checkNewWorker upgrades node4 before the managers, and takes it back.
@@ -234,6 +236,34 @@ func (c *upgraded) checkSecret(service, node string) {
 		c.t.Errorf("%s: want the secret of %d bytes, got %d: %.100s", service, len(largeSecret), len(r.out), r.out)
 	}
 	c.mustDocker("node1", "service", "rm", service)
+}
+
+// deployStack deploys a service with a config to a node. more holds further keys of the service.
+func (c *upgraded) deployStack(node, config, more string) result {
+	file := temporary(c.t, fmt.Sprintf(`
+services:
+  app: {image: %q, configs: [note], deploy: {placement: {constraints: [node.hostname==%s]}, update_config: {monitor: 1s}}, %s}
+configs:
+  note: {content: %s}
+`, image, node, more, config))
+	return c.meshctl("node1", "stack", "deploy", "--detach=false", "--quiet", "-c", file, "notes")
+}
+
+const showNote = "pre_start: [{command: [/bin/sample, show, /note]}]"
+
+// checkStack deploys with the new meshctl to the earlier release, which cannot run hooks.
+func (c *upgraded) checkStack() {
+	c.deployed(c.deployStack("node1", "first", ""))
+	c.refused(c.deployStack("node1", "first", showNote), "upgrade")
+}
+
+// checkChangedStack gives that stack a hook and another config on a worker of the earlier release, and rolls it back.
+func (c *upgraded) checkChangedStack() {
+	c.deployed(c.deployStack("node4", "second", showNote))
+	c.shows("service logs notes_app", "second")
+	c.shows("service exec notes_app /bin/sample show /note", "second")
+	c.deployed(c.meshctl("node1", "stack", "rollback", "--quiet", "notes"))
+	c.shows("service exec notes_app /bin/sample show /note", "first")
 }
 
 // checkOldManager starts the earlier release on the state of level 2. It must say what is wrong, and damage nothing.

@@ -163,6 +163,17 @@ each_address() { # calls both tasks by IPv4 and IPv6
 	done
 }
 
+# shares_image builds an image on the first machine, and runs it on both.
+shares_image() {
+	m 1 sh -ec 'cd "$(mktemp -d)"
+		pwd >stamp
+		printf "FROM meshd/sample\nCOPY stamp /\n" >Dockerfile
+		echo "services: {app: {build: ., deploy: {mode: global, update_config: {monitor: 1s}}}}" >compose.yaml
+		meshctl stack deploy --build --quiet --timeout 2m -c compose.yaml built
+		meshctl service ls | grep "built_app .* 2/2"
+		meshctl stack rm built'
+}
+
 # check sets failures to the checks that failed on the two machines.
 check() {
 	failures=
@@ -217,7 +228,9 @@ row() {
 	set_up "$1"
 	printf '| %s |' "$1"
 	is_early "$1" || turn_on "$1"
-	check "$1"; verdict "$1" "turned on"
+	check "$1"
+	quiet shares_image || failures+="  an image without a registry"$'\n'
+	verdict "$1" "turned on"
 	if [ -n "${reload[$1]:-}" ]; then
 		for i in 1 2; do m "$i" env "i=$i" "uplink=$uplink" sh -c "${reload[$1]}" >/dev/null 2>&1; done
 		check "$1"; verdict "$1" reloaded

@@ -123,6 +123,21 @@ check "upgrade with sudo on a manager, and the user's forwarded key" \
 check_requests
 follow where-to-go-next
 
+# From source to running, first without an engine on the laptop.
+cp -r examples/guestbook "$home"
+m 1 docker load -q <build/guestbook/bases.tar >/dev/null
+as_reader meshctl secret create guestbook-password admin-password.txt >/dev/null
+deploy=(as_reader env DOMAIN=guestbook.example.com meshctl stack deploy --build --quiet -c guestbook/compose.yaml guestbook)
+check "build and deploy over ssh" "${deploy[@]}"
+sed -i 's/Welcome to/Greetings from/' "$home/guestbook/app.py"
+sed -i 's/Guestbook/Inn/' "$home/guestbook/settings.ini"
+check "deploy a changed source and config" "${deploy[@]}"
+for i in 1 2 3; do check "server$i serves both" within says 0 "Greetings from the Inn" as_reader curl -sS --connect-to "::server$i:" https://guestbook.example.com; done
+check "the history names the user" says 0 '^2 .* admin@server1' as_reader meshctl stack history guestbook
+m 4 sh -c 'usermod -aG docker me && systemctl start docker && docker load -q && docker tag meshd/sample pushed' <build/sample.tar >/dev/null
+check "push an image over ssh" as_reader meshctl image push pushed
+check "all nodes run it" says 0 "3 of 3" as_reader meshctl service create --name pushed --mode global pushed
+
 page=docs/laptop.md
 test/hosts/machines.sh reboot "$lab" 1
 check "docker still has access after a reboot" within as_reader docker node ls
