@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"maps"
 	"net"
 	"net/http"
 	"regexp"
@@ -28,6 +29,9 @@ import (
 //	writes secrets and configs            the first write opens the deploy
 //	looks up an image, writes a service   for each service
 //	lists tasks, or disconnects           the deploy closes
+//
+// Other commands list these networks too, and all clients on one other machine look alike. So a session without an open deploy ends at a
+// request that no deploy sends: "service update" inspects its service, and "stack rm" removes networks.
 //
 // Behind a proxy, connections say nothing about clients. The deploy then closes after idleTime.
 //
@@ -86,6 +90,8 @@ func (t *sessions) serve(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 		t.begin(r, conn)
 	case get && path == "/tasks":
 		t.finish(conn, func(s *session) { s.sent = nil })
+	case get && strings.HasPrefix(path, "/services/"), r.Method == http.MethodDelete && strings.HasPrefix(path, "/networks/"):
+		t.dismiss(clientOf(r))
 	case get && strings.HasPrefix(path, "/distribution/"):
 		from := clientOf(r)
 		for _, s := range t.find(func(s *session) bool { return s.client == from && (s.conn == nil || s.conn == conn) }) {
@@ -134,6 +140,13 @@ func (t *sessions) begin(r *http.Request, conn net.Conn) {
 		t.close(previous)
 	}
 	time.AfterFunc(checkEvery, func() { t.check(s) })
+}
+
+// dismiss ends those sessions of a client that are not at work.
+func (t *sessions) dismiss(from client) {
+	t.locked(func() {
+		maps.DeleteFunc(t.all, func(_ sessionKey, s *session) bool { return s.client == from && s.deploy == "" && s.inFlight == 0 })
+	})
 }
 
 // write handles a request that creates or updates an object, within a deploy if its stack has a session.

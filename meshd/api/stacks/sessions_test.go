@@ -27,10 +27,15 @@ func TestRequestsAreGroupedIntoDeploys(t *testing.T) {
 		"service": "POST /services/create",
 		"refused": "POST /services/s/update",
 		"poll":    "GET /tasks",
+		"inspect": "GET /services/s",
+		"remove":  "DELETE /networks/n",
 	}
 	for steps, want := range map[string]string{
 		"service close":                          "",
 		"list close":                             "",
+		"list close inspect service close":       "",
+		"list remove close service close":        "",
+		"list service inspect service":           "open",
 		"list config":                            "open",
 		"list config lookup service":             "open",
 		"list service lookup service close":      "complete",
