@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -15,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
+	"go.etcd.io/bbolt"
 )
 
 // Damaged data must be detected before raft uses it. Raft falls back to an older snapshot if it
@@ -30,18 +32,41 @@ func damagedError(path string, err error) error {
 	return fmt.Errorf("consensus: %s is damaged: %w; %s", path, err, repairHint)
 }
 
-// errPanic is returned for panics in bbolt, which are caused by damaged files.
-var errPanic = errors.New("unreadable data")
+// errUnreadable is returned for damaged pages of bbolt. Most of them make it panic.
+var errUnreadable = errors.New("unreadable data")
 
 // recoverPanics runs fn and returns panics as errors, including faults in memory-mapped pages.
 func recoverPanics(fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("%w: %v", errPanic, r)
+			err = fmt.Errorf("%w: %v", errUnreadable, r)
 		}
 	}()
 	return fn()
+}
+
+// readPages reads all keys of a bbolt file, and panics at most kinds of damage. When bbolt opens a file for writing, it reads the same pages
+// in a goroutine of its own, where recoverPanics has no effect.
+func readPages(path string) error {
+	if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.Size() == 0 {
+		return nil
+	}
+	db, err := bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	return db.View(func(tx *bbolt.Tx) error {
+		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
+			return b.ForEach(func(key, _ []byte) error {
+				if found, _ := b.Cursor().Seek(key); !bytes.Equal(found, key) { // a search also reads the keys in branch pages
+					return fmt.Errorf("%w: keys are out of order", errUnreadable)
+				}
+				return nil
+			})
+		})
+	})
 }
 
 // A bbolt file starts with two meta pages. Commits write them alternately.

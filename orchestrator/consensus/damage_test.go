@@ -27,6 +27,7 @@ func TestDamagedFilesAreReported(t *testing.T) {
 		"a bit of the term":                 {"raft.db", flipTerm},
 		"a bit of the first meta page":      {"raft.db", flipAt(20)},
 		"a bit of the second meta page":     {"raft.db", flipAt(os.Getpagesize() + 60)},
+		"zeros after the meta pages":        {"raft.db", zeroFrom(2 * os.Getpagesize())},
 		"a log that is cut short":           {"raft.db", cut(3)},
 		"a log that is cut off":             {"raft.db", cut(1000)},
 		"a bit of the newest snapshot":      {"snapshots/*/state.bin", flipAt(100)},
@@ -104,6 +105,15 @@ func flipAt(offset int) func(*testing.T, string) {
 	return func(t *testing.T, path string) {
 		change(t, path, func(data []byte) []byte {
 			data[offset] ^= 4
+			return data
+		})
+	}
+}
+
+func zeroFrom(offset int) func(*testing.T, string) {
+	return func(t *testing.T, path string) {
+		change(t, path, func(data []byte) []byte {
+			clear(data[offset:])
 			return data
 		})
 	}

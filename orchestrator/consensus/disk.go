@@ -95,10 +95,12 @@ func (d *disk) openLog(cfg Config, stop <-chan struct{}) error {
 	}
 	var bolt *boltdb.BoltStore
 	err := recoverPanics(func() (err error) {
-		bolt, err = openBolt(d.path)
+		if err = readPages(d.path); err == nil {
+			bolt, err = openBolt(d.path)
+		}
 		return err
 	})
-	if errors.Is(err, errPanic) {
+	if errors.Is(err, errUnreadable) {
 		return damagedError(d.path, err)
 	}
 	if err != nil {
