@@ -34,11 +34,11 @@ func (r *registry) restartMeshd(node string) {
 	r.t.Helper()
 	r.signal(node, lab.Meshd, syscall.SIGTERM)
 	r.cluster.must("meshctl", "lab", "start", "--name", r.name, node)
-	r.eventually("the manager accepts changes", func() error {
+	r.eventually("the manager accepts changes, and all nodes are ready", func() error {
 		if got := r.docker("node1", "node", "update", "--availability", "active", node); got.code != 0 {
 			return fmt.Errorf("%v", got)
 		}
-		return nil
+		return readyNodes(r.cluster, "node1", 3)
 	})
 }
 
