@@ -40,9 +40,9 @@ type bucket struct {
 func newBucket(s ObjectStore) bucket { return bucket{s, stallTimeout} }
 
 // call calls f with a client, and explains its error. The client uses only the bucket's own endpoint, region and keys.
-func (b bucket) call(f func(minio.Core) error) error {
+func (b bucket) call(upload []byte, f func(minio.Core) error) error {
 	client, err := minio.New("s3.invalid", &minio.Options{ // the transport sets the endpoint
-		Transport: transport(b), Creds: credentials.NewStaticV4(b.AccessKey, b.SecretKey, b.SessionToken),
+		Transport: transport{b, upload}, Creds: credentials.NewStaticV4(b.AccessKey, b.SecretKey, b.SessionToken),
 		Region: b.Region, BucketLookup: minio.BucketLookupPath, MaxRetries: maxTries,
 	})
 	if err == nil {
@@ -66,7 +66,7 @@ func (b bucket) call(f func(minio.Core) error) error {
 // put sends one plain request, since many servers reject chunked uploads and checksums in trailers. Object Lock requires the MD5 sum.
 func (b bucket) put(ctx context.Context, name string, data []byte) error {
 	md5Sum, sha256Sum := md5.Sum(data), sha256.Sum256(data)
-	err := b.call(func(c minio.Core) error {
+	err := b.call(data, func(c minio.Core) error {
 		_, err := c.PutObject(ctx, b.Bucket, b.key(name), bytes.NewReader(data), int64(len(data)),
 			base64.StdEncoding.EncodeToString(md5Sum[:]), hex.EncodeToString(sha256Sum[:]),
 			minio.PutObjectOptions{DisableContentSha256: true}) // turns off signed chunks, not the sum above
@@ -80,7 +80,7 @@ func (b bucket) put(ctx context.Context, name string, data []byte) error {
 
 // get returns a backup. It stops early at other files, which may be huge.
 func (b bucket) get(ctx context.Context, name string) (data []byte, err error) {
-	err = b.call(func(c minio.Core) error {
+	err = b.call(nil, func(c minio.Core) error {
 		body, _, _, err := c.GetObject(ctx, b.Bucket, b.key(name), minio.GetObjectOptions{})
 		if err != nil {
 			return err
@@ -96,7 +96,7 @@ func (b bucket) get(ctx context.Context, name string) (data []byte, err error) {
 }
 
 func (b bucket) remove(ctx context.Context, name string) error {
-	return b.call(func(c minio.Core) error {
+	return b.call(nil, func(c minio.Core) error {
 		err := c.RemoveObject(ctx, b.Bucket, b.key(name), minio.RemoveObjectOptions{})
 		if reply := minio.ToErrorResponse(err); reply.StatusCode == http.StatusOK || reply.Code == minio.NoSuchKey {
 			return nil // the client accepts only Amazon's status, 204
@@ -106,7 +106,7 @@ func (b bucket) remove(ctx context.Context, name string) error {
 }
 
 func (b bucket) list(ctx context.Context, prefix string) (names []string, err error) {
-	err = b.call(func(c minio.Core) error {
+	err = b.call(nil, func(c minio.Core) error {
 		for o := range c.ListObjectsIter(ctx, b.Bucket, minio.ListObjectsOptions{Prefix: b.key(prefix), FetchOwner: new(false)}) {
 			switch {
 			case o.Err != nil:

@@ -118,7 +118,7 @@ func TestLockedBucket(t *testing.T) {
 	o, ctx := objectStore(t), t.Context()
 	o.Bucket, o.Folder = "locked", "swarm"
 	admin := newBucket(o)
-	must(t, admin.call(func(c minio.Core) error {
+	must(t, admin.call(nil, func(c minio.Core) error {
 		return errors.Join(c.MakeBucket(ctx, o.Bucket, minio.MakeBucketOptions{ObjectLocking: true}),
 			c.SetObjectLockConfig(ctx, o.Bucket, new(minio.Compliance), new(uint(1)), new(minio.Days)))
 	}))
@@ -134,7 +134,7 @@ func TestLockedBucket(t *testing.T) {
 		{`"s3:PutObject","s3:ListBucket","s3:DeleteObject"`, 1, 1, false},
 	} {
 		policy := `{"Statement":[{"Effect":"Allow","Principal":"writer","Action":[` + c.actions + `],"Resource":["arn:aws:s3:::locked","arn:aws:s3:::locked/*"]}]}`
-		must(t, admin.call(func(c minio.Core) error { return c.SetBucketPolicy(ctx, o.Bucket, policy) }))
+		must(t, admin.call(nil, func(c minio.Core) error { return c.SetBucketPolicy(ctx, o.Bucket, policy) }))
 		s, id := state(t), store.NewID()
 		must(t, admin.put(ctx, fileName(id, time.Now().AddDate(0, 0, -1)), []byte("old")))
 		setSchedules(t, s, Schedule{ID: id, Every: 6 * time.Hour, Keep: c.keep, S3: &o})

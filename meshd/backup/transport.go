@@ -1,7 +1,9 @@
 package backup
 
 import (
+	"bytes"
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -21,7 +23,11 @@ const (
 
 // transport sends the requests of the S3 client to exactly the endpoint of a bucket, and signs them for it. The client itself
 // refuses endpoints with a path, and replaces Amazon's hosts from a table that lacks new regions.
-type transport bucket
+type transport struct {
+	bucket
+	// upload is the body of each request, or nil. The client rewinds its own reader for a retry while the last attempt may still read it.
+	upload []byte
+}
 
 // RoundTrip implements http.RoundTripper.
 func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -32,6 +38,9 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	to.Path = strings.TrimSuffix(to.Path, "/") + r.URL.Path
 	to.RawPath, to.RawQuery = s3utils.EncodePath(to.Path), r.URL.RawQuery
 	r = r.Clone(r.Context())
+	if len(t.upload) > 0 {
+		r.Body = io.NopCloser(bytes.NewReader(t.upload))
+	}
 	// Proxies drop a default port from the header, which would break the signature.
 	r.URL, r.Host = to, strings.TrimSuffix(to.Host, map[string]string{"http": ":80", "https": ":443"}[to.Scheme])
 	next := http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: t.dial, DisableKeepAlives: true, DisableCompression: true}
