@@ -41,7 +41,12 @@ func TestJoin(t *testing.T) {
 	if r := join(rotated, addr+":2377"); r.code != 0 {
 		t.Fatalf("join: %v", r)
 	}
-	a.refused(a.docker("node3", "swarm", "join", "--token", rotated, a.address("node2")+":2377"), "it is a worker")
+	a.eventually("the worker has opened its port, and refuses a join", func() error {
+		if r := a.docker("node3", "swarm", "join", "--token", rotated, a.address("node2")+":2377"); !strings.Contains(r.err, "it is a worker") {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
 	a.mustDocker("node3", "swarm", "join", "--token", a.mustDocker("node1", "swarm", "join-token", "-q", "manager"), addr+":2377")
 	a.eventually("all are ready", func() error {
 		return readyNodes(a, "node3", 3)
