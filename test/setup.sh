@@ -69,8 +69,8 @@ setup: these packages have all that the lab needs:
 END
 	fi
 	! wanted images || cat <<'END'
-setup: the images of Redis and PostgreSQL are made from packages of Debian or Ubuntu. Make them once in a Debian container:
-  docker run --rm -v "$PWD:/src:z" -w /src golang:trixie make voting-images
+setup: the images of Redis, PostgreSQL and Python are made from packages of Debian or Ubuntu. Make them once in a Debian container:
+  docker run --rm -v "$PWD:/src:z" -w /src golang:trixie make voting-images guestbook-images
 END
 }
 said=$(obstacles)
