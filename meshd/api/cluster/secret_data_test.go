@@ -18,28 +18,14 @@ func TestNewData(t *testing.T) {
 	set := func(data string) apitest.Response {
 		return r.Do("POST", "/mesh/secrets/key/data", report.NewData{Data: []byte(data)})
 	}
-	setLevel := func(level store.Level) {
-		r.Change(func(tx *store.Tx) error {
-			c := *tx.Cluster()
-			c.Level = level
-			tx.Update(&c)
-			for _, n := range tx.Nodes() {
-				next := *n
-				next.Description = store.WithVersion(n.Description, "test")
-				tx.Update(&next)
-			}
-			return nil
-		})
-	}
 	set("two").Want(404, "key")
 	id := apitest.Decode[swarm.SecretCreateResponse](r.Do("POST", "/secrets/create", `{"Name":"key","Data":"b25l","Templating":{"Name":"golang"}}`)).ID
 	create := func(fields string) apitest.Response {
 		return r.Do("POST", "/services/create", fmt.Sprintf(
 			`{%s,"TaskTemplate":{"ContainerSpec":{"Image":"app","Secrets":[{"SecretID":%q,"SecretName":"key","File":{"Name":"f"}}]}}}`, fields, id))
 	}
-	setLevel(store.LevelFirst)
 	set("two").Want(400, "needs cluster level 2")
-	setLevel(store.LevelKinds)
+	r.Control.Upgrade(t)
 	set("").Want(400, "larger than 0")
 	set(strings.Repeat("x", limits.Secret+1)).Want(400, "less than")
 	set("{{").Want(400, "secret key")
