@@ -73,7 +73,7 @@ func (h Handlers) upload(w http.ResponseWriter, r *http.Request, _ member.Contro
 
 // readUpload decodes the beginning of a body, and returns the rest.
 func readUpload(w http.ResponseWriter, r *http.Request) (u report.Upload, rest io.Reader, _ error) {
-	body := patientReader{r.Body, http.NewResponseController(w)}
+	body := deadlineReader{r.Body, http.NewResponseController(w)}
 	head := json.NewDecoder(io.LimitReader(body, transfer.MaxOffer))
 	if err := head.Decode(&u); err != nil {
 		return u, nil, fault.Invalid("invalid JSON: %v", err)
@@ -84,13 +84,13 @@ func readUpload(w http.ResponseWriter, r *http.Request) (u report.Upload, rest i
 	return u, io.MultiReader(head.Buffered(), body), nil
 }
 
-// patientReader gives each read of a request's body stallTimeout.
-type patientReader struct {
+// deadlineReader gives each read of a request's body stallTimeout.
+type deadlineReader struct {
 	body io.Reader
 	conn *http.ResponseController
 }
 
-func (p patientReader) Read(data []byte) (int, error) {
+func (p deadlineReader) Read(data []byte) (int, error) {
 	p.conn.SetReadDeadline(time.Now().Add(stallTimeout))
 	defer p.conn.SetReadDeadline(time.Time{}) // the engine may need longer to unpack
 	return p.body.Read(data)
