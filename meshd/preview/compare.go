@@ -8,12 +8,11 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/orchestrator/history"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/order"
+	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -120,9 +119,9 @@ func (s states) service(old, next *store.Service) report.ObjectPlan {
 		p.Notes = append(p.Notes, "the job runs again")
 	}
 	slices.Sort(p.Notes)
-	switch u := old.UpdateStatus; {
+	switch {
 	case len(p.Fields) > 0, old.SpecVersion != next.SpecVersion:
-	case u != nil && (u.State == swarm.UpdateStatePaused || u.State == swarm.UpdateStateRollbackPaused):
+	case services.Paused(old):
 		p.Notes = append(p.Notes, "its paused update is tried again")
 	case tasklife.IsJob(next.Spec.Mode), order.Waits(old), !order.Waits(next):
 		p.Action = report.Keep

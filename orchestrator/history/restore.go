@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
-	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/registries"
@@ -46,7 +45,7 @@ func Unfinished(v *store.View, d *store.Deploy) bool {
 		}
 		kept, changed := digestOf(s.Spec) == digest, slices.Contains(d.Changed, name)
 		held := s.Hold != nil && s.UpdateStatus.CompletedAt == nil
-		if kept && (held || changed && paused(s)) || !kept && changed && strings.Contains(s.UpdateStatus.Message, services.RolledBack) {
+		if kept && (held || changed && services.Paused(s)) || !kept && changed && strings.Contains(s.UpdateStatus.Message, services.RolledBack) {
 			return true
 		}
 	}
@@ -104,7 +103,7 @@ func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Ad
 	if old == nil || old.Stack() != to.Stack { // Create refuses a name that another stack has taken
 		return ch.Create(tx, store.NewID(), admit, time.Now().UTC())
 	}
-	if digestOf(old.Spec) == digestOf(ch.Spec) && !paused(old) {
+	if digestOf(old.Spec) == digestOf(ch.Spec) && !services.Paused(old) {
 		return nil
 	}
 	template.ForceUpdate = old.Spec.TaskTemplate.ForceUpdate
@@ -113,9 +112,4 @@ func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Ad
 		ch.Auth = current.RegistryAuth // the earlier credentials may have expired
 	}
 	return ch.Update(tx, old, admit, time.Now().UTC())
-}
-
-func paused(s *store.Service) bool {
-	u := s.UpdateStatus
-	return u != nil && (u.State == swarm.UpdateStatePaused || u.State == swarm.UpdateStateRollbackPaused)
 }

@@ -57,9 +57,11 @@ func inProgress(s swarm.UpdateState) bool {
 	return s == swarm.UpdateStateUpdating || s == swarm.UpdateStateRollbackStarted
 }
 
-// paused reports whether a failure has stopped the update or the rollback.
-func (c *cycle) paused() bool {
-	s := c.service.UpdateStatus
+func (c *cycle) paused() bool { return Paused(c.service) }
+
+// Paused reports whether a failure has stopped the update or the rollback of a service.
+func Paused(service *store.Service) bool {
+	s := service.UpdateStatus
 	return s != nil && (s.State == swarm.UpdateStatePaused || s.State == swarm.UpdateStateRollbackPaused)
 }
 
