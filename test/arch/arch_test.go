@@ -32,7 +32,7 @@ func folderRules() []folderRule {
 		{"ipvs", nil, "load balancers handle addresses and ports, not services or tasks"},
 		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
 		{"orchestrator/liveness", []string{"certs", "orchestrator/protocol", "orchestrator/rpc", "orchestrator/store", "orchestrator/tasklife", "overlay/tick"}, "whether a node is alive does not depend on what it is sent or runs"},
-		{"orchestrator", []string{"certs", "overlay/hostroute", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; hostroute is pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, wellknown only names ports, and tick only knows the time"},
+		{"orchestrator", []string{"certs", "overlay/hostroute", "overlay/policy", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; hostroute and policy are pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only lists sockets, wellknown only names ports, and tick only knows the time"},
 		{"meshd/sockets/fdpass", nil, "the HTTP proxy imports it too"},
 		{"meshd/web/proxy", []string{"meshd/sockets/fdpass", "meshd/web", "orchestrator/label", "overlay/tick"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
 		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label", "overlay/tick"}, "certificates are for host names, whatever is served there"},

@@ -1,0 +1,90 @@
+package policy
+
+import (
+	"net/netip"
+	"strings"
+)
+
+// Kind is a kind of peer.
+type Kind string
+
+// The kinds of peers. Services, stacks and containers match only on overlay networks. The other kinds except Any match only on the
+// ingress network, which leads to the node and the outside.
+const (
+	Any       Kind = "any"
+	Service   Kind = "service"
+	Stack     Kind = "stack"
+	Container Kind = "container"
+	Range     Kind = "range"
+	// Name is a DNS name, or with "*." all names below one. It matches the addresses that a workload got for it.
+	Name Kind = "name"
+	// Node as a source is a process of a node. As a destination it is an address of any node.
+	Node Kind = "node"
+	// Outside as a source is every client. As a destination it is every address that no node has.
+	Outside Kind = "outside"
+	// Proxy is the HTTP proxy. It matches like Node, so in a State its rules have the ports of the service's routes.
+	Proxy Kind = "http-proxy"
+)
+
+// Peer is the other end of the connections that a rule allows.
+type Peer struct {
+	Kind Kind
+	// Name is set for services, stacks, containers and DNS names. In a State, the name of a service includes its stack.
+	Name  string       `json:",omitempty"`
+	Range netip.Prefix `json:",omitzero"`
+}
+
+// MatchesName reports whether the peer stands for a DNS name, which is in lower case and has no trailing dot.
+func (p Peer) MatchesName(name string) bool {
+	if p.Kind != Name {
+		return false
+	}
+	if suffix, wildcard := strings.CutPrefix(p.Name, "*"); wildcard {
+		return strings.HasSuffix(name, suffix)
+	}
+	return name == p.Name
+}
+
+// Protocol is the number of an IP protocol.
+type Protocol uint8
+
+// The protocols that rules can name. ICMP also stands for ICMPv6.
+const (
+	ICMP Protocol = 1
+	TCP  Protocol = 6
+	UDP  Protocol = 17
+)
+
+// Ports is a range of destination ports, which ICMP does not have. The zero value is all ports of all protocols.
+type Ports struct {
+	Protocol    Protocol `json:",omitempty"`
+	First, Last uint16   `json:",omitempty"`
+}
+
+// Contains reports whether a destination port is in the range.
+func (p Ports) Contains(protocol Protocol, port uint16) bool {
+	return p.Protocol == 0 || p.Protocol == protocol && (protocol == ICMP || p.First <= port && port <= p.Last)
+}
+
+// Rule allows connections from or to a peer.
+type Rule struct {
+	Peer  Peer
+	Ports Ports `json:",omitzero"`
+	// Implied says that the rule is in no label, but follows from a published port or a route.
+	Implied bool `json:",omitempty"`
+}
+
+// Side is the policy of a workload for one direction.
+type Side struct {
+	// Closed says that only the rules allow connections. The zero value allows all.
+	Closed bool   `json:",omitempty"`
+	Rules  []Rule `json:",omitempty"`
+}
+
+// Policy says who may connect to a workload, and where it may connect.
+type Policy struct {
+	From Side `json:",omitzero"`
+	To   Side `json:",omitzero"`
+	// Audit records the workload's connections, and lets those pass that its sides would refuse. Both sides are closed then.
+	Audit bool `json:",omitempty"`
+}

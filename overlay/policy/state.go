@@ -1,0 +1,48 @@
+package policy
+
+import "net/netip"
+
+// State is all that a node needs to decide about the connections of its containers. The zero value allows everything.
+type State struct {
+	// IngressVNI and Gateways belong to the ingress network. Processes of nodes call containers from a gateway.
+	IngressVNI uint32
+	Gateways   []netip.Addr
+	// Nodes are the other addresses of this node, and those of the other nodes.
+	Nodes []netip.Addr
+	// Restricted are ranges that a workload reaches only if it has a rule for a range within them.
+	Restricted []netip.Prefix
+	// Workloads are those on the node's networks, sorted by ID. They are never modified, so an equal pointer means no change.
+	Workloads []*Workload
+}
+
+// Workload is a group of containers with one identity and one policy: the tasks of a service, its hook, or a container started by hand.
+type Workload struct {
+	// ID is unique in the cluster, and is not used again.
+	ID string
+	// Kind is Service or Container.
+	Kind        Kind
+	Name, Stack string
+	Policy      Policy
+	// Addresses are those of its containers, and its virtual IPs. On the ingress network, it has only local ones.
+	Addresses []Address
+}
+
+// Address is an address of a workload on one network.
+type Address struct {
+	VNI  uint32
+	Addr netip.Addr
+	// Task is the ID of the task that has the address. It is empty for a virtual IP.
+	Task string
+	// Local says that the task is on this node.
+	Local bool
+}
+
+// Connection is a connection as a container of this node sees it. One between two such containers is there twice.
+type Connection struct {
+	VNI      uint32
+	Protocol Protocol
+	// Source has opened the connection. For an ICMP echo, its port is the identifier.
+	Source, Destination netip.AddrPort
+	// Inbound says that the container is the destination.
+	Inbound bool
+}
