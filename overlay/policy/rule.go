@@ -2,6 +2,7 @@ package policy
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -87,4 +88,32 @@ type Policy struct {
 	To   Side `json:",omitzero"`
 	// Audit records the workload's connections, and lets those pass that its sides would refuse. Both sides are closed then.
 	Audit bool `json:",omitempty"`
+}
+
+// Closed reports whether a side is closed. Otherwise the policy allows everything.
+func (p Policy) Closed() bool { return p.From.Closed || p.To.Closed }
+
+// Equal reports whether two policies are the same.
+func (p Policy) Equal(q Policy) bool {
+	return p.Audit == q.Audit && p.From.equal(q.From) && p.To.equal(q.To)
+}
+
+func (s Side) equal(t Side) bool { return s.Closed == t.Closed && slices.Equal(s.Rules, t.Rules) }
+
+// RoutePorts stands for the ports of a service's routes in a rule for Proxy. They may depend on the image, so the node fills them in.
+// Until then the rule has only port zero.
+func RoutePorts() Ports { return Ports{Protocol: TCP} }
+
+// WithRoutes returns the policy with the given TCP ports instead of RoutePorts.
+func (p Policy) WithRoutes(ports []uint16) Policy {
+	i := slices.IndexFunc(p.From.Rules, func(r Rule) bool { return r.Peer.Kind == Proxy && r.Ports == RoutePorts() })
+	if i < 0 {
+		return p
+	}
+	routes := slices.Repeat(p.From.Rules[i:i+1], len(ports))
+	for j, port := range ports {
+		routes[j].Ports = Ports{TCP, port, port}
+	}
+	p.From.Rules = slices.Concat(p.From.Rules[:i], routes, p.From.Rules[i+1:])
+	return p
 }
