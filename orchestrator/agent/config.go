@@ -22,6 +22,8 @@ type Config struct {
 	// Keys, if set, returns the node's keys for encrypted packets, newest first. After a change
 	// of the keys, call Announce.
 	Keys func() []protocol.EncryptionKey
+	// PolicyError returns why the node fails to enforce network policy, or nil. It is optional.
+	PolicyError func() error
 	// Managers are the managers known at the start. The session updates them.
 	Managers []swarm.Peer
 	// SaveManagers, if set, is called with each new list of managers.

@@ -16,7 +16,7 @@ import (
 type AttachRequest struct {
 	// TaskID is the ID of the container's attachment, or empty if it has none yet.
 	TaskID string `json:",omitempty"`
-	// ContainerID and Name are empty until the engine has created the container.
+	// ContainerID is empty until the engine has created the container. So is Name, if the engine chooses it.
 	ContainerID string `json:",omitempty"`
 	Name        string `json:",omitempty"`
 	Networks    []AttachTo
@@ -24,6 +24,8 @@ type AttachRequest struct {
 	Local bool `json:",omitempty"`
 	// Beside is as in Attached. The container needs it before its node can report it.
 	Beside bool `json:",omitempty"`
+	// Labels are as in Attached.
+	Labels map[string]string `json:",omitempty"`
 }
 
 // AttachTo is a network to which a container is to be attached.
@@ -82,6 +84,8 @@ type Attached struct {
 	WayOut bool `json:",omitempty"`
 	// Ports are the ports that the container publishes on its node.
 	Ports []swarm.PortConfig `json:",omitempty"`
+	// Labels are the container's labels about network policy.
+	Labels map[string]string `json:",omitempty"`
 }
 
 // AttachedReply lists the networks that containers have to leave.

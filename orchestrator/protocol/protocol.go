@@ -18,6 +18,8 @@ import (
 
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // Paths of the dispatcher on the control port.
@@ -28,6 +30,8 @@ const (
 	// PathAck takes a single Ack, from agents of earlier versions.
 	PathAck     = "/v1/ack"
 	PathDrained = "/v1/drained"
+	// PathAnnounced is like PathDrained, but responds when the nodes on a task's networks know its addresses.
+	PathAnnounced = "/v1/announced"
 
 	PathAttach   = "/v1/attach" // see attach.go
 	PathAttached = "/v1/attached"
@@ -233,6 +237,8 @@ type Network struct {
 	// HTTP are the labels of the swarm about services that are reached by host name. They are set only on
 	// the ingress network.
 	HTTP map[string]string `json:",omitempty"`
+	// Restricted are the restricted ranges of the swarm. They are set only on the ingress network.
+	Restricted []netip.Prefix `json:",omitempty"`
 
 	// Services are sorted by ID, Endpoints by task ID.
 	Services  []Service  `json:",omitempty"`
@@ -267,6 +273,8 @@ type Service struct {
 	// Created is set only on the ingress network, for services that nodes serve by host name: the
 	// oldest has a name that several ask for.
 	Created time.Time `json:",omitzero"`
+	// Policy is the effective policy of the service's tasks, with defaults and implied rules.
+	Policy policy.Policy `json:",omitzero"`
 }
 
 // Endpoint is a task or attachment on one network.
@@ -290,6 +298,8 @@ type Endpoint struct {
 	// Exposed are the TCP ports that the task's image names. They are set only on the ingress network,
 	// for services that nodes serve by host name.
 	Exposed []uint16 `json:",omitempty"`
+	// Workload is set for hooks and attachments, which have no ServiceID. It has the ID of the task, and no addresses.
+	Workload *policy.Workload `json:",omitempty"`
 }
 
 // StatusReport has new statuses of tasks that run on the sender.
@@ -308,7 +318,9 @@ type StatusUpdate struct {
 // Ack has the revision of each network that the sender's kernel holds.
 type Ack struct {
 	Networks map[string]uint64 `json:",omitempty"`
-	// Same says that the revisions are those of the previous Ack in the stream.
+	// PolicyError says why the sender fails to enforce network policy.
+	PolicyError string `json:",omitempty"`
+	// Same says that all else is as in the previous Ack in the stream.
 	Same bool `json:",omitempty"`
 }
 
