@@ -10,7 +10,8 @@
 // Other names are forwarded to the upstreams in their order (exchange.go), to those that are down
 // last (health.go), and over TCP if an answer was truncated. Answers are cached for their TTL.
 // Expired ones are used while no upstream answers (cache.go; RFC 2308, RFC 8767, RFC 9520). A client that has
-// another resolver with names of its own gets these from there (next.go).
+// another resolver with names of its own gets these from there (next.go). A Gate may limit these names, and
+// sees each answer first (gate.go).
 //
 // An Offload may answer queries that a client repeats, before they reach the sockets (offload.go). Package
 // dns/ebpf does so in the kernel. It gets only answers from the tables that are the same for each such query, and

@@ -12,6 +12,7 @@ import (
 
 	mdns "github.com/miekg/dns"
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 )
 
 // manyRecords is the number of records from which an answer takes notable time to encode.
@@ -27,6 +28,9 @@ type forwarder struct {
 	now     func() time.Time
 	// self returns the addresses of this resolver.
 	self func() []netip.AddrPort
+
+	gate    Gate
+	gateLog rate.Sometimes
 
 	next atomic.Pointer[DialFunc]
 	// atNext has a key for each query that waits for a next resolver.
@@ -56,16 +60,7 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 	if err != nil {
 		return nil
 	}
-	var answer *mdns.Msg
-	stale := false
-	switch {
-	case c.decline && !f.returned(asked, clientIP):
-		answer, err = f.askNext(ctx, asked, clientIP)
-	case c.isolated:
-		err = errIsolated
-	default:
-		answer, stale, err = f.resolve(ctx, request{asked, clientIP, c.upstreams, c.options})
-	}
+	answer, stale, err := f.askThroughGate(ctx, asked, clientIP, c)
 	if err != nil {
 		f.log.Debug("cannot resolve", "name", asked.Question[0].Name, "error", err)
 		answer = new(mdns.Msg).SetRcode(asked, mdns.RcodeServerFailure)
@@ -92,6 +87,18 @@ func (f *forwarder) forward(ctx context.Context, packet []byte, clientIP netip.A
 		data, _ = answer.Pack()
 	}
 	return data
+}
+
+// ask returns the answer of a client's next resolver, or of its upstreams.
+func (f *forwarder) ask(ctx context.Context, asked *mdns.Msg, clientIP netip.Addr, c *client, toNext bool) (_ *mdns.Msg, stale bool, _ error) {
+	switch {
+	case toNext:
+		answer, err := f.askNext(ctx, asked, clientIP)
+		return answer, false, err
+	case c.isolated:
+		return nil, false, errIsolated
+	}
+	return f.resolve(ctx, request{asked, clientIP, c.upstreams, c.options})
 }
 
 func withoutOPT(in []mdns.RR) []mdns.RR {

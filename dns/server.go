@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // Config configures a Server. The zero value is usable.
@@ -32,6 +34,8 @@ type Config struct {
 	Sockets int
 	// Clock returns the time for the cache. The default is time.Now.
 	Clock func() time.Time
+	// Gate limits the names that are forwarded. The default allows all.
+	Gate Gate
 }
 
 const (
@@ -89,7 +93,7 @@ func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, changed: make(chan struct{}, 1), counters: newCounters()}
 	s.forwards, s.conns = newQuota(cfg.Forwards, crowdedForwardsAt, crowdedForwardLimit), newQuota(maxConns, crowdedConnsAt, crowdedConnLimit)
 	s.fwd = &forwarder{
-		log: cfg.Logger, timeout: cfg.Timeout,
+		log: cfg.Logger, timeout: cfg.Timeout, gate: cfg.Gate, gateLog: rate.Sometimes{Interval: gateLogPeriod},
 		now: cfg.Clock, cache: newCache(cfg.CacheSize), health: newUpstreamHealth(), inFlight: &s.inFlight,
 		self: func() []netip.AddrPort { return s.tables.Load().listen },
 	}

@@ -214,15 +214,17 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 		d.log.Warn("the kernel answers no DNS queries, the resolver answers all", "error", err)
 	}
 	d.driver, err = attach.New(attach.Config{
-		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.overlay, Logger: cfg.Logger,
+		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.overlay, Confined: d.resolver.Lookups.Confined, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)
 	}
 	d.resolver.SetNext(d.driver.DialEngineResolver)
+	d.resolver.Lookups.OnConfine(d.driver.Reconfine)
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
 	d.data = dataplane.New(dataplane.Config{
 		Overlay: d.overlay, Balancer: d.balancer, Resolver: d.resolver,
+		Lookups:   d.resolver.Lookups,
 		Web:       d.openWeb(cfg),
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
 	})

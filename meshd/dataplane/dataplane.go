@@ -27,6 +27,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/policy/lookups"
 )
 
 // Config configures a Dataplane.
@@ -40,6 +41,8 @@ type Config struct {
 	Balancer interface{ Set(ipvs.State) error }
 	// Resolver answers queries for the names of services and tasks.
 	Resolver interface{ Set(dns.State) }
+	// Lookups remembers the addresses that tasks got for outside names. It is optional.
+	Lookups *lookups.Table
 	// Web is the node's HTTP proxy. It is optional.
 	Web *Web
 	// PublishOn is passed to plan.Input.
@@ -244,6 +247,9 @@ func (d *Dataplane) apply() error {
 		return nil // no manager has sent a view yet, so the state of an earlier daemon stays
 	}
 	out := d.compiler.Compile(d.input(self, view, d.lastMachine()))
+	if d.cfg.Lookups != nil {
+		d.cfg.Lookups.SetTasks(out.Lookups)
+	}
 	var errs []error
 	if err := d.cfg.Overlay.Set(out.Overlay); err != nil {
 		errs = append(errs, fmt.Errorf("overlay: %w", explainPorts(self, out.Overlay, err)))

@@ -6,13 +6,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/netip"
 	"os"
+	"path/filepath"
 
 	"github.com/google/renameio/v2"
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/dns/ebpf"
+	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/policy/lookups"
 )
 
 // Resolver answers DNS queries of containers. It keeps the interruption short when the daemon restarts: it starts first and ends last, and
@@ -23,17 +27,29 @@ import (
 // | Run       | see package dns | Close     |
 type Resolver struct {
 	*dns.Server
-	path  string
-	state dns.State // written by the data plane, and read by Close after the data plane has ended
-	told  bool
-	end   context.CancelFunc
-	ended chan struct{}
+	// Lookups is the server's gate.
+	Lookups *lookups.Table
+	path    string
+	state   dns.State // written by the data plane, and read by Close after the data plane has ended
+	told    bool
+	end     context.CancelFunc
+	ended   chan struct{}
 }
 
 // OpenResolver starts a resolver with the tables that an earlier daemon saved at path, if there are any.
 func OpenResolver(path string, cfg dns.Config) (*Resolver, error) {
 	ctx, end := context.WithCancel(context.Background())
-	r := &Resolver{Server: dns.New(cfg), path: path, end: end, ended: make(chan struct{})}
+	r := &Resolver{path: path, end: end, ended: make(chan struct{})}
+	table, complete := lookups.Open(lookups.Config{
+		Dir: filepath.Join(filepath.Dir(path), "lookups"), Logger: cfg.Logger,
+		Search: func() []string { return dns.SystemSearch(machine.ResolvConf) },
+		Inside: func(client netip.Addr, name string) bool { return r.Lookup(client, name).Known },
+	})
+	cfg.Gate = table
+	r.Server, r.Lookups = dns.New(cfg), table
+	if !complete {
+		_ = os.Remove(path) // without their rules, the clients could resolve every name
+	}
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		end()
@@ -83,6 +99,9 @@ func (r *Resolver) Close() error {
 		r.end()
 		<-r.ended
 	}()
+	if err := r.Lookups.Save(); err != nil {
+		return err
+	}
 	data, err := json.Marshal(r.state)
 	if err == nil {
 		err = renameio.WriteFile(r.path, data, 0o600)

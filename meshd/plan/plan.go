@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/policy/lookups"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -66,6 +67,8 @@ type Output struct {
 	Proxies []netip.Prefix
 	// SecretsChanged changes when a secret gets other data.
 	SecretsChanged string
+	// Lookups are the tasks whose lookups of outside names the node remembers.
+	Lookups []lookups.Task
 }
 
 // Compile returns the desired state for an input. It is deterministic.
@@ -117,6 +120,7 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 		DNS:     assembleDNS(in, nodes, parts),
 		IPVS:    assembleIPVS(in, nodes, parts),
 	}
+	out.Lookups = assembleLookups(in, out.DNS)
 	for _, n := range in.Networks {
 		if all := parts[n.ID].served; len(all) > 0 {
 			var balanced []ipvs.Service

@@ -38,8 +38,11 @@ type Config struct {
 	Socket  string
 	Overlay Attacher
 	// Dir stores the data that the engine sends only once. It must last as long as the engine's networks do.
-	Dir    string
-	Logger *slog.Logger
+	Dir string
+	// Confined reports whether a task must not reach the engine's DNS server in its container, which may forward queries from the host.
+	// It is optional. Call Driver.Reconfine when its result changes.
+	Confined func(task string) bool
+	Logger   *slog.Logger
 }
 
 const (
@@ -57,6 +60,8 @@ type Driver struct {
 	// waiting counts the goroutines that wait for a container's network namespace. They end when stopped is closed.
 	waiting sync.WaitGroup
 	stopped chan struct{}
+	// confining is held for reading from a call of Config.Confined until its result is in the kernel.
+	confining sync.RWMutex
 }
 
 // New opens the socket. It should be called early, since the engine waits 15 s per call for a missing driver.

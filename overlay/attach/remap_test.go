@@ -31,7 +31,7 @@ func TestQueriesOfRemappedContainers(t *testing.T) {
 	}
 	defer ns.Close()
 	own, gateway := netip.MustParseAddr("10.255.0.2"), netip.MustParseAddr("10.255.0.1")
-	if err := redirectIn(ns, own, gateway); err != nil {
+	if err := redirectIn(ns, own, gateway, true); err != nil {
 		t.Fatal(err)
 	}
 	var resolver net.PacketConn

@@ -86,7 +86,26 @@ func (d *Driver) logRedirect(e endpoint, err error) {
 	}
 }
 
+// Reconfine applies Config.Confined to a task's container, if that runs.
+func (d *Driver) Reconfine(task string) error {
+	for _, e := range d.store.endpoints(func(e endpoint) bool { return e.Mesh && e.TaskID == task }) {
+		d.confining.Lock()
+		err := d.redirectLocked(e)
+		d.confining.Unlock()
+		if err != nil && !errors.Is(err, errNoNamespace) {
+			return err
+		}
+	}
+	return nil
+}
+
 func (d *Driver) redirect(e endpoint) error {
+	d.confining.RLock()
+	defer d.confining.RUnlock()
+	return d.redirectLocked(e)
+}
+
+func (d *Driver) redirectLocked(e endpoint) error {
 	ns, err := d.namespace(e)
 	if err != nil {
 		return err
@@ -94,18 +113,18 @@ func (d *Driver) redirect(e endpoint) error {
 	defer ns.Close()
 	for _, gateway := range d.store.gateways(e.NetworkID) {
 		if gateway.Is4() {
-			return redirectIn(ns, e.Addrs[0].Addr(), gateway)
+			return redirectIn(ns, e.Addrs[0].Addr(), gateway, d.cfg.Confined != nil && d.cfg.Confined(e.TaskID))
 		}
 	}
 	return errors.New("the ingress network has no IPv4 gateway")
 }
 
 // redirectIn adds the rules to a container's network namespace. With the engine's userns-remap, the kernel may refuse the usual ones.
-func redirectIn(ns *os.File, own, resolver netip.Addr) error {
-	if err := nft.RedirectQueries(ns, own, resolver); !errors.Is(err, os.ErrPermission) {
+func redirectIn(ns *os.File, own, resolver netip.Addr, confined bool) error {
+	if err := nft.RedirectQueries(ns, own, resolver, confined); !errors.Is(err, os.ErrPermission) {
 		return err
 	}
-	if err := nft.TranslateQueries(ns, own, resolver); err != nil {
+	if err := nft.TranslateQueries(ns, own, resolver, confined); err != nil {
 		return err
 	}
 	return link.RouteLoopback(ns)

@@ -21,17 +21,18 @@ const resolverTable = Table + "_dns"
 
 // RedirectQueries sends the queries that a container addresses to EngineResolver to the node's resolver. ns is the container's network
 // namespace, and own is its address in the resolver's subnet. The rules work before that interface exists. Queries from loopback
-// addresses other than 127.0.0.1 still reach the engine.
+// addresses other than 127.0.0.1 still reach the engine, and so do those to its real port, unless the container is confined.
 //
 //	chain source   { type filter hook output priority raw;   ip daddr 127.0.0.11 th dport 53 ip saddr 127.0.0.1 ip saddr set <own> }
 //	chain server   { type nat hook output priority -110;     ip daddr 127.0.0.11 th dport 53 ip saddr != 127.0.0.0/8 dnat to <resolver> }
 //	chain bound    { type nat hook postrouting priority 90;  ip daddr <resolver> th dport 53 ct status dnat snat to <own> }
 //	chain answers  { type filter hook input priority 110;    ip saddr 127.0.0.11 th sport 53 ip daddr <own> ip daddr set 127.0.0.1 }
+//	chain confined { type filter hook input priority filter; ip daddr 127.0.0.11 drop }
 //
 // Conntrack could translate 127.0.0.1 too, but only with route_localnet, which opens a container's loopback addresses to its neighbours.
 // A firewall in the container sees a query on lo and an answer on an established connection.
-func RedirectQueries(ns *os.File, own, resolver netip.Addr) error {
-	return redirectQueries(ns, own, resolver, true)
+func RedirectQueries(ns *os.File, own, resolver netip.Addr, confined bool) error {
+	return redirectQueries(ns, own, resolver, confined, true)
 }
 
 // TranslateQueries is RedirectQueries for a container with its own user namespace, where newer kernels do not permit rules that set
@@ -39,7 +40,7 @@ func RedirectQueries(ns *os.File, own, resolver netip.Addr) error {
 // RestoreQueries leaves keeps the loopback addresses closed to neighbours:
 //
 //	chain arriving { type filter hook prerouting priority raw; iifname != lo ip daddr 127.0.0.0/8 drop; the same for saddr }
-func TranslateQueries(ns *os.File, own, resolver netip.Addr) error {
+func TranslateQueries(ns *os.File, own, resolver netip.Addr, confined bool) error {
 	err := change("close loopback addresses", func(c *nftables.Conn) error {
 		t := c.AddTable(&nftables.Table{Name: Table + "_loopback", Family: nftables.TableFamilyIPv4})
 		chain := c.AddChain(&nftables.Chain{Name: "arriving", Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityRaw})
@@ -52,10 +53,10 @@ func TranslateQueries(ns *os.File, own, resolver netip.Addr) error {
 	if err != nil {
 		return err
 	}
-	return redirectQueries(ns, own, resolver, false)
+	return redirectQueries(ns, own, resolver, confined, false)
 }
 
-func redirectQueries(ns *os.File, own, resolver netip.Addr, setFields bool) error {
+func redirectQueries(ns *os.File, own, resolver netip.Addr, confined, setFields bool) error {
 	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	return change("redirect DNS queries", func(c *nftables.Conn) error {
 		t, err := remove(c, resolverTable, nftables.TableFamilyIPv4)
@@ -63,6 +64,10 @@ func redirectQueries(ns *os.File, own, resolver netip.Addr, setFields bool) erro
 			return err
 		}
 		c.AddTable(t)
+		if confined {
+			chain := c.AddChain(&nftables.Chain{Name: "confined", Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter})
+			c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(has4(destination4, EngineResolver), discard())})
+		}
 		add := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, address []expr.Any, port uint32, rest ...[]expr.Any) {
 			chain := c.AddChain(&nftables.Chain{Name: name, Table: t, Type: kind, Hooknum: hook, Priority: &priority})
 			for _, number := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
