@@ -247,10 +247,10 @@ func (d *Dataplane) apply() error {
 		return nil // no manager has sent a view yet, so the state of an earlier daemon stays
 	}
 	out := d.compiler.Compile(d.input(self, view, d.lastMachine()))
-	if d.cfg.Lookups != nil {
-		d.cfg.Lookups.SetTasks(out.Lookups)
-	}
 	var errs []error
+	if d.cfg.Lookups != nil {
+		errs = append(errs, d.cfg.Lookups.SetTasks(out.Lookups))
+	}
 	if err := d.cfg.Overlay.Set(out.Overlay); err != nil {
 		errs = append(errs, fmt.Errorf("overlay: %w", explainPorts(self, out.Overlay, err)))
 	}

@@ -67,3 +67,40 @@ func TestQueriesOfRemappedContainers(t *testing.T) {
 		t.Errorf("the resolver saw the client %q (%v), want %s", answer[:n], err, own)
 	}
 }
+
+func TestConfinedContainerCannotReachTheEngine(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("SKIPPED: needs root for network namespaces")
+	}
+	err := link.InTemporaryNamespace(func() error {
+		if err := exec.Command("ip", "link", "set", "lo", "up").Run(); err != nil {
+			return err
+		}
+		ns, err := os.Open("/proc/thread-self/ns/net")
+		if err != nil {
+			return err
+		}
+		defer ns.Close()
+		engine, err := net.ListenPacket("udp", "127.0.0.11:0")
+		if err != nil {
+			return err
+		}
+		defer engine.Close()
+		for _, confined := range []bool{true, false} {
+			if err := redirectIn(ns, netip.MustParseAddr("10.255.0.2"), netip.MustParseAddr("10.255.0.1"), confined); err != nil {
+				return err
+			}
+			engine.WriteTo(fmt.Append(nil, confined), engine.LocalAddr())
+		}
+		engine.SetDeadline(time.Now().Add(time.Minute))
+		query := make([]byte, 16)
+		n, _, err := engine.ReadFrom(query)
+		if string(query[:n]) == "true" {
+			t.Error("the engine got the query of a confined container")
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

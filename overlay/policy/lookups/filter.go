@@ -45,19 +45,26 @@ func (t granting) Set(s policy.State, _ []policy.Grant) error {
 	default:
 		defer close(t.ready)
 	}
-	tasks := t.setState(s)
+	t.setState(s)
+	return t.apply()
+}
+
+// apply brings the kernel and the files up to date. The caller holds t.kernel.
+func (t *Table) apply() error {
 	errs := []error{t.setFilter()}
-	for _, k := range tasks {
+	for _, k := range t.tasks {
 		if k.closed() {
 			t.saveOrWarn(k)
 		}
 		errs = append(errs, t.confine(k))
 	}
-	return errors.Join(errs...)
+	err := errors.Join(errs...)
+	t.behind = t.behind && err != nil
+	return err
 }
 
-// setState gives each task its workload, and returns all tasks. The caller holds t.kernel.
-func (t *Table) setState(s policy.State) []*task {
+// setState gives each task its workload. The caller holds t.kernel.
+func (t *Table) setState(s policy.State) {
 	t.state = s
 	var search []string
 	if len(s.Workloads) > 0 {
@@ -75,7 +82,6 @@ func (t *Table) setState(s policy.State) []*task {
 		}
 	}
 	t.forgetEnded()
-	return slices.Collect(maps.Values(t.tasks))
 }
 
 // setFilter gives the filter the state and all grants. The caller holds t.kernel.

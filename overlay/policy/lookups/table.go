@@ -54,6 +54,8 @@ type Table struct {
 	state     policy.State
 	expired   time.Time
 	onConfine func(task string) error
+	// behind says that a task has changed after it entered the state.
+	behind bool
 
 	mu       sync.Mutex
 	tasks    map[string]*task
@@ -77,10 +79,18 @@ func Open(cfg Config) (_ *Table, complete bool) {
 	return t, err == nil
 }
 
-// SetTasks replaces the tasks. One that is in the filter's state stays. Hosts take effect with the filter's next Set.
-func (t *Table) SetTasks(tasks []Task) {
+// SetTasks replaces the tasks. One that is in the filter's state stays.
+func (t *Table) SetTasks(tasks []Task) error {
 	t.kernel.Lock()
 	defer t.kernel.Unlock()
+	t.setTasks(tasks)
+	if !t.behind || len(t.state.Workloads) == 0 {
+		return nil
+	}
+	return t.apply()
+}
+
+func (t *Table) setTasks(tasks []Task) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, k := range t.tasks {
@@ -88,7 +98,9 @@ func (t *Table) SetTasks(tasks []Task) {
 	}
 	for _, given := range tasks {
 		k := t.task(given.ID)
-		k.dirty = k.dirty || !reflect.DeepEqual(k.Task, given)
+		if k.closed() && (k.AsksEngine != given.AsksEngine || !reflect.DeepEqual(k.Hosts, given.Hosts)) {
+			k.dirty, t.behind = true, true
+		}
 		k.Task, k.Assigned = given, true
 		for _, addr := range given.Clients {
 			t.clients[addr] = k
@@ -100,7 +112,7 @@ func (t *Table) SetTasks(tasks []Task) {
 // task finds or adds a task. The caller holds t.mu.
 func (t *Table) task(id string) *task {
 	if t.tasks[id] == nil {
-		t.tasks[id] = &task{Task: Task{ID: id}}
+		t.tasks[id] = &task{Task: Task{ID: id}, dirty: true}
 	}
 	return t.tasks[id]
 }
