@@ -20,18 +20,19 @@ func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan tim
 		return fmt.Errorf("acknowledge: %w", err)
 	}
 	defer acks.Close()
-	var sent map[string]uint64
+	var sent protocol.Ack
 	heartbeat := protocol.DefaultHeartbeat
 	for {
 		held, changed := a.cfg.Dataplane.AppliedRevisions()
-		ack := protocol.Ack{Networks: held}
-		if sent != nil && maps.Equal(held, sent) {
+		ack := protocol.Ack{Networks: held, PolicyError: a.policyError()}
+		if sent.Networks != nil && maps.Equal(held, sent.Networks) && ack.PolicyError == sent.PolicyError {
 			ack = protocol.Ack{Same: true}
+		} else {
+			sent = ack
 		}
 		if err := acks.Send(ack); err != nil {
 			return fmt.Errorf("acknowledge: %w", err)
 		}
-		sent = held
 		// A timer that is reset would still wake the process at its former time.
 		timer := time.NewTimer(protocol.Jittered(cmp.Or(a.cfg.AckPeriod, protocol.AckPeriod(heartbeat))))
 		select {

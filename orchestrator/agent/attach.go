@@ -138,6 +138,9 @@ func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan At
 			return plan, rpc.Errorf(errdefs.ErrUnavailable, "%s", a.notReady(to.Name, err))
 		}
 		n, _, _ := a.cluster.network(to.ID)
+		if e, _ := endpointOf(n, plan.TaskID); len(req.Labels) > 0 && e.Workload == nil {
+			return plan, rpc.Errorf(errdefs.ErrFailedPrecondition, "network policy needs a newer meshd on all managers")
+		}
 		if n.Ingress {
 			for _, s := range n.Subnets {
 				plan.Resolvers = append(plan.Resolvers, s.Gateway)
@@ -151,6 +154,9 @@ func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan At
 		if err := a.cfg.Engine.EnsureNetwork(ctx, n); err != nil {
 			return plan, err
 		}
+	}
+	if slices.ContainsFunc(plan.Networks, func(to protocol.AttachedTo) bool { return a.hasPolicies(to.ID) }) {
+		a.awaitPeers(ctx, plan.TaskID)
 	}
 	return plan, nil
 }

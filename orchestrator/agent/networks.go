@@ -5,14 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
-
-// endpointTimeout is how long a task waits for its endpoint in the network's state. Managers
-// add it when they assign the task, so a longer wait does not help.
-const endpointTimeout = 2 * time.Second
 
 // complete adds the networks to an assignment. It waits for networks that the managers have not
 // sent yet.
@@ -67,18 +62,20 @@ func (a *Agent) notReady(network string, err error) string {
 	return text + ": " + err.Error()
 }
 
-// revisionWith returns the revision of a network that contains the endpoint of a task. If the
-// endpoint does not arrive in time, it returns the newest revision.
+// revisionWith waits for a revision of a network that contains the endpoint of a task and its service, and so the task's policy.
 func (a *Agent) revisionWith(ctx context.Context, networkID, taskID string) (uint64, error) {
-	limit, cancel := context.WithTimeout(ctx, endpointTimeout)
-	defer cancel()
-	n, err := a.await(limit, networkID, func(n protocol.Network) bool {
-		return slices.ContainsFunc(n.Endpoints, func(e protocol.Endpoint) bool { return e.TaskID == taskID })
+	n, err := a.await(ctx, networkID, func(n protocol.Network) bool {
+		e, found := endpointOf(n, taskID)
+		return found && (e.ServiceID == "" || slices.ContainsFunc(n.Services, func(s protocol.Service) bool { return s.ID == e.ServiceID }))
 	})
-	if err != nil && ctx.Err() == nil {
-		n, err = a.await(ctx, networkID, func(protocol.Network) bool { return true })
-	}
 	return n.Revision, err
+}
+
+func endpointOf(n protocol.Network, taskID string) (protocol.Endpoint, bool) {
+	if i := slices.IndexFunc(n.Endpoints, func(e protocol.Endpoint) bool { return e.TaskID == taskID }); i >= 0 {
+		return n.Endpoints[i], true
+	}
+	return protocol.Endpoint{}, false
 }
 
 // await returns a network once ok returns true for it.

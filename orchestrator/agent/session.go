@@ -254,9 +254,14 @@ func (a *Agent) call(ctx context.Context, addr, path string, in, out any) error 
 	return a.cfg.Client.Call(ctx, addr, path, in, out)
 }
 
-// drain waits until no node sends new connections to a task. It returns early if no manager
-// responds, and after DrainTimeout at the latest.
+// drain waits until no node sends new connections to a task.
 func (a *Agent) drain(ctx context.Context, taskID string) {
+	a.awaitNodes(ctx, protocol.DrainedRequest{TaskID: taskID}, "stopping a task that some nodes may still send connections to")
+}
+
+// awaitNodes waits for the acknowledgements of other nodes, and logs the warning if some are missing. It returns early if no manager
+// responds, and after DrainTimeout at the latest.
+func (a *Agent) awaitNodes(ctx context.Context, req protocol.DrainedRequest, warning string) {
 	addr := a.managers.current()
 	if addr == "" {
 		return
@@ -264,8 +269,8 @@ func (a *Agent) drain(ctx context.Context, taskID string) {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.DrainTimeout)
 	defer cancel()
 	var reply protocol.DrainedReply
-	err := a.cfg.Client.Call(ctx, addr, protocol.PathDrained, protocol.DrainedRequest{TaskID: taskID}, &reply)
+	err := a.cfg.Client.Call(ctx, addr, protocol.PathDrained, req, &reply)
 	if err != nil || len(reply.Late) > 0 {
-		a.log.Warn("stopping a task that some nodes may still send connections to", "task", taskID, "late", reply.Late, "error", err)
+		a.log.Warn(warning, "task", req.TaskID, "late", reply.Late, "error", err)
 	}
 }

@@ -117,7 +117,7 @@ func (w *worker) start(ctx context.Context) error {
 		return err
 	}
 	if w.container.State != ContainerRunning {
-		if err := w.agent.awaitDataplane(ctx, w.assignment()); err != nil {
+		if err := w.agent.awaitPolicy(ctx, w.assignment()); err != nil {
 			return err
 		}
 	}

@@ -44,14 +44,16 @@ func (d *Dispatcher) handleAcks(w http.ResponseWriter, r *http.Request) {
 // on.
 func (d *Dispatcher) recordAck(node string, a protocol.Ack) error {
 	d.liveness.Heartbeat(node)
-	if a.Same {
-		return nil
-	}
 	if err := checkAck(a); err != nil {
 		d.warn(node, "acknowledgement rejected", "error", err)
 		return err
 	}
-	d.liveness.Ack(node, a.Networks)
+	if s := d.sessionOf(node); s != nil {
+		s.recordAck(a, d.cfg.Clock())
+	}
+	if !a.Same {
+		d.liveness.Ack(node, a.Networks)
+	}
 	return nil
 }
 

@@ -100,6 +100,8 @@ type sentTask struct {
 	service *store.Service
 	// incomplete says that the assignment, or only its secrets and configs, still has to be sent.
 	incomplete bool
+	// unfiltered is the result of session.unfiltered.
+	unfiltered bool
 }
 
 func (s sentTask) same(t *store.Task, svc *store.Service) bool {

@@ -89,7 +89,7 @@ func TestHookGetsSecretsButNoConnections(t *testing.T) {
 		if e, _ := buildEndpoint(v, hook, network.ID); e.State != protocol.EndpointStarting || e.ServiceID != "" {
 			t.Errorf("endpoint %+v, want one that is starting and has no service", e)
 		}
-		if labels := buildService(v.Service("db"), network).Labels; len(labels) > 0 {
+		if labels := buildService(v, v.Service("db"), network).Labels; len(labels) > 0 {
 			t.Errorf("all nodes get the labels %v, want none", labels)
 		}
 	})

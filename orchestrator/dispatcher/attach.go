@@ -12,6 +12,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -95,6 +96,9 @@ func (d *Dispatcher) storeRequest(ctx context.Context, node string, req protocol
 		if before, after, err = requestedAttachment(tx.View, node, req); err != nil {
 			return err
 		}
+		if err := d.admitPolicy(tx.View, after); err != nil {
+			return err
+		}
 		quota, err := quotaOf(tx.View, node, func(*store.Task) bool { return true })
 		switch {
 		case err != nil:
@@ -124,6 +128,7 @@ func requestedAttachment(v *store.View, node string, req protocol.AttachRequest)
 	if before = v.Task(req.TaskID); before == nil {
 		after = newAttachment(node, cmp.Or(req.TaskID, store.NewID()))
 		after.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: mesh.ID}}
+		after.Name, after.Labels = cleanName(req.Name), label.OfPolicy(req.Labels)
 	} else {
 		if !before.Attached() || before.NodeID != node {
 			return nil, nil, rpc.Errorf(errdefs.ErrPermissionDenied, "task %s is not an attachment of node %s", req.TaskID, node)

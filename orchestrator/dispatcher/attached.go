@@ -91,6 +91,7 @@ func (d *Dispatcher) applyAttached(tx *store.Tx, node string, report protocol.At
 		}
 		c.ContainerID = uniqueContainerID(tx.View, old, node, c.ContainerID)
 		next := reportedAttachment(tx.View, old, node, c, rejected, report.Partial)
+		reply.Refused = append(reply.Refused, d.refuseUnfiltered(tx.View, next)...)
 		if !quota.setPorts(portCount(old), len(next.Status.PortStatus.Ports)) {
 			d.warn(node, "container's published ports ignored", "container", c.Name,
 				"error", fmt.Errorf("containers of a node that are not tasks may publish no more than %d ports", protocol.MaxAttachedPorts))
@@ -102,7 +103,10 @@ func (d *Dispatcher) applyAttached(tx *store.Tx, node string, report protocol.At
 			for i := range next.Spec.Networks {
 				next.Spec.Networks[i].Aliases = nil
 			}
-			quota.setAliases(aliasSize(old), 0)
+			if !quota.setAliases(aliasSize(old), aliasSize(next)) {
+				d.warn(node, "container's rules replaced by none", "container", c.Name, "error", errTooManyAliases())
+				next.Labels = withoutRules(next.Labels)
+			}
 		}
 		switch {
 		case old == nil && len(next.Spec.Networks) > 0:
@@ -129,7 +133,7 @@ func portCount(t *store.Task) int {
 	return len(t.Status.PortStatus.Ports)
 }
 
-// aliasSize returns the size of an attachment's aliases on all networks, as it counts for the
+// aliasSize returns the size of an attachment's aliases and rules on all networks, as it counts for the
 // quota. t may be nil.
 func aliasSize(t *store.Task) (size int) {
 	if t == nil {
@@ -140,7 +144,7 @@ func aliasSize(t *store.Task) (size int) {
 			size += len(a) + protocol.AliasSize
 		}
 	}
-	return size
+	return size + len(t.Spec.Networks)*ruleSize(t.Labels)
 }
 
 // rejections returns for each network of a reported container why it must leave it, or "" if it may
@@ -209,6 +213,7 @@ func wantsNetwork(t *store.Task, network string) bool {
 func reportedAttachment(v *store.View, old *store.Task, node string, c protocol.Attached, rejected map[string]string, partial bool) *store.Task {
 	if old == nil {
 		old = newAttachment(node, c.TaskID)
+		old.Labels = c.Labels
 	}
 	next := *old
 	next.Name, next.Spec.NetworkAttachmentSpec = c.Name, &swarm.NetworkAttachmentSpec{ContainerID: c.ContainerID}

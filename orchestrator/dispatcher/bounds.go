@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -33,6 +34,9 @@ func limitReport(r protocol.AttachedReport) protocol.AttachedReport {
 func limitAttached(c protocol.Attached) protocol.Attached {
 	c.TaskID = protocol.Truncate(c.TaskID, protocol.MaxID)
 	c.ContainerID, c.Name = validContainerID(c.ContainerID), protocol.Truncate(cleanName(c.Name), protocol.MaxName)
+	if c.Labels = label.OfPolicy(c.Labels); ruleSize(c.Labels) > protocol.MaxAttachedRules {
+		c.Labels = withoutRules(c.Labels)
+	}
 	seen := make(map[string]bool, len(c.Networks))
 	var networks []protocol.AttachedTo
 	for _, n := range c.Networks {

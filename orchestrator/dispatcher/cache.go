@@ -28,15 +28,20 @@ type cache struct {
 	withdrawnAt map[string]uint64
 	// servingAt has the index at which a serving task started to serve.
 	servingAt map[string]uint64
+	// announcedAt has the index at which a starting task or an attachment got its endpoints.
+	announcedAt map[string]uint64
 	// clock returns the time for the revisions of feeds.
 	clock func() time.Time
 }
 
 func newCache(clock func() time.Time) *cache {
-	return &cache{clock: clock, feeds: map[string]*feed{}, roster: newRoster(), known: map[string]bool{}, withdrawnAt: map[string]uint64{}, servingAt: map[string]uint64{}}
+	return &cache{
+		clock: clock, feeds: map[string]*feed{}, roster: newRoster(), known: map[string]bool{},
+		withdrawnAt: map[string]uint64{}, servingAt: map[string]uint64{}, announcedAt: map[string]uint64{},
+	}
 }
 
-// reset starts again from a view. It keeps withdrawnAt and servingAt.
+// reset starts again from a view. It keeps the indexes of tasks.
 func (c *cache) reset(index uint64, services []*store.Service) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,12 +76,17 @@ func (c *cache) apply(commit store.Commit, changes *changeSet) {
 	c.roster.allStale = c.roster.allStale || changes.clusterKeys
 	for _, id := range changes.serving {
 		c.servingAt[id] = commit.Index
+		delete(c.announcedAt, id)
+	}
+	for _, id := range changes.announced {
+		c.announcedAt[id] = commit.Index
 	}
 	for _, id := range changes.withdrawn {
 		c.withdrawnAt[id] = commit.Index
 		delete(c.servingAt, id)
 	}
 	for _, id := range changes.removed {
+		delete(c.announcedAt, id)
 		delete(c.withdrawnAt, id)
 		delete(c.servingAt, id)
 	}
@@ -123,6 +133,13 @@ func (c *cache) servingIndex(task string) (uint64, bool) {
 	defer c.mu.Unlock()
 	i, ok := c.servingAt[task]
 	return i, ok
+}
+
+// announcedIndex returns the index at which a starting task got its endpoints, or zero if that is not known.
+func (c *cache) announcedIndex(task string) uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.announcedAt[task]
 }
 
 func (c *cache) knownEverywhere(service string) bool {

@@ -32,10 +32,14 @@ type changeSet struct {
 	clusterKeys bool
 	// http says that secrets or labels of the swarm changed that the HTTP proxies need.
 	http bool
+	// policy says that network policy may have changed, and restricted that the restricted ranges have.
+	policy, restricted bool
 	// staleFeeds are the networks whose feeds have to be refreshed.
 	staleFeeds map[string]bool
 	// serving are tasks that started to serve clients, withdrawn those that stopped.
 	serving, withdrawn []string
+	// announced are tasks whose endpoints changed before their start, and attachments whose endpoints changed.
+	announced []string
 	// removed are tasks that were removed from the store.
 	removed []string
 }
@@ -91,6 +95,9 @@ func (c *changeSet) addTask(old, next *store.Task) {
 		c.removed = append(c.removed, old.ID)
 	}
 	changed := was != is || !sameAttachments(old, next) || !sameAttachmentSpec(old, next)
+	if changed && is != "" && (is == protocol.EndpointStarting || next.Attached()) {
+		c.announced = append(c.announced, next.ID)
+	}
 	for _, t := range []*store.Task{old, next} {
 		if t == nil {
 			continue
@@ -98,16 +105,19 @@ func (c *changeSet) addTask(old, next *store.Task) {
 		if t.NodeID != "" {
 			c.tasksByNode[t.NodeID] = append(c.tasksByNode[t.NodeID], t.ID)
 		}
-		if !changed || was == "" && is == "" {
-			continue
+		if changed && (was != "" || is != "") {
+			c.addEndpoints(t)
 		}
-		for _, a := range t.NetworksAttachments {
-			c.networks[a.Network.ID] = true
-			if c.endpoints[a.Network.ID] == nil {
-				c.endpoints[a.Network.ID] = map[string]string{}
-			}
-			c.endpoints[a.Network.ID][t.ID] = t.ServiceID
+	}
+}
+
+func (c *changeSet) addEndpoints(t *store.Task) {
+	for _, a := range t.NetworksAttachments {
+		c.networks[a.Network.ID] = true
+		if c.endpoints[a.Network.ID] == nil {
+			c.endpoints[a.Network.ID] = map[string]string{}
 		}
+		c.endpoints[a.Network.ID][t.ID] = t.ServiceID
 	}
 }
 
@@ -122,6 +132,9 @@ func (c *changeSet) addServiceTasks(v *store.View, commit store.Commit) {
 		}
 		for _, t := range v.TasksOfService(e.Object().Key()) {
 			c.tasksByNode[t.NodeID] = append(c.tasksByNode[t.NodeID], t.ID)
+			if t.Hook() && live(t) { // feeds do not know the service of its endpoint
+				c.addEndpoints(t)
+			}
 		}
 	}
 }
@@ -139,7 +152,7 @@ func (c *changeSet) markFeed(f *feed, index uint64, now time.Time, onMesh func(s
 			services[id] = true
 		}
 	}
-	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || f.mesh && c.http {
+	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || f.mesh && (c.http || c.restricted) {
 		c.staleFeeds[f.id] = true
 		f.mark(index, now, tasks, services)
 	}

@@ -90,6 +90,7 @@ func (d *Dispatcher) Register(r liveness.Router) {
 	r.Handle(protocol.PathAttach, d.handleAttach, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAttached, d.handleAttached, certs.RoleManager, certs.RoleWorker)
 	r.Handle(pathRelayDrained, d.handleRelayDrained, certs.RoleManager)
+	r.Handle(pathPolicyAcks, d.handlePolicyAcks, certs.RoleManager)
 	d.liveness.Register(r)
 }
 

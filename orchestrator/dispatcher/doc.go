@@ -26,6 +26,11 @@
 // different managers can therefore be compared. A node that moves to a manager that lags ignores
 // revisions older than its own.
 //
+// # Network policy
+//
+// Services and endpoints carry their effective policy, so the revisions of networks cover it. policy.go finds the policies that a commit
+// may have changed, and enforcement.go the nodes that have not acknowledged them.
+//
 // # Trust
 //
 // A node gets only what its own tasks and attachments need. What it reports is checked against them

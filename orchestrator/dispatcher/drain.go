@@ -23,20 +23,27 @@ const pathRelayDrained = "/v1/relay/drained"
 // drainPoll is how often a drain checks whether nodes that it waits for went down.
 const drainPoll = 50 * time.Millisecond
 
-// waitDrained waits until all nodes have acknowledged that a task is out of their load balancers.
-// After DrainTimeout it returns the nodes that have not.
-func (d *Dispatcher) waitDrained(ctx context.Context, task string) (protocol.DrainedReply, error) {
+// waitDrained waits until all nodes have acknowledged that a task is out of their load balancers, or that it is
+// starting. After DrainTimeout it returns the nodes that have not.
+func (d *Dispatcher) waitDrained(ctx context.Context, req protocol.DrainedRequest) (protocol.DrainedReply, error) {
+	begin := d.newDrain
+	if req.Starting {
+		if err := d.waitApplied(ctx); err != nil {
+			return protocol.DrainedReply{}, err
+		}
+		begin = d.newAnnouncement
+	}
 	timeout := time.NewTimer(d.cfg.DrainTimeout)
 	defer timeout.Stop()
 	poll := time.NewTicker(drainPoll)
 	defer poll.Stop()
 	var dr drain
-	for withdrawn := false; ; {
+	for begun := false; ; {
 		acked := d.liveness.NextAck() // taken before the check, so that no acknowledgement is missed
-		if !withdrawn {
-			dr, withdrawn = d.newDrain(task)
+		if !begun {
+			dr, begun = begin(req.TaskID)
 		}
-		if withdrawn && !d.stillWaiting(&dr) {
+		if begun && !d.stillWaiting(&dr) {
 			return protocol.DrainedReply{}, nil
 		}
 		select {
@@ -53,7 +60,7 @@ func (d *Dispatcher) waitDrained(ctx context.Context, task string) (protocol.Dra
 
 // drain is the state of a wait for one task.
 type drain struct {
-	// revision is the first one in which the task gets no new connections.
+	// revision is the first one in which the task gets no new connections, or has its endpoints if it is starting.
 	revision uint64
 	// subscribers are the nodes that may not have this revision yet.
 	subscribers []subscriberSet
@@ -79,6 +86,23 @@ func (d *Dispatcher) newDrain(task string) (dr drain, withdrawn bool) {
 		}
 	})
 	return dr, withdrawn
+}
+
+// newAnnouncement returns the wait until the nodes on a task's overlay networks know it, or false if it is not assigned yet.
+func (d *Dispatcher) newAnnouncement(task string) (dr drain, placed bool) {
+	dr.revision = d.cache.announcedIndex(task)
+	d.cfg.Store.View(func(v *store.View) {
+		t := v.Task(task)
+		if placed = t != nil && assigned(t); !placed {
+			return
+		}
+		for _, n := range d.announcedOn(v, t) {
+			if !n.Spec.Ingress {
+				dr.subscribers = append(dr.subscribers, d.subscriberCache.at(v, n, dr.revision))
+			}
+		}
+	})
+	return dr, placed
 }
 
 // stillWaiting reports whether any node may still connect to the task. It removes the nodes that do
@@ -222,7 +246,7 @@ func (d *Dispatcher) handleDrained(w http.ResponseWriter, r *http.Request) {
 func (d *Dispatcher) askDrained(ctx context.Context, req protocol.DrainedRequest) (protocol.DrainedReply, error) {
 	_, addr, me := d.cfg.Leader()
 	if me {
-		return d.waitDrained(ctx, req.TaskID)
+		return d.waitDrained(ctx, req)
 	}
 	var reply protocol.DrainedReply
 	if addr == "" {
@@ -247,7 +271,7 @@ func (d *Dispatcher) handleRelayDrained(w http.ResponseWriter, r *http.Request) 
 		rpc.Fail(w, rpc.Errorf(errdefs.ErrUnavailable, "this manager is not the leader"))
 		return
 	}
-	reply, err := d.waitDrained(r.Context(), req.TaskID)
+	reply, err := d.waitDrained(r.Context(), req)
 	if err != nil {
 		rpc.Fail(w, err)
 		return

@@ -166,11 +166,11 @@ func TestDrainReturnsLateNodes(t *testing.T) {
 	w.set("d1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	eventually.True(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex("d1"); return ok })
 	d.liveness.Ack("n1", map[string]uint64{userNet: w.index()})
-	reply, err := d.waitDrained(context.Background(), "d1")
+	reply, err := d.waitDrained(context.Background(), protocol.DrainedRequest{TaskID: "d1"})
 	if err != nil || len(reply.Late) != 1 || reply.Late[0] != "n2" {
 		t.Errorf("got %+v, %v", reply, err)
 	}
-	reply, err = d.waitDrained(context.Background(), "no such task")
+	reply, err = d.waitDrained(context.Background(), protocol.DrainedRequest{TaskID: "no such task"})
 	if err != nil || len(reply.Late) != 0 {
 		t.Errorf("unknown task: %+v, %v", reply, err)
 	}

@@ -166,7 +166,7 @@ func (f *feed) refreshService(v *store.View, n *store.Network, id string) {
 	switch stored := v.Service(id); {
 	case stored == nil:
 	case f.mesh && everywhere(stored), !f.mesh && (usesNetwork(stored, n) || f.current.tasksOf[id] != nil):
-		s, has = buildService(stored, n), true
+		s, has = buildService(v, stored, n), true
 	}
 	if had == has && reflect.DeepEqual(old, s) {
 		return

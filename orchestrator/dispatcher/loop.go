@@ -20,11 +20,13 @@ func (d *Dispatcher) watchStore(ctx context.Context) error {
 func (d *Dispatcher) applyCommits(ctx context.Context) {
 	var index uint64
 	var services []*store.Service
+	var policies *policyTracker
 	w := d.cfg.Store.Watch(func(v *store.View) {
-		index, services = v.Index(), v.Services()
+		index, services, policies = v.Index(), v.Services(), newPolicyTracker(v)
 		d.liveness.Observe(v, nil)
 	})
 	defer w.Close()
+	d.cache.commitMu.Lock()
 	d.cache.reset(index, services)
 	d.allocationWaiters.wake(func(string) bool { return true })
 	select {
@@ -33,6 +35,7 @@ func (d *Dispatcher) applyCommits(ctx context.Context) {
 	default:
 		close(d.ready)
 	}
+	d.cache.commitMu.Unlock()
 	for {
 		select {
 		case <-ctx.Done():
@@ -41,12 +44,12 @@ func (d *Dispatcher) applyCommits(ctx context.Context) {
 			if !ok {
 				return
 			}
-			d.applyCommit(c)
+			d.applyCommit(c, policies)
 		}
 	}
 }
 
-func (d *Dispatcher) applyCommit(c store.Commit) {
+func (d *Dispatcher) applyCommit(c store.Commit, policies *policyTracker) {
 	for _, e := range c.Events {
 		if n, ok := e.Old.(*store.Node); ok && e.New == nil {
 			if s := d.sessionOf(n.ID); s != nil {
@@ -58,6 +61,7 @@ func (d *Dispatcher) applyCommit(c store.Commit) {
 	changes := newChangeSet()
 	d.cfg.Store.View(func(v *store.View) {
 		changes.addServiceTasks(v, c)
+		policies.observe(v, c, changes)
 		d.liveness.Observe(v, c.Events)
 	})
 	d.cache.commitMu.Lock()

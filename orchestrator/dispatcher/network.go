@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -63,15 +65,16 @@ func networksOf(v *store.View, nodeID string) []*store.Network {
 // networkHeader returns a network without its services and endpoints.
 func networkHeader(v *store.View, n *store.Network) protocol.Network {
 	var http map[string]string
+	var restricted []netip.Prefix
 	if n.Spec.Ingress {
-		http = httpLabels(v.Cluster())
+		http, restricted = httpLabels(v.Cluster()), access.Restricted(v)
 		if index := v.SecretsChanged(); index > 0 {
 			http[protocol.SecretsChanged] = fmt.Sprint(index)
 		}
 	}
 	return protocol.Network{
-		HTTP: http,
-		ID:   n.ID, Name: n.Spec.Name, VNI: n.VNI,
+		HTTP: http, Restricted: restricted,
+		ID: n.ID, Name: n.Spec.Name, VNI: n.VNI,
 		Ingress: n.Spec.Ingress, Internal: n.Spec.Internal, Encrypted: n.Encrypted(),
 		Subnets: subnets(n), Options: options(n),
 	}
@@ -119,16 +122,15 @@ func usesNetwork(s *store.Service, n *store.Network) bool {
 			return true
 		}
 	}
-	for _, a := range s.Active().TaskTemplate.Networks {
-		if a.Target == n.ID || a.Target == n.Spec.Name {
-			return true
-		}
-	}
-	return false
+	return listsNetwork(s.Active().TaskTemplate.Networks, n)
 }
 
-func buildService(s *store.Service, n *store.Network) protocol.Service {
-	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Active().Labels}
+func listsNetwork(list []swarm.NetworkAttachmentConfig, n *store.Network) bool {
+	return slices.ContainsFunc(list, func(a swarm.NetworkAttachmentConfig) bool { return a.Target == n.ID || a.Target == n.Spec.Name })
+}
+
+func buildService(v *store.View, s *store.Service, n *store.Network) protocol.Service {
+	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Active().Labels, Policy: access.Service(s).Policy(v)}
 	if out.Labels[label.PreStart] != "" { // it may contain a password, and nodes without the service's tasks get these labels
 		out.Labels = maps.Clone(out.Labels)
 		delete(out.Labels, label.PreStart)
@@ -161,7 +163,7 @@ func buildEndpoint(v *store.View, t *store.Task, networkID string) (protocol.End
 		return protocol.Endpoint{}, false
 	}
 	if t.Hook() { // without a service, it is in none of that one's names
-		return protocol.Endpoint{TaskID: t.ID, NodeID: t.NodeID, Name: containerName(v, t), Addrs: addrs, State: state}, true
+		return protocol.Endpoint{TaskID: t.ID, NodeID: t.NodeID, Name: containerName(v, t), Addrs: addrs, State: state, Workload: workloadOf(v, t)}, true
 	}
 	host, claimed := hostname(v, t)
 	var exposed []uint16
@@ -174,7 +176,7 @@ func buildEndpoint(v *store.View, t *store.Task, networkID string) (protocol.End
 		TaskID: t.ID, ServiceID: t.ServiceID, NodeID: t.NodeID, Slot: t.Slot,
 		Name: containerName(v, t), Hostname: host, HostnameClaimed: claimed,
 		ContainerID: containerID(t, state), Addrs: addrs, State: state,
-		Aliases: aliases(t, networkID), Exposed: exposed,
+		Aliases: aliases(t, networkID), Exposed: exposed, Workload: workloadOf(v, t),
 	}, true
 }
 

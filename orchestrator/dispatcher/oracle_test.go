@@ -18,7 +18,7 @@ func expectedNetwork(v *store.View, n *store.Network, nodeID string) protocol.Ne
 		if !ok || n.Spec.Ingress && !serviceEverywhere(v, t.ServiceID) && t.NodeID != nodeID {
 			continue
 		}
-		withTasks[t.ServiceID] = true
+		withTasks[e.ServiceID] = true
 		out.Endpoints = append(out.Endpoints, e)
 	}
 	for _, s := range v.Services() {
@@ -27,7 +27,7 @@ func expectedNetwork(v *store.View, n *store.Network, nodeID string) protocol.Ne
 			member = everywhere(s)
 		}
 		if withTasks[s.ID] || member {
-			out.Services = append(out.Services, buildService(s, n))
+			out.Services = append(out.Services, buildService(v, s, n))
 		}
 	}
 	slices.SortFunc(out.Endpoints, func(a, b protocol.Endpoint) int { return cmp.Compare(a.TaskID, b.TaskID) })

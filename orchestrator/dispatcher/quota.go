@@ -90,7 +90,7 @@ func (q *quota) setAliases(before, after int) bool {
 
 func errTooManyAliases() error {
 	return rpc.Errorf(errdefs.ErrPermissionDenied,
-		"containers of a node that are not tasks may have aliases of no more than %d bytes in total, with %d extra bytes counted for each", protocol.MaxNodeAliases, protocol.AliasSize)
+		"containers of a node that are not tasks may have aliases and rules of no more than %d bytes in total, with %d extra bytes counted for each", protocol.MaxNodeAliases, protocol.AliasSize)
 }
 
 // checkReportLength rejects a report with more containers than the node can have attached. The node
@@ -132,6 +132,9 @@ func checkRequest(req protocol.AttachRequest) error {
 		return errTooManyNetworks()
 	case req.TaskID != "" && !store.IsID(req.TaskID):
 		return rpc.Errorf(errdefs.ErrInvalidArgument, "invalid ID of the attachment")
+	case ruleSize(req.Labels) > protocol.MaxAttachedRules:
+		return rpc.Errorf(errdefs.ErrInvalidArgument, "a container's rules may have no more than %d bytes, with %d extra bytes counted for each",
+			protocol.MaxAttachedRules, protocol.AliasSize)
 	case len(req.ContainerID) > protocol.MaxName || len(req.Name) > protocol.MaxName:
 		return rpc.Errorf(errdefs.ErrInvalidArgument, "a container's name may have no more than %d bytes", protocol.MaxName)
 	}

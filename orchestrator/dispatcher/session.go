@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -22,6 +23,8 @@ type session struct {
 	// hurry gets a value beside wake if the change is more urgent than those that the session was woken for before.
 	hurry  chan struct{}
 	cancel context.CancelCauseFunc
+	// cannotFilter is set if the node cannot enforce network policy.
+	cannotFilter atomic.Bool
 
 	mu      sync.Mutex
 	pending pending
@@ -29,6 +32,12 @@ type session struct {
 	networkSince map[string]time.Time
 	// tunnels are invitations that were not sent yet.
 	tunnels []protocol.Tunnel
+	// policyAt has the newest commit that changed policies, by network. resetAt is the index up to which commits were missed.
+	policyAt map[string]uint64
+	resetAt  uint64
+	// ack is the last acknowledgement.
+	ack     protocol.Ack
+	ackedAt time.Time
 
 	// The fields below are what the node was sent. Only the handler's goroutine uses them.
 
@@ -58,6 +67,8 @@ type session struct {
 type pending struct {
 	// index is the newest commit that may have changed the node's own tasks.
 	index uint64
+	// ownPolicy is the newest commit that may have changed their policies.
+	ownPolicy uint64
 	// If all is set, every task may have changed, and otherwise those in tasks.
 	all             bool
 	tasks, networks map[string]bool
@@ -67,7 +78,7 @@ type pending struct {
 func newSession(node string, openedAt uint64, cancel context.CancelCauseFunc) *session {
 	return &session{
 		node: node, openedAt: openedAt, cancel: cancel, pending: pending{index: openedAt, all: true},
-		wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), networkSince: map[string]time.Time{},
+		wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), networkSince: map[string]time.Time{}, policyAt: map[string]uint64{},
 		tasks: map[string]sentTask{}, networks: map[string]subscription{}, tasksOnNetwork: map[string]int{},
 	}
 }
@@ -99,6 +110,7 @@ func (s *session) markAll(index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending.index, s.pending.all = max(s.pending.index, index), true
+	s.resetAt = index
 	s.wakeUpLocked(ofNetworks)
 }
 
@@ -112,7 +124,8 @@ func (s *session) apply(index uint64, changes *changeSet) {
 	if len(changes.networkObjects) > 0 || changes.clusterKeys {
 		s.wakeUpLocked(ofNetworks)
 	}
-	if changes.nodes[s.node] { // names of tasks may contain the node's hostname
+	// Names of tasks may contain the node's hostname.
+	if changes.nodes[s.node] || changes.restricted && s.cannotFilter.Load() {
 		s.wakeUpLocked(ofTasks)
 		s.pending.index, s.pending.all = max(s.pending.index, index), true
 	}
@@ -120,11 +133,18 @@ func (s *session) apply(index uint64, changes *changeSet) {
 		s.wakeUpLocked(ofTasks)
 		s.pending.index = max(s.pending.index, index)
 		s.pending.tasks = addTo(s.pending.tasks, own...)
+		if changes.policy {
+			s.pending.ownPolicy = index
+		}
 	}
 	for id := range changes.staleFeeds {
 		if _, knows := s.networkSince[id]; knows {
 			s.wakeUpLocked(ofNetworks)
 			s.pending.networks = addTo(s.pending.networks, id)
+			if changes.policy {
+				s.policyAt[id] = index
+				s.wakeUpLocked(ofTasks)
+			}
 		}
 	}
 }
@@ -145,7 +165,7 @@ func (s *session) takePending() pending {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := s.pending
-	s.pending = pending{index: out.index}
+	s.pending = pending{index: out.index, ownPolicy: out.ownPolicy}
 	return out
 }
 
@@ -275,5 +295,8 @@ func (s *session) nextNetworks(v *store.View, c *cache, p pending) (set []protoc
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.networkSince = wanted
+	for _, id := range gone {
+		delete(s.policyAt, id)
+	}
 	return set, gone
 }

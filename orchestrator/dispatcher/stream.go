@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/identity"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -48,6 +49,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	sender.Limit = min(max(req.MaxMessage, rpc.MinMaxMessage), rpc.MaxMessage)
 	s.maxMessage, s.acceptsParts, s.acceptsFiles, s.nodesDigest = sender.Limit, req.Parts, req.Files, req.NodesDigest
 	s.fences = fence.Supported(req.Description)
+	s.cannotFilter.Store(!placement.EnforcesPolicy(req.Description))
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)

@@ -77,7 +77,7 @@ func (o *ownTasks) refreshService(v *store.View, n *store.Network, f *feed, id s
 		}
 		return
 	}
-	s := buildService(stored, n)
+	s := buildService(v, stored, n)
 	s.Ports = nil // the feed does not have the service, so no other node publishes them
 	o.services[id] = s
 	if !had || !reflect.DeepEqual(old, s) || slices.Contains(c.ServicesGone, id) {
@@ -137,6 +137,7 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 	}
 	if n.Spec.Ingress {
 		next.refreshOwn(v, n, nodeID, state.pending.tasks, &change.NetworkChange)
+		next.revision = max(next.revision, state.pending.ownPolicy) // the node has to acknowledge it, even if nothing differs
 	}
 	if incremental && old.revision >= next.revision && empty(change.NetworkChange) {
 		next.revision = old.revision

@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -39,8 +40,8 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 			}
 			continue
 		}
-		next := sentTask{task: t, service: v.Service(t.ServiceID)}
-		if sent.task == nil || sent.incomplete || !sent.same(t, next.service) {
+		next := sentTask{task: t, service: v.Service(t.ServiceID), unfiltered: s.unfiltered(v, t)}
+		if sent.task == nil || sent.incomplete || sent.unfiltered != next.unfiltered || !sent.same(t, next.service) {
 			// A node stops tasks that it runs and that are not in a full set. Nodes of earlier
 			// versions reject new tasks whose files follow later.
 			mayWait := !out.Full || !s.acceptsParts && s.maxMessage <= rpc.MinMaxMessage && t.Status.State == swarm.TaskStateAssigned
@@ -86,13 +87,19 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 }
 
 // assignment returns a task as this node gets it. A node that has come back with an earlier version would run a fenced task without a
-// lease. It is told to shut the task down, so that another node gets the replacement.
+// lease, or one with a policy without a filter. It is told to shut the task down, so that another node gets the replacement.
 func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
 	a := buildAssignment(v, t)
-	if !s.fences && tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && (a.Fenced || fence.Requested(a.Service.Labels)) {
+	unfenced := !s.fences && (a.Fenced || fence.Requested(a.Service.Labels))
+	if tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && (unfenced || s.unfiltered(v, t)) {
 		a.Task.DesiredState = swarm.TaskStateShutdown
 	}
 	return a
+}
+
+// unfiltered reports whether a task has a policy that this node cannot enforce. See refuseUnfiltered for attachments.
+func (s *session) unfiltered(v *store.View, t *store.Task) bool {
+	return s.cannotFilter.Load() && !t.Attached() && live(t) && access.MustFilter(v, t)
 }
 
 // byPriority returns the tasks in the order in which they get space for files in a message. Running

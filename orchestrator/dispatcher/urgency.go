@@ -19,7 +19,7 @@ const (
 	ofNodes urgency = iota
 	// ofNetworks are changes of services and endpoints on the node's networks.
 	ofNetworks
-	// ofTasks are changes of the node itself and of its tasks. They do not wait for those of others.
+	// ofTasks are changes of the node itself, of its tasks and of network policy. They do not wait for those of others.
 	ofTasks
 )
 

@@ -24,7 +24,7 @@ type AttachRequest struct {
 	Local bool `json:",omitempty"`
 	// Beside is as in Attached. The container needs it before its node can report it.
 	Beside bool `json:",omitempty"`
-	// Labels are as in Attached.
+	// Labels are the container's labels about network policy. Only those of the first request count.
 	Labels map[string]string `json:",omitempty"`
 }
 
@@ -84,7 +84,7 @@ type Attached struct {
 	WayOut bool `json:",omitempty"`
 	// Ports are the ports that the container publishes on its node.
 	Ports []swarm.PortConfig `json:",omitempty"`
-	// Labels are the container's labels about network policy.
+	// Labels are as in AttachRequest. They count only if the managers have forgotten the attachment.
 	Labels map[string]string `json:",omitempty"`
 }
 

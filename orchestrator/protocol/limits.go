@@ -25,6 +25,11 @@ const (
 	// its length.
 	MaxNodeAliases = 1 << 20
 	AliasSize      = 32
+	// MaxAttachedRules limits the size of an attachment's labels about network policy. Each rule counts like an alias, also for
+	// MaxNodeAliases.
+	MaxAttachedRules = 16 << 10
+	// MaxPolicyError limits Ack.PolicyError, in bytes.
+	MaxPolicyError = 512
 	// MaxExposed limits the ports of an image that a StatusUpdate lists.
 	MaxExposed = 8
 	// MaxStatusUpdates limits the tasks in a StatusReport.

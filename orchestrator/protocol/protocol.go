@@ -30,8 +30,6 @@ const (
 	// PathAck takes a single Ack, from agents of earlier versions.
 	PathAck     = "/v1/ack"
 	PathDrained = "/v1/drained"
-	// PathAnnounced is like PathDrained, but responds when the nodes on a task's networks know its addresses.
-	PathAnnounced = "/v1/announced"
 
 	PathAttach   = "/v1/attach" // see attach.go
 	PathAttached = "/v1/attached"
@@ -328,6 +326,8 @@ type Ack struct {
 // balancers, or after two seconds.
 type DrainedRequest struct {
 	TaskID string
+	// Starting asks for the opposite: that the nodes on the task's overlay networks know its addresses.
+	Starting bool `json:",omitempty"`
 }
 
 // DrainedReply has the IDs of nodes that did not acknowledge in time.

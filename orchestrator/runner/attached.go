@@ -60,6 +60,9 @@ func (r *Runner) Attached(ctx context.Context) ([]protocol.Attached, <-chan stru
 		}
 		if a, ok := attachedContainer(res.Container, ids); ok {
 			a.Beside = a.Beside || hasOwnServers(res.Container, gateways)
+			if a.Labels, err = r.policyLabels(ctx, c); err != nil {
+				return nil, r.attachments, err
+			}
 			out = append(out, a)
 		}
 	}

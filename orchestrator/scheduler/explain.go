@@ -28,6 +28,7 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 	l := &Loop{}
 	l.Reset(v)
 	l.forget(t.ID)
+	l.notePolicies(v, t)
 	req := l.requirements(versionOf(t))
 	home := volumes.NewLocator(v).HomeOf(t)
 	var out []Verdict
@@ -80,6 +81,9 @@ func (req *requirements) reasons(n *node) []string {
 	}
 	if !supportsFence(n, req) {
 		out = append(out, "its meshd version does not support "+label.Fence)
+	}
+	if !supportsPolicy(n, req) {
+		out = append(out, "its meshd version or its kernel cannot enforce the network policy of the task or its networks")
 	}
 	for _, p := range req.plugins {
 		if p.MissingOn(n.Node) {

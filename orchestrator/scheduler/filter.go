@@ -30,8 +30,10 @@ type requirements struct {
 	// nodeLocal is set if a network of the tasks is created by each node itself.
 	nodeLocal bool
 	// fenced is set if the tasks need leases.
-	fenced  bool
-	plugins []placement.Plugin
+	fenced bool
+	// underPolicy is set if the tasks need a node that enforces network policy.
+	underPolicy bool
+	plugins     []placement.Plugin
 }
 
 func (req *requirements) serviceName(service string) string { return req.services[service].name }
@@ -73,6 +75,7 @@ var filters = []filter{
 	{func(n *node, req *requirements) bool { return placement.OnPlatform(req.rules.Platforms, n.Node) }, reasonOn(OtherPlatform)},
 	{supportsLocalNetworks, reasonOn("node-local networks not supported by the meshd version on ")},
 	{supportsFence, reasonOn(label.Fence + " not supported by the meshd version on ")},
+	{supportsPolicy, reasonOn("network policy not supported by the meshd version or the kernel on ")},
 	{hasPlugins, explainPlugins},
 	{func(n *node, _ *requirements) bool { return placement.FullDisk(n.Node) == "" }, reasonOn(DiskFull)},
 	{hasPorts, explainPorts},

@@ -37,6 +37,8 @@ type Loop struct {
 	localNetworks map[string]bool
 	// fenced holds the IDs of fenced services.
 	fenced map[string]bool
+	// underPolicy holds the versions that need a node which enforces network policy, as of their last batch.
+	underPolicy map[version]bool
 	// defaultLog is the log driver of tasks that name none, or nil.
 	defaultLog *swarm.Driver
 	// pending holds the tasks to place. queue holds their IDs in order of arrival, and may
@@ -83,7 +85,7 @@ func (l *Loop) Reset(v *store.View) {
 	l.services = make(map[string]publishedPorts, len(services))
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
-	l.localNetworks, l.fenced = map[string]bool{}, map[string]bool{}
+	l.localNetworks, l.fenced, l.underPolicy = map[string]bool{}, map[string]bool{}, map[version]bool{}
 	if c := v.Cluster(); c != nil {
 		l.defaultLog = c.Spec.TaskDefaults.LogDriver
 	}
@@ -126,6 +128,7 @@ func (l *Loop) Observe(e store.Event) {
 	case *store.Volume:
 		l.retryUnschedulable = true
 	case *store.Network:
+		l.retryUnderPolicy()
 		if l.observeNetwork(o); gone {
 			delete(l.localNetworks, o.ID)
 		}
@@ -133,10 +136,12 @@ func (l *Loop) Observe(e store.Event) {
 		v := version{o.ServiceID, o.Number}
 		if l.specs[v] = o; gone {
 			delete(l.specs, v)
+			delete(l.underPolicy, v)
 			delete(l.reservations, v)
 			l.indexes.forget(v)
 		}
 	case *store.Service:
+		l.retryUnderPolicy()
 		if l.observeService(o); gone {
 			delete(l.services, o.ID)
 			delete(l.fenced, o.ID)

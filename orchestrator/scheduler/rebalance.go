@@ -86,6 +86,7 @@ func (l *Loop) moveOne(ctx context.Context, id string, now time.Time) (again tim
 			again = at
 			return nil
 		}
+		l.notePolicies(tx.View, tasks...)
 		req := l.requirements(version{id, s.SpecVersion})
 		b := balancer{requirements: req, now: now, unchangedSince: now.Add(-restPeriod(s))}
 		from, to := b.findMove(slices.Collect(maps.Keys(l.indexFor(req).keys)), req.preferences)

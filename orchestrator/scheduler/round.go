@@ -76,7 +76,10 @@ func (l *Loop) batch(ctx context.Context) error {
 	}
 	slices.SortFunc(tasks, byVersion)
 	now := time.Now().UTC()
-	l.cfg.Store.View(func(v *store.View) { l.homes = homesOf(v, tasks) })
+	l.cfg.Store.View(func(v *store.View) {
+		l.homes = homesOf(v, tasks)
+		l.notePolicies(v, tasks...)
+	})
 	results := l.place(tasks, now)
 	err := l.propose(ctx, results, now)
 	tooLarge := errors.Is(err, store.ErrTooLarge) // many host-mode ports take much of a batch

@@ -1,0 +1,66 @@
+package dispatcher
+
+import (
+	"strings"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+var errCannotFilter = rpc.Errorf(errdefs.ErrFailedPrecondition,
+	"network policy applies to the container or its networks, and this node cannot enforce it: upgrade its meshd or its kernel")
+
+// admitPolicy returns an error if the policy of a requested attachment would not be enforced.
+func (d *Dispatcher) admitPolicy(v *store.View, t *store.Task) error {
+	if len(t.Labels) > 0 {
+		if err := v.Require("network policy", store.Need{Level: store.LevelKinds}); err != nil {
+			return err
+		}
+	}
+	if !d.canFilter(v, t.NodeID) && access.NewDemand(v).Needs(t) {
+		return errCannotFilter
+	}
+	return nil
+}
+
+// canFilter reports whether a node can enforce policy. Right after an upgrade, only its session has the new description.
+func (d *Dispatcher) canFilter(v *store.View, node string) bool {
+	if s := d.sessionOf(node); s != nil {
+		return !s.cannotFilter.Load()
+	}
+	n := v.Node(node)
+	return n != nil && placement.EnforcesPolicy(n.Description)
+}
+
+// refuseUnfiltered disconnects a container from all networks if its node cannot enforce its policy.
+func (d *Dispatcher) refuseUnfiltered(v *store.View, t *store.Task) (out []protocol.Refused) {
+	if d.canFilter(v, t.NodeID) || !access.MustFilter(v, t) {
+		return nil
+	}
+	for _, n := range t.Spec.Networks {
+		out = append(out, protocol.Refused{TaskID: t.ID, Network: n.Target, Reason: errCannotFilter.Error()})
+	}
+	return out
+}
+
+// ruleSize returns the size of an attachment's labels on one network. Each rule counts like an alias.
+func ruleSize(labels map[string]string) (size int) {
+	for _, text := range labels {
+		size += len(text) + len(strings.Fields(strings.ReplaceAll(text, ",", " ")))*protocol.AliasSize
+	}
+	return size
+}
+
+// withoutRules returns labels that allow nothing, in place of some that exceed a limit. To cut or drop those could allow more.
+func withoutRules(labels map[string]string) map[string]string {
+	if len(labels) == 0 {
+		return nil
+	}
+	return map[string]string{label.AllowFrom: "none", label.AllowTo: "none"}
+}

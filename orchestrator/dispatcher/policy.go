@@ -1,0 +1,200 @@
+package dispatcher
+
+import (
+	"maps"
+	"reflect"
+	"strings"
+
+	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/policy"
+)
+
+// workloadOf returns the identity and the policy of a hook or an attachment. It returns nil for other tasks, and for the hook of a
+// service that was removed.
+func workloadOf(v *store.View, t *store.Task) *policy.Workload {
+	if !t.Hook() && !t.Attached() {
+		return nil
+	}
+	s, found := access.Task(v, t)
+	if !found {
+		return nil
+	}
+	return &policy.Workload{ID: t.ID, Kind: s.Kind, Name: s.Name, Stack: s.Stack, Policy: s.Policy(v)}
+}
+
+// policyTracker finds the services and attachments whose policy a commit may have changed, also through other objects.
+//
+// It does not compare policies. Sessions build them from views that may be newer than the commit, so they may have sent one that the
+// tracker never sees.
+type policyTracker struct {
+	// rules has the text of the rules, in lower case, of each service and attachment that has any.
+	rules map[key]string
+}
+
+func newPolicyTracker(v *store.View) *policyTracker {
+	p := &policyTracker{rules: map[key]string{}}
+	for _, s := range v.Services() {
+		p.remember(key{id: s.ID}, s.Spec.Labels, s.Active().Labels)
+	}
+	for t := range v.EachTask() {
+		if t.Attached() {
+			p.remember(key{endpoint: true, id: t.ID}, t.Labels)
+		}
+	}
+	return p
+}
+
+func (p *policyTracker) remember(k key, labels ...map[string]string) {
+	delete(p.rules, k)
+	for _, l := range labels {
+		if text := l[label.AllowFrom] + l[label.AllowTo]; text != "" {
+			p.rules[k] += strings.ToLower(text)
+		}
+	}
+}
+
+// observe adds to a change set what a commit means for policies.
+func (p *policyTracker) observe(v *store.View, commit store.Commit, c *changeSet) {
+	stale := map[key]bool{}
+	for _, e := range commit.Events {
+		switch o := e.Object().(type) {
+		case *store.Service:
+			p.observeService(v, e, stale)
+		case *store.Task:
+			if o.Attached() {
+				p.observeAttachment(v, e, stale)
+			}
+		case *store.Network:
+			old, next := versions[*store.Network](e)
+			if !maps.Equal(networkDefault(old), networkDefault(next)) {
+				markSubjects(v, stale, func(s access.Subject) bool { return listsNetwork(s.Networks, o) })
+			}
+		case *store.Cluster:
+			if old, next := versions[*store.Cluster](e); old != nil && next != nil {
+				observeDefaults(v, old, next, stale)
+				c.restricted = old.Level != next.Level || labelChanged(old, next, label.Restricted)
+			}
+		}
+	}
+	c.policy = len(stale) > 0 || c.restricted
+	for k := range stale {
+		c.addWorkload(v, k)
+	}
+}
+
+// versions returns the object before and after an event. One of them may be nil.
+func versions[T store.Object](e store.Event) (old, next T) {
+	old, _ = e.Old.(T)
+	next, _ = e.New.(T)
+	return old, next
+}
+
+func (p *policyTracker) observeService(v *store.View, e store.Event, stale map[key]bool) {
+	old, next := versions[*store.Service](e)
+	k := key{id: e.Object().Key()}
+	if next == nil {
+		delete(p.rules, k)
+	} else {
+		p.remember(k, next.Spec.Labels, next.Active().Labels)
+	}
+	if old != nil && next != nil {
+		if policyDiffers(v, access.Service(old), access.Service(next)) || policyDiffers(v, access.Hook(old), access.Hook(next)) {
+			stale[k] = true
+		}
+		if old.Spec.Name == next.Spec.Name && old.Spec.Labels[store.StackLabel] == next.Spec.Labels[store.StackLabel] {
+			return
+		}
+	}
+	p.markMentions(old, stale)
+	p.markMentions(next, stale)
+}
+
+// markMentions marks those whose rules may name a service, which may be nil.
+func (p *policyTracker) markMentions(s *store.Service, stale map[key]bool) {
+	if s == nil {
+		return
+	}
+	short := strings.TrimPrefix(strings.ToLower(s.Spec.Name), strings.ToLower(s.Spec.Labels[store.StackLabel])+"_")
+	for k, text := range p.rules {
+		if strings.Contains(text, short) {
+			stale[k] = true
+		}
+	}
+}
+
+func (p *policyTracker) observeAttachment(v *store.View, e store.Event, stale map[key]bool) {
+	old, next := versions[*store.Task](e)
+	k := key{endpoint: true, id: e.Object().Key()}
+	if next == nil {
+		delete(p.rules, k)
+		return
+	}
+	p.remember(k, next.Labels)
+	if old != nil && policyDiffers(v, access.Container(old), access.Container(next)) {
+		stale[k] = true
+	}
+}
+
+// policyDiffers reports whether two versions of a subject may get different verdicts.
+func policyDiffers(v *store.View, a, b access.Subject) bool {
+	return a.Stack != b.Stack || (a.Closed(v) || b.Closed(v)) && !reflect.DeepEqual(a, b)
+}
+
+func networkDefault(n *store.Network) map[string]string {
+	if n == nil {
+		return nil
+	}
+	return label.OfPolicy(n.Spec.Labels)
+}
+
+func observeDefaults(v *store.View, old, next *store.Cluster, stale map[key]bool) {
+	if old.Level == next.Level && maps.Equal(old.Spec.Labels, next.Spec.Labels) {
+		return
+	}
+	markSubjects(v, stale, func(s access.Subject) bool {
+		return old.Level != next.Level && s.Closed(v) || labelChanged(old, next, label.PolicyOfStack+s.Stack)
+	})
+}
+
+func labelChanged(old, next *store.Cluster, l string) bool {
+	was, had := old.Spec.Labels[l]
+	is, has := next.Spec.Labels[l]
+	return was != is || had != has
+}
+
+// markSubjects marks all services and attachments that match.
+func markSubjects(v *store.View, stale map[key]bool, match func(access.Subject) bool) {
+	for _, s := range v.Services() {
+		if match(access.Service(s)) || match(access.Hook(s)) {
+			stale[key{id: s.ID}] = true
+		}
+	}
+	for t := range v.EachTask() {
+		if t.Attached() && match(access.Container(t)) {
+			stale[key{endpoint: true, id: t.ID}] = true
+		}
+	}
+}
+
+// addWorkload adds a service with its tasks, or an attachment.
+func (c *changeSet) addWorkload(v *store.View, k key) {
+	add := func(t *store.Task) {
+		if t == nil || !live(t) {
+			return
+		}
+		c.tasksByNode[t.NodeID] = append(c.tasksByNode[t.NodeID], t.ID)
+		if t.Hook() || t.Attached() {
+			c.addEndpoints(t)
+		}
+	}
+	if k.endpoint {
+		add(v.Task(k.id))
+		return
+	}
+	c.services[k.id] = true
+	for t := range v.EachTaskOfService(k.id) {
+		add(t)
+	}
+}
