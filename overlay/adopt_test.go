@@ -142,7 +142,7 @@ func TestRunDirIsBPFFS(t *testing.T) {
 	if _, err := os.Stat(HooksPath(l.nodes[0].dir)); err != nil {
 		t.Error(err)
 	}
-	if !strings.HasSuffix(HooksPath("/run/meshd"), "/bpf/mesh_hooks") {
+	if !strings.HasSuffix(HooksPath("/run/meshd"), "/bpf/mesh_stages") {
 		t.Error(HooksPath("/run/meshd"))
 	}
 }

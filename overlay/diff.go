@@ -116,7 +116,7 @@ func followsFromPorts(o object, value any) bool {
 		e, ok := value.(datapath.Endpoint)
 		return ok && e.Local()
 	case hookObject:
-		return o.hook.Program == datapath.Container
+		return o.hook.Program == datapath.Container || o.hook.Program == datapath.Stack
 	default:
 		return false
 	}

@@ -23,6 +23,8 @@ type linuxKernel struct {
 	dropped map[string]uint64
 	// clsact says that programs are attached as clsact filters, since the kernel has no tcx.
 	clsact bool
+	// filtered says that packets pass the stages of network policy, or are about to.
+	filtered bool
 	// leftovers says that there may be objects of DriverBridge. It is always true with that driver.
 	leftovers bool
 
@@ -77,8 +79,13 @@ func (k *linuxKernel) loadPrograms() (err error) {
 	if err := datapath.Mount(bpfDir(k.cfg.RunDir)); err != nil {
 		return err
 	}
-	k.ebpf, err = datapath.Load(bpfDir(k.cfg.RunDir))
-	return err
+	if k.ebpf, err = datapath.Load(bpfDir(k.cfg.RunDir)); err != nil {
+		return err
+	}
+	if k.filtered, err = k.ebpf.PolicyRequired(); err != nil {
+		return errors.Join(err, k.ebpf.Close())
+	}
+	return nil
 }
 
 // removePrograms removes the programs and maps that DriverEBPF left, if this is the other driver. The kernel frees them when nothing refers to them.

@@ -141,7 +141,7 @@ func (o hookObject) describe() (kind, name string) {
 }
 
 func (o hookObject) side() link.Side {
-	if o.hook.Program == datapath.Egress {
+	if o.hook.Program.OnEgress() {
 		return link.Egress
 	}
 	return link.Ingress

@@ -79,7 +79,7 @@ func (o *Overlay) adopt() error {
 // Close releases the kernel's objects without removing any.
 func (o *Overlay) Close() error { return o.kernel.close() }
 
-// HooksPath returns where the program array is pinned that the load balancer joins
+// HooksPath returns where the program array is pinned that the load balancer and other stages join
 // the data path through; see datapath/bpf/hook.h.
 func (o *Overlay) HooksPath() string { return HooksPath(o.cfg.RunDir) }
 

@@ -15,6 +15,8 @@ type port struct {
 	nsid int
 	// isolated says that this interface is on the mesh network and the container has no external access.
 	isolated bool
+	// filtered says that the node has the stages of network policy.
+	filtered bool
 }
 
 func (p port) sharesAddress(a Attachment) bool {

@@ -34,7 +34,7 @@ func (k *linuxKernel) portsOf(devices map[int]link.Device) []port {
 		}
 		if ok {
 			aliases[d.Alias] = a
-			out = append(out, port{Attachment: a, ifindex: d.Index, unused: names[link.PeerName(a.ID)], nsid: d.NetNsID})
+			out = append(out, port{Attachment: a, ifindex: d.Index, unused: names[link.PeerName(a.ID)], nsid: d.NetNsID, filtered: k.filtered})
 		}
 	}
 	slices.SortFunc(out, func(a, b port) int { return strings.Compare(a.ID, b.ID) })

@@ -209,4 +209,7 @@ func wantEBPFPort(w objects, s State, p port) {
 	}
 	w[ifaceObject{uint32(p.ifindex)}] = iface
 	w[hookObject{datapath.Hook{Program: datapath.Container, Ifindex: p.ifindex}}] = present{}
+	if p.filtered {
+		w[stackHook(p)] = present{}
+	}
 }

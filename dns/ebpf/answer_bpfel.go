@@ -18,7 +18,7 @@ import (
 const (
 	answerMapAnswered     = "answered"
 	answerMapAnswers      = "answers"
-	answerMapMeshHooks    = "mesh_hooks"
+	answerMapMeshStages   = "mesh_stages"
 	answerProgAnswerQuery = "answer_query"
 	answerVarGeneration   = "generation"
 )
@@ -72,9 +72,9 @@ type answerProgramSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type answerMapSpecs struct {
-	Answered  *ebpf.MapSpec `ebpf:"answered"`
-	Answers   *ebpf.MapSpec `ebpf:"answers"`
-	MeshHooks *ebpf.MapSpec `ebpf:"mesh_hooks"`
+	Answered   *ebpf.MapSpec `ebpf:"answered"`
+	Answers    *ebpf.MapSpec `ebpf:"answers"`
+	MeshStages *ebpf.MapSpec `ebpf:"mesh_stages"`
 }
 
 // answerVariableSpecs contains global variables before they are loaded into the kernel.
@@ -104,16 +104,16 @@ func (o *answerObjects) Close() error {
 //
 // It can be passed to loadAnswerObjects or ebpf.CollectionSpec.LoadAndAssign.
 type answerMaps struct {
-	Answered  *ebpf.Map `ebpf:"answered"`
-	Answers   *ebpf.Map `ebpf:"answers"`
-	MeshHooks *ebpf.Map `ebpf:"mesh_hooks"`
+	Answered   *ebpf.Map `ebpf:"answered"`
+	Answers    *ebpf.Map `ebpf:"answers"`
+	MeshStages *ebpf.Map `ebpf:"mesh_stages"`
 }
 
 func (m *answerMaps) Close() error {
 	return _AnswerClose(
 		m.Answered,
 		m.Answers,
-		m.MeshHooks,
+		m.MeshStages,
 	)
 }
 

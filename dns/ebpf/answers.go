@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path/filepath"
 	"time"
 
 	"github.com/cilium/ebpf"
@@ -70,13 +71,13 @@ func New(hooks string) (*Answers, error) {
 	if err := rlimit.RemoveMemlock(); err != nil {
 		return nil, fmt.Errorf("allow memory for maps: %w", err)
 	}
-	next, err := ebpf.LoadPinnedMap(hooks, nil)
+	next, err := ebpf.LoadPinnedMap(filepath.Join(filepath.Dir(hooks), answerMapMeshStages), nil) // callers may use its former name
 	if err != nil {
 		return nil, fmt.Errorf("overlay's program array: %w", err)
 	}
 	defer next.Close()
 	a := &Answers{now: time.Now, clients: map[[4]byte]int{}}
-	err = loadAnswerObjects(&a.objects, &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{answerMapMeshHooks: next}})
+	err = loadAnswerObjects(&a.objects, &ebpf.CollectionOptions{MapReplacements: map[string]*ebpf.Map{answerMapMeshStages: next}})
 	if err != nil {
 		return nil, fmt.Errorf("load program for DNS answers: %w", err)
 	}

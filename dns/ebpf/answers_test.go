@@ -36,7 +36,7 @@ func newAnswers(t *testing.T) *Answers {
 	dir := t.TempDir()
 	check(t, unix.Mount("bpf", dir, "bpf", 0, ""))
 	t.Cleanup(func() { check(t, unix.Unmount(dir, 0)) })
-	hooks, err := ebpf.NewMap(&ebpf.MapSpec{Name: "mesh_hooks", Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 8})
+	hooks, err := ebpf.NewMap(&ebpf.MapSpec{Name: "mesh_stages", Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 64})
 	check(t, err)
 	t.Cleanup(func() { hooks.Close() })
 	next, err := ebpf.NewProgram(&ebpf.ProgramSpec{
@@ -44,7 +44,7 @@ func newAnswers(t *testing.T) *Answers {
 	})
 	check(t, err)
 	defer next.Close()
-	path := filepath.Join(dir, "mesh_hooks")
+	path := filepath.Join(dir, "mesh_stages")
 	check(t, hooks.Put(uint32(0), next))
 	check(t, hooks.Pin(path))
 	a, err := New(path)

@@ -24,6 +24,7 @@ const (
 	balanceMapEntered                = "entered"
 	balanceMapFlows                  = "flows"
 	balanceMapFormer                 = "former"
+	balanceMapFragmentHand           = "fragment_hand"
 	balanceMapFragmentRing           = "fragment_ring"
 	balanceMapFragmentUsages         = "fragment_usages"
 	balanceMapFragments              = "fragments"
@@ -31,7 +32,7 @@ const (
 	balanceMapJudged                 = "judged"
 	balanceMapKnown                  = "known"
 	balanceMapLoads                  = "loads"
-	balanceMapMeshHooks              = "mesh_hooks"
+	balanceMapMeshStages             = "mesh_stages"
 	balanceMapMeshSwitches           = "mesh_switches"
 	balanceMapNode                   = "node"
 	balanceMapNodeAddrs              = "node_addrs"
@@ -120,6 +121,7 @@ type balanceMapSpecs struct {
 	Entered        *ebpf.MapSpec `ebpf:"entered"`
 	Flows          *ebpf.MapSpec `ebpf:"flows"`
 	Former         *ebpf.MapSpec `ebpf:"former"`
+	FragmentHand   *ebpf.MapSpec `ebpf:"fragment_hand"`
 	FragmentRing   *ebpf.MapSpec `ebpf:"fragment_ring"`
 	FragmentUsages *ebpf.MapSpec `ebpf:"fragment_usages"`
 	Fragments      *ebpf.MapSpec `ebpf:"fragments"`
@@ -127,7 +129,7 @@ type balanceMapSpecs struct {
 	Judged         *ebpf.MapSpec `ebpf:"judged"`
 	Known          *ebpf.MapSpec `ebpf:"known"`
 	Loads          *ebpf.MapSpec `ebpf:"loads"`
-	MeshHooks      *ebpf.MapSpec `ebpf:"mesh_hooks"`
+	MeshStages     *ebpf.MapSpec `ebpf:"mesh_stages"`
 	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
 	Node           *ebpf.MapSpec `ebpf:"node"`
 	NodeAddrs      *ebpf.MapSpec `ebpf:"node_addrs"`
@@ -186,6 +188,7 @@ type balanceMaps struct {
 	Entered        *ebpf.Map `ebpf:"entered"`
 	Flows          *ebpf.Map `ebpf:"flows"`
 	Former         *ebpf.Map `ebpf:"former"`
+	FragmentHand   *ebpf.Map `ebpf:"fragment_hand"`
 	FragmentRing   *ebpf.Map `ebpf:"fragment_ring"`
 	FragmentUsages *ebpf.Map `ebpf:"fragment_usages"`
 	Fragments      *ebpf.Map `ebpf:"fragments"`
@@ -193,7 +196,7 @@ type balanceMaps struct {
 	Judged         *ebpf.Map `ebpf:"judged"`
 	Known          *ebpf.Map `ebpf:"known"`
 	Loads          *ebpf.Map `ebpf:"loads"`
-	MeshHooks      *ebpf.Map `ebpf:"mesh_hooks"`
+	MeshStages     *ebpf.Map `ebpf:"mesh_stages"`
 	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
 	Node           *ebpf.Map `ebpf:"node"`
 	NodeAddrs      *ebpf.Map `ebpf:"node_addrs"`
@@ -224,6 +227,7 @@ func (m *balanceMaps) Close() error {
 		m.Entered,
 		m.Flows,
 		m.Former,
+		m.FragmentHand,
 		m.FragmentRing,
 		m.FragmentUsages,
 		m.Fragments,
@@ -231,7 +235,7 @@ func (m *balanceMaps) Close() error {
 		m.Judged,
 		m.Known,
 		m.Loads,
-		m.MeshHooks,
+		m.MeshStages,
 		m.MeshSwitches,
 		m.Node,
 		m.NodeAddrs,

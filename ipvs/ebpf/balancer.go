@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -46,6 +47,7 @@ func New(c Config) (*Balancer, error) {
 	if c.Connections == 0 {
 		c.Connections = defaultConnections
 	}
+	c.HooksPath = filepath.Join(filepath.Dir(c.HooksPath), balanceMapMeshStages) // callers may still name the copy, see hooksCopy
 	switch c.Mode {
 	case "":
 		c.Mode = ModeAuto

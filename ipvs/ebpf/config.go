@@ -11,7 +11,7 @@ import (
 
 // Config configures a Balancer.
 type Config struct {
-	// HooksPath is the path of the overlay's pinned program array, mesh_hooks.
+	// HooksPath is the path of the overlay's pinned program array, mesh_stages.
 	HooksPath string
 	// PinDir is a directory on a bpffs for maps and links. New creates it.
 	PinDir string
@@ -72,7 +72,7 @@ const (
 	growth      = 8
 )
 
-// Numbers of connections that the programs remember by default; see bpf/share.h.
+// Numbers of connections that the programs remember by default; see stage/table.h.
 const (
 	defaultConnections = 1 << 16
 	// clientConnections is the share of one client.

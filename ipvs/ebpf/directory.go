@@ -25,7 +25,7 @@ func backendsBefore(c Config) uint32 {
 // tests can link a meshd with another one.
 var layoutVersion = "v9"
 
-// Slots of mesh_hooks, as in overlay/datapath/bpf/hook.h.
+// Slots of mesh_stages, as in overlay/datapath/bpf/hook.h.
 const (
 	slotBalanceContainer uint32 = 0
 	slotBalanceTunnel    uint32 = 1

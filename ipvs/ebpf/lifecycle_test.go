@@ -79,7 +79,7 @@ func TestHooksReplaced(t *testing.T) {
 
 func TestMissingOverlay(t *testing.T) {
 	dir := newBPFFS(t)
-	_, err := New(Config{HooksPath: filepath.Join(dir, "mesh_hooks"), PinDir: filepath.Join(dir, "ipvs")})
+	_, err := New(Config{HooksPath: filepath.Join(dir, "mesh_stages"), PinDir: filepath.Join(dir, "ipvs")})
 	if !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}

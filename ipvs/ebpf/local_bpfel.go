@@ -23,7 +23,6 @@ const (
 	localMapDrops              = "drops"
 	localMapEntered            = "entered"
 	localMapFlows              = "flows"
-	localMapFragments          = "fragments"
 	localMapHealth             = "health"
 	localMapKnown              = "known"
 	localMapLed                = "led"
@@ -115,7 +114,6 @@ type localMapSpecs struct {
 	Drops        *ebpf.MapSpec `ebpf:"drops"`
 	Entered      *ebpf.MapSpec `ebpf:"entered"`
 	Flows        *ebpf.MapSpec `ebpf:"flows"`
-	Fragments    *ebpf.MapSpec `ebpf:"fragments"`
 	Health       *ebpf.MapSpec `ebpf:"health"`
 	Known        *ebpf.MapSpec `ebpf:"known"`
 	Led          *ebpf.MapSpec `ebpf:"led"`
@@ -169,7 +167,6 @@ type localMaps struct {
 	Drops        *ebpf.Map `ebpf:"drops"`
 	Entered      *ebpf.Map `ebpf:"entered"`
 	Flows        *ebpf.Map `ebpf:"flows"`
-	Fragments    *ebpf.Map `ebpf:"fragments"`
 	Health       *ebpf.Map `ebpf:"health"`
 	Known        *ebpf.Map `ebpf:"known"`
 	Led          *ebpf.Map `ebpf:"led"`
@@ -199,7 +196,6 @@ func (m *localMaps) Close() error {
 		m.Drops,
 		m.Entered,
 		m.Flows,
-		m.Fragments,
 		m.Health,
 		m.Known,
 		m.Led,

@@ -18,7 +18,7 @@ var ErrHooksReplaced = errors.New("the overlay's program array is another one")
 type objects struct {
 	balanceObjects
 	local localPrograms
-	hooks string                   // path of mesh_hooks
+	hooks string                   // path of mesh_stages
 	ids   map[*ebpf.Program]uint32 // of programs whose ID was needed
 }
 
@@ -60,7 +60,7 @@ func loadInto(dir string, c Config, working *objects) (*objects, error) {
 		return nil, err
 	}
 	o := &objects{hooks: c.HooksPath, ids: map[*ebpf.Program]uint32{}}
-	shared := map[string]*ebpf.Map{balanceMapMeshHooks: hooks}
+	shared := map[string]*ebpf.Map{balanceMapMeshStages: hooks}
 	switches, err := ebpf.LoadPinnedMap(filepath.Join(filepath.Dir(c.HooksPath), balanceMapMeshSwitches), nil)
 	if err == nil {
 		defer switches.Close()
@@ -104,9 +104,20 @@ func (o *objects) hook() error {
 		return err
 	}
 	defer hooks.Close()
-	if err := sameMap(hooks, o.MeshHooks); err != nil {
+	if err := sameMap(hooks, o.MeshStages); err != nil {
 		return err
 	}
+	// The copy comes first, since the next process starts with its programs.
+	if err := withPinned(o.hooksCopy(), o.putPrograms); err != nil {
+		return err
+	}
+	return o.putPrograms(hooks)
+}
+
+// hooksCopy returns the path of the program array of earlier versions, which find our programs there after a downgrade.
+func (o *objects) hooksCopy() string { return filepath.Join(filepath.Dir(o.hooks), "mesh_hooks") }
+
+func (o *objects) putPrograms(hooks *ebpf.Map) error {
 	// The slot for the node's own packets comes last: its program creates connections in the new maps,
 	// which former programs in other slots would not find.
 	programs := o.slots()
@@ -134,15 +145,24 @@ func sameMap(pinned, ours *ebpf.Map) error {
 	return nil
 }
 
-func (o *objects) unhook() error {
-	hooks, err := ebpf.LoadPinnedMap(o.hooks, nil)
+// withPinned calls f with a pinned map, if it exists.
+func withPinned(path string, f func(*ebpf.Map) error) error {
+	m, err := ebpf.LoadPinnedMap(path, nil)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer hooks.Close()
+	defer m.Close()
+	return f(m)
+}
+
+func (o *objects) unhook() error {
+	return errors.Join(withPinned(o.hooksCopy(), o.deletePrograms), withPinned(o.hooks, o.deletePrograms))
+}
+
+func (o *objects) deletePrograms(hooks *ebpf.Map) error {
 	var errs []error
 	for slot := range o.slots() {
 		if err := hooks.Delete(slot); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {

@@ -58,7 +58,7 @@ func newBPFFS(t testing.TB) string {
 // newHooks creates the overlay's program array with stubs for its programs.
 func newHooks(t testing.TB, dir string) *ebpf.Map {
 	t.Helper()
-	m, err := ebpf.NewMap(&ebpf.MapSpec{Name: "mesh_hooks", Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 8})
+	m, err := ebpf.NewMap(&ebpf.MapSpec{Name: "mesh_stages", Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 64})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func newHooks(t testing.TB, dir string) *ebpf.Map {
 		}
 		p.Close()
 	}
-	if err := m.Pin(filepath.Join(dir, "mesh_hooks")); err != nil {
+	if err := m.Pin(filepath.Join(dir, "mesh_stages")); err != nil {
 		t.Fatal(err)
 	}
 	return m
@@ -105,7 +105,7 @@ func newRigOf(t testing.TB, mode Mode, connections uint32) *rig {
 func (r *rig) start() {
 	r.t.Helper()
 	b, err := New(Config{
-		HooksPath: filepath.Join(r.dir, "mesh_hooks"), PinDir: filepath.Join(r.dir, "ipvs"),
+		HooksPath: filepath.Join(r.dir, "mesh_stages"), PinDir: filepath.Join(r.dir, "ipvs"),
 		Connections: r.connections, Mode: r.mode, Logger: slog.New(slog.DiscardHandler), backends: r.backends,
 	})
 	if err != nil {
@@ -131,7 +131,7 @@ func (r *rig) set(s ipvs.State) {
 	}
 }
 
-// onOneCPU runs the rest of the test on one processor. Each processor has its own random position in the ring of bpf/share.h.
+// onOneCPU runs the rest of the test on one processor. Each processor has its own random position in the ring of stage/table.h.
 // After a move to another one, a new connection may replace a recent one that is not assured, although the ring has room.
 func onOneCPU(t *testing.T) {
 	t.Helper()

@@ -207,7 +207,7 @@ func TestHandshakeAssuresConnection(t *testing.T) {
 	}
 }
 
-// usage is struct usage of bpf/share.h.
+// usage is struct usage of stage/table.h.
 type usage struct{ Entries, Made uint32 }
 
 // First fragments of packets that are never completed do not evict the ports recorded for other senders' packets.

@@ -1,7 +1,6 @@
 package datapath
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 
@@ -15,6 +14,8 @@ type Program string
 const (
 	// Container runs on the node's end of a container's veth pair.
 	Container Program = "container"
+	// Stack runs there too while there is a network policy, for the packets that the node's stack sends to the container.
+	Stack Program = "stack"
 	// Tunnel runs on the VXLAN device.
 	Tunnel Program = "tunnel"
 	// Underlay runs on the node's own Ethernet devices.
@@ -29,21 +30,8 @@ const (
 	Decrypted Program = "decrypted"
 )
 
-// Slots of mesh_hooks, as in bpf/hook.h.
-const (
-	slotForwardContainer uint32 = 4
-	slotForwardTunnel    uint32 = 5
-	slotForwardUnderlay  uint32 = 6
-	slotForwardLocal     uint32 = 7
-)
-
-// Slots lists the slots of mesh_hooks that belong to the overlay.
-func Slots() []uint32 {
-	return []uint32{slotForwardContainer, slotForwardTunnel, slotForwardUnderlay, slotForwardLocal}
-}
-
-// HooksName is the pinned program array's file name in the bpffs directory.
-const HooksName = "mesh_hooks"
+// OnEgress reports whether the program sees the packets that its device sends.
+func (p Program) OnEgress() bool { return p == Egress || p == Stack }
 
 // Datapath is the overlay's part of a node's data path.
 type Datapath struct {
@@ -110,6 +98,8 @@ func (d *Datapath) program(p Program) *ebpf.Program {
 	switch p {
 	case Container:
 		return d.obj.FromContainer
+	case Stack:
+		return d.obj.FromStack
 	case Tunnel:
 		return d.obj.FromTunnel
 	case Underlay:
@@ -123,50 +113,6 @@ func (d *Datapath) program(p Program) *ebpf.Program {
 	default:
 		return d.obj.FromLocal
 	}
-}
-
-// slots returns the forwarding programs by their slot in the program array.
-func (d *Datapath) slots() map[uint32]*ebpf.Program {
-	return map[uint32]*ebpf.Program{
-		slotForwardContainer: d.obj.ForwardContainer,
-		slotForwardTunnel:    d.obj.ForwardTunnel,
-		slotForwardUnderlay:  d.obj.ForwardUnderlay,
-		slotForwardLocal:     d.obj.ForwardLocal,
-	}
-}
-
-// PutSlot puts a forwarding program into the program array, where the load balancer finds it.
-func (d *Datapath) PutSlot(slot uint32) error {
-	if err := d.obj.MeshHooks.Put(slot, d.slots()[slot]); err != nil {
-		return fmt.Errorf("hook %d: %w", slot, err)
-	}
-	return nil
-}
-
-// AnswerQueries passes the DNS queries of containers first to the program with the given file descriptor
-// (bpf/hook.h), until Close or the end of this process.
-func (d *Datapath) AnswerQueries(program int) error {
-	if err := d.obj.MeshQueries.Put(uint32(0), uint32(program)); err != nil {
-		return fmt.Errorf("hook for DNS queries: %w", err)
-	}
-	return nil
-}
-
-// Slots reports for each slot whether it has our forwarding program.
-func (d *Datapath) Slots() (map[uint32]bool, error) {
-	out := map[uint32]bool{}
-	for slot, p := range d.slots() {
-		id, err := d.idOf(p)
-		if err != nil {
-			return nil, fmt.Errorf("hook %d: %w", slot, err)
-		}
-		var have uint32
-		if err := d.obj.MeshHooks.Lookup(slot, &have); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-			return nil, fmt.Errorf("hook %d: %w", slot, err)
-		}
-		out[slot] = have == id
-	}
-	return out, nil
 }
 
 // Capacities returns the maximum number of entries of the maps that can become full.

@@ -18,6 +18,7 @@ func dropReasons() []string {
 		"arp",               // ARP that requires no answer
 		"not-encrypted",     // unencrypted packet of an encrypted network, or no key for the destination yet
 		"internal",          // sent beyond internal networks
+		"no-stage",          // a program of network policy is missing
 	}
 }
 

@@ -24,7 +24,7 @@ type Hook struct {
 // Attach attaches the program as the first one on the device, and pins the link.
 func (d *Datapath) Attach(h Hook) error {
 	side := ebpf.AttachTCXIngress
-	if h.Program == Egress {
+	if h.Program.OnEgress() {
 		side = ebpf.AttachTCXEgress
 	}
 	l, err := link.AttachTCX(link.TCXOptions{

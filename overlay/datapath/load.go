@@ -14,13 +14,13 @@ import (
 // earlier process wherever they are attached. dir must be on a bpffs, see Mount.
 func Load(dir string) (*Datapath, error) {
 	d := &Datapath{dir: dir}
-	err := loadOverlayObjects(&d.obj, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: dir}})
+	err := d.loadObjects()
 	if errors.Is(err, ebpf.ErrMapIncompatible) {
 		// The maps have the layout of another version, whose programs keep them until they are replaced. Our programs
 		// start with empty maps, because losing some packets until they are filled is better than misreading the old
 		// ones.
 		if err = d.unpinMaps(); err == nil {
-			err = loadOverlayObjects(&d.obj, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: dir}})
+			err = d.loadObjects()
 		}
 	}
 	if err != nil {
@@ -51,13 +51,25 @@ func Load(dir string) (*Datapath, error) {
 	return d, nil
 }
 
-// takeOver replaces the programs of an earlier process. The forwarding programs come first, since the guard
+func (d *Datapath) loadObjects() error {
+	spec, err := loadOverlay()
+	if err != nil {
+		return err
+	}
+	spec.Maps[HooksName].Pinning = ebpf.PinByName // not in its header, which other programs share
+	return spec.LoadAndAssign(&d.obj, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: d.dir}})
+}
+
+// takeOver replaces the programs of an earlier process. The stages come first, since the guard
 // programs of both versions may call them.
 func (d *Datapath) takeOver() error {
-	for slot := range d.slots() {
+	for _, slot := range Slots() {
 		if err := d.PutSlot(slot); err != nil {
 			return err
 		}
+	}
+	if err := d.adoptBalancer(); err != nil {
+		return err
 	}
 	_, err := d.Attached()
 	return err
@@ -69,8 +81,9 @@ func (d *Datapath) unpinMaps() error {
 		return err
 	}
 	for name := range spec.Maps {
-		// The program array is the interface to the load balancer, and its layout does not change.
-		if name == HooksName {
+		// These are the interface between the stages, and their layout does not change. Policy stays in force through them.
+		switch name {
+		case HooksName, overlayMapMeshHooks, overlayMapMeshRequired, overlayMapMeshDelivery:
 			continue
 		}
 		if err := os.Remove(filepath.Join(d.dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {

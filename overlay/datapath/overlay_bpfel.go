@@ -21,6 +21,7 @@ const (
 	overlayMapMeshBegun         = "mesh_begun"
 	overlayMapMeshCiphers       = "mesh_ciphers"
 	overlayMapMeshConfig        = "mesh_config"
+	overlayMapMeshDelivery      = "mesh_delivery"
 	overlayMapMeshDepartures    = "mesh_departures"
 	overlayMapMeshDirect        = "mesh_direct"
 	overlayMapMeshDropped       = "mesh_dropped"
@@ -34,9 +35,11 @@ const (
 	overlayMapMeshOnlink        = "mesh_onlink"
 	overlayMapMeshPeers         = "mesh_peers"
 	overlayMapMeshQueries       = "mesh_queries"
+	overlayMapMeshRequired      = "mesh_required"
 	overlayMapMeshSelf          = "mesh_self"
 	overlayMapMeshSenders       = "mesh_senders"
 	overlayMapMeshSource        = "mesh_source"
+	overlayMapMeshStages        = "mesh_stages"
 	overlayMapMeshSubnets       = "mesh_subnets"
 	overlayMapMeshSwitches      = "mesh_switches"
 	overlayMapMeshWays          = "mesh_ways"
@@ -48,8 +51,11 @@ const (
 	overlayProgFromContainer    = "from_container"
 	overlayProgFromLayer3       = "from_layer3"
 	overlayProgFromLocal        = "from_local"
+	overlayProgFromStack        = "from_stack"
 	overlayProgFromTunnel       = "from_tunnel"
 	overlayProgFromUnderlay     = "from_underlay"
+	overlayProgHandOver         = "hand_over"
+	overlayProgSendBack         = "send_back"
 	overlayProgToUnderlay       = "to_underlay"
 )
 
@@ -103,8 +109,11 @@ type overlayProgramSpecs struct {
 	FromContainer    *ebpf.ProgramSpec `ebpf:"from_container"`
 	FromLayer3       *ebpf.ProgramSpec `ebpf:"from_layer3"`
 	FromLocal        *ebpf.ProgramSpec `ebpf:"from_local"`
+	FromStack        *ebpf.ProgramSpec `ebpf:"from_stack"`
 	FromTunnel       *ebpf.ProgramSpec `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.ProgramSpec `ebpf:"from_underlay"`
+	HandOver         *ebpf.ProgramSpec `ebpf:"hand_over"`
+	SendBack         *ebpf.ProgramSpec `ebpf:"send_back"`
 	ToUnderlay       *ebpf.ProgramSpec `ebpf:"to_underlay"`
 }
 
@@ -117,6 +126,7 @@ type overlayMapSpecs struct {
 	MeshBegun      *ebpf.MapSpec `ebpf:"mesh_begun"`
 	MeshCiphers    *ebpf.MapSpec `ebpf:"mesh_ciphers"`
 	MeshConfig     *ebpf.MapSpec `ebpf:"mesh_config"`
+	MeshDelivery   *ebpf.MapSpec `ebpf:"mesh_delivery"`
 	MeshDepartures *ebpf.MapSpec `ebpf:"mesh_departures"`
 	MeshDirect     *ebpf.MapSpec `ebpf:"mesh_direct"`
 	MeshDropped    *ebpf.MapSpec `ebpf:"mesh_dropped"`
@@ -130,9 +140,11 @@ type overlayMapSpecs struct {
 	MeshOnlink     *ebpf.MapSpec `ebpf:"mesh_onlink"`
 	MeshPeers      *ebpf.MapSpec `ebpf:"mesh_peers"`
 	MeshQueries    *ebpf.MapSpec `ebpf:"mesh_queries"`
+	MeshRequired   *ebpf.MapSpec `ebpf:"mesh_required"`
 	MeshSelf       *ebpf.MapSpec `ebpf:"mesh_self"`
 	MeshSenders    *ebpf.MapSpec `ebpf:"mesh_senders"`
 	MeshSource     *ebpf.MapSpec `ebpf:"mesh_source"`
+	MeshStages     *ebpf.MapSpec `ebpf:"mesh_stages"`
 	MeshSubnets    *ebpf.MapSpec `ebpf:"mesh_subnets"`
 	MeshSwitches   *ebpf.MapSpec `ebpf:"mesh_switches"`
 	MeshWays       *ebpf.MapSpec `ebpf:"mesh_ways"`
@@ -169,6 +181,7 @@ type overlayMaps struct {
 	MeshBegun      *ebpf.Map `ebpf:"mesh_begun"`
 	MeshCiphers    *ebpf.Map `ebpf:"mesh_ciphers"`
 	MeshConfig     *ebpf.Map `ebpf:"mesh_config"`
+	MeshDelivery   *ebpf.Map `ebpf:"mesh_delivery"`
 	MeshDepartures *ebpf.Map `ebpf:"mesh_departures"`
 	MeshDirect     *ebpf.Map `ebpf:"mesh_direct"`
 	MeshDropped    *ebpf.Map `ebpf:"mesh_dropped"`
@@ -182,9 +195,11 @@ type overlayMaps struct {
 	MeshOnlink     *ebpf.Map `ebpf:"mesh_onlink"`
 	MeshPeers      *ebpf.Map `ebpf:"mesh_peers"`
 	MeshQueries    *ebpf.Map `ebpf:"mesh_queries"`
+	MeshRequired   *ebpf.Map `ebpf:"mesh_required"`
 	MeshSelf       *ebpf.Map `ebpf:"mesh_self"`
 	MeshSenders    *ebpf.Map `ebpf:"mesh_senders"`
 	MeshSource     *ebpf.Map `ebpf:"mesh_source"`
+	MeshStages     *ebpf.Map `ebpf:"mesh_stages"`
 	MeshSubnets    *ebpf.Map `ebpf:"mesh_subnets"`
 	MeshSwitches   *ebpf.Map `ebpf:"mesh_switches"`
 	MeshWays       *ebpf.Map `ebpf:"mesh_ways"`
@@ -197,6 +212,7 @@ func (m *overlayMaps) Close() error {
 		m.MeshBegun,
 		m.MeshCiphers,
 		m.MeshConfig,
+		m.MeshDelivery,
 		m.MeshDepartures,
 		m.MeshDirect,
 		m.MeshDropped,
@@ -210,9 +226,11 @@ func (m *overlayMaps) Close() error {
 		m.MeshOnlink,
 		m.MeshPeers,
 		m.MeshQueries,
+		m.MeshRequired,
 		m.MeshSelf,
 		m.MeshSenders,
 		m.MeshSource,
+		m.MeshStages,
 		m.MeshSubnets,
 		m.MeshSwitches,
 		m.MeshWays,
@@ -237,8 +255,11 @@ type overlayPrograms struct {
 	FromContainer    *ebpf.Program `ebpf:"from_container"`
 	FromLayer3       *ebpf.Program `ebpf:"from_layer3"`
 	FromLocal        *ebpf.Program `ebpf:"from_local"`
+	FromStack        *ebpf.Program `ebpf:"from_stack"`
 	FromTunnel       *ebpf.Program `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.Program `ebpf:"from_underlay"`
+	HandOver         *ebpf.Program `ebpf:"hand_over"`
+	SendBack         *ebpf.Program `ebpf:"send_back"`
 	ToUnderlay       *ebpf.Program `ebpf:"to_underlay"`
 }
 
@@ -252,8 +273,11 @@ func (p *overlayPrograms) Close() error {
 		p.FromContainer,
 		p.FromLayer3,
 		p.FromLocal,
+		p.FromStack,
 		p.FromTunnel,
 		p.FromUnderlay,
+		p.HandOver,
+		p.SendBack,
 		p.ToUnderlay,
 	)
 }

@@ -15,7 +15,7 @@
 #include <bpf/bpf_helpers.h>
 #include <bpf/bpf_endian.h>
 
-#include "../../../overlay/datapath/bpf/hook.h"
+#include "../../../overlay/datapath/bpf/stage/next.h"
 
 #define MORE_FRAGMENTS_OR_OFFSET 0x3fff
 #define ID 2        /* bytes of a message's ID, which differs for each query */
@@ -55,14 +55,6 @@ struct {
 	__type(key, __u32);
 	__type(value, __u64);
 } answered SEC(".maps");
-
-/* The overlay's; see hook.h. */
-struct {
-	__uint(type, BPF_MAP_TYPE_PROG_ARRAY);
-	__uint(max_entries, MESH_SLOTS);
-	__type(key, __u32);
-	__type(value, __u32);
-} mesh_hooks SEC(".maps");
 
 /* The generation of the answers that are valid. The resolver increases it when names change. */
 volatile __u32 generation;
@@ -182,9 +174,7 @@ int answer_query(struct __sk_buff *skb)
 			(*count)++;
 		return send_back(skb, &h, a);
 	}
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_CONTAINER);
-	bpf_tail_call(skb, &mesh_hooks, MESH_FORWARD_CONTAINER);
-	return TC_ACT_SHOT;
+	return next_stage(skb, MESH_QUERIES);
 }
 
 char _license[] SEC("license") = "GPL";

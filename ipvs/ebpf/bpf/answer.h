@@ -8,13 +8,6 @@
 #include "outwards.h"
 #include "related.h"
 
-struct {
-	__uint(type, BPF_MAP_TYPE_PROG_ARRAY);
-	__uint(max_entries, MESH_SLOTS);
-	__type(key, __u32);
-	__type(value, __u32);
-} mesh_hooks SEC(".maps");
-
 /* The overlay's; see hook.h. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
@@ -24,16 +17,16 @@ struct {
 } mesh_switches SEC(".maps");
 
 /* forward passes the packet to the overlay's forwarding program. It returns only if there is none. */
-static __always_inline int forward(struct __sk_buff *skb, enum mesh_slot hook)
+static __always_inline int forward(struct __sk_buff *skb, enum mesh_stage hook)
 {
 	if (hook == MESH_BALANCE_CONTAINER)
-		bpf_tail_call(skb, &mesh_hooks, MESH_FORWARD_CONTAINER);
+		bpf_tail_call(skb, &mesh_stages, MESH_FORWARD_CONTAINER);
 	else if (hook == MESH_BALANCE_TUNNEL)
-		bpf_tail_call(skb, &mesh_hooks, MESH_FORWARD_TUNNEL);
+		bpf_tail_call(skb, &mesh_stages, MESH_FORWARD_TUNNEL);
 	else if (hook == MESH_BALANCE_UNDERLAY)
-		bpf_tail_call(skb, &mesh_hooks, MESH_FORWARD_UNDERLAY);
+		bpf_tail_call(skb, &mesh_stages, MESH_FORWARD_UNDERLAY);
 	else
-		bpf_tail_call(skb, &mesh_hooks, MESH_FORWARD_LOCAL);
+		bpf_tail_call(skb, &mesh_stages, MESH_FORWARD_LOCAL);
 	if (hook == MESH_BALANCE_UNDERLAY || hook == MESH_BALANCE_LOCAL)
 		return TCX_NEXT;
 	return drop(DROP_NO_FORWARD);
@@ -59,7 +52,7 @@ static __always_inline int has_ipsec(void)
 }
 
 /* to_client sends the answer of a published port, s->out, to its client. */
-static __always_inline int to_client(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_slot hook)
+static __always_inline int to_client(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_stage hook)
 {
 	int sent;
 
@@ -79,7 +72,7 @@ static __always_inline int to_client(struct __sk_buff *skb, struct scratch *s, c
 }
 
 /* restored_to_client sends an answer that was rewritten by f to its client. */
-static __always_inline int restored_to_client(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_slot hook)
+static __always_inline int restored_to_client(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_stage hook)
 {
 	s->out.src = f->src;
 	s->out.dst = f->dst;
@@ -111,7 +104,7 @@ __noinline int restored(struct __sk_buff *skb)
  * to_return answers the client directly, from the address of the entry node. Only the SYN|ACK takes the way through that
  * node, which can then tell clients from forged sources: see assure.
  */
-static __always_inline int to_return(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_slot hook)
+static __always_inline int to_return(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_stage hook)
 {
 	s->flow = *f;
 	s->flow.src = f->entry;
@@ -126,7 +119,7 @@ static __always_inline int to_return(struct __sk_buff *skb, struct scratch *s, c
  * passed_on handles answers with direct server return that the backend's node could not send to the client
  * itself. It returns 1 if the packet is one, with the verdict.
  */
-static __always_inline int passed_on(struct __sk_buff *skb, struct scratch *s, __u32 vni, enum mesh_slot hook, int *verdict)
+static __always_inline int passed_on(struct __sk_buff *skb, struct scratch *s, __u32 vni, enum mesh_stage hook, int *verdict)
 {
 	struct flow *f;
 
@@ -140,7 +133,7 @@ static __always_inline int passed_on(struct __sk_buff *skb, struct scratch *s, _
 	return 1;
 }
 
-static __always_inline int to_entry(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_slot hook)
+static __always_inline int to_entry(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_stage hook)
 {
 	if (set_port(skb, &s->p, s->p.l4 + 2, s->p.dport, f->dport))
 		return drop(DROP_REWRITE);
@@ -152,7 +145,7 @@ static __always_inline int to_entry(struct __sk_buff *skb, struct scratch *s, co
  * answered handles answers of balanced connections. It returns 1 if the packet is one, with the verdict.
  * A SYN is no answer: a matching entry belongs to an earlier connection with the same ports.
  */
-static __always_inline int answered(struct __sk_buff *skb, struct scratch *s, __u32 vni, enum mesh_slot hook, int *verdict)
+static __always_inline int answered(struct __sk_buff *skb, struct scratch *s, __u32 vni, enum mesh_stage hook, int *verdict)
 {
 	struct flow *f;
 
@@ -183,7 +176,7 @@ static __always_inline int answered(struct __sk_buff *skb, struct scratch *s, __
 /* ---- errors ---- */
 
 /* error_to_entry is like to_entry, for an error about a packet of the client. */
-static __always_inline int error_to_entry(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_slot hook)
+static __always_inline int error_to_entry(struct __sk_buff *skb, struct scratch *s, const struct flow *f, enum mesh_stage hook)
 {
 	if (set_quoted_port(skb, s, 0, s->key.dport, f->dport))
 		return drop(DROP_REWRITE);
@@ -192,7 +185,7 @@ static __always_inline int error_to_entry(struct __sk_buff *skb, struct scratch 
 }
 
 /* error_back handles errors about packets of a client, from the backend's side. */
-static __always_inline int error_back(struct __sk_buff *skb, struct scratch *s, enum mesh_slot hook, int *verdict)
+static __always_inline int error_back(struct __sk_buff *skb, struct scratch *s, enum mesh_stage hook, int *verdict)
 {
 	struct flow *f;
 
@@ -218,7 +211,7 @@ static __always_inline int error_back(struct __sk_buff *skb, struct scratch *s, 
 }
 
 /* error_on handles errors about answers of a backend, from the client's side. */
-static __always_inline int error_on(struct __sk_buff *skb, struct scratch *s, enum mesh_slot hook, int *verdict)
+static __always_inline int error_on(struct __sk_buff *skb, struct scratch *s, enum mesh_stage hook, int *verdict)
 {
 	struct flow *f;
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: GPL-2.0
 /*
  * Load balancing of packets: VIPs on overlay networks, and published ports on the node's addresses.
- * The overlay's programs call these by tail calls through mesh_hooks, and these call the
+ * The overlay's programs call these by tail calls through mesh_stages, and these call the
  * overlay's forwarding programs; see hook.h.
  *
  * Only destinations are rewritten, so a task sees the client's address. Answers are rewritten on
@@ -67,9 +67,9 @@ int balance_tunnel(struct __sk_buff *skb)
 	if (parse(skb, &s->p, vni))
 		return not_published(skb, n, vni);
 	leave_to_former(skb, s, n, vni, MESH_BALANCE_TUNNEL);
-	if (is_error(skb, &s->p) && !quoted(skb, s, vni) && error_back(skb, s, MESH_BALANCE_TUNNEL, &verdict))
+	if (is_error(&s->p) && quotes(skb, vni) && error_back(skb, s, MESH_BALANCE_TUNNEL, &verdict))
 		return verdict;
-	if (s->p.proto == (s->p.v6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP))
+	if (is_icmp(&s->p))
 		return forward(skb, MESH_BALANCE_TUNNEL);
 	if (!has_ports(&s->p))
 		return not_published(skb, n, vni);
@@ -107,7 +107,7 @@ int balance_container(struct __sk_buff *skb)
 		return forward(skb, MESH_BALANCE_CONTAINER);
 	leave_to_former(skb, s, n, vni, MESH_BALANCE_CONTAINER);
 	/* A container receives only its own packets, so it has no errors about those of others. */
-	if (is_error(skb, &s->p) && !quoted(skb, s, vni) && same_addr(&s->key.src, &s->p.src) &&
+	if (is_error(&s->p) && quotes(skb, vni) && same_addr(&s->key.src, &s->p.src) &&
 	    (error_back(skb, s, MESH_BALANCE_CONTAINER, &verdict) || error_on(skb, s, MESH_BALANCE_CONTAINER, &verdict)))
 		return verdict;
 	if (!has_ports(&s->p))

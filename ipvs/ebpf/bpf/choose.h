@@ -15,20 +15,6 @@ struct client_id {
 	__u32 hash;             /* of the connection */
 };
 
-static __always_inline __u32 mixed(__u32 h, __u32 word)
-{
-	h = (h ^ word) * 0x9e3779b1;
-	return h ^ h >> 15;
-}
-
-static __always_inline __u32 hash_of(__u32 h, const struct mesh_addr *a)
-{
-	h = mixed(h, a->w[0]);
-	h = mixed(h, a->w[1]);
-	h = mixed(h, a->w[2]);
-	return mixed(h, a->w[3]);
-}
-
 static __always_inline struct slot *slot_at(__u32 service, __u32 generation, __u32 index)
 {
 	struct slot_key at = { .service = service, .generation = generation, .index = index };

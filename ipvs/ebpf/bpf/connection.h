@@ -5,16 +5,6 @@
 
 #include "share.h"
 
-/* make_room returns the flags of a new connection, s->key, whose entries may be made now. */
-static __always_inline __u16 make_room(__u32 entries, int outside)
-{
-	__u16 flags = claim(entries, outside);
-
-	if (flags)
-		replace();
-	return flags;
-}
-
 /*
  * keep creates both entries of the connection s->key, s->flow. If another live connection has the same
  * addresses and ports on the backend's side, it changes the source port. Verified by itself, see choose.

@@ -36,8 +36,7 @@ struct scratch {
 	__u32 ifindex;  /* where the packet came in; of an answer: its client */
 	__u32 layer3;   /* it came in on a device without an Ethernet header */
 	__u32 admitted; /* it has passed the host's packet filter */
-	__u32 hand;     /* the next place in the ring of share.h */
-	__u32 fragment_hand; /* the next place in the ring of fragment.h */
+	__u32 hand;     /* the next place in the ring of table.h */
 };
 
 struct {
@@ -73,31 +72,6 @@ static __always_inline void holder_of(struct scratch *s, __u32 vni, const struct
 static __always_inline int from_outside(__u16 flags)
 {
 	return (flags & (FLOW_INGRESS | FLOW_FROM_LO | FLOW_FROM_CONTAINER)) == FLOW_INGRESS;
-}
-
-static __always_inline void key_of(struct flow_key *k, const struct packet *p, __u32 vni, enum direction d)
-{
-	__builtin_memset(k, 0, sizeof(*k));
-	k->src = p->src;
-	k->dst = p->dst;
-	k->sport = p->sport;
-	k->dport = p->dport;
-	k->proto = p->proto;
-	k->direction = d;
-	k->vni = vni;
-}
-
-/* answer_to sets the key of the answer to a packet. */
-static __always_inline void answer_to(struct flow_key *k, const struct packet *p, __u32 vni, enum direction d)
-{
-	__builtin_memset(k, 0, sizeof(*k));
-	k->src = p->dst;
-	k->dst = p->src;
-	k->sport = p->dport;
-	k->dport = p->sport;
-	k->proto = p->proto;
-	k->direction = d;
-	k->vni = vni;
 }
 
 /* answer_of sets the key of the answer to a packet that was rewritten by f. */

@@ -6,8 +6,6 @@
 #include "desired.h"
 #include "tracked.h"
 
-#define PINNED __uint(pinning, LIBBPF_PIN_BY_NAME)
-
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 65536);
@@ -129,16 +127,6 @@ struct {
 	PINNED;
 } entered SEC(".maps");
 
-#define FRAGMENTS 8192 /* see fragment.h */
-
-struct {
-	__uint(type, BPF_MAP_TYPE_LRU_HASH);
-	__uint(max_entries, FRAGMENTS);
-	__type(key, struct fragment_key);
-	__type(value, struct ports);
-	PINNED;
-} fragments SEC(".maps");
-
 struct {
 	__uint(type, BPF_MAP_TYPE_HASH);
 	__uint(max_entries, 65536);
@@ -219,34 +207,12 @@ struct {
 	PINNED;
 } drops SEC(".maps");
 
-static __always_inline struct mesh_addr v4_mapped(__be32 addr)
-{
-	struct mesh_addr a = {{0, 0, MESH_V4_PREFIX, addr}};
-
-	return a;
-}
-
-static __always_inline int is_zero(const struct mesh_addr *a)
-{
-	return (a->w[0] | a->w[1] | a->w[2] | a->w[3]) == 0;
-}
-
-static __always_inline int same_addr(const struct mesh_addr *a, const struct mesh_addr *b)
-{
-	return a->w[0] == b->w[0] && a->w[1] == b->w[1] && a->w[2] == b->w[2] && a->w[3] == b->w[3];
-}
-
 static __always_inline int is_published(__be16 port, __u8 proto)
 {
 	__u32 at = (bpf_ntohs(port) >> 6) + (proto == IPPROTO_UDP ? PORT_WORDS : 0);
 	__u64 *word = bpf_map_lookup_elem(&published, &at);
 
 	return word && (*word >> (bpf_ntohs(port) & 63)) & 1;
-}
-
-static __always_inline __u32 now(void)
-{
-	return bpf_ktime_get_ns() / 1000000000;
 }
 
 static __always_inline struct node *this_node(void)

@@ -10,13 +10,13 @@
 
 struct {
 	__uint(type, BPF_MAP_TYPE_PROG_ARRAY);
-	__uint(max_entries, 4); /* the balancer's slots of enum mesh_slot */
+	__uint(max_entries, 4); /* the balancer's slots of enum mesh_stage */
 	__type(key, __u32);
 	__type(value, __u32);
 } former SEC(".maps");
 
 /* is_known reports whether the connection of a packet is in our maps. */
-static __always_inline int is_known(struct scratch *s, const struct node *n, __u32 vni, enum mesh_slot slot)
+static __always_inline int is_known(struct scratch *s, const struct node *n, __u32 vni, enum mesh_stage slot)
 {
 	key_of(&s->key, &s->p, vni, FORWARD);
 	if (bpf_map_lookup_elem(&flows, &s->key))
@@ -35,7 +35,7 @@ static __always_inline int is_known(struct scratch *s, const struct node *n, __u
 }
 
 /* leave_to_former passes the packet to the former program if its connection is unknown, and does not return then. */
-static __always_inline void leave_to_former(struct __sk_buff *skb, struct scratch *s, const struct node *n, __u32 vni, enum mesh_slot slot)
+static __always_inline void leave_to_former(struct __sk_buff *skb, struct scratch *s, const struct node *n, __u32 vni, enum mesh_stage slot)
 {
 	if (!(n->flags & NODE_MIGRATING))
 		return;

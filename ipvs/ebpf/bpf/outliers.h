@@ -8,7 +8,7 @@
 #define MESH_IPVS_OUTLIERS_H
 
 #include "flow.h"
-#include "related.h"
+#include "refuse.h"
 
 struct {
 	__uint(type, BPF_MAP_TYPE_RINGBUF);
@@ -218,10 +218,10 @@ static __always_inline void asked_on(struct scratch *s, struct flow *f)
 	failed(s, &who, NO_ANSWER, &s->key.src, f->dport, IPPROTO_TCP);
 }
 
-/* reset_by handles a reset by the backend. It is a failure unless the connection was closing. */
+/* reset_by handles a reset by the backend. It is a failure unless the connection was closing, or network policy forbids it. */
 static __always_inline void reset_by(struct scratch *s, const struct backend_key *who, const struct flow *f, struct counters *c)
 {
-	if (f->flags & FLOW_CLOSING)
+	if (f->flags & FLOW_CLOSING || s->p.window == PROHIBITED_WINDOW)
 		return;
 	if (!(f->flags & FLOW_ACCEPTED)) {
 		if (c)
@@ -274,6 +274,10 @@ static __always_inline void refused_by(struct __sk_buff *skb, struct scratch *s,
 		return;
 	if (s->p.v6 ? kind[0] != ICMP6_UNREACHABLE : kind[0] != ICMP_UNREACHABLE || kind[1] == ICMP_TOO_BIG)
 		return;
+	if (kind[1] == (s->p.v6 ? ICMP6_PROHIBITED : ICMP_PROHIBITED)) {
+		mark(s, f, FLOW_LATE, 0); /* the client may repeat its SYN, which is no timeout */
+		return;
+	}
 	/* Any host can send such errors. Only those from the backend's own address count, which the overlay protects. */
 	if (!same_addr(&s->p.src, &s->key.src))
 		return;

@@ -173,7 +173,7 @@ static __always_inline __u16 note_device(struct __sk_buff *skb, struct scratch *
  * ingress sends a packet for a published port to its backend. If there is none, the node's own network stack
  * gets the packet and refuses it, like those to any closed port.
  */
-static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u32 mesh, __u16 from, enum mesh_slot hook)
+static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u32 mesh, __u16 from, enum mesh_stage hook)
 {
 	struct flow *f;
 	__u32 note, limit = limit_for(&s->p);
@@ -260,7 +260,7 @@ __noinline int framed(struct __sk_buff *skb)
 	return length == L3 || (!length && !unpublished(skb, 0) && !put_header(skb));
 }
 
-static __always_inline int from_node(struct __sk_buff *skb, __u16 from, enum mesh_slot hook)
+static __always_inline int from_node(struct __sk_buff *skb, __u16 from, enum mesh_stage hook)
 {
 	struct scratch *s = get_scratch();
 	struct node *n = this_node();
@@ -269,7 +269,7 @@ static __always_inline int from_node(struct __sk_buff *skb, __u16 from, enum mes
 	if (unpublished(skb, L3) || !s || !n || parse(skb, &s->p, 0))
 		return forward(skb, hook);
 	leave_to_former(skb, s, n, n->mesh_vni, hook);
-	if (is_error(skb, &s->p) && !quoted(skb, s, n->mesh_vni) && error_on(skb, s, hook, &verdict))
+	if (is_error(&s->p) && quotes(skb, n->mesh_vni) && error_on(skb, s, hook, &verdict))
 		return verdict;
 	if (!has_ports(&s->p))
 		return forward(skb, hook);

@@ -8,80 +8,21 @@
 #define MESH_IPVS_RELATED_H
 
 #include "flow.h"
-#include "../../../overlay/datapath/bpf/icmp.h"
-
-#define ICMP_TOO_BIG 4 /* code of ICMP_UNREACHABLE */
-#define ICMP_TIME_EXCEEDED 11
-#define ICMP_PARAMETER 12
-#define ICMP6_PARAMETER 4 /* between them: packet too big, time exceeded */
+#include "../../../overlay/datapath/bpf/stage/quoted.h"
 
 /* Offsets within an ICMP error; its quotation begins behind 8 bytes. */
 #define QUOTED(s) ((s)->p.l4 + 8)
 #define QUOTED_PORTS(s) (QUOTED(s) + (s)->quoted_header)
 
-static __always_inline int is_error(struct __sk_buff *skb, const struct packet *p)
+/* quotes reports whether an error quotes a connection. It then sets s->key as quoted does. Verified by itself, see choose. */
+__noinline int quotes(struct __sk_buff *skb, __u32 vni)
 {
-	__u8 type = 0;
+	struct scratch *s = get_scratch();
 
-	if (p->proto != (p->v6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP) || p->later || p->first || bpf_skb_load_bytes(skb, p->l4, &type, 1))
+	if (!s)
 		return 0;
-	if (p->v6)
-		return type >= ICMP6_UNREACHABLE && type <= ICMP6_PARAMETER;
-	return type == ICMP_UNREACHABLE || type == ICMP_TIME_EXCEEDED || type == ICMP_PARAMETER;
-}
-
-static __always_inline int quoted6(struct __sk_buff *skb, struct scratch *s, __u32 vni)
-{
-	struct extension fragment;
-	struct ports ports;
-	struct ipv6hdr ip;
-
-	if (bpf_skb_load_bytes(skb, QUOTED(s), &ip, sizeof(ip)) || ip.version != 6)
-		return -1;
-	s->quoted_header = sizeof(ip);
-	if (ip.nexthdr == IPPROTO_FRAGMENT) { /* only the first one has ports */
-		if (bpf_skb_load_bytes(skb, QUOTED_PORTS(s), &fragment, sizeof(fragment)) || fragment.fragment & bpf_htons(FRAGMENT6_OFFSET))
-			return -1;
-		ip.nexthdr = fragment.next;
-		s->quoted_header += sizeof(fragment);
-	}
-	if (ip.nexthdr != IPPROTO_TCP && ip.nexthdr != IPPROTO_UDP)
-		return -1;
-	if (bpf_skb_load_bytes(skb, QUOTED_PORTS(s), &ports, sizeof(ports)))
-		return -1;
-	__builtin_memset(&s->key, 0, sizeof(s->key));
-	__builtin_memcpy(&s->key.src, &ip.daddr, sizeof(s->key.src));
-	__builtin_memcpy(&s->key.dst, &ip.saddr, sizeof(s->key.dst));
-	s->key.sport = ports.dest;
-	s->key.dport = ports.source;
-	s->key.proto = ip.nexthdr;
-	s->key.vni = vni;
-	return 0;
-}
-
-/* quoted sets s->key to the key of an answer to the quoted packet, without the direction. */
-static __always_inline int quoted(struct __sk_buff *skb, struct scratch *s, __u32 vni)
-{
-	struct ports ports;
-	struct iphdr ip;
-
-	if (s->p.v6)
-		return quoted6(skb, s, vni);
-	s->quoted_header = sizeof(ip);
-	if (bpf_skb_load_bytes(skb, QUOTED(s), &ip, sizeof(ip)) || ip.version != 4 || ip.ihl != 5)
-		return -1;
-	if ((ip.protocol != IPPROTO_TCP && ip.protocol != IPPROTO_UDP) || ip.frag_off & bpf_htons(FRAGMENT_OFFSET))
-		return -1;
-	if (bpf_skb_load_bytes(skb, QUOTED_PORTS(s), &ports, sizeof(ports)))
-		return -1;
-	__builtin_memset(&s->key, 0, sizeof(s->key));
-	s->key.src = v4_mapped(ip.daddr);
-	s->key.dst = v4_mapped(ip.saddr);
-	s->key.sport = ports.dest;
-	s->key.dport = ports.source;
-	s->key.proto = ip.protocol;
-	s->key.vni = vni;
-	return 0;
+	s->quoted_header = quoted(skb, &s->p, &s->key, vni);
+	return s->quoted_header != 0;
 }
 
 /* The checksum of the quoted header changes by the same amount as the address, so the ICMP checksum stays valid. */

@@ -16,7 +16,7 @@
 #define MESH_IPVS_SOCKET_H
 
 #include "choose.h"
-#include "usage.h"
+#include "../../../overlay/datapath/bpf/stage/usage.h"
 
 #define SOCKET_RING (SOCKETS / 4)
 #define SOCKET_WINDOW (SOCKETS - SOCKET_RING) /* those in the ring are not counted */

@@ -1,39 +1,19 @@
 /* SPDX-License-Identifier: GPL-2.0 */
-/* Keys and values of what the programs track: connections, fragments, sockets and counters. */
+/* Keys and values of what the programs track: connections, sockets and counters. */
 #ifndef MESH_IPVS_TRACKED_H
 #define MESH_IPVS_TRACKED_H
 
-#include "../../../overlay/datapath/bpf/hook.h"
+#include "../../../overlay/datapath/bpf/stage/keys.h"
 
-enum direction {
-	FORWARD = 0, /* packets of the client */
-	REVERSE = 1, /* answers of the backend */
-	ENTERED = 2, /* packets of the client from its entry node; see struct entered_key */
-};
-
-struct flow_key {
-	struct mesh_addr src;
-	struct mesh_addr dst;
-	__be16 sport;
-	__be16 dport;
-	__u8 proto;
-	__u8 direction;
-	__u16 pad;
-	__u32 vni;
-};
-
+/* Flags beside those of keys.h. */
 #define FLOW_INGRESS 1        /* to a published port */
 #define FLOW_FROM_LO 2        /* from a process of this node */
 #define FLOW_FROM_CONTAINER 4 /* from a container of this node */
-#define FLOW_CLOSING 8        /* FIN or RST was seen: its ports may be reused */
 #define FLOW_ACCEPTED 16      /* the backend has answered */
 #define FLOW_SERVED 32        /* the backend has sent data */
 #define FLOW_LATE 64          /* the SYN was repeated before the backend answered */
 #define FLOW_RESET 128        /* RST was seen: there is no TIME-WAIT */
 #define FLOW_RETURN 256       /* direct server return: answers need not pass the entry node */
-#define FLOW_REPLACEABLE 512  /* a new connection may replace it: share.h */
-#define FLOW_BEYOND 1024      /* replaceable because its client exceeds its share */
-#define FLOW_ASSURED 2048     /* TCP: the client receives the backend's packets. UDP: it has lasted for more than a second */
 /* 4096: earlier versions set it in entries of other nodes' connections */
 
 /* The addresses and ports that a packet gets. */
@@ -55,20 +35,6 @@ struct flow {
 struct entered_key {
 	struct flow_key flow;
 	struct mesh_addr entry;
-};
-
-struct fragment_key {
-	__u32 vni;
-	struct mesh_addr src;
-	struct mesh_addr dst;
-	__u32 id;
-	__u8 proto;
-	__u8 pad[3];
-};
-
-struct ports {
-	__be16 source;
-	__be16 dest;
 };
 
 /*

@@ -85,17 +85,12 @@ static __always_inline int direct(struct __sk_buff *skb, struct scratch *s, __u3
 static __always_inline int other_protocol(struct __sk_buff *skb, const struct packet *p, __u32 vni)
 {
 	struct service_key service = { .vni = vni, .addr = p->dst };
-	__u8 type = 0;
 
 	if (!bpf_map_lookup_elem(&services, &service))
 		return forward(skb, MESH_BALANCE_CONTAINER);
-	if (p->proto != (p->v6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP))
-		return drop(DROP_PROTOCOL);
-	if (p->later)
+	if (is_icmp(p) && (p->later || is_echo_request(p)))
 		return echo_reply(skb, p);
-	if (bpf_skb_load_bytes(skb, p->l4, &type, 1) || type != (p->v6 ? ICMP6_ECHO : ICMP_ECHO))
-		return drop(DROP_PROTOCOL);
-	return echo_reply(skb, p);
+	return drop(DROP_PROTOCOL);
 }
 
 /* unknown_fragment drops a fragment to a VIP whose connection is unknown. Others do not need to be translated. */

@@ -108,7 +108,7 @@ int from_container(struct __sk_buff *skb)
 	struct mesh_addr none = {};
 	struct iface *in;
 	struct packet p;
-	__u32 ifindex;
+	__u32 ifindex, required;
 
 	if (sent >= 0)
 		return sent;
@@ -141,9 +141,20 @@ int from_container(struct __sk_buff *skb)
 	mark(skb, in->vni, &none);
 	if (in->flags & IFACE_INTERNAL && !is_query(skb, in->vni, &p))
 		skb->cb[0] = MESH_CB(in->vni, MESH_ANSWER);
+	required = required_stages();
+	skb = again(skb);
+	if (skb->mark == REFUSAL_MARK) {
+		skb->mark = 0;
+		required &= ~MESH_REQUIRED(MESH_POLICY_OUT);
+	}
+	skb->cb[1] = required;
 	if (in->flags & IFACE_MESH && may_be_query(skb))
 		bpf_tail_call(skb, &mesh_queries, 0);
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_CONTAINER);
+	if (required) {
+		next_stage(skb, MESH_QUERIES);
+		return drop(DROP_NO_STAGE);
+	}
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_CONTAINER);
 	return forward_from(skb, in, &p);
 }
 

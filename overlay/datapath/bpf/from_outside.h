@@ -134,7 +134,7 @@ static __always_inline int from_link(struct __sk_buff *skb)
 	if (!is_sender(skb, &node, p.source_mac))
 		return drop(DROP_UNKNOWN_PEER);
 	mark(skb, *vni, &node);
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
 	return forward_to(skb, &p);
 }
 
@@ -168,7 +168,7 @@ int from_underlay(struct __sk_buff *skb)
 			return taken;
 	}
 	mark(skb, 0, &none);
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_UNDERLAY);
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_UNDERLAY);
 	return TCX_NEXT;
 }
 
@@ -193,7 +193,7 @@ int from_layer3(struct __sk_buff *skb)
 
 	mark(skb, 0, &none);
 	skb->cb[2] = MESH_LAYER3;
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_UNDERLAY);
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_UNDERLAY);
 	return TCX_NEXT;
 }
 
@@ -207,7 +207,7 @@ int from_local(struct __sk_buff *skb)
 	if (not_ours(skb))
 		return TCX_NEXT;
 	mark(skb, 0, &none);
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_LOCAL);
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_LOCAL);
 	return TCX_NEXT;
 }
 

@@ -71,7 +71,7 @@ static __always_inline int from_node(struct __sk_buff *skb, __u32 vni, struct me
 		return skb->protocol == bpf_htons(ETH_P_PROBE) ? TC_ACT_OK : drop(DROP_NOT_IP);
 	clamp_mss(skb, p.v6);
 	mark(skb, vni, from);
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
 	return forward_to(skb, &p);
 }
 
@@ -124,7 +124,7 @@ int from_cipher(struct __sk_buff *skb)
 		return drop(DROP_FORGED_ADDRESS);
 	node = from->node;
 	mark(skb, *vni, &node);
-	bpf_tail_call(skb, &mesh_hooks, MESH_BALANCE_TUNNEL);
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
 	return forward_to(skb, &p);
 }
 

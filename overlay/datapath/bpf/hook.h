@@ -1,26 +1,22 @@
 /* SPDX-License-Identifier: GPL-2.0 */
 /*
- * The hook ABI: the interface between the overlay's programs and the load balancer's.
+ * The pipeline: the interface between the overlay's programs and those of the load balancer, the resolver and network policy.
  *
- * One overlay program, the guard, is attached to each device. It parses a packet,
- * checks its source, and tail-calls the balancer through the program array
- * `mesh_hooks`. The balancer may rewrite addresses, and tail-calls the overlay's
- * forwarding program through the same array. If a slot is empty the caller continues,
- * so that either part works alone:
+ * One overlay program, the guard, is attached to each device. It parses a packet and checks its source. The packet then passes
+ * stages, which tail-call each other through the program array `mesh_stages`:
  *
- *   device in -> overlay guard -> [balancer] -> overlay forward -> device out
+ *   container -> guard -> [queries] -> [policy out] -> [balance] -> forward -> another node, or this node's stack
+ *   peer, outside, lo -> guard ----------------------> [balance] -> forward -> ...
+ *   forward, or this node's stack -> [policy in] -> hand over -> container
  *
- * The programs pass each other values in skb->cb, which survives tail calls. The
- * guard sets all five words, so that no values of a driver remain.
+ * Queries and balance are skipped if their slots are empty. The policy stages run if `mesh_required` names them, and then
+ * an empty slot drops the packet. stage/next.h has the order, and the other headers there have what stages share.
  *
- * A DNS query of a container first passes the program in `mesh_queries`, if there is one, with the same
- * values. That program answers the query, or calls the balancer. The array has one slot, and is not pinned:
- * the kernel empties it when the process that created it ends.
+ * Stages pass each other values in skb->cb, which survives tail calls. The guard sets all five words, so that no values of a
+ * driver remain. An upgrade replaces the stages one by one, so numbers and meanings in this file never change.
  *
  * All programs are SEC("tc"): a program array accepts only programs of one type and
  * one expected attach type, and this one can also be loaded on kernels without tcx.
- * The array has __u32 keys and values, no flags, and is pinned as
- * `mesh_hooks`.
  */
 #ifndef MESH_HOOK_H
 #define MESH_HOOK_H
@@ -31,8 +27,8 @@
 #define TCX_NEXT (-1) /* clsact: TC_ACT_UNSPEC, the same meaning */
 #define PACKET_HOST 0
 
-/* Slots of mesh_hooks (BPF_MAP_TYPE_PROG_ARRAY, 8 entries, pinned by name). */
-enum mesh_slot {
+/* Slots of mesh_stages. Keep in step with ../stages.go. */
+enum mesh_stage {
 	MESH_BALANCE_CONTAINER = 0, /* a packet a local container sent */
 	MESH_BALANCE_TUNNEL    = 1, /* a packet a peer sent; cb[1..4] = that peer */
 	MESH_BALANCE_UNDERLAY  = 2, /* a packet that came in on the node's own device */
@@ -41,8 +37,16 @@ enum mesh_slot {
 	MESH_FORWARD_TUNNEL    = 5,
 	MESH_FORWARD_UNDERLAY  = 6,
 	MESH_FORWARD_LOCAL     = 7,
-	MESH_SLOTS             = 8,
+	MESH_QUERIES           = 8,  /* a container's DNS query; the program is in mesh_queries, which is emptied when meshd ends */
+	MESH_POLICY_OUT        = 9,  /* a packet as a local container sent it */
+	MESH_POLICY_IN         = 10, /* a packet as a local container will receive it */
+	MESH_HAND_OVER         = 11, /* ... which has passed */
+	MESH_SEND_BACK         = 12, /* ... which was replaced by a refusal */
+	MESH_STAGES            = 64,
 };
+
+/* A stage's bit in mesh_required. From a container's guard to the balancer, cb[1] has that word. */
+#define MESH_REQUIRED(stage) (1U << (stage))
 
 /*
  * cb[0] = VNI << 8 | verdict. The guard sets the packet's VNI

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: GPL-2.0 */
 /*
  * ICMP errors (RFC 792, RFC 4443) in answer to containers' packets. The overlay
- * and the load balancer share this header. An error replaces the packet. error4
+ * and its stages share this header. An error replaces the packet. error4
  * and error6 send it through the device that the packet arrived on.
  */
 #ifndef MESH_ICMP_H
@@ -16,10 +16,23 @@ struct icmp {
 	__u32 rest;
 };
 
+#define ICMP_ECHO_REPLY 0
 #define ICMP_UNREACHABLE 3
-#define ICMP6_UNREACHABLE 1
 #define ICMP_ECHO 8
+#define ICMP_TIME_EXCEEDED 11
+#define ICMP_PARAMETER 12
+#define ICMP6_UNREACHABLE 1
+#define ICMP6_TOO_BIG 2
+#define ICMP6_PARAMETER 4 /* the last type of error */
 #define ICMP6_ECHO 128
+#define ICMP6_ECHO_REPLY 129
+
+/* Codes of "unreachable". */
+#define ICMP_PORT 3
+#define ICMP_TOO_BIG 4
+#define ICMP_PROHIBITED 13
+#define ICMP6_PROHIBITED 1
+#define ICMP6_PORT 4
 
 static __always_inline __u16 fold(__u32 sum)
 {
@@ -39,6 +52,17 @@ static __always_inline int swap_macs(struct __sk_buff *skb)
 	__builtin_memcpy(eth.h_dest, eth.h_source, ETH_ALEN);
 	__builtin_memcpy(eth.h_source, mac, ETH_ALEN);
 	return bpf_skb_store_bytes(skb, 0, &eth, sizeof(eth), 0);
+}
+
+/*
+ * resize makes room for a frame that replaces the packet. It returns non-zero if that fails. The kernel does not change the tail of
+ * a packet that shortcut.h has unwrapped behind a veth pair, since it still counts as encapsulated. Surplus bytes are padding then.
+ */
+static __always_inline int resize(struct __sk_buff *skb, __u32 length)
+{
+	if (!bpf_skb_change_tail(skb, length, 0) || skb->len >= length)
+		return 0;
+	return bpf_skb_adjust_room(skb, length - skb->len, BPF_ADJ_ROOM_NET, 0);
 }
 
 /* ip_header fills in the IPv4 header of an answer. length is that of the whole packet. */
@@ -107,7 +131,7 @@ static __always_inline int into_error6(struct __sk_buff *skb, const struct mesh_
 	ip6_header(&u.ip, from, to, IPPROTO_ICMPV6, length);
 	u.icmp = icmp;
 	u.icmp.checksum = fold(bpf_csum_diff(0, 0, (__be32 *)&u.icmp, length, pseudo6_sum(from, to, IPPROTO_ICMPV6, length)));
-	if (bpf_skb_change_tail(skb, ETH_HLEN + sizeof(u.ip) + length, 0) || swap_macs(skb))
+	if (resize(skb, ETH_HLEN + sizeof(u.ip) + length) || swap_macs(skb))
 		return -1;
 	return bpf_skb_store_bytes(skb, ETH_HLEN, &u, sizeof(u.ip) + length, 0);
 }
@@ -122,7 +146,7 @@ static __always_inline int into_error4(struct __sk_buff *skb, const struct mesh_
 	ip_header(&u.ip, from, to, IPPROTO_ICMP, sizeof(u));
 	u.icmp = icmp;
 	u.icmp.checksum = fold(bpf_csum_diff(0, 0, (__be32 *)&u.icmp, sizeof(u) - sizeof(u.ip), 0));
-	if (bpf_skb_change_tail(skb, ETH_HLEN + sizeof(u), 0) || swap_macs(skb))
+	if (resize(skb, ETH_HLEN + sizeof(u)) || swap_macs(skb))
 		return -1;
 	return bpf_skb_store_bytes(skb, ETH_HLEN, &u, sizeof(u), 0);
 }

@@ -5,7 +5,7 @@
  * and nobody needs to delete anything.
  *
  * A decision is only kept if the balancer does not lead the connection (MESH_PLAIN). A SYN ends what all processors have kept
- * about the connection's ports: the balancer may lead the new one.
+ * about the connection's ports: the balancer may lead the new one. With network policy, so do FIN and RST, which its stages must see.
  */
 #ifndef MESH_KNOWN_H
 #define MESH_KNOWN_H
@@ -24,14 +24,16 @@ struct tcp {
 	__u8 offset, flags;
 };
 
+#define TCP_FIN 0x01
 #define TCP_SYN 0x02
+#define TCP_RST 0x04
 
 struct tuple {
 	struct mesh_addr src, dst;
 	__u32 ports;
 	__u32 ifindex; /* where the packet came in */
 	__u8 source_mac[6];
-	__u8 begins;
+	__u8 flags;
 	__u8 pad;
 };
 
@@ -64,7 +66,7 @@ struct {
 static __always_inline void read_tcp(const struct tcp *tcp, struct tuple *t)
 {
 	t->ports = tcp->ports;
-	t->begins = tcp->flags & TCP_SYN;
+	t->flags = tcp->flags & (TCP_SYN | TCP_FIN | TCP_RST);
 }
 
 /* tuple_of returns 0 for whole TCP packets without IP options and extensions. */
@@ -97,6 +99,11 @@ static __always_inline int tuple_of(struct __sk_buff *skb, struct tuple *t)
 	__builtin_memcpy(&t->dst, &ip6->daddr, 16);
 	read_tcp((void *)(ip6 + 1), t);
 	return 0;
+}
+
+static __always_inline int ends_decisions(const struct tuple *t)
+{
+	return t->flags && (t->flags & TCP_SYN || required_stages());
 }
 
 /* place_of returns where the decision about a connection is kept. */
@@ -149,7 +156,7 @@ static __always_inline struct decision *known(struct __sk_buff *skb)
 	d = bpf_map_lookup_elem(&mesh_known, &place);
 	if (!begun || !d)
 		return NULL;
-	if (t.begins) {
+	if (ends_decisions(&t)) {
 		__sync_fetch_and_add(begun, 1);
 		return NULL;
 	}
@@ -164,7 +171,7 @@ static __always_inline void keep(struct __sk_buff *skb, struct decision *d)
 	struct decision *kept;
 	__u32 place, *begun;
 
-	if (MESH_CB_VERDICT(skb->cb[0]) != MESH_PLAIN || tuple_of(skb, &d->of) || d->of.begins)
+	if (MESH_CB_VERDICT(skb->cb[0]) != MESH_PLAIN || tuple_of(skb, &d->of) || ends_decisions(&d->of))
 		return;
 	place = place_of(&d->of);
 	begun = bpf_map_lookup_elem(&mesh_begun, &place);

@@ -3,7 +3,7 @@
 #ifndef MESH_MAPS_H
 #define MESH_MAPS_H
 
-#include "hook.h"
+#include "stage/next.h"
 
 /* A container's interface on this node, by the ifindex of the node's end. */
 #define IFACE_MESH 1
@@ -62,6 +62,7 @@ enum drop_reason {
 	DROP_ARP,
 	DROP_NOT_ENCRYPTED,
 	DROP_INTERNAL,
+	DROP_NO_STAGE,
 	DROP_REASONS,
 };
 
@@ -265,9 +266,34 @@ struct {
 	__uint(pinning, LIBBPF_PIN_BY_NAME);
 } mesh_dropped SEC(".maps");
 
+/* The stages that no packet of a container may skip: see MESH_REQUIRED. */
+struct {
+	__uint(type, BPF_MAP_TYPE_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, __u32);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+} mesh_required SEC(".maps");
+
+/* Where the packet in MESH_POLICY_IN goes. It is pinned, since the stages before and after may be of different processes. */
+struct delivery {
+	__u32 ifindex;
+	__u32 from_stack; /* the packet is already leaving through that device */
+	__u8 macs[12];
+};
+
+struct {
+	__uint(type, BPF_MAP_TYPE_PERCPU_ARRAY);
+	__uint(max_entries, 1);
+	__type(key, __u32);
+	__type(value, struct delivery);
+	__uint(pinning, LIBBPF_PIN_BY_NAME);
+} mesh_delivery SEC(".maps");
+
+/* A copy of the first slots of mesh_stages, for the programs of earlier versions: see ../stages.go. */
 struct {
 	__uint(type, BPF_MAP_TYPE_PROG_ARRAY);
-	__uint(max_entries, MESH_SLOTS);
+	__uint(max_entries, 8);
 	__type(key, __u32);
 	__type(value, __u32);
 	__uint(pinning, LIBBPF_PIN_BY_NAME);

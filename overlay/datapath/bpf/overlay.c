@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: GPL-2.0
 /*
  * The overlay's data path: for each kind of device a guard program, which checks
- * the source, and a forwarding program, which finds the destination. The balancer
- * is tail-called in between; see hook.h.
+ * the source, and a forwarding program, which finds the destination. Other stages
+ * are tail-called in between; see hook.h.
  *
  * One VXLAN device in external mode (RFC 7348; "collect metadata") carries all
  * networks: the VNI and the other node's address are metadata of the packet.

@@ -8,6 +8,7 @@
 #include "direct.h"
 #include "entered.h"
 #include "shortcut.h"
+#include "to_container.h"
 #include "transport.h"
 
 /* The length of struct bpf_tunnel_key before Linux 5.19. There nftables sets the source: see overlay/nft/source.go. */
@@ -62,20 +63,6 @@ static __always_inline int tunnel(struct __sk_buff *skb, __u32 vni, const struct
 	if (bpf_skb_set_tunnel_key(skb, &key, sizeof(key), flags) && bpf_skb_set_tunnel_key(skb, &key, KEY_WITHOUT_SOURCE, flags))
 		return drop(DROP_NO_TUNNEL);
 	return bpf_redirect(c->vxlan_ifindex, 0);
-}
-
-/* deliver hands the packet to a container of this node. */
-static __always_inline int deliver(struct __sk_buff *skb, const struct endpoint *to)
-{
-	struct config *c = config();
-	__u32 ifindex = to->ifindex;
-	__u8 macs[12];
-
-	if (!c)
-		return drop(DROP_NO_ENDPOINT);
-	__builtin_memcpy(macs, to->mac, 6);
-	__builtin_memcpy(macs + 6, c->router_mac, 6);
-	return send_and_keep(skb, ifindex, 1, macs);
 }
 
 static __always_inline int to_node(struct __sk_buff *skb)

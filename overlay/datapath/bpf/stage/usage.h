@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: GPL-2.0 */
-/* Estimates of how many entries of an LRU map a source has, for fair shares: see share.h, socket.h and fragment.h. */
-#ifndef MESH_IPVS_USAGE_H
-#define MESH_IPVS_USAGE_H
+/* Estimates of how many entries of an LRU map a source has, for fair shares. */
+#ifndef MESH_STAGE_USAGE_H
+#define MESH_STAGE_USAGE_H
 
-#include "maps.h"
+#include "keys.h"
 
 struct usage {
 	__u32 entries;
