@@ -86,6 +86,7 @@ func wantTunnelRoutes(w objects, s State, host hostInfo) {
 			rule := link.Rule{V6: subnet.Addr().Is6(), To: subnet.Masked()}
 			if !n.Mesh { // for all other senders these are addresses outside
 				rule.From = rule.To
+				w[ruleObject{link.Rule{V6: rule.V6, Errors: true}}] = present{} // for the refusals of network policy
 			}
 			w[ruleObject{rule}] = present{}
 			switch {

@@ -44,10 +44,11 @@ type removedBackend struct {
 // service would take minutes on a node with many connections, which any container can have.
 type removedBackends map[removedBackend]bool
 
-// MatchConntrackFlow implements netlink.CustomConntrackFilter.
+// MatchConntrackFlow implements netlink.CustomConntrackFilter. It spares connections to a backend's own address, which network policy
+// would reset.
 func (r removedBackends) MatchConntrackFlow(f *netlink.ConntrackFlow) bool {
 	a, _ := netip.AddrFromSlice(f.Reverse.SrcIP)
-	return r[removedBackend{a.Unmap(), ipvs.Protocol(f.Forward.Protocol)}]
+	return !f.Forward.DstIP.Equal(f.Reverse.SrcIP) && r[removedBackend{a.Unmap(), ipvs.Protocol(f.Forward.Protocol)}]
 }
 
 // backends returns the backends that may keep their connections or flows.

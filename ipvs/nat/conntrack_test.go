@@ -30,5 +30,8 @@ func TestConnectionsToRemovedBackends(t *testing.T) {
 		if got := r.MatchConntrackFlow(f); got != c.want {
 			t.Errorf("%+v: %v", c, got)
 		}
+		if f.Forward.DstIP = f.Reverse.SrcIP; r.MatchConntrackFlow(f) {
+			t.Errorf("%+v: a connection that was not balanced is selected", c)
+		}
 	}
 }

@@ -230,13 +230,22 @@ type Rule struct {
 	Mark uint32
 	// From and To are unset for all addresses.
 	From, To netip.Prefix
+	// Errors limits the rule to the node's own ICMP packets that have no other route. The kernel makes an ICMP error only if it has a
+	// route for it, and looks that up without a source address.
+	Errors bool
 }
+
+// Rules for Errors come after the kernel's own, and have a protocol that earlier versions ignore.
+const errorsPriority, errorsProtocol = 32768 + Table, routeProtocol + 2
 
 // subnetProtocol marks rules with From or To. Earlier versions would take them for their rule for all packets if
 // they had routeProtocol, and after a downgrade route no new network.
 const subnetProtocol = routeProtocol + 1
 
 func (r Rule) protocol() uint8 {
+	if r.Errors {
+		return uint8(errorsProtocol)
+	}
 	if r.To.IsValid() {
 		return uint8(subnetProtocol)
 	}
@@ -284,6 +293,12 @@ func (r Rule) netlink() *netlink.Rule {
 	if r.Mark != 0 {
 		out.Mark, out.Priority = r.Mark, rulePriority+1
 	}
+	if r.Errors {
+		out.Priority, out.IifName, out.IPProto = errorsPriority, "lo", unix.IPPROTO_ICMP
+		if r.V6 {
+			out.IPProto = unix.IPPROTO_ICMPV6
+		}
+	}
 	return out
 }
 
@@ -296,7 +311,7 @@ func (c *Netlink) Rules() (map[Rule]bool, error) {
 			return nil, fmt.Errorf("list rules: %w", err)
 		}
 		for _, r := range rules {
-			ours := Rule{V6: family == netlink.FAMILY_V6, Mark: r.Mark, From: prefix(r.Src), To: prefix(r.Dst)}
+			ours := Rule{V6: family == netlink.FAMILY_V6, Mark: r.Mark, From: prefix(r.Src), To: prefix(r.Dst), Errors: r.Priority == errorsPriority}
 			if r.Protocol == ours.protocol() && r.Table == int(ours.Table()) {
 				out[ours] = true
 			}

@@ -7,5 +7,5 @@
 //
 // In the tables of other programs it changes only rules of its own, see PutAccept and PutOpening.
 //
-// On nodes without eBPF, EdgeTable isolates networks, see edge.go.
+// On nodes without eBPF, EdgeTable isolates networks, see edge.go, and PolicyFilter enforces network policy.
 package nft

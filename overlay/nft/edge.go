@@ -234,6 +234,13 @@ func (e Edge) rules() []edgeRule {
 	add(edgeCross, "answers", "out", tunnel, toOthers(), direction(reply), accept())
 	add(edgeCross, "no-endpoint", "out", tunnel, toOthers(), drop())
 
+	for _, s := range networks { // of the node's own packets, only the refusals of PolicyTable enter a network
+		into := inside(s, destination4, destination6)
+		add(edgeSend, "refusal", s.String(), into, within(s, source4, source6), related(), prohibited(s.Addr().Is6()), accept())
+		for _, device := range ownDevices() {
+			add(edgeSend, "no-endpoint", device+" "+s.String(), to(device), into, compare(expr.CmpOpNeq, s, expr.PayloadBaseNetworkHeader, source4, source6), drop())
+		}
+	}
 	for _, s := range networks { // the node's errors about packets of a network would go to a machine outside
 		add(edgeSend, "no-endpoint", "about "+s.String(), inside(s, destination4, destination6), related(), quotesPacketTo(s), drop())
 	}

@@ -19,6 +19,11 @@ func Generation() (uint32, error) {
 	if err := eachLegacyTable(func(legacyTool) error { return errLegacy }); err != nil {
 		return 0, err
 	}
+	return generation()
+}
+
+// generation returns the number of the last transaction of nftables. It is never zero.
+func generation() (uint32, error) {
 	c, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
 	if err != nil {
 		return 0, fmt.Errorf("nftables: %w", err)

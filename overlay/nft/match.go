@@ -29,6 +29,17 @@ const (
 
 func accept() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}} }
 
+func jump(chain string) []expr.Any {
+	return []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: chain}}
+}
+
+func goTo(chain string) []expr.Any {
+	return []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}}
+}
+
+// back: return.
+func back() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}} }
+
 // discard drops packets without counting them.
 func discard() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}} }
 
@@ -114,8 +125,32 @@ func unrelated() []expr.Any {
 }
 
 // related: ct state related.
-func related() []expr.Any {
-	return append([]expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: register}}, anyOf(expr.CtStateBitRELATED, expr.CmpOpNeq)...)
+func related() []expr.Any { return inState(expr.CtStateBitRELATED) }
+
+// inState: ct state <bits>.
+func inState(bits uint32) []expr.Any {
+	return append([]expr.Any{&expr.Ct{Key: expr.CtKeySTATE, Register: register}}, anyOf(bits, expr.CmpOpNeq)...)
+}
+
+// confirmed: ct status confirmed. It also matches ICMP errors about such a connection.
+func confirmed() []expr.Any {
+	const statusConfirmed = 1 << 3
+	return append([]expr.Any{&expr.Ct{Key: expr.CtKeySTATUS, Register: register}}, anyOf(statusConfirmed, expr.CmpOpNeq)...)
+}
+
+// isIn: <field> @<set>.
+func isIn(field *expr.Payload, set string) []expr.Any {
+	return []expr.Any{field, &expr.Lookup{SourceRegister: register, SetName: set}}
+}
+
+// notIn: <field> != @<set>.
+func notIn(field *expr.Payload, set string) []expr.Any {
+	return []expr.Any{field, &expr.Lookup{SourceRegister: register, SetName: set, Invert: true}}
+}
+
+// transport loads bytes of the transport header.
+func transport(offset, size uint32) *expr.Payload {
+	return &expr.Payload{DestRegister: register, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: size}
 }
 
 // quotesPacketTo matches ICMP errors about a packet to a subnet: @th,192,32 & <mask> == <subnet>; @th,256,128 for IPv6.
@@ -156,6 +191,14 @@ func protocol(number byte) []expr.Any {
 	}
 }
 
+// notProtocol: meta l4proto != <number>.
+func notProtocol(number byte) []expr.Any {
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: register},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: register, Data: []byte{number}},
+	}
+}
+
 // portOf matches a port of TCP or UDP, which have their ports at the same offsets.
 func portOf(number byte, offset uint32, port uint16) []expr.Any {
 	return append(protocol(number),
@@ -193,15 +236,20 @@ func compare(op expr.CmpOp, subnet netip.Prefix, base expr.PayloadBase, offset4,
 
 // setAddr replaces the address at one of the offsets of the IP header, and updates the checksums.
 func setAddr(a netip.Addr, offset4, offset6 uint32) []expr.Any {
+	return []expr.Any{&expr.Immediate{Register: register, Data: a.AsSlice()}, writeAddr(a.Is6(), offset4, offset6)}
+}
+
+// writeAddr is like setAddr, for the address in the register.
+func writeAddr(v6 bool, offset4, offset6 uint32) *expr.Payload {
 	const checksum4 = 10 // offset in the IPv4 header (RFC 791)
 	set := &expr.Payload{
 		OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader,
-		Offset: offset6, Len: uint32(a.BitLen() / 8), CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
+		Offset: offset6, Len: net.IPv6len, CsumFlags: unix.NFT_PAYLOAD_L4CSUM_PSEUDOHDR,
 	}
-	if a.Is4() {
-		set.Offset, set.CsumType, set.CsumOffset = offset4, expr.CsumTypeInet, checksum4
+	if !v6 {
+		set.Offset, set.Len, set.CsumType, set.CsumOffset = offset4, net.IPv4len, expr.CsumTypeInet, checksum4
 	}
-	return []expr.Any{&expr.Immediate{Register: register, Data: a.AsSlice()}, set}
+	return set
 }
 
 // notOurs matches devices that do not belong to the overlay.

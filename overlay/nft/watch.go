@@ -12,7 +12,9 @@ import (
 // Watch calls changed when it has subscribed, and whenever rules of ours are deleted or those of others
 // change. Many hosts load their firewall with "nft flush ruleset", which deletes everything. Watch returns
 // when ctx ends or the kernel refuses.
-func Watch(ctx context.Context, changed func()) error {
+func Watch(ctx context.Context, changed func()) error { return watch(ctx, changed, concerns) }
+
+func watch(ctx context.Context, changed func(), concerns func(*nftables.MonitorEvent) bool) error {
 	c, err := nftables.New()
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)

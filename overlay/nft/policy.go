@@ -1,0 +1,112 @@
+package nft
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/google/nftables"
+
+	"github.com/meshd/meshd/overlay/policy"
+)
+
+// PolicyTable enforces network policy on nodes without eBPF. It exists once per IP version, and only while there is a policy.
+const PolicyTable = "meshd_policy"
+
+// PolicyFilter is the policy.Filter of the driver bridge. Its rules decide about the first packet of a connection, and connection tracking
+// passes the rest. It relies on EdgeTable for the source addresses of containers, and for the isolation of networks.
+type PolicyFilter struct {
+	resolver uint16
+	state    policy.State
+	// addresses are those of the state's workloads. Subnets do not overlap.
+	addresses map[netip.Addr]policy.Address
+	// tables is empty without a policy.
+	tables []*policyTable
+	// grants are those of the last Set. checked is the generation in which it found the tables complete, or zero.
+	grants  []policy.Grant
+	checked uint32
+}
+
+// NewPolicyFilter returns a filter for the caller's network namespace. resolver is Egress.Resolver.
+func NewPolicyFilter(resolver uint16) *PolicyFilter { return &PolicyFilter{resolver: resolver} }
+
+// Set implements policy.Filter. It takes one transaction for each IP version. A state without workloads removes the tables.
+func (f *PolicyFilter) Set(s policy.State, grants []policy.Grant) error {
+	if len(s.Workloads) == 0 {
+		*f = PolicyFilter{resolver: f.resolver}
+		return DeletePolicy()
+	}
+	now, err := generation()
+	if err != nil {
+		return err
+	}
+	if now == f.checked && slices.Equal(grants, f.grants) && reflect.DeepEqual(s, f.state) {
+		return nil
+	}
+	f.checked = 0
+	tables := []*policyTable{compilePolicy(s, grants, false, f.resolver), compilePolicy(s, grants, true, f.resolver)}
+	if err := errors.Join(tables[0].apply(), tables[1].apply()); err != nil {
+		return err
+	}
+	f.state, f.tables, f.grants, f.checked = s, tables, slices.Clone(grants), now
+	f.addresses = map[netip.Addr]policy.Address{}
+	for _, w := range s.Workloads {
+		for _, a := range w.Addresses {
+			f.addresses[a.Addr] = a
+		}
+	}
+	return nil
+}
+
+// Grant implements policy.Filter. It ignores a grant if its workload has no rule for a name with these ports.
+func (f *PolicyFilter) Grant(grants []policy.Grant) error {
+	added := map[*wantedSet][]nftables.SetElement{}
+	for _, t := range f.tables {
+		for _, g := range grants {
+			if s := t.sets[grantSet(g.Workload, g.Ports)]; s != nil && t.has(g.Addr) {
+				added[s] = append(added[s], nftables.SetElement{Key: g.Addr.AsSlice()})
+			}
+		}
+	}
+	return change("sets of table "+PolicyTable, func(c *nftables.Conn) (err error) {
+		for s, list := range added {
+			err = errors.Join(err, s.inParts(c.SetAddElements, list))
+		}
+		return err
+	}, largeBuffers())
+}
+
+// DeletePolicy removes PolicyTable. A missing table is no error.
+func DeletePolicy() error { return replaceTables(PolicyTable, func(*nftables.Conn) {}) }
+
+// CanEnforce returns an error if the kernel lacks something that PolicyFilter needs. It creates and deletes the rules in one transaction.
+func CanEnforce() error {
+	return errors.Join(canTrack(), change("trial of network policy", func(c *nftables.Conn) error {
+		for _, v6 := range []bool{false, true} {
+			t := compilePolicy(policy.State{}, nil, v6, 0)
+			t.Name += "_probe"
+			for _, ch := range t.chains {
+				ch.Type, ch.Hooknum, ch.Priority, ch.Policy = "", nil, nil, nil // no packet may meet these rules
+			}
+			if _, err := t.write(c, heldTable{}); err != nil {
+				return err
+			}
+			c.DelTable(t.Table)
+		}
+		return nil
+	}, largeBuffers()))
+}
+
+// WatchPolicy is like Watch, for the deletion of PolicyTable or of its fixed rules. Set causes neither while there is a policy.
+func WatchPolicy(ctx context.Context, changed func()) error {
+	return watch(ctx, changed, func(e *nftables.MonitorEvent) bool {
+		r, ok := e.Data.(*nftables.Rule)
+		if ok && e.Type == nftables.MonitorEventTypeDelRule {
+			return r.Table != nil && r.Table.Name == PolicyTable && r.Chain != nil && slices.Contains([]string{policyLeave, policyCross, policySend}, r.Chain.Name)
+		}
+		t, ok := e.Data.(*nftables.Table)
+		return ok && e.Type == nftables.MonitorEventTypeDelTable && t.Name == PolicyTable
+	})
+}

@@ -1,0 +1,208 @@
+package nft
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/binaryutil"
+	"github.com/google/nftables/expr"
+
+	"github.com/meshd/meshd/overlay/policy"
+)
+
+// policyCompiler turns a state into a table. Each closed side of a workload has a chain for each way, which returns if a rule matches. Rules
+// name identities, so a new task changes only elements of sets.
+type policyCompiler struct {
+	*policyTable
+	ingress uint32
+	// restricted has the narrowest range first.
+	restricted []netip.Prefix
+	// local are the services, containers and stacks with a container on this node.
+	local map[policy.Peer]bool
+}
+
+func compilePolicy(s policy.State, grants []policy.Grant, v6 bool, resolver uint16) *policyTable {
+	c := policyCompiler{policyTable: newPolicyTable(v6, resolver), ingress: s.IngressVNI, local: map[policy.Peer]bool{}}
+	c.restricted = slices.DeleteFunc(slices.Clone(s.Restricted), func(p netip.Prefix) bool { return !c.has(p.Addr()) })
+	slices.SortStableFunc(c.restricted, func(a, b netip.Prefix) int { return b.Bits() - a.Bits() })
+	for _, a := range s.Gateways {
+		c.put(setGateways, a, "")
+	}
+	for _, a := range slices.Concat(s.Gateways, s.Nodes) {
+		c.put(setNodes, a, "")
+	}
+	for _, w := range s.Workloads {
+		if slices.ContainsFunc(w.Addresses, func(a policy.Address) bool { return a.Local }) {
+			c.local[nameOf(w)], c.local[stackOf(w)] = true, true
+		}
+	}
+	for _, w := range s.Workloads {
+		c.addWorkload(w)
+	}
+	for _, g := range grants {
+		c.put(grantSet(g.Workload, g.Ports), g.Addr, "")
+	}
+	return c.policyTable
+}
+
+func nameOf(w *policy.Workload) policy.Peer  { return policy.Peer{Kind: w.Kind, Name: w.Name} }
+func stackOf(w *policy.Workload) policy.Peer { return policy.Peer{Kind: policy.Stack, Name: w.Stack} }
+
+// fingerprint returns 16 bytes that stand for a text. It is the same in every process, so a restart changes no rule.
+func fingerprint(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return string(sum[:16])
+}
+
+func identity(p policy.Peer) string { return fingerprint(string(p.Kind) + "/" + p.Name) }
+
+// grantSet returns the name of the set with the addresses that a workload may reach on some ports.
+func grantSet(workload string, p policy.Ports) string {
+	return fmt.Sprintf("granted_%x_%d_%d_%d", fingerprint(workload), p.Protocol, p.First, p.Last)
+}
+
+// put adds an address of the table's IP version to a set, if that exists.
+func (c policyCompiler) put(set string, a netip.Addr, value string) {
+	if s := c.sets[set]; s != nil && c.has(a) {
+		s.elements[string(a.AsSlice())] = value
+	}
+}
+
+func (c policyCompiler) addWorkload(w *policy.Workload) {
+	name, stack, p := identity(nameOf(w)), identity(stackOf(w)), w.Policy
+	for _, a := range w.Addresses {
+		if !c.has(a.Addr) {
+			continue
+		}
+		c.put(mapNames, a.Addr, name)
+		c.put(mapStacks, a.Addr, stack)
+		if a.Local {
+			c.put(setLocal, a.Addr, "")
+		}
+		if p.Audit {
+			c.put(setAudited, a.Addr, "")
+		} else if p.From.Closed || p.To.Closed {
+			c.put(setGuarded, a.Addr, "")
+		}
+		out, in := across, across
+		if a.VNI == c.ingress {
+			c.put(setIngress, a.Addr, "")
+			out, in = outward, inward
+		}
+		c.addSide(a.Addr, workloadSide{w, p.To, out, mapTo, c.destination})
+		c.addSide(a.Addr, workloadSide{w, p.From, in, mapFrom, c.source})
+	}
+}
+
+// workloadSide is a side of a workload on one way.
+type workloadSide struct {
+	workload *policy.Workload
+	policy.Side
+	way way
+	// index is the map that leads to its chain.
+	index string
+	// far loads the address of the other end.
+	far *expr.Payload
+}
+
+// addSide leads an address to the chain of a side, if that can refuse anything.
+func (c policyCompiler) addSide(a netip.Addr, s workloadSide) {
+	enforced, restricted := s.Closed && !s.workload.Policy.Audit, s.way == outward && len(c.restricted) > 0
+	if !enforced && !restricted {
+		return
+	}
+	name := fmt.Sprintf("%s_%s_%x", s.index, s.way, fingerprint(s.workload.ID))
+	c.put(s.index, a, name)
+	if c.chains[name] != nil {
+		return
+	}
+	chain := c.addChain(name)
+	if restricted {
+		c.addRestricted(chain, s)
+	}
+	if !enforced {
+		return
+	}
+	match := c.matchExternal
+	if s.way == across {
+		match = c.matchWorkload
+	}
+	for _, r := range s.Rules {
+		if peer, possible := match(s, r); possible {
+			chain.add(c.matchPorts(r.Ports), peer, back())
+		}
+	}
+	chain.add(goTo(s.way.refusal()))
+}
+
+func (c policyCompiler) addRestricted(chain *wantedChain, s workloadSide) {
+	for _, p := range c.restricted {
+		for _, r := range s.Rules {
+			if r.Peer.Kind == policy.Range && r.Peer.Range.Bits() >= p.Bits() && p.Overlaps(r.Peer.Range) {
+				chain.add(c.matchPorts(r.Ports), within(r.Peer.Range, destination4, destination6), back())
+			}
+		}
+		chain.add(within(p, destination4, destination6), goTo(outward.refusal()))
+	}
+}
+
+// matchWorkload matches the peer of a rule on an overlay network. possible is false if no connection of this node can match.
+func (c policyCompiler) matchWorkload(s workloadSide, r policy.Rule) (match []expr.Any, possible bool) {
+	identities := mapNames
+	switch r.Peer.Kind {
+	case policy.Service, policy.Container:
+	case policy.Stack:
+		identities = mapStacks
+	default:
+		return nil, r.Peer.Kind == policy.Any
+	}
+	if !c.local[nameOf(s.workload)] && !c.local[r.Peer] {
+		return nil, false
+	}
+	return []expr.Any{
+		s.far,
+		&expr.Lookup{SourceRegister: register, SetName: identities, DestRegister: register, IsDestRegSet: true},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: register, Data: []byte(identity(r.Peer))},
+	}, true
+}
+
+// matchExternal is like matchWorkload, for the ingress network.
+func (c policyCompiler) matchExternal(s workloadSide, r policy.Rule) (match []expr.Any, possible bool) {
+	node := r.Peer.Kind == policy.Node || r.Peer.Kind == policy.Proxy
+	switch kind := r.Peer.Kind; {
+	case kind == policy.Range:
+		return within(r.Peer.Range, s.far.Offset, s.far.Offset), c.has(r.Peer.Range.Addr())
+	case node && s.way == inward:
+		return isIn(s.far, setGateways), true
+	case node:
+		return isIn(s.far, setNodes), true
+	case kind == policy.Outside && s.way == outward:
+		return notIn(s.far, setNodes), true
+	case kind == policy.Name && s.way == outward:
+		name := grantSet(s.workload.ID, r.Ports)
+		if c.sets[name] != nil {
+			return nil, false // names with the same ports share a rule
+		}
+		c.addSet(nftables.Set{Name: name, KeyType: c.addrType})
+		return isIn(s.far, name), true
+	default:
+		return nil, kind == policy.Any || kind == policy.Outside
+	}
+}
+
+func (c policyCompiler) matchPorts(p policy.Ports) []expr.Any {
+	switch p.Protocol {
+	case 0:
+		return nil
+	case policy.ICMP:
+		number, _, _ := prohibition(c.v6)
+		return protocol(number)
+	default:
+		return append(protocol(byte(p.Protocol)), transport(destinationPort, 2), &expr.Range{
+			Op: expr.CmpOpEq, Register: register, FromData: binaryutil.BigEndian.PutUint16(p.First), ToData: binaryutil.BigEndian.PutUint16(p.Last),
+		})
+	}
+}
