@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/orchestrator/admission"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -37,12 +38,15 @@ type agentsState struct {
 	Run int64
 	// Probe describes the newest task of a probe.
 	Probe probeState
+	// Rule describes the newest change of a rule.
+	Rule ruleState
 }
 
 // counters are the figures of agentsState. All nodes update them.
 type counters struct {
 	joined, sessions, run atomic.Int64
 	probe                 probe
+	rule                  ruleProbe
 }
 
 // runAgents simulates the agents of many nodes.
@@ -122,7 +126,7 @@ func tellAgents(ctx context.Context, total *counters, w io.Writer) error {
 			return nil
 		case <-tick.C:
 		}
-		now := agentsState{Joined: total.joined.Load(), Sessions: total.sessions.Load(), Run: total.run.Load(), Probe: total.probe.state()}
+		now := agentsState{Joined: total.joined.Load(), Sessions: total.sessions.Load(), Run: total.run.Load(), Probe: total.probe.state(), Rule: total.rule.state()}
 		if now == told {
 			continue
 		}
@@ -151,6 +155,6 @@ func describe(name string, cpus int64) swarm.NodeDescription {
 		Hostname:  name,
 		Platform:  swarm.Platform{OS: "linux", Architecture: "x86_64"},
 		Resources: swarm.Resources{NanoCPUs: cpus * 1e9, MemoryBytes: cpus << 32},
-		Engine:    swarm.EngineDescription{EngineVersion: "28.0.0"},
+		Engine:    swarm.EngineDescription{EngineVersion: "28.0.0", Plugins: []swarm.PluginDescription{placement.NetworkPolicy}},
 	}, "0.1.0")
 }

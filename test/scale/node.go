@@ -37,6 +37,7 @@ type message struct {
 	Networks []struct {
 		ID        string
 		Revision  uint64
+		Services  json.RawMessage
 		Endpoints json.RawMessage
 	}
 	NetworksGone []string
@@ -161,6 +162,7 @@ func (n *node) take(ctx context.Context, addr string, m message) {
 	for _, net := range m.Networks {
 		n.networks[net.ID] = net.Revision
 		n.total.probe.hear(n.name, net.Endpoints)
+		n.total.rule.hear(n.name, net.Services)
 	}
 	for _, id := range m.NetworksGone {
 		delete(n.networks, id)

@@ -32,14 +32,14 @@ func TestSmallCluster(t *testing.T) {
 	}
 	var out bytes.Buffer
 	s := scenario{
-		dir: t.TempDir(), nodes: 10, services: 4, replicas: 5, large: 20, networks: 2, configs: 3, trials: 2, parallelism: 10,
+		dir: t.TempDir(), nodes: 10, services: 4, replicas: 5, large: 20, networks: 2, configs: 3, rules: 200, trials: 2, parallelism: 10,
 		start: 10 * time.Millisecond, rest: 100 * time.Millisecond, patience: 3 * time.Minute, out: &out, progress: os.Stderr,
 	}
 	if err := s.run(t.Context()); err != nil {
 		t.Fatalf("%v\n%s", err, out.String())
 	}
 	for _, row := range []string{
-		"10 nodes, 40 tasks", "all nodes joined", "3 MB of configs", "too many", "a changed endpoint", "the leader killed", "all tasks placed", "for each task", "memory", "at rest", "update of 20 tasks, 10 at a time", "loss of 1 nodes", "restarted",
+		"10 nodes, 40 tasks", "all nodes joined", "3 MB of configs", "too many", "a changed endpoint", "a changed rule", "the leader killed", "all tasks placed", "for each task", "memory", "at rest", "update of 20 tasks, 10 at a time", "loss of 1 nodes", "restarted",
 	} {
 		if !strings.Contains(out.String(), row) {
 			t.Errorf("the table has no row %q:\n%s", row, out.String())

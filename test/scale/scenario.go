@@ -16,7 +16,7 @@ import (
 type scenario struct {
 	dir                                        string
 	nodes, services, replicas, large, networks int
-	configs, trials                            int
+	configs, rules, trials                     int
 	parallelism                                uint64
 	start, rest, patience                      time.Duration
 	pprof                                      bool
@@ -55,6 +55,7 @@ func (s *scenario) run(ctx context.Context) (err error) {
 		{"CPU of a manager at rest", s.idle},
 		{"one task and one node too many: until they are refused", s.refuse},
 		{"a changed endpoint: until 99 % of the nodes know it", s.reach},
+		{fmt.Sprintf("a changed rule, one of %d: until 99 %% of the nodes know it", s.rules), s.changeRules},
 		{"the leader killed: until another one takes writes", s.killLeaders},
 		{fmt.Sprintf("a rolling update of %d tasks, %d at a time", s.large, s.parallelism), s.update},
 		{fmt.Sprintf("loss of %d nodes: until all tasks run again", s.nodes/lost), s.lose},

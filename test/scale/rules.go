@@ -1,0 +1,156 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+const (
+	// guardedName is the service whose rule changes, and its network. It has a task on every node.
+	guardedName = "guarded"
+	// peerPrefix and the number of a trial are the peer of that rule.
+	peerPrefix = "trial-"
+	// rulesPerService is the number of rules of the other services.
+	rulesPerService = 100
+)
+
+// ruleProbe records when nodes get the changed rule.
+type ruleProbe struct {
+	mu    sync.Mutex
+	trial string
+	heard map[string]time.Time // by node
+}
+
+// ruleState has the number of nodes that know the rule of a trial, and when 99 % and the last of them got it.
+type ruleState struct {
+	Trial      string
+	Heard      int
+	Most, Last time.Time
+}
+
+// hear looks for the rule in the effective policies that a node was sent.
+func (p *ruleProbe) hear(node string, services json.RawMessage) {
+	_, rest, found := bytes.Cut(services, []byte(`"Name":"`+peerPrefix))
+	if !found {
+		return
+	}
+	trial, _, _ := bytes.Cut(rest, []byte(`"`))
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.trial != string(trial) {
+		p.trial, p.heard = string(trial), map[string]time.Time{}
+	}
+	if p.heard[node].IsZero() {
+		p.heard[node] = time.Now()
+	}
+}
+
+func (p *ruleProbe) state() ruleState {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	out := ruleState{Trial: p.trial, Heard: len(p.heard)}
+	if at := slices.SortedFunc(maps.Values(p.heard), time.Time.Compare); len(at) > 0 {
+		out.Most, out.Last = at[(len(at)-1)*99/100], at[len(at)-1]
+	}
+	return out
+}
+
+// changeRules measures how long a changed rule takes from the client's request to the nodes.
+func (s *scenario) changeRules(ctx context.Context) (string, error) {
+	names, err := s.createRules(ctx)
+	if err != nil {
+		return "", err
+	}
+	var most, last []time.Duration
+	for i := range s.trials + 1 {
+		pause(ctx, time.Duration(s.nodes)*spreadPerNode)
+		began, got, err := s.changeRule(ctx, fmt.Sprint(i))
+		if err != nil {
+			return "", err
+		}
+		if i > 0 { // the first change waits until all nodes have the network
+			most, last = append(most, got.Most.Sub(began)), append(last, got.Last.Sub(began))
+		}
+	}
+	for _, name := range names {
+		err := patiently(ctx, func() error {
+			_, err := s.api.ServiceRemove(ctx, name, client.ServiceRemoveOptions{})
+			return err
+		})
+		if err != nil {
+			return "", err
+		}
+	}
+	return fmt.Sprintf("%s; all nodes within %s", spread(most), exact(slices.Max(last))), s.settled(ctx)
+}
+
+// createRules creates the guarded service, and services without tasks for the other rules. It returns their names.
+func (s *scenario) createRules(ctx context.Context) (names []string, err error) {
+	err = patiently(ctx, func() error {
+		ipam := &network.IPAM{Config: []network.IPAMConfig{{Subnet: netip.MustParsePrefix("198.18.0.0/16")}}}
+		_, err := s.api.NetworkCreate(ctx, guardedName, client.NetworkCreateOptions{Driver: "overlay", IPAM: ipam})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	guarded := serviceOf(guardedName, 0)
+	guarded.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
+	guarded.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: guardedName}}
+	specs := []swarm.ServiceSpec{guarded}
+	for i := range s.rules / rulesPerService {
+		spec := serviceOf(fmt.Sprint("ruled", i), 0)
+		spec.Labels = map[string]string{label.AllowFrom: rulesFor(guardedName, rulesPerService)}
+		specs = append(specs, spec)
+	}
+	for _, spec := range specs {
+		if err := s.createService(ctx, spec); err != nil {
+			return nil, err
+		}
+		names = append(names, spec.Name)
+	}
+	return names, s.agents.until(ctx, "the guarded tasks run", func(a agentsState) bool { return int(a.Run) >= s.tasks()+s.nodes })
+}
+
+func rulesFor(peer string, count int) string {
+	rules := make([]string, count)
+	for i := range rules {
+		rules[i] = fmt.Sprint(peer, ":", 1000+2*i)
+	}
+	return strings.Join(rules, ",")
+}
+
+// changeRule changes one of ten rules of the guarded service, and waits until all nodes know it.
+func (s *scenario) changeRule(ctx context.Context, trial string) (began time.Time, got ruleState, err error) {
+	err = patiently(ctx, func() error {
+		r, err := s.api.ServiceInspect(ctx, guardedName, client.ServiceInspectOptions{})
+		if err != nil {
+			return err
+		}
+		r.Service.Spec.Labels = map[string]string{label.AllowFrom: peerPrefix + trial + "," + rulesFor(guardedName, 9)}
+		began = time.Now()
+		_, err = s.api.ServiceUpdate(ctx, r.Service.ID, client.ServiceUpdateOptions{Version: r.Service.Version, Spec: r.Service.Spec})
+		return err
+	})
+	if err == nil {
+		err = s.agents.until(ctx, "the nodes know the rule", func(a agentsState) bool {
+			got = a.Rule
+			return got.Trial == trial && got.Heard >= s.nodes
+		})
+	}
+	return began, got, err
+}
