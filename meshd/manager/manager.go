@@ -177,6 +177,11 @@ func (m *Manager) DialNode(ctx context.Context, node string) (net.Conn, error) {
 	return m.hub.Dial(ctx, node)
 }
 
+// Enforcement implements api.Control.
+func (m *Manager) Enforcement(ctx context.Context) (protocol.Enforcement, error) {
+	return m.dispatcher.Enforcement(ctx)
+}
+
 // Lags implements api.Control.
 func (m *Manager) Lags(ctx context.Context) ([]string, []dispatcher.Lag, error) {
 	return m.dispatcher.Lags(ctx)

@@ -34,21 +34,23 @@ var known = map[place][]string{
 	onService: {
 		label.Balance, label.Affinity, label.Locality, label.Weight, label.Eject, label.EjectFor, label.Publish, label.Ingress,
 		label.VIP, label.StableIP, label.DNSTTL, label.Fence, label.History, label.Reload, label.Rebalance, label.Volume,
-		label.After, label.PreStart, label.Once,
+		label.After, label.PreStart, label.Once, label.AllowFrom, label.AllowTo, label.Policy,
 		label.Schedule, label.ScheduleTimezone, label.ScheduleConcurrency, label.ScheduleMissed, label.ScheduleHistory,
 		label.HTTPHost, label.HTTPPath, label.HTTPPort, label.HTTPTLS, label.HTTPAuth, label.HTTPAllow, label.HTTPUsers, label.HTTPForwardAuth,
 	},
 	onTask:      {label.Privileged, label.Devices, label.EngineSocket, label.Files},
-	onContainer: {netopt.Task}, // tools that copy a container also copy this label
+	onContainer: {label.AllowFrom, label.AllowTo, label.Policy, netopt.Task}, // tools that copy a container also copy the last
+	onNetwork:   {label.Policy},
 	onNode:      {label.NodeWeight, label.MaxAttachments, label.DiskFull, label.SSH},
 	onEngine:    {label.Version, label.Capability, label.Networks, label.DiskFull, placement.LabelAllowed},
 	onCluster: {
-		label.HoldLevel, label.Encrypt, label.MaxTasks, label.MaxNodes, label.Volume,
+		label.HoldLevel, label.Encrypt, label.MaxTasks, label.MaxNodes, label.Volume, label.Restricted,
 		label.ACME, label.ACMEEmail, label.ACMERoots, label.ACMEBinding, label.HTTPProxies, label.Traefik,
 	},
 }
 
 // takes reports whether a label belongs in this place.
 func (p place) takes(key string) bool {
-	return slices.Contains(known[p], key) || p == onService && slices.ContainsFunc(families, func(f string) bool { return strings.HasPrefix(key, f) })
+	return slices.Contains(known[p], key) || p == onCluster && strings.HasPrefix(key, label.PolicyOfStack) ||
+		p == onService && slices.ContainsFunc(families, func(f string) bool { return strings.HasPrefix(key, f) })
 }

@@ -127,8 +127,11 @@ func parsePeer(text string) (Peer, error) {
 	return namedPeer(Service, text)
 }
 
+// ValidName reports whether a rule can have this name of a service, a stack or a container.
+func ValidName(name string) bool { return len(name) <= maxName && objectName.MatchString(name) }
+
 func namedPeer(kind Kind, name string) (Peer, error) {
-	if len(name) > maxName || !objectName.MatchString(name) {
+	if !ValidName(name) {
 		return Peer{}, fmt.Errorf("invalid name of a %s", kind)
 	}
 	return Peer{Kind: kind, Name: name}, nil

@@ -95,6 +95,9 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		if err := source.check(text); err != nil {
 			return source.addLocation(err)
 		}
+		if err := it.checkPolicy(cmd.Context(), s.Cli.Client()); err != nil {
+			return source.addLocation(err)
+		}
 		if err := rollout.RequireHooks(cmd.Context(), s.Cli.Client(), it.anyHooks()); err != nil {
 			return err
 		}

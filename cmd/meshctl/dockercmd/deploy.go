@@ -1,6 +1,7 @@
 package dockercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/policies"
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -65,17 +67,30 @@ func awaitResult(there *CLI, cmd *cobra.Command) {
 	}
 }
 
-// Wait waits for the results of changes. It prints the progress unless the command has --quiet.
+// Wait waits for the results of changes, and then for their network policy. It prints the progress unless the command has --quiet.
 func Wait(cmd *cobra.Command, dockerCLI command.Cli, timeout time.Duration, changes []rollout.Change) error {
 	var out io.Writer = dockerCLI.Out()
 	if isSet(cmd, "quiet") {
 		out = io.Discard
 	}
-	return rollout.Waiter{
+	began := time.Now()
+	err := rollout.Waiter{
 		API: dockerCLI.Client(), Timeout: timeout,
 		Progress: func(line string) { fmt.Fprintln(out, terminal.Printable(line)) },
 		Warn:     func(line string) { fmt.Fprintln(dockerCLI.Err(), "Warning: "+terminal.Printable(line)) },
 	}.Wait(cmd.Context(), changes)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	w := policies.Waiter{Daemon: dockerCLI.Client(), Timeout: policies.DefaultTimeout, Out: out, Err: dockerCLI.Err()}
+	if timeout > 0 {
+		w.Timeout = max(0, timeout-time.Since(began))
+	}
+	ids, labelled := []string{}, false
+	for _, c := range changes {
+		ids, labelled = append(ids, c.ID), labelled || c.Stored != nil && label.OfPolicy(c.Stored.Spec.Labels) != nil
+	}
+	return w.AfterDeploy(cmd.Context(), ids, labelled)
 }
 
 // isSet reports whether a command has a boolean flag with the value true.
@@ -97,7 +112,7 @@ type deployClient struct {
 
 // ServiceCreate implements client.APIClient.
 func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreateOptions) (client.ServiceCreateResult, error) {
-	if err := rollout.RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
+	if err := c.require(ctx, o.Spec.Labels); err != nil {
 		return client.ServiceCreateResult{}, err
 	}
 	r, err := c.APIClient.ServiceCreate(ctx, o)
@@ -112,7 +127,7 @@ func (c *deployClient) ServiceCreate(ctx context.Context, o client.ServiceCreate
 
 // ServiceUpdate implements client.APIClient.
 func (c *deployClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
-	if err := rollout.RequireHooks(ctx, c, o.Spec.Labels[label.PreStart]); err != nil {
+	if err := c.require(ctx, o.Spec.Labels); err != nil {
 		return client.ServiceUpdateResult{}, err
 	}
 	o.QueryRegistry = o.QueryRegistry || c.resolve
@@ -121,6 +136,11 @@ func (c *deployClient) ServiceUpdate(ctx context.Context, id string, o client.Se
 		c.record(ctx, id, o.Spec, o.Rollback == "previous")
 	}
 	return r, err
+}
+
+// require returns an error if a manager is too old for the labels of a service.
+func (c *deployClient) require(ctx context.Context, labels map[string]string) error {
+	return cmp.Or(rollout.RequireHooks(ctx, c, labels[label.PreStart]), rollout.RequirePolicy(ctx, c, labels))
 }
 
 // record reads the service back at once, because another command may change it while the rest of a stack is deployed.

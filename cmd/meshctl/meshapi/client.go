@@ -112,6 +112,9 @@ func (c Client) Send(ctx context.Context, method, path string, query url.Values,
 	if resp.StatusCode == http.StatusServiceUnavailable {
 		return nil, errdefs.ErrUnavailable.WithMessage(terminal.Printable(refusal.Message))
 	}
+	if resp.StatusCode == http.StatusNotFound {
+		return nil, errdefs.ErrNotFound.WithMessage(terminal.Printable(refusal.Message))
+	}
 	return nil, errors.New(terminal.Printable(refusal.Message))
 }
 

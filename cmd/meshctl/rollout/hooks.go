@@ -16,10 +16,22 @@ func RequireHooks(ctx context.Context, api client.NodeAPIClient, hooks string) e
 	if hooks == "" {
 		return nil
 	}
+	return requireManagers(ctx, api, "pre_start and the label "+label.PreStart)
+}
+
+// RequirePolicy returns an error if labels belong to network policy, and a manager would accept them without enforcing them.
+func RequirePolicy(ctx context.Context, api client.NodeAPIClient, labels map[string]string) error {
+	if label.OfPolicy(labels) == nil {
+		return nil
+	}
+	return requireManagers(ctx, api, "the labels of network policy")
+}
+
+func requireManagers(ctx context.Context, api client.NodeAPIClient, features string) error {
 	managers, err := api.NodeList(ctx, client.NodeListOptions{Filters: client.Filters{}.Add("role", string(swarm.NodeRoleManager))})
 	for _, m := range managers.Items {
 		if n := (&store.Node{Node: m}); n.Capability() < store.LevelKinds {
-			return fmt.Errorf("pre_start and the label %s need a newer meshd on all managers: upgrade %s", label.PreStart, n.Hostname())
+			return fmt.Errorf("%s need a newer meshd on all managers: upgrade %s", features, n.Hostname())
 		}
 	}
 	return err

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/services"
@@ -33,6 +34,7 @@ func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
 		}
 		if stored := v.ServiceByName(s.Name); stored != nil {
 			out = append(out, spec.ServiceWarnings(&stored.Spec)...)
+			out = append(out, access.Spec(&stored.Spec).Warnings(v)...)
 			out = append(out, order.Warnings(v, stored)...)
 			out = append(out, volumes.Warnings(v, stored, services.Tasks(s.Mode, 0))...)
 		}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -156,7 +158,12 @@ func (h *Handlers) swarmUpdate(w http.ResponseWriter, r *http.Request, c member.
 		if err := volumes.CheckSwarmLabel(tx.View, want.Labels); err != nil {
 			return err
 		}
+		labels, err := access.AdmitSwarm(tx.View, want.Labels)
+		if err := cmp.Or(err, spec.CheckLabels("Labels", labels)); err != nil {
+			return err
+		}
 		next, spec := *old, want
+		spec.Labels = labels
 		spec.CAConfig.ExternalCAs = admission.FillRootCerts(old.Spec.CAConfig.ExternalCAs, spec.CAConfig.ExternalCAs, old.RootCert)
 		next.Spec = mergeSwarmSpec(old.Spec, spec)
 		next.PinsVolumes = old.PinsVolumes || volumes.Pins(&next) // also for clients that drop the labels
@@ -191,7 +198,6 @@ func rotateToken(token string) string {
 // zero means "unchanged".
 func mergeSwarmSpec(old, spec swarm.Spec) swarm.Spec {
 	spec.Name = old.Name
-	spec.Labels = wire.OrEmpty(spec.Labels)
 	if spec.Raft.ElectionTick == 0 {
 		spec.Raft.ElectionTick = old.Raft.ElectionTick
 	}

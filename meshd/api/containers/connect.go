@@ -37,6 +37,9 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 	}
 	target, inSwarm := h.swarmTarget(r.Context(), ref)
 	if !inSwarm {
+		if err := h.checkUnfiltered(r.Context(), req.Container); err != nil {
+			return err
+		}
 		return h.forwardNetworkChange(w, wire.WithBody(r, body), req.Container)
 	}
 	var c containerState
@@ -60,6 +63,9 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), attachTimeout)
 	defer cancel()
 	if len(plan.Local) > 0 {
+		if err := h.checkUnfiltered(ctx, req.Container); err != nil {
+			return err
+		}
 		return h.connectLocal(ctx, w, c.ID, plan.Local[0].Network, req.EndpointConfig)
 	}
 	if err := h.leaveStopped(ctx, c, plan.Networks[1], to); err != nil {

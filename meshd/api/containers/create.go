@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
@@ -42,11 +43,17 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if c.spec == nil { // the body is null, and the engine returns an error
 		return h.Engine.Forward(w, wire.WithBody(r, body))
 	}
+	if err := access.CheckLabels(c.labels); err != nil {
+		return err
+	}
 	names, plan, err := h.attachNetworks(r.Context(), &c)
 	if err != nil {
 		return err
 	}
 	defer plan.Done()
+	if err := c.checkPolicy(names); err != nil {
+		return err
+	}
 	if len(plan.Local) > 0 {
 		body = c.encode()
 	}

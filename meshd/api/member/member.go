@@ -74,6 +74,8 @@ type Control interface {
 	// Lags returns the nodes that have a session with this manager, and the networks whose
 	// latest revision these nodes have not acknowledged yet.
 	Lags(ctx context.Context) (nodes []string, lags []dispatcher.Lag, err error)
+	// Enforcement returns which nodes enforce the current network policy.
+	Enforcement(ctx context.Context) (protocol.Enforcement, error)
 	// Nodes returns a transport to the other nodes. The host of a request's URL is the ID of the node.
 	Nodes() http.RoundTripper
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/usage"
 	"github.com/meshd/meshd/meshd/web"
@@ -24,6 +25,10 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodPost, "/mesh/shutdown", h.shutDown),
 		wire.NewRoute(http.MethodPost, "/mesh/firewall/allow", h.allowNode),
 		wire.NewRoute(http.MethodPost, "/mesh/keys/rotate", member.OnManager(h.Node, h.rotateKeys)),
+		wire.NewRoute(get, report.PolicyPath, member.OnManager(h.Node, h.listPolicy)),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, setDefault(setStackDefault))),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault))),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, h.restrict)),
 		wire.NewRoute(get, "/mesh/level", member.OnManager(h.Node, h.level)),
 		wire.NewRoute(get, "/mesh/backup", member.Streaming(h.Node, h.backup)),
 		wire.NewRoute(http.MethodPost, "/mesh/restore", h.restore),

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -100,6 +101,9 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 		}
 		spec.ApplyDefaultEncryption(tx.Cluster(), n)
 		if err := spec.CheckEncryption(tx.View, n, h.Ports); err != nil {
+			return err
+		}
+		if err := access.AdmitNetwork(tx.View, n); err != nil {
 			return err
 		}
 		tx.Create(n)

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 )
@@ -43,6 +44,9 @@ func (h *Handlers) localCreate(w http.ResponseWriter, r *http.Request, c member.
 			if err := spec.CheckNodes(n.Spec.IPAMOptions, tx.Nodes()); err != nil {
 				return err
 			}
+		}
+		if err := access.AdmitNetwork(tx.View, n); err != nil {
+			return err
 		}
 		tx.Create(n)
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/limits"
@@ -65,6 +66,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		return err
 	}
 	if err := checkEngineNetwork(v, spec); err != nil {
+		return err
+	}
+	if err := access.AdmitService(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := checkTasks(v, spec, selfID); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -79,7 +80,7 @@ func ValidateInit(r swarm.InitRequest) error {
 	if err := validateAvailability(r.Availability); err != nil {
 		return err
 	}
-	if err := cmp.Or(ValidateSwarm(r.Spec), ValidateTaskDefaults(r.Spec.TaskDefaults)); err != nil {
+	if err := cmp.Or(ValidateSwarm(r.Spec), ValidateTaskDefaults(r.Spec.TaskDefaults), access.CheckSwarmLabels(r.Spec.Labels)); err != nil {
 		return err
 	}
 	if r.ListenAddr == "" {

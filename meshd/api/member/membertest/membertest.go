@@ -141,6 +141,7 @@ type Control struct {
 	Tunnels    Tunnels
 	Silent     []string // managers that do not answer, see Without
 	WithoutErr error
+	Enforced   protocol.Enforcement
 }
 
 // Probe implements member.Control.
@@ -189,6 +190,8 @@ func (t Tunnels) RoundTrip(r *http.Request) (*http.Response, error) {
 func (c *Control) Lags(context.Context) ([]string, []dispatcher.Lag, error) {
 	return []string{"node1"}, []dispatcher.Lag{{Node: "node1", Network: "front", Held: 3, Revision: 4}}, nil
 }
+
+func (c *Control) Enforcement(context.Context) (protocol.Enforcement, error) { return c.Enforced, nil }
 
 func (c *Control) Nodes() http.RoundTripper { return c.Tunnels }
 

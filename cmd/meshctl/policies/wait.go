@@ -1,0 +1,170 @@
+package policies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api/report"
+)
+
+const (
+	// DefaultTimeout is how long commands wait for the nodes.
+	DefaultTimeout = 30 * time.Second
+	// poll is the shortest pause between two requests.
+	poll = 100 * time.Millisecond
+	// grace is how long the last request may take beyond the timeout.
+	grace = 15 * time.Second
+	// maxObstacles limits the nodes in one message.
+	maxObstacles = 10
+	// pending is the reason of a missing node that is expected to follow soon.
+	pending = "pending"
+)
+
+// Waiter waits until network policy is in force, and prints the result.
+type Waiter struct {
+	Daemon meshapi.Dialer
+	// Timeout limits the wait. If it is zero, the Waiter asks once.
+	Timeout  time.Duration
+	Out, Err io.Writer
+}
+
+// SetDefault sets the default of a stack or a network, and waits for its members.
+func (w Waiter) SetDefault(ctx context.Context, kind, name, mode string) error {
+	if _, err := meshapi.New(w.Daemon).Do(ctx, http.MethodPost, report.PolicyPath+"/"+kind+"/"+mode, url.Values{"name": {name}}); err != nil {
+		return meshapi.Explain(err)
+	}
+	p, err := w.follow(ctx, url.Values{"name": {kind + "/" + name}}, inForce)
+	switch {
+	case errdefs.IsNotFound(err):
+		printLines(w.Out, "", fmt.Sprintf("The %s %s has no default and no services.", kind, name))
+		return nil
+	case err == nil && len(p.Workloads) == 0 && mode != "allow":
+		printLines(w.Out, "", fmt.Sprintf("The default is stored. The %s %s has no services yet.", kind, name))
+		return nil
+	}
+	for _, m := range p.Workloads {
+		p.Warnings = append(p.Warnings, m.Warnings...)
+	}
+	return stored(w.conclude(p, err))
+}
+
+// Restrict changes the restricted ranges, and waits for all nodes with containers.
+func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
+	if err := meshapi.New(w.Daemon).Post(ctx, report.PolicyPath+"/restrict", r, nil); err != nil {
+		return meshapi.Explain(err)
+	}
+	p, err := w.follow(ctx, nil, func(p report.Policy) bool { return len(p.Missing) == 0 })
+	p.Held, p.Workloads = nil, nil // the rules of services are another matter
+	return stored(w.conclude(p, err))
+}
+
+// Wait waits for the named stacks, services and containers, or for all and the restricted ranges.
+func (w Waiter) Wait(ctx context.Context, names ...string) error {
+	p, err := w.follow(ctx, url.Values{"name": names}, inForce)
+	if err == nil && inForce(p) && len(p.Workloads)+len(p.Restricted) == 0 {
+		printLines(w.Out, "", "No rules apply.")
+		return nil
+	}
+	return w.conclude(p, err)
+}
+
+// AfterDeploy waits for services that have converged, if they have or had a policy. labelled says that their labels show that.
+// A missing node is an error only if rules have changed, so that it does not fail every deploy.
+func (w Waiter) AfterDeploy(ctx context.Context, ids []string, labelled bool) error {
+	query := url.Values{"name": ids, "if-used": {"1"}}
+	if !labelled {
+		once := Waiter{Daemon: w.Daemon}
+		if p, _ := once.follow(ctx, query, inForce); len(p.Workloads) == 0 && !p.Changed { // also with an older daemon
+			return nil
+		}
+	}
+	p, err := w.follow(ctx, query, func(p report.Policy) bool {
+		return inForce(p) || !p.Changed && !slices.ContainsFunc(p.Missing, func(n report.MissingNode) bool { return n.Reason == pending })
+	})
+	result := w.conclude(p, err)
+	if result != nil && !p.Changed && !temporary(err) { // a proxy may pass only Docker's API
+		fmt.Fprintln(w.Err, "Warning:", result)
+		return nil
+	}
+	return stored(result)
+}
+
+func inForce(p report.Policy) bool { return len(p.Missing)+len(p.Held) == 0 }
+
+// temporary reports whether an error may end by itself, as after an election or a restart of meshd.
+func temporary(err error) bool {
+	return errdefs.IsUnavailable(err) || errors.As(err, new(*url.Error)) || errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// follow polls until the policy is done or the time is up. A node that has once caught up is not missing again for a later change,
+// since a busy cluster always has one on its way.
+func (w Waiter) follow(ctx context.Context, query url.Values, done func(report.Policy) bool) (last report.Policy, _ error) {
+	api, deadline := meshapi.NewLasting(w.Daemon), time.Now().Add(w.Timeout)
+	defer api.Close()
+	ctx, cancel := context.WithDeadline(ctx, deadline.Add(grace))
+	defer cancel()
+	for {
+		var p report.Policy
+		began := time.Now()
+		err := api.Get(ctx, report.PolicyPath, query, &p)
+		if err == nil {
+			if len(last.Missing) > 0 && len(last.Held) == 0 {
+				p.Missing = slices.DeleteFunc(p.Missing, func(n report.MissingNode) bool {
+					return n.Reason == pending && !slices.ContainsFunc(last.Missing, func(m report.MissingNode) bool { return m.ID == n.ID })
+				})
+			}
+			last = p
+		}
+		if err == nil && done(p) || err != nil && !temporary(err) || !time.Now().Before(deadline) {
+			return last, err
+		}
+		select {
+		case <-ctx.Done():
+			return last, err
+		case <-time.After(min(max(poll, 2*time.Since(began)), time.Until(deadline))): // a large cluster must not keep the manager busy
+		}
+	}
+}
+
+// conclude prints the warnings, and returns an error unless the policy is in force.
+func (w Waiter) conclude(p report.Policy, err error) error {
+	if err != nil {
+		return fmt.Errorf("cannot tell whether network policy is in force: %w", meshapi.Explain(err))
+	}
+	printLines(w.Err, "Warning: ", p.Warnings...)
+	for _, m := range p.Workloads {
+		for direction, r := range rules(m) {
+			if r.Problem != "" {
+				printLines(w.Err, "Warning: ", fmt.Sprintf("the rule of %s %s %s allows nothing: %s", m.Name, direction, r.Rule, r.Problem))
+			}
+		}
+	}
+	all := obstacles(p)
+	if len(all) == 0 {
+		printLines(w.Out, "", "Network policy is in force.")
+		return nil
+	}
+	if more := len(all) - maxObstacles; more > 0 {
+		all = append(all[:maxObstacles], fmt.Sprintf(`"meshctl policy ls" shows %d more`, more))
+	}
+	return errors.New("network policy is not confirmed: " + terminal.Printable(strings.Join(all, "; ")))
+}
+
+// stored adds to an error that the change is not undone.
+func stored(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("the change is stored, but %w", err)
+}

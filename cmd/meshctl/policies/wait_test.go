@@ -1,0 +1,54 @@
+package policies
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/meshd/api/report"
+)
+
+func TestAfterDeploy(t *testing.T) {
+	missing := func(changed bool, node, reason string) http.HandlerFunc {
+		return clitest.Answer(report.Policy{
+			Workloads: []report.WorkloadPolicy{{}}, Changed: changed, Missing: []report.MissingNode{{ID: node, Hostname: node, Reason: reason}},
+		})
+	}
+	fails := func(status int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { http.Error(w, `{"message":"no"}`, status) }
+	}
+	const confirmed, failed = "Network policy is in force.\n", "the change is stored, but network policy is not confirmed: "
+	type responses = []http.HandlerFunc // the last one is repeated
+	for name, c := range map[string]struct {
+		labelled  bool
+		timeout   time.Duration
+		responses responses
+		want      string
+	}{
+		"no policy":    {false, time.Minute, responses{clitest.Answer(report.Policy{})}, ""},
+		"older daemon": {false, time.Minute, responses{fails(404)}, ""},
+		"proxy":        {true, time.Minute, responses{fails(403)}, "Warning: cannot tell whether network policy is in force: no\n"},
+		"election":     {true, time.Minute, responses{fails(503), clitest.Answer(report.Policy{})}, confirmed},
+		"no leader":    {true, 0, responses{fails(503)}, "the change is stored, but cannot tell whether network policy is in force: no"},
+		"busy cluster": {true, time.Minute, responses{missing(true, "a", pending), missing(true, "b", pending)}, confirmed},
+		"slow node":    {true, 2 * poll, responses{missing(true, "a", pending)}, failed + "node a has not acknowledged the rules yet"},
+		"silent node":  {false, 0, responses{missing(true, "a\x1b", "silent")}, failed + `node a\x1b is silent`},
+		"same rules":   {true, time.Minute, responses{missing(false, "a", "down")}, "Warning: network policy is not confirmed: node a is down\n"},
+	} {
+		var requests atomic.Int64
+		var out strings.Builder
+		daemon := clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
+			c.responses[min(int(requests.Add(1)), len(c.responses))-1](w, r)
+		})
+		if err := (Waiter{Daemon: daemon, Timeout: c.timeout, Out: &out, Err: &out}).AfterDeploy(t.Context(), []string{"id"}, c.labelled); err != nil {
+			fmt.Fprint(&out, err)
+		}
+		if out.String() != c.want {
+			t.Errorf("%s: got %q, want %q", name, out.String(), c.want)
+		}
+	}
+}

@@ -1,0 +1,192 @@
+package mesh
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/policy"
+)
+
+// policyQuery selects services and containers. The zero value selects all.
+type policyQuery struct {
+	// names are stacks, services or containers, or have the form KIND/NAME, which also selects by network.
+	names []string
+	// ifUsed asks no other manager unless one of the selected has a policy, or had one before its last update.
+	ifUsed bool
+}
+
+func (h *Handlers) listPolicy(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	ifUsed, err := wire.ParseBool(r, "if-used")
+	if err != nil {
+		return err
+	}
+	out, err := policyOf(r.Context(), c, policyQuery{names: r.URL.Query()["name"], ifUsed: ifUsed})
+	if err == nil {
+		wire.Reply(w, http.StatusOK, out)
+	}
+	return err
+}
+
+// policyOf reads the rules before the acknowledgements, so that those are never about older rules.
+func policyOf(ctx context.Context, c member.Control, q policyQuery) (out report.Policy, _ error) {
+	var ids []string
+	err := lookup.View(c.Store(), func(v *store.View) error {
+		review := access.NewReview(v)
+		members, err := q.selectFrom(v, review.Members)
+		out = swarmPolicy(v)
+		for _, m := range members {
+			ids = append(ids, m.ID)
+			addMember(&out, v, review, m)
+		}
+		return err
+	})
+	if err != nil || q.ifUsed && len(out.Workloads) == 0 && !out.Changed && (len(q.names) > 0 || len(out.Restricted) == 0) {
+		return out, err
+	}
+	e, err := c.Enforcement(ctx)
+	if len(q.names) > 0 {
+		e.Restricted = protocol.Coverage{}
+	}
+	addEnforcement(&out, e, ids)
+	return out, err
+}
+
+func (q policyQuery) selectFrom(v *store.View, all []*access.Member) ([]*access.Member, error) {
+	chosen := map[*access.Member]bool{}
+	for _, name := range q.names {
+		matches, known := selector(v, name)
+		for _, m := range all {
+			if matches(m) {
+				chosen[m], known = true, true
+			}
+		}
+		if !known {
+			return nil, fault.New(http.StatusNotFound, "no such stack, service, container or network: %.80q", name)
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(m *access.Member) bool { return len(q.names) > 0 && !chosen[m] }), nil
+}
+
+// selector returns the test for the members that a name selects, and whether the name is known even if it selects none.
+func selector(v *store.View, text string) (matches func(*access.Member) bool, known bool) {
+	kind, name, found := strings.Cut(text, "/")
+	if !found {
+		kind, name = "", text
+	}
+	if kind == "network" {
+		n, err := lookup.Network(v, name)
+		return func(m *access.Member) bool { return err == nil && m.On(v, n.ID) }, err == nil
+	}
+	is := func(k policy.Kind) bool { return name != "" && (kind == "" || kind == string(k)) }
+	matches = func(m *access.Member) bool {
+		return is(policy.Stack) && m.Stack == name || is(m.Kind) && (m.Name == name || m.ID == name)
+	}
+	return matches, is(policy.Stack) && swarmLabels(v)[label.PolicyOfStack+name] != ""
+}
+
+func swarmLabels(v *store.View) map[string]string {
+	if c := v.Cluster(); c != nil {
+		return c.Spec.Labels
+	}
+	return nil
+}
+
+// swarmPolicy returns the defaults and the restricted ranges.
+func swarmPolicy(v *store.View) report.Policy {
+	out := report.Policy{Workloads: []report.WorkloadPolicy{}, Defaults: map[string]string{}}
+	for l, mode := range swarmLabels(v) {
+		if stack, found := strings.CutPrefix(l, label.PolicyOfStack); found {
+			out.Defaults["stack "+stack] = mode
+		}
+	}
+	for _, n := range v.Networks() {
+		if mode, found := n.Spec.Labels[label.Policy]; found {
+			out.Defaults["network "+n.Spec.Name] = mode
+		}
+	}
+	for _, r := range access.Restricted(v) {
+		out.Restricted = append(out.Restricted, r.String())
+	}
+	if err := access.CheckSwarmLabels(swarmLabels(v)); err != nil {
+		out.Warnings = append(out.Warnings, "an invalid setting of the swarm allows nothing: "+err.Error())
+	}
+	return out
+}
+
+// addMember adds what there is to say about a service or a container.
+func addMember(out *report.Policy, v *store.View, review *access.Review, m *access.Member) {
+	p := m.Effective()
+	w := report.WorkloadPolicy{ID: m.ID, Name: policy.Peer{Kind: m.Kind, Name: cmp.Or(m.Name, m.ID)}.String(), Mode: "open"}
+	if s := v.Service(m.ID); s != nil {
+		latest := access.Spec(&s.Spec).Policy(v)
+		if !latest.Equal(p) {
+			out.Held = append(out.Held, m.Name)
+		}
+		out.Changed = out.Changed || s.PreviousSpec != nil && !latest.Equal(access.Spec(s.PreviousSpec).Policy(v))
+	}
+	if p.Closed() || len(out.Restricted) > 0 {
+		if gap := review.Gap(m); gap != "" {
+			w.Partial = true
+			out.Warnings = append(out.Warnings, fmt.Sprintf("%s is on %s, where rules, defaults and restricted ranges do not apply", w.Name, gap))
+		}
+	}
+	switch {
+	case p.Audit:
+		w.Mode = "audit"
+	case p.Closed():
+		w.Mode = "enforce"
+	case label.OfPolicy(m.Labels) == nil:
+		return
+	}
+	_, w.Origin = m.Mode(v)
+	w.From, w.To, w.Warnings = rulesOf(review, m, p.From, true), rulesOf(review, m, p.To, false), m.Warnings(v)
+	out.Workloads = append(out.Workloads, w)
+}
+
+func rulesOf(review *access.Review, m *access.Member, side policy.Side, inbound bool) (out []report.PolicyRule) {
+	switch {
+	case !side.Closed:
+		return []report.PolicyRule{{Rule: string(policy.Any)}}
+	case len(side.Rules) == 0:
+		return []report.PolicyRule{{Rule: policy.None}}
+	}
+	for _, r := range side.Rules {
+		out = append(out, report.PolicyRule{Rule: r.String(), Implied: r.Implied, Problem: review.Problem(m, r, inbound)})
+	}
+	return out
+}
+
+// addEnforcement adds the nodes of the workloads with these IDs. That includes those without a policy, which may just have lost it.
+func addEnforcement(out *report.Policy, e protocol.Enforcement, ids []string) {
+	for i, w := range out.Workloads {
+		c := e.Workloads[w.ID]
+		out.Workloads[i].Nodes, out.Workloads[i].Acknowledged = c.Nodes, c.Nodes-len(c.Missing)
+	}
+	missing := map[string]report.MissingNode{}
+	add := func(c protocol.Coverage) {
+		for _, n := range c.Missing {
+			missing[n.ID] = report.MissingNode{ID: n.ID, Hostname: n.Hostname, Reason: string(n.Reason), Error: n.Error}
+		}
+	}
+	add(e.Restricted)
+	for _, id := range ids {
+		add(e.Workloads[id])
+	}
+	out.Missing = slices.SortedFunc(maps.Values(missing), func(a, b report.MissingNode) int {
+		return cmp.Or(cmp.Compare(a.Hostname, b.Hostname), cmp.Compare(a.ID, b.ID))
+	})
+}
