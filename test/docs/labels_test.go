@@ -39,6 +39,9 @@ func TestLabelsMatchTheCode(t *testing.T) {
 			if strings.HasPrefix(name, label.Port) || name+"." == label.Port {
 				name = label.Port
 			}
+			if strings.HasPrefix(name+".", label.PolicyOfStack) {
+				name = label.PolicyOfStack
+			}
 			if name+"-" == label.Translated {
 				name = label.Translated
 			}

@@ -65,18 +65,13 @@ func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
 		return meshapi.Explain(err)
 	}
 	p, err := w.follow(ctx, nil, func(p report.Policy) bool { return len(p.Missing) == 0 })
-	p.Held, p.Workloads = nil, nil // the rules of services are another matter
+	p.Held = nil // the ranges apply to all versions
 	return stored(w.conclude(p, err))
 }
 
 // Wait waits for the named stacks, services and containers, or for all and the restricted ranges.
 func (w Waiter) Wait(ctx context.Context, names ...string) error {
-	p, err := w.follow(ctx, url.Values{"name": names}, inForce)
-	if err == nil && inForce(p) && len(p.Workloads)+len(p.Restricted) == 0 {
-		printLines(w.Out, "", "No rules apply.")
-		return nil
-	}
-	return w.conclude(p, err)
+	return w.conclude(w.follow(ctx, url.Values{"name": names}, inForce))
 }
 
 // AfterDeploy waits for services that have converged, if they have or had a policy. labelled says that their labels show that.
@@ -152,13 +147,27 @@ func (w Waiter) conclude(p report.Policy, err error) error {
 	}
 	all := obstacles(p)
 	if len(all) == 0 {
-		printLines(w.Out, "", "Network policy is in force.")
+		printLines(w.Out, "", confirmation(p))
 		return nil
 	}
 	if more := len(all) - maxObstacles; more > 0 {
 		all = append(all[:maxObstacles], fmt.Sprintf(`"meshctl policy ls" shows %d more`, more))
 	}
 	return errors.New("network policy is not confirmed: " + terminal.Printable(strings.Join(all, "; ")))
+}
+
+// confirmation describes a policy that all nodes have acknowledged.
+func confirmation(p report.Policy) string {
+	has := func(mode string) bool {
+		return slices.ContainsFunc(p.Workloads, func(w report.WorkloadPolicy) bool { return w.Mode == mode })
+	}
+	switch {
+	case has(report.PolicyEnforced) || len(p.Restricted) > 0:
+		return "Network policy is in force."
+	case has(report.PolicyAudited):
+		return "Network policy is in force, in audit mode."
+	}
+	return "No network policy applies."
 }
 
 // stored adds to an error that the change is not undone.

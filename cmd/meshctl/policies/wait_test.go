@@ -15,7 +15,8 @@ import (
 func TestAfterDeploy(t *testing.T) {
 	missing := func(changed bool, node, reason string) http.HandlerFunc {
 		return clitest.Answer(report.Policy{
-			Workloads: []report.WorkloadPolicy{{}}, Changed: changed, Missing: []report.MissingNode{{ID: node, Hostname: node, Reason: reason}},
+			Workloads: []report.WorkloadPolicy{{Mode: report.PolicyEnforced}}, Changed: changed,
+			Missing: []report.MissingNode{{ID: node, Hostname: node, Reason: reason}},
 		})
 	}
 	fails := func(status int) http.HandlerFunc {
@@ -32,7 +33,7 @@ func TestAfterDeploy(t *testing.T) {
 		"no policy":    {false, time.Minute, responses{clitest.Answer(report.Policy{})}, ""},
 		"older daemon": {false, time.Minute, responses{fails(404)}, ""},
 		"proxy":        {true, time.Minute, responses{fails(403)}, "Warning: cannot tell whether network policy is in force: no\n"},
-		"election":     {true, time.Minute, responses{fails(503), clitest.Answer(report.Policy{})}, confirmed},
+		"election":     {true, time.Minute, responses{fails(503), clitest.Answer(report.Policy{})}, "No network policy applies.\n"},
 		"no leader":    {true, 0, responses{fails(503)}, "the change is stored, but cannot tell whether network policy is in force: no"},
 		"busy cluster": {true, time.Minute, responses{missing(true, "a", pending), missing(true, "b", pending)}, confirmed},
 		"slow node":    {true, 2 * poll, responses{missing(true, "a", pending)}, failed + "node a has not acknowledged the rules yet"},

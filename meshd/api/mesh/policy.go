@@ -130,7 +130,7 @@ func swarmPolicy(v *store.View) report.Policy {
 // addMember adds what there is to say about a service or a container.
 func addMember(out *report.Policy, v *store.View, review *access.Review, m *access.Member) {
 	p := m.Effective()
-	w := report.WorkloadPolicy{ID: m.ID, Name: policy.Peer{Kind: m.Kind, Name: cmp.Or(m.Name, m.ID)}.String(), Mode: "open"}
+	w := report.WorkloadPolicy{ID: m.ID, Name: policy.Peer{Kind: m.Kind, Name: cmp.Or(m.Name, m.ID)}.String(), Mode: report.PolicyOpen}
 	if s := v.Service(m.ID); s != nil {
 		latest := access.Spec(&s.Spec).Policy(v)
 		if !latest.Equal(p) {
@@ -146,9 +146,9 @@ func addMember(out *report.Policy, v *store.View, review *access.Review, m *acce
 	}
 	switch {
 	case p.Audit:
-		w.Mode = "audit"
+		w.Mode = report.PolicyAudited
 	case p.Closed():
-		w.Mode = "enforce"
+		w.Mode = report.PolicyEnforced
 	case label.OfPolicy(m.Labels) == nil:
 		return
 	}

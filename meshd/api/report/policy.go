@@ -20,12 +20,19 @@ type Policy struct {
 	Warnings []string `json:",omitempty"`
 }
 
+// Values of WorkloadPolicy.Mode.
+const (
+	PolicyEnforced = "enforce"
+	PolicyAudited  = "audit"
+	PolicyOpen     = "open"
+)
+
 // WorkloadPolicy is the effective policy of a service, or of a container that was started by hand.
 type WorkloadPolicy struct {
 	// Name is written as in a rule.
 	ID, Name string
-	// Mode is enforce, audit or open. Origin is the key in Policy.Defaults, if it comes from there.
-	Mode   string
+	Mode     string
+	// Origin is the key in Policy.Defaults, if the mode comes from there.
 	Origin string `json:",omitempty"`
 	// From and To have "any" if the side is open, and "none" if it is closed without rules.
 	From, To []PolicyRule
