@@ -59,6 +59,22 @@ func Container(t *store.Task) Subject {
 	return Subject{Kind: policy.Container, Name: t.Name, Labels: t.Labels, Networks: t.Spec.Networks, Ports: t.Status.PortStatus.Ports}
 }
 
+// ContainerLabels returns the labels of policy among those that the engine shows for a container. It adds those of the image, which must not
+// grant itself anything. So a label that may be the image's gets its strictest value.
+func ContainerLabels(container, image map[string]string) map[string]string {
+	labels := label.OfPolicy(container)
+	for l, value := range labels {
+		switch {
+		case image[l] != value:
+		case l != label.Policy:
+			labels[l] = policy.None
+		case value != Deny.String():
+			delete(labels, l)
+		}
+	}
+	return labels
+}
+
 // Task returns the subject that a task belongs to, or false if its service was removed.
 func Task(v *store.View, t *store.Task) (Subject, bool) {
 	switch service := v.Service(t.ServiceID); {

@@ -2,6 +2,7 @@ package access
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
 	"strings"
 	"testing"
@@ -112,6 +113,13 @@ func TestTask(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestImageGrantsNothing(t *testing.T) {
+	got := ContainerLabels(service("a", "from=web to=any mode=allow").Spec.Labels, service("a", "from=any to=any mode=allow").Spec.Labels)
+	if want := service("a", "from=web to=none").Spec.Labels; !maps.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
 
 func TestRestricted(t *testing.T) {

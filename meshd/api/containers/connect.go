@@ -55,6 +55,9 @@ func (h *Handlers) networkConnect(w http.ResponseWriter, r *http.Request) error 
 	}
 	attachReq := c.attachRequest()
 	attachReq.Networks = []protocol.AttachTo{to}
+	if attachReq.Labels, err = h.policyLabels(r.Context(), c); err != nil {
+		return err
+	}
 	plan, err := h.attach(r.Context(), attachReq)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/containerd/errdefs"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -46,7 +48,7 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if err := access.CheckLabels(c.labels); err != nil {
 		return err
 	}
-	names, plan, err := h.attachNetworks(r.Context(), &c)
+	names, plan, err := h.attachNetworks(r.Context(), &c, r.URL.Query().Get("name"))
 	if err != nil {
 		return err
 	}
@@ -105,12 +107,12 @@ func (h *Handlers) createAndConnect(w http.ResponseWriter, r *http.Request, c cr
 // attachNetworks requests addresses on the networks of the swarm in a request. It returns their names as in the request,
 // without those of networks that are local to each node, which it replaces in c by the engine's names. The plan is empty
 // if there are no networks of the swarm.
-func (h *Handlers) attachNetworks(ctx context.Context, c *createRequest) (names []string, plan agent.AttachmentPlan, err error) {
+func (h *Handlers) attachNetworks(ctx context.Context, c *createRequest, container string) (names []string, plan agent.AttachmentPlan, err error) {
 	plan.Done = func() {}
 	if !member.InSwarm(h.Node.Status().State) {
 		return nil, plan, nil
 	}
-	var req protocol.AttachRequest
+	req := protocol.AttachRequest{Name: strings.TrimPrefix(container, "/"), Labels: label.OfPolicy(c.labels)}
 	for _, name := range c.networks() {
 		ref, err := networkOf(name, c.endpoints[name])
 		if err != nil {

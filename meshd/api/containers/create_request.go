@@ -22,6 +22,7 @@ type createRequest struct {
 	dns                    []string               // HostConfig.Dns
 	mode                   string                 // HostConfig.NetworkMode
 	endpoints              map[string]wire.Object // NetworkingConfig.EndpointsConfig
+	labels                 map[string]string      // Labels
 	warnings               []string               // for the response
 }
 
@@ -32,9 +33,8 @@ func readCreateRequest(body []byte) (c createRequest, err error) {
 	if err := cmp.Or(c.spec.Field("HostConfig", &c.host), c.spec.Field("NetworkingConfig", &c.networking)); err != nil {
 		return c, err
 	}
-	var labels map[string]string
-	_ = c.spec.Field("Labels", &labels) // the engine reports invalid ones
-	c.warnings = labelcheck.Warnings(labelcheck.Container(labels))
+	_ = c.spec.Field("Labels", &c.labels) // the engine reports invalid ones
+	c.warnings = labelcheck.Warnings(labelcheck.Container(c.labels))
 	c.host, c.networking = wire.OrEmpty(c.host), wire.OrEmpty(c.networking)
 	return c, cmp.Or(c.host.Field("NetworkMode", &c.mode), c.host.Field("Dns", &c.dns), c.networking.Field("EndpointsConfig", &c.endpoints))
 }

@@ -40,7 +40,11 @@ func (h *Handlers) reconnectMesh(ctx context.Context, container string) error {
 	if current := c.NetworkSettings.Networks[mesh].DriverOpts[netopt.NoGateway] == ""; err != nil || needed == current {
 		return err
 	}
-	plan, err := h.attach(ctx, c.attachRequest())
+	req := c.attachRequest()
+	if req.Labels, err = h.policyLabels(ctx, c); err != nil {
+		return err
+	}
+	plan, err := h.attach(ctx, req)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 func errUnfiltered() error {
@@ -30,4 +31,22 @@ func (h *Handlers) checkUnfiltered(ctx context.Context, container string) error 
 		return errUnfiltered()
 	}
 	return nil
+}
+
+// policyLabels returns the labels of an existing container for its attachment, or an error if they cannot be enforced.
+func (h *Handlers) policyLabels(ctx context.Context, c containerState) (map[string]string, error) {
+	if label.OfPolicy(c.Config.Labels) == nil {
+		return nil, nil
+	}
+	var image struct {
+		Config struct{ Labels map[string]string }
+	}
+	if err := h.Engine.Get(ctx, "/images/"+url.PathEscape(c.Image)+"/json", &image); err != nil {
+		return nil, err
+	}
+	labels := access.ContainerLabels(c.Config.Labels, image.Config.Labels)
+	if access.Asks(labels) && c.task() == "" && len(c.NetworkSettings.Networks) > 0 {
+		return nil, errUnfiltered()
+	}
+	return labels, access.CheckLabels(labels)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
@@ -51,6 +52,9 @@ func policyOf(ctx context.Context, c member.Control, q policyQuery) (out report.
 		for _, m := range members {
 			ids = append(ids, m.ID)
 			addMember(&out, v, review, m)
+		}
+		if len(out.Workloads)+len(out.Restricted) > 0 {
+			out.Warnings = append(out.Warnings, unsupportedNodes(v)...)
 		}
 		return err
 	})
@@ -125,6 +129,19 @@ func swarmPolicy(v *store.View) report.Policy {
 		out.Warnings = append(out.Warnings, "an invalid setting of the swarm allows nothing: "+err.Error())
 	}
 	return out
+}
+
+// unsupportedNodes returns a warning if the scheduler avoids some nodes because of policy.
+func unsupportedNodes(v *store.View) []string {
+	nodes := slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return !placement.Reached(n) || placement.EnforcesPolicy(n.Description) })
+	if len(nodes) == 0 {
+		return nil
+	}
+	name := nodes[0].Hostname()
+	if len(nodes) > 1 {
+		name += fmt.Sprintf(" and %d more", len(nodes)-1)
+	}
+	return []string{"node " + name + " cannot enforce network policy, so new tasks with a policy and those on their networks need other nodes"}
 }
 
 // addMember adds what there is to say about a service or a container.
