@@ -19,6 +19,8 @@ type frame struct {
 	noChecksum   bool // UDP only
 	options      []byte
 	icmpType     uint8
+	icmpCode     uint8  // write only
+	window       uint16 // TCP, write only
 	icmpRest     uint32 // read only: the word before the quoted packet
 	whole        bool   // IPv4: the DF flag
 	sumOK, ipOK  bool   // read only
@@ -77,6 +79,7 @@ func (f frame) transport() []byte {
 		binary.BigEndian.PutUint32(b[4:], f.seq)
 		binary.BigEndian.PutUint32(b[8:], f.ack)
 		b[12], b[13] = 5<<4, f.flags
+		binary.BigEndian.PutUint16(b[14:], f.window)
 		at = 16
 	case 17:
 		b = make([]byte, 8)
@@ -84,7 +87,7 @@ func (f frame) transport() []byte {
 		at = 6
 	case 1, 58:
 		b = make([]byte, 8)
-		b[0] = f.icmpType
+		b[0], b[1] = f.icmpType, f.icmpCode
 		b = append(b, f.payload...)
 		binary.BigEndian.PutUint16(b[2:], ^uint16(sum(f.icmpPseudo(len(b)), b)))
 		return b
