@@ -18,6 +18,8 @@ static __always_inline __u32 entries_of(struct usage *u, __u32 made, __u32 windo
 {
 	__u32 since = made - u->made;
 
+	if (-since < window) /* entries were given back, or another processor is ahead */
+		return u->entries;
 	if (since >= window)
 		u->entries = 0;
 	else if (since > window / 64)
