@@ -27,12 +27,16 @@ func (e *FullError) Unwrap() error { return e.Err }
 // remedy says what a map's entries are, and how a node can have fewer.
 func remedy(table string) string {
 	switch table {
-	case "endpoints":
+	case "endpoints", "policy addresses":
 		return "one for each address of the tasks on the networks that this node has a part in; keep this node off some of them by constraints, or run fewer tasks on them"
 	case "subnets":
 		return "one for each subnet of the networks that this node has a part in; keep it off some of them by constraints"
 	case "ifaces":
 		return "one for each network of each container here; run fewer containers on this node"
+	case "policy rules", "policy ranges":
+		return "for the rules that concern the containers here; use fewer rules and ranges, or run fewer services on this node"
+	case "policy grants":
+		return "for the addresses that the containers here have resolved; use fewer rules with DNS names"
 	}
 	return "one for each other node; the swarm has more nodes than that"
 }

@@ -195,6 +195,9 @@ type Table[K, V comparable] struct {
 	m    *ebpf.Map
 }
 
+// NewTable returns the table of a map that a stage has loaded. The name is for errors.
+func NewTable[K, V comparable](name string, m *ebpf.Map) Table[K, V] { return Table[K, V]{name, m} }
+
 // Put inserts or replaces an entry atomically: a packet sees the old value or the new one. If there is no room
 // the error is a FullError.
 func (t Table[K, V]) Put(k K, v V) error {

@@ -65,7 +65,7 @@ func libraryRules() []libraryRule {
 		{"github.com/google/nftables", []string{"overlay/nft", "ipvs/lvs", "ipvs/nat", "cmd/meshctl/lab"}, "the rule sets of nodes and of containers have one owner each"},
 		{"github.com/ti-mo/conntrack", []string{"overlay/nft"}, "network policy without eBPF lists, adds and ends connections in one place"},
 		{"github.com/moby/ipvs", []string{"ipvs/lvs"}, "the services of IPVS have one owner"},
-		{"github.com/cilium/ebpf", []string{"overlay/datapath", "ipvs/ebpf", "dns/ebpf"}, "pins, maps and programs have one owner each"},
+		{"github.com/cilium/ebpf", []string{"overlay/datapath", "overlay/policy/ebpf", "ipvs/ebpf", "dns/ebpf"}, "pins, maps and programs have one owner each"},
 		{"golang.zx2c4.com/wireguard", []string{"overlay/wireguard"}, "other packages need not know whether WireGuard runs in the kernel or in a process"},
 		{"github.com/hashicorp/raft", []string{"orchestrator/consensus"}, "other packages use a Proposer"},
 		{"github.com/hashicorp/raft-boltdb", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},

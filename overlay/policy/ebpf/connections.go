@@ -1,0 +1,76 @@
+package ebpf
+
+import (
+	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/policy"
+)
+
+// Connections returns the connections whose packets pass because of their entries.
+func (f *Filter) Connections() ([]policy.Connection, error) {
+	if f.kernel == nil {
+		return nil, nil
+	}
+	flows, err := f.kernel.liveFlows()
+	if err != nil {
+		return nil, err
+	}
+	connections := make([]policy.Connection, 0, len(flows))
+	for k, v := range flows {
+		if v.Flags&flowEnded == 0 {
+			connections = append(connections, k.connection(v.Flags&flowInbound != 0))
+		}
+	}
+	return connections, nil
+}
+
+// Track adds the connections that have no entry. It also works before the first Set.
+func (f *Filter) Track(connections []policy.Connection) error {
+	if len(connections) == 0 {
+		return nil
+	}
+	if err := f.load(); err != nil {
+		return err
+	}
+	now := seconds()
+	for _, c := range connections {
+		k := keyOf(c)
+		old, exists, err := f.kernel.flows.Get(k)
+		if err == nil && (!exists || old.Flags&flowEnded != 0 || expired(k, old, now)) {
+			err = f.kernel.flows.Put(k, flow{Flags: flowAssured | flag(c.Inbound, flowInbound), Seen: now})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// End resets TCP connections at their next packet, even if they were not tracked. A SYN, and any packet of another protocol, begins
+// a new connection.
+func (f *Filter) End(connections []policy.Connection) error {
+	if f.kernel == nil || len(connections) == 0 {
+		return nil
+	}
+	now := seconds()
+	for _, c := range connections {
+		var err error
+		if c.Protocol == policy.TCP {
+			err = f.kernel.flows.Put(keyOf(c), flow{Flags: flowEnded, Seen: now})
+		} else {
+			err = f.kernel.flows.Delete(keyOf(c))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	awaitDecisions()
+	return nil
+}
+
+// seconds returns the time on the programs' clock.
+func seconds() uint32 {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC_COARSE, &t) // it fails only for unknown clocks
+	return uint32(t.Sec)
+}
