@@ -28,7 +28,7 @@ func exempt() []string {
 		meshd.Daemon.Node meshd.Daemon.Observe meshd.Daemon.Ports meshd.Daemon.Restore meshd.Daemon.Status
 		meshd.Daemon.TryContainer meshd.Standalone.AsLeader meshd.Standalone.ClusterStats meshd.Standalone.Journal
 		meshd.Standalone.Lags meshd.Standalone.Members meshd.Standalone.Probe meshd.Standalone.Propose meshd.Standalone.Stats
-		meshd.Standalone.Store meshd.Standalone.Watched meshd.Standalone.Without`)
+		meshd.Standalone.Enforcement meshd.Standalone.Store meshd.Standalone.Watched meshd.Standalone.Without`)
 }
 
 // A program that uses the public packages must not have to import another one. An alias in a public package makes a type public.
