@@ -59,6 +59,7 @@ type Daemon struct {
 	log      *slog.Logger
 	resolver *dataplane.Resolver
 	overlay  *overlay.Overlay
+	policy   *dataplane.Policy
 	driver   *attach.Driver
 	edge     *dataplane.Balancer
 	balancer *ipvs.Reconciler // applies the desired state to edge
@@ -106,6 +107,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	g.Go(func() error { return d.driver.Run(ctx) })
 	g.Go(func() error { return d.overlay.Run(ctx) })
+	g.Go(func() error { return d.policy.Run(ctx) })
 	g.Go(func() error { return d.balancer.Run(ctx) })
 	g.Go(func() error { return d.edge.Run(ctx) })
 	g.Go(func() error { return d.data.Run(ctx) })
@@ -149,7 +151,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
-		ImageDir: cfg.imagesDir(), Cluster: clusterLink{d},
+		ImageDir: cfg.imagesDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported,
 		OnRunning:       func(c runner.Running) { d.recorder.Track(recorder.Container(c)) },
 		AllowPrivileged: cfg.AllowPrivileged, Networks: machine.Networks, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {
@@ -162,8 +164,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
-			Credentials: d.credentials,
-			Guard:       guard.New(cfg.fenceDir()), Handler: calls, Peers: d.images, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
+			Credentials: d.credentials, PolicyError: d.policy.Err,
+			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: d.images, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet,
 	})
@@ -204,17 +206,18 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, Logger: cfg.Logger,
 		},
 		Balancer:       dataplane.BalancerConfig{Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), RunDir: cfg.RunDir, Logger: cfg.Logger},
+		Policy:         dataplane.PolicyConfig{StateDir: cfg.StateDir, Lookups: d.resolver.Lookups},
 		BypassFirewall: cfg.BypassFirewall,
 	})
 	if err != nil {
 		return path, err
 	}
-	d.overlay, d.edge, path = kernel.Overlay, kernel.Balancer, kernel.Path
+	d.overlay, d.edge, d.policy, path = kernel.Overlay, kernel.Balancer, kernel.Policy, kernel.Path
 	if err := d.resolver.AnswerInKernel(d.overlay, path); err != nil {
 		d.log.Warn("the kernel answers no DNS queries, the resolver answers all", "error", err)
 	}
 	d.driver, err = attach.New(attach.Config{
-		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.overlay, Confined: d.resolver.Lookups.Confined, Logger: cfg.Logger,
+		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confined: d.resolver.Lookups.Confined, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)
@@ -223,7 +226,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	d.resolver.Lookups.OnConfine(d.driver.Reconfine)
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
 	d.data = dataplane.New(dataplane.Config{
-		Overlay: d.overlay, Balancer: d.balancer, Resolver: d.resolver,
+		Overlay: d.overlay, Policy: d.policy, Balancer: d.balancer, Resolver: d.resolver,
 		Lookups:   d.resolver.Lookups,
 		Web:       d.openWeb(cfg),
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
@@ -274,7 +277,7 @@ func (d *Daemon) machineChanged() {
 func (d *Daemon) close() {
 	d.Close()
 	d.images.Close()
-	if err := errors.Join(d.balancer.Close(), d.overlay.Close(), d.resolver.Close()); err != nil {
+	if err := errors.Join(d.balancer.Close(), d.policy.Close(), d.overlay.Close(), d.resolver.Close()); err != nil {
 		d.log.Warn("closing the data plane", "error", err)
 	}
 }

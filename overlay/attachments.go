@@ -73,7 +73,7 @@ func (o *Overlay) Detach(id string) error {
 	return nil
 }
 
-// Attachments lists the containers' interfaces on this node.
+// Attachments lists the containers' interfaces on this node. It returns nil only if that fails.
 func (o *Overlay) Attachments() []Attachment {
 	o.mu.Lock()
 	defer o.mu.Unlock()

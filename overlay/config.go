@@ -39,7 +39,10 @@ type Config struct {
 	// Driver is one that Choose returned, or empty for DriverEBPF. DriverBridge ignores Direct,
 	// Admit and NoTCX.
 	Driver Driver
-	Logger *slog.Logger
+	// BeforeAdopt is called by New before Driver carries the packets of containers that another driver has left. It can install what must
+	// see all of them. It is optional.
+	BeforeAdopt func(*Overlay) error
+	Logger      *slog.Logger
 }
 
 const (

@@ -52,7 +52,12 @@ func New(cfg Config) (*Overlay, error) {
 		return nil, fmt.Errorf("overlay: %w", err)
 	}
 	o := newOverlay(cfg, k, ring)
-	err = o.adopt()
+	if cfg.BeforeAdopt != nil {
+		err = cfg.BeforeAdopt(o)
+	}
+	if err == nil {
+		err = o.adopt()
+	}
 	if err == nil { // until there are rules instead, the programs isolate containers
 		err = k.removePrograms()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/ipvs/nat"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/nft"
 )
 
 // Datapath describes how this node carries packets.
@@ -32,6 +33,7 @@ func (d Datapath) String() string { return fmt.Sprintf("%s: %s", d.Driver, d.Why
 type Kernel struct {
 	Overlay  *overlay.Overlay
 	Balancer *Balancer
+	Policy   *Policy
 	Path     Datapath
 }
 
@@ -40,11 +42,12 @@ type KernelConfig struct {
 	// Overlay.Driver is auto if it is empty.
 	Overlay  overlay.Config
 	Balancer BalancerConfig
+	Policy   PolicyConfig
 	// BypassFirewall lets published ports ignore the host's packet filter.
 	BypassFirewall bool
 }
 
-// OpenKernel opens the overlay and the load balancer that fit the kernel, and takes over the state that an earlier process left.
+// OpenKernel opens the overlay, the load balancer and the filter that fit the kernel, and takes over the state that an earlier process left.
 //
 // Verifying the eBPF programs takes most of the startup time, and a trial would repeat it. So they are loaded directly, and the trial
 // follows only if that fails. A node that works without eBPF starts with the trial, since a failed attempt would interrupt its traffic.
@@ -71,15 +74,25 @@ func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) 
 		path.Direct, path.Admit = cfg.Overlay.Direct, !cfg.BypassFirewall && overlay.CanAdmit()
 	}
 	cfg.Overlay.Driver, cfg.Overlay.Admit, cfg.Overlay.Direct = driver, path.Admit, path.Direct
+	var p *Policy
+	cfg.Overlay.BeforeAdopt = func(o *overlay.Overlay) (err error) {
+		p, err = cfg.openPolicy(o, path)
+		return err
+	}
 	o, err := overlay.New(cfg.Overlay)
 	if err != nil {
-		return Kernel{}, fmt.Errorf("open the overlay data plane: %w", err)
+		return Kernel{}, errors.Join(fmt.Errorf("open the overlay data plane: %w", err), p.Close())
 	}
 	b, err := OpenBalancer(cfg.Balancer, o, path)
 	if err != nil {
-		return Kernel{}, errors.Join(fmt.Errorf("open the load balancer: %w", err), o.Close())
+		return Kernel{}, errors.Join(fmt.Errorf("open the load balancer: %w", err), p.Close(), o.Close())
 	}
-	return Kernel{o, b, path}, nil
+	if driver != overlay.DriverBridge && overlay.BridgeInUse() {
+		if err := nft.DeletePolicy(); err != nil {
+			cfg.Overlay.Logger.Warn("cannot remove the network policy of the former data path", "error", err)
+		}
+	}
+	return Kernel{o, b, p, path}, nil
 }
 
 // log logs the data path and what it lacks.

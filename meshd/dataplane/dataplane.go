@@ -27,6 +27,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/lookups"
 )
 
@@ -36,6 +37,12 @@ type Config struct {
 	Overlay interface {
 		Set(overlay.State) error
 		TunnelLimit() int
+	}
+	// Policy enforces network policy; see enforce.Enforcer.
+	Policy interface {
+		Set(policy.State) error
+		Settle() error
+		Active() bool
 	}
 	// Balancer distributes connections to virtual IPs and published ports to tasks.
 	Balancer interface{ Set(ipvs.State) error }
@@ -52,7 +59,7 @@ type Config struct {
 	Logger      *slog.Logger
 }
 
-// Dataplane applies the newest view to the three parts. It skips older views that it has not applied yet.
+// Dataplane applies the newest view to the parts. It skips older views that it has not applied yet.
 //
 // | goroutine | owns                                    | ends with |
 // |-----------|-----------------------------------------|-----------|
@@ -237,7 +244,7 @@ func (d *Dataplane) Run(ctx context.Context) error {
 	}
 }
 
-// apply compiles the newest view and applies it: first routes, then the load balancer that uses them, then the HTTP proxy and names. After an error in one
+// apply compiles the newest view and applies it: first policy, then routes, then the load balancer that uses them, then the HTTP proxy and names. After an error in one
 // part it still updates the others, so that they stop using tasks that have ended.
 func (d *Dataplane) apply() error {
 	d.mu.Lock()
@@ -251,6 +258,7 @@ func (d *Dataplane) apply() error {
 	if d.cfg.Lookups != nil {
 		errs = append(errs, d.cfg.Lookups.SetTasks(out.Lookups))
 	}
+	_ = d.cfg.Policy.Set(out.Policy) // Settle returns the same error
 	if err := d.cfg.Overlay.Set(out.Overlay); err != nil {
 		errs = append(errs, fmt.Errorf("overlay: %w", explainPorts(self, out.Overlay, err)))
 	}
@@ -262,6 +270,9 @@ func (d *Dataplane) apply() error {
 		errs = append(errs, err)
 	}
 	d.cfg.Resolver.Set(out.DNS)
+	if err := d.cfg.Policy.Settle(); err != nil { // last, since it waits for the disk
+		errs = append(errs, fmt.Errorf("network policy: %v", err)) //nolint:errorlint // it must not count as the error of a single network
+	}
 	err := errors.Join(errs...)
 	failed, confined := failedNetworks(err)
 	if !confined {
@@ -306,6 +317,7 @@ func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
 		Nodes: view.Nodes, Dead: d.Masked(), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
+		Enforcing: d.cfg.Policy.Active(),
 	}
 }
 

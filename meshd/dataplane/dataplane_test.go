@@ -62,7 +62,7 @@ func startDataplane(t *testing.T) (*Dataplane, *fakeOverlay) {
 	t.Helper()
 	o := &fakeOverlay{}
 	d := New(Config{
-		Overlay: o, Balancer: &ipvstest.Fake{}, Resolver: fakeDNS{},
+		Overlay: o, Policy: &fakePolicy{}, Balancer: &ipvstest.Fake{}, Resolver: fakeDNS{},
 		Logger: slog.New(slog.DiscardHandler),
 	})
 	d.machineConfig = func() ([]plan.Interface, []netip.AddrPort, dns.UpstreamOptions) {
@@ -242,7 +242,7 @@ func TestLeavingEmptiesTheDataPlane(t *testing.T) {
 
 // Reading the machine's addresses is slow when many containers run, and each container causes a new view.
 func TestMachineIsReadAfterChangesOnly(t *testing.T) {
-	d := New(Config{Logger: slog.New(slog.DiscardHandler)})
+	d := New(Config{Policy: &fakePolicy{}, Logger: slog.New(slog.DiscardHandler)})
 	reads := 0
 	d.machineConfig = func() ([]plan.Interface, []netip.AddrPort, dns.UpstreamOptions) {
 		reads++

@@ -89,7 +89,7 @@ func background(t *testing.T, f func(context.Context) error) (stop func()) {
 func TestDeadNodeIsMaskedWithoutManager(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	told := make(tellingIPVS, 1024)
-	data := New(Config{Overlay: &fakeOverlay{}, Balancer: told, Resolver: fakeDNS{}, Logger: log})
+	data := New(Config{Overlay: &fakeOverlay{}, Policy: &fakePolicy{}, Balancer: told, Resolver: fakeDNS{}, Logger: log})
 	data.machineConfig = func() ([]plan.Interface, []netip.AddrPort, dns.UpstreamOptions) {
 		return nil, nil, dns.UpstreamOptions{}
 	}

@@ -27,6 +27,7 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 		if err := m.mayErase(failure); err != nil && !force {
 			return err
 		}
+		m.cfg.Dataplane.Leave()
 		return errors.Join(m.cfg.Engine.RemoveAll(ctx), m.forget())
 	}
 	if err := n.Leave(ctx, force); err != nil && !force {

@@ -18,6 +18,8 @@ type Compiler struct {
 	local local
 	nodes map[string]node
 	parts map[string]*part
+	// workloads are those of the last result.
+	workloads workloads
 }
 
 // local is what parts know of the Input, besides their network and the nodes. The cache compares all three as whole values, so a
@@ -37,6 +39,8 @@ type part struct {
 	targets   []ipvs.Target // of the mesh network
 	served    []served      // of the mesh network
 	names     *zoneNames    // nil on the mesh network
+	hasPolicy bool
+	workloads workloads // nil until a network has a policy
 }
 
 // Compile returns the same as the function Compile. The caller must not modify the result.
@@ -56,7 +60,9 @@ func (c *Compiler) Compile(in Input) Output {
 		parts[n.ID] = old
 	}
 	c.nodes, c.parts = nodes, parts
-	return assemble(in, nodes, parts)
+	out := assemble(in, nodes, parts)
+	out.Policy = c.assemblePolicy(in)
+	return out
 }
 
 // changes holds all nodes by ID, and which of them changed since the last compilation.
@@ -67,7 +73,7 @@ type changes struct {
 
 // makePart compiles a network. It reuses what still holds of old, which may be nil.
 func makePart(in local, n protocol.Network, old *part, c changes) *part {
-	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), services: loadBalanced(in, n, c.nodes)}
+	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), services: loadBalanced(in, n, c.nodes), hasPolicy: hasPolicy(n)}
 	if n.Ingress {
 		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)
 		return out

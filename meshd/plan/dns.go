@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// resolverPort is the port of the node's own resolver on its mesh network address. Port 53 is left to
+	// ResolverPort is the port of the node's own resolver on its mesh network address. Port 53 is left to
 	// other programs on the machine, some of which bind it on all addresses.
-	resolverPort = 7953
+	ResolverPort = 7953
 )
 
 func assembleDNS(in Input, nodes map[string]node, parts map[string]*part) dns.State {
@@ -34,7 +34,7 @@ func assembleDNS(in Input, nodes map[string]node, parts map[string]*part) dns.St
 		if n.Ingress {
 			ingress = n.ID
 			for _, sub := range n.Subnets {
-				s.Listen = append(s.Listen, netip.AddrPortFrom(sub.Gateway, resolverPort))
+				s.Listen = append(s.Listen, netip.AddrPortFrom(sub.Gateway, ResolverPort))
 			}
 			continue
 		}

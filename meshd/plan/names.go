@@ -108,7 +108,7 @@ func sameShare(s *share, service protocol.Service, tasks []protocol.Endpoint) bo
 func sameEndpoint(a, b protocol.Endpoint) bool {
 	return a.TaskID == b.TaskID && a.ServiceID == b.ServiceID && a.State == b.State && a.NodeID == b.NodeID && a.Slot == b.Slot &&
 		a.Name == b.Name && a.Hostname == b.Hostname && a.HostnameClaimed == b.HostnameClaimed && a.ContainerID == b.ContainerID &&
-		slices.Equal(a.Exposed, b.Exposed) && slices.Equal(a.Aliases, b.Aliases) && slices.Equal(a.Addrs, b.Addrs)
+		slices.Equal(a.Exposed, b.Exposed) && slices.Equal(a.Aliases, b.Aliases) && slices.Equal(a.Addrs, b.Addrs) && a.Workload.Equal(b.Workload)
 }
 
 func newShare(s protocol.Service, tasks []protocol.Endpoint, nodes map[string]node) *share {

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/lookups"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
@@ -52,6 +53,8 @@ type Input struct {
 	Upstreams []netip.AddrPort
 	// UpstreamOptions configures queries to Upstreams.
 	UpstreamOptions dns.UpstreamOptions
+	// Enforcing asks for Output.Policy even if the networks have no policy, since containers that they no longer list may have one.
+	Enforcing bool
 }
 
 // Output is the desired state of each part of the data plane.
@@ -59,6 +62,7 @@ type Output struct {
 	Overlay overlay.State
 	DNS     dns.State
 	IPVS    ipvs.State
+	Policy  policy.State
 	// Web are the services that the node's HTTP proxy serves by host name. Forwards are the ports by which it reaches their tasks.
 	Web      []web.Service
 	Forwards map[string]uint16
@@ -141,7 +145,7 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 // containers, and send under their addresses. Managers accept the address of a node that is down, since the machine may
 // have been reinstalled. If both are down, it is unknown which of them has the address.
 func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) overlay.State {
-	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, WireGuardPort: in.WireGuardPort, ResolverPort: resolverPort, KeyEpoch: in.KeyEpoch}
+	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, WireGuardPort: in.WireGuardPort, ResolverPort: ResolverPort, KeyEpoch: in.KeyEpoch}
 	for _, n := range in.Nodes {
 		if n.ID != in.Self && n.DataAddr.IsValid() && !nodes[n.ID].replaced {
 			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: n.Down})

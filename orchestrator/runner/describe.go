@@ -39,6 +39,9 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 			d.Engine.Labels[label.Networks] = networks
 		}
 	}
+	if r.cfg.CanEnforce != nil && r.cfg.CanEnforce() == nil {
+		d.Engine.Plugins = append(d.Engine.Plugins, placement.NetworkPolicy)
+	}
 	delete(d.Engine.Labels, placement.LabelAllowed) // only meshd may set this label
 	if r.cfg.AllowPrivileged {
 		d.Engine.Labels[placement.LabelAllowed] = "true"

@@ -53,6 +53,8 @@ type Config struct {
 	AllowPrivileged bool
 	// Networks returns the value of label.Networks. It is optional.
 	Networks func() string
+	// CanEnforce returns nil if the node can enforce network policy. Without it, the node cannot.
+	CanEnforce func() error
 	// PreferOffline uses the engine's image for a tag without asking the registry for a newer
 	// one.
 	PreferOffline bool

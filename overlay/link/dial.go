@@ -13,7 +13,7 @@ import (
 
 // Dial connects to an address in the network namespace ns.
 func Dial(ctx context.Context, ns *os.File, dialer net.Dialer, network string, to netip.AddrPort) (conn net.Conn, err error) {
-	err = inContainer(ns, func() (err error) {
+	err = InContainer(ns, func() (err error) {
 		conn, err = dialer.DialContext(ctx, network, to.String())
 		return err
 	})
@@ -22,11 +22,11 @@ func Dial(ctx context.Context, ns *os.File, dialer net.Dialer, network string, t
 
 // RouteLoopback lets packets with loopback addresses pass the devices of a network namespace.
 func RouteLoopback(ns *os.File) error {
-	return inContainer(ns, func() error { return PutSysctl("net/ipv4/conf/all/route_localnet", "1") })
+	return InContainer(ns, func() error { return PutSysctl("net/ipv4/conf/all/route_localnet", "1") })
 }
 
-// inContainer calls do on a thread in a network namespace.
-func inContainer(ns *os.File, do func() error) (err error) {
+// InContainer calls do on a thread in a network namespace.
+func InContainer(ns *os.File, do func() error) (err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -1,4 +1,4 @@
-// Package sockdiag asks the kernel for listening TCP sockets, see sock_diag(7). The tables below /proc have the same
+// Package sockdiag asks the kernel for sockets and destroys them, see sock_diag(7). The tables below /proc have the same
 // information, but each reading searches all connections of the host, which takes milliseconds.
 //
 // This package is internal to meshd. Other modules should not import it.
@@ -6,6 +6,7 @@ package sockdiag
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -17,15 +18,28 @@ import (
 const (
 	requestSize  = 56
 	statesOffset = 4
+	idSize       = 48 // struct inet_diag_sockid, which both have
 
-	messageSize = 72
-	portOffset  = 4 // in network byte order
-	addrOffset  = 8
-	inodeOffset = 68
+	messageSize      = 72
+	portOffset       = 4 // in network byte order
+	remotePortOffset = 6
+	addrOffset       = 8
+	remoteAddrOffset = 24
+	inodeOffset      = 68
 )
 
-// stateListen is TCP_LISTEN of the kernel's tcp_states.h.
-const stateListen = 10
+// States of the kernel's tcp_states.h, and the mask of all up to TCP_CLOSING.
+const stateTimeWait, stateListen, allStates = 6, 10, 1<<12 - 1
+
+// Socket is a socket of TCP or UDP. The port of Remote is zero if it is not connected.
+type Socket struct {
+	Protocol      uint8
+	Local, Remote netip.AddrPort
+
+	family uint8
+	id     [idSize]byte
+	inode  uint32
+}
 
 // Listener is a listening TCP socket.
 type Listener struct {
@@ -56,38 +70,72 @@ func (c *Conn) Close() { _ = unix.Close(c.fd) }
 
 // Listeners returns the listening TCP sockets of IPv4 and IPv6. It fails if the kernel lacks the module tcp_diag.
 func (c *Conn) Listeners() ([]Listener, error) {
+	sockets, err := c.list(unix.IPPROTO_TCP, 1<<stateListen)
 	var all []Listener
-	buffer := make([]byte, 32<<10) // the kernel's messages are smaller
+	for _, s := range sockets {
+		all = append(all, Listener{s.Local, s.inode})
+	}
+	return all, err
+}
+
+// Sockets returns the sockets of TCP and UDP, except for those in TIME-WAIT. If the kernel lacks the module for one protocol, it returns
+// those of the other with the error.
+func (c *Conn) Sockets() ([]Socket, error) {
+	tcp, tcpErr := c.list(unix.IPPROTO_TCP, allStates&^(1<<stateTimeWait))
+	udp, udpErr := c.list(unix.IPPROTO_UDP, allStates)
+	return append(tcp, udp...), errors.Join(tcpErr, udpErr)
+}
+
+// Destroy aborts a socket that Sockets has returned, and resets its connection. The kernel needs CONFIG_INET_DIAG_DESTROY.
+func (c *Conn) Destroy(s Socket) error {
+	_, err := c.exchange(nil, request(unix.SOCK_DESTROY, unix.NLM_F_ACK, s, allStates))
+	return err
+}
+
+func (c *Conn) list(protocol uint8, states uint32) (all []Socket, err error) {
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		if err := unix.Sendto(c.fd, request(family), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-			return nil, os.NewSyscallError("sendto", err)
+		if all, err = c.exchange(all, request(unix.SOCK_DIAG_BY_FAMILY, unix.NLM_F_DUMP, Socket{Protocol: protocol, family: family}, states)); err != nil {
+			return nil, err
 		}
-		for last := false; !last; {
-			n, _, err := unix.Recvfrom(c.fd, buffer, 0)
-			if err != nil {
-				return nil, os.NewSyscallError("recvfrom", err)
-			}
-			if all, last, err = appendListeners(all, buffer[:n]); err != nil {
-				return nil, fmt.Errorf("sock_diag: %w", err)
-			}
+	}
+	for i := range all {
+		all[i].Protocol = protocol
+	}
+	return all, nil
+}
+
+// exchange sends a request, and appends the sockets of its responses.
+func (c *Conn) exchange(all []Socket, request []byte) ([]Socket, error) {
+	if err := unix.Sendto(c.fd, request, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+		return nil, os.NewSyscallError("sendto", err)
+	}
+	buffer := make([]byte, 32<<10) // the kernel's messages are smaller
+	for last := false; !last; {
+		n, _, err := unix.Recvfrom(c.fd, buffer, 0)
+		if err != nil {
+			return nil, os.NewSyscallError("recvfrom", err)
+		}
+		if all, last, err = appendSockets(all, buffer[:n]); err != nil {
+			return nil, fmt.Errorf("sock_diag: %w", err)
 		}
 	}
 	return all, nil
 }
 
-func request(family byte) []byte {
+func request(kind, flags uint16, s Socket, states uint32) []byte {
 	out := make([]byte, unix.SizeofNlMsghdr+requestSize)
 	binary.NativeEndian.PutUint32(out, uint32(len(out)))
-	binary.NativeEndian.PutUint16(out[4:], unix.SOCK_DIAG_BY_FAMILY)
-	binary.NativeEndian.PutUint16(out[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
+	binary.NativeEndian.PutUint16(out[4:], kind)
+	binary.NativeEndian.PutUint16(out[6:], unix.NLM_F_REQUEST|flags)
 	body := out[unix.SizeofNlMsghdr:]
-	body[0], body[1] = family, unix.IPPROTO_TCP
-	binary.NativeEndian.PutUint32(body[statesOffset:], 1<<stateListen)
+	body[0], body[1] = s.family, s.Protocol
+	binary.NativeEndian.PutUint32(body[statesOffset:], states)
+	copy(body[requestSize-idSize:], s.id[:])
 	return out
 }
 
-// appendListeners appends the sockets of a response, and reports whether it is the last one.
-func appendListeners(all []Listener, response []byte) (_ []Listener, last bool, err error) {
+// appendSockets appends the sockets of a response, and reports whether it is the last one.
+func appendSockets(all []Socket, response []byte) (_ []Socket, last bool, err error) {
 	for len(response) >= unix.SizeofNlMsghdr {
 		size := int(binary.NativeEndian.Uint32(response))
 		if size < unix.SizeofNlMsghdr || size > len(response) {
@@ -103,7 +151,7 @@ func appendListeners(all []Listener, response []byte) (_ []Listener, last bool, 
 			}
 			return all, true, err
 		case kind == unix.SOCK_DIAG_BY_FAMILY && len(body) >= messageSize:
-			all = append(all, listenerOf(body))
+			all = append(all, socketOf(body))
 		}
 		response = response[min(len(response), (size+unix.NLMSG_ALIGNTO-1)&^(unix.NLMSG_ALIGNTO-1)):]
 	}
@@ -113,13 +161,17 @@ func appendListeners(all []Listener, response []byte) (_ []Listener, last bool, 
 	return all, false, nil
 }
 
-func listenerOf(message []byte) Listener {
-	addr := netip.AddrFrom16([16]byte(message[addrOffset:])).Unmap()
-	if family := message[0]; family == unix.AF_INET {
-		addr = netip.AddrFrom4([4]byte(message[addrOffset:]))
+func socketOf(message []byte) Socket {
+	family := message[0]
+	end := func(addrOffset, portOffset int) netip.AddrPort {
+		addr := netip.AddrFrom16([16]byte(message[addrOffset:])).Unmap()
+		if family == unix.AF_INET {
+			addr = netip.AddrFrom4([4]byte(message[addrOffset:]))
+		}
+		return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(message[portOffset:]))
 	}
-	return Listener{
-		Addr:  netip.AddrPortFrom(addr, binary.BigEndian.Uint16(message[portOffset:])),
-		Inode: binary.NativeEndian.Uint32(message[inodeOffset:]),
+	return Socket{
+		Local: end(addrOffset, portOffset), Remote: end(remoteAddrOffset, remotePortOffset),
+		family: family, id: [idSize]byte(message[portOffset:]), inode: binary.NativeEndian.Uint32(message[inodeOffset:]),
 	}
 }

@@ -2,10 +2,12 @@ package sockdiag
 
 import (
 	"encoding/binary"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -48,7 +50,7 @@ func inodeOf(t *testing.T, l *net.TCPListener) uint32 {
 	return uint32(stat.Ino)
 }
 
-func TestAppendListeners(t *testing.T) {
+func TestAppendSockets(t *testing.T) {
 	message := func(kind uint16, body ...byte) []byte {
 		m := make([]byte, unix.SizeofNlMsghdr, unix.SizeofNlMsghdr+len(body))
 		binary.NativeEndian.PutUint32(m, uint32(cap(m)))
@@ -57,7 +59,7 @@ func TestAppendListeners(t *testing.T) {
 	}
 	body := [messageSize]byte{unix.AF_INET, stateListen, 0, 0, 0, 80, 0, 0, 192, 0, 2, 1}
 	socket := message(unix.SOCK_DIAG_BY_FAMILY, body[:]...)
-	want := Listener{Addr: netip.MustParseAddrPort("192.0.2.1:80")}
+	want := Socket{Local: netip.MustParseAddrPort("192.0.2.1:80"), Remote: netip.MustParseAddrPort("0.0.0.0:0"), family: unix.AF_INET, id: [idSize]byte(body[4:])}
 	refused := binary.NativeEndian.AppendUint32(nil, ^uint32(unix.ENOENT)+1) // negative
 	for name, c := range map[string]struct {
 		response    []byte
@@ -71,9 +73,48 @@ func TestAppendListeners(t *testing.T) {
 		"cut":       {socket[:20], 0, true, true},
 		"empty":     {nil, 0, false, false},
 	} {
-		got, last, err := appendListeners(nil, c.response)
-		if !slices.Equal(got, slices.Repeat([]Listener{want}, c.sockets)) || last != c.last || (err != nil) != c.fails {
+		got, last, err := appendSockets(nil, c.response)
+		if !slices.Equal(got, slices.Repeat([]Socket{want}, c.sockets)) || last != c.last || (err != nil) != c.fails {
 			t.Errorf("%s: %v, %v, %v", name, got, last, err)
+		}
+	}
+}
+
+func TestDestroyResetsAnIdleConnection(t *testing.T) {
+	c, err := Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, addr := range []string{"127.0.0.1:0", "[::1]:0"} {
+		l, err := net.Listen("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		client, err := net.Dial("tcp", l.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		server, err := l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		all, err := c.Sockets()
+		i := slices.IndexFunc(all, func(s Socket) bool {
+			return s.Local.String() == server.LocalAddr().String() && s.Remote.String() == server.RemoteAddr().String()
+		})
+		if i < 0 {
+			t.Fatalf("the server's socket is not among %v: %v", all, err)
+		}
+		if err := c.Destroy(all[i]); errors.Is(err, unix.EPERM) || errors.Is(err, unix.EOPNOTSUPP) {
+			t.Skip("needs root and CONFIG_INET_DIAG_DESTROY:", err)
+		}
+		client.SetDeadline(time.Now().Add(time.Minute))
+		if _, err := client.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
+			t.Errorf("the client got %v, want a reset", err)
 		}
 	}
 }
