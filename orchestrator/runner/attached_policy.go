@@ -10,8 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-// policyLabels returns the labels of a container about network policy. The engine adds those of the image, which must not grant itself
-// anything. So a label that may be the image's gets its strictest value.
+// policyLabels returns the labels of a container about network policy. Those of its image grant nothing.
 func (r *Runner) policyLabels(ctx context.Context, c container.Summary) (map[string]string, error) {
 	labels := label.OfPolicy(c.Labels)
 	if len(labels) == 0 {
@@ -21,14 +20,8 @@ func (r *Runner) policyLabels(ctx context.Context, c container.Summary) (map[str
 	if err != nil && !errdefs.IsNotFound(err) {
 		return nil, convertError(err)
 	}
-	for l, value := range labels {
-		switch {
-		case image.Config != nil && image.Config.Labels[l] != value:
-		case l != label.Policy:
-			labels[l] = "none"
-		case value != access.Deny.String():
-			delete(labels, l)
-		}
+	if image.Config == nil { // the image is gone, so any label may be from there
+		return access.ContainerLabels(labels, labels), nil
 	}
-	return labels, nil
+	return access.ContainerLabels(labels, image.Config.Labels), nil
 }
