@@ -30,7 +30,7 @@ func putTables(c *nftables.Conn, v version, rules []rule) (tables, error) {
 	if err != nil {
 		return tables{}, err
 	}
-	slot, err := nftables.ConcatSetType(nftables.TypeInteger, nftables.TypeInteger)
+	slot, err := nftables.ConcatSetType(nftables.TypeMark, nftables.TypeMark) // nft aborts when it lists plain integers, which have no length
 	if err != nil {
 		return tables{}, err
 	}
