@@ -175,7 +175,24 @@ func (t *policyTable) addRefusals() {
 			CsumType: expr.CsumTypeInet, CsumOffset: tcpChecksum,
 		},
 	}, markByConnection())
-	route.add(prohibited(t.v6), isIn(t.quoted, mapNames), []expr.Any{t.quoted, writeAddr(t.v6, source4, source6)}, markByConnection())
+	route.add(prohibited(t.v6), isIn(t.quoted, mapNames), t.fromQuoted(), markByConnection())
+}
+
+// fromQuoted sets the source of an ICMP error to the destination of the packet that it quotes.
+func (t *policyTable) fromQuoted() []expr.Any {
+	set := writeAddr(t.v6, source4, source6)
+	if !t.v6 {
+		return []expr.Any{t.quoted, set}
+	}
+	// The checksum of ICMPv6 covers the source, but the library drops the flag that updates it (v0.3.0). So both addresses are
+	// swapped, which keeps the sum, and then the quoted one is restored with an update of the checksum.
+	const icmpChecksum = 2
+	former := *t.source
+	former.DestRegister, set.CsumFlags = afterName, 0
+	swap := expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: afterName, Base: t.quoted.Base, Offset: t.quoted.Offset, Len: t.quoted.Len}
+	restore := swap
+	restore.SourceRegister, restore.CsumType, restore.CsumOffset = register, expr.CsumTypeInet, icmpChecksum
+	return []expr.Any{&former, t.quoted, set, &swap, &restore}
 }
 
 // prohibition returns the protocol, type and code of the ICMP error "administratively prohibited" (RFC 1812, RFC 4443).
