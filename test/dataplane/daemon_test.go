@@ -25,6 +25,7 @@ import (
 	daemons "github.com/meshd/meshd/meshd/dataplane" // this package has the same name
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/overlaytest"
+	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -55,15 +56,17 @@ type request struct {
 	IPVS    *ipvs.State
 	Attach  *overlay.Attachment
 	Names   *dns.State
+	Filter  *filterCall
 	Stats   bool
 	Keys    bool
 }
 
 type response struct {
-	Peer  string
-	Keys  []wireguard.PublicKey
-	Drops map[string]uint64
-	Err   string
+	Peer   string
+	Keys   []wireguard.PublicKey
+	Drops  map[string]uint64
+	Filter filterResult
+	Err    string
 }
 
 func serve(dir string) error {
@@ -100,7 +103,7 @@ func serve(dir string) error {
 	go func() { ran <- o.Run(ctx) }()
 	names, err := openResolver(o, driver, dir, log)
 	if err == nil {
-		err = errors.Join(answer(o, b, names), names.Close())
+		err = errors.Join(answer(o, b, names, openFilter(o, driver)), names.Close())
 	}
 	cancel()
 	<-ran
@@ -150,7 +153,7 @@ func openBalancer(o *overlay.Overlay, driver overlay.Driver, dir string, admit b
 	return b, err
 }
 
-func answer(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver) error {
+func answer(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter policy.Filter) error {
 	out := json.NewEncoder(os.Stdout)
 	if err := out.Encode(response{Peer: "ready"}); err != nil {
 		return err
@@ -163,7 +166,7 @@ func answer(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver) error {
 		} else if err != nil {
 			return err
 		}
-		r, err := handle(o, b, names, q)
+		r, err := handle(o, b, names, filter, q)
 		if err != nil {
 			r.Err = err.Error()
 		}
@@ -173,7 +176,7 @@ func answer(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver) error {
 	}
 }
 
-func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, q request) (r response, err error) {
+func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter policy.Filter, q request) (r response, err error) {
 	switch {
 	case q.Overlay != nil:
 		return r, o.Set(*q.Overlay)
@@ -185,6 +188,9 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, q reques
 	case q.Names != nil:
 		names.Set(*q.Names)
 		return r, nil
+	case q.Filter != nil:
+		r.Filter, err = q.Filter.on(filter)
+		return r, err
 	case q.Keys:
 		r.Keys, _ = o.Keys()
 		return r, nil
@@ -227,7 +233,7 @@ func startDaemon(t *testing.T, ns, dir string, env []string) (*daemon, error) {
 		return nil, err
 	}
 	d := &daemon{cmd, json.NewEncoder(stdin), bufio.NewScanner(stdout)}
-	d.out.Buffer(nil, 1<<20)
+	d.out.Buffer(nil, 64<<20)
 	_, err = d.read()
 	return d, err
 }

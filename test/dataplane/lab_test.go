@@ -31,6 +31,8 @@ const (
 	taskPort = 7000
 )
 
+var userSubnetSix = netip.MustParsePrefix("fd01::/64")
+
 // lab has two nodes with containers, and a client outside. All are connected by a bridge.
 type lab struct {
 	t      *testing.T
@@ -48,6 +50,8 @@ type lab struct {
 	change func(*node, *ipvs.State)
 	// dual adds IPv6 to the mesh network. encrypted encrypts it with WireGuard.
 	dual, encrypted bool
+	// dualUser and encryptedUser do the same for the user network.
+	dualUser, encryptedUser bool
 	// internal makes the user network internal.
 	internal bool
 	// transport is how the nodes send each other packets, or empty for the tunnel.
@@ -60,6 +64,8 @@ type node struct {
 	*daemon
 	ns, dir   string
 	addr, six netip.Addr
+	// env is added to the lab's.
+	env []string
 	// keys contains its public WireGuard keys.
 	keys []wireguard.PublicKey
 }
@@ -69,10 +75,17 @@ type task struct {
 	ns              string
 	node            *node
 	mesh, six, user netip.Addr // six is its IPv6 address on the mesh network if the lab is dual
+	userSix         netip.Addr
 	draining        bool
 }
 
 func newLab(t *testing.T, env ...string) *lab {
+	t.Helper()
+	return newMixedLab(t, [2][]string{}, env...)
+}
+
+// newMixedLab is like newLab, with further variables for each node.
+func newMixedLab(t *testing.T, own [2][]string, env ...string) *lab {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: needs root for network namespaces")
@@ -84,7 +97,7 @@ func newLab(t *testing.T, env ...string) *lab {
 	l.client = l.namespace("client")
 	l.plug(l.client, clientAddr, clientSix)
 	for i := range byte(2) {
-		n := &node{ns: l.namespace("n"), dir: t.TempDir(), addr: netip.AddrFrom4([4]byte{192, 0, 2, i + 1}), six: netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: i + 1})}
+		n := &node{ns: l.namespace("n"), dir: t.TempDir(), env: own[i], addr: netip.AddrFrom4([4]byte{192, 0, 2, i + 1}), six: netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: i + 1})}
 		l.plug(n.ns, n.addr.String(), n.six.String())
 		l.nodes = append(l.nodes, n)
 		l.check(datapath.Mount(filepath.Join(n.dir, "bpf"))) // the daemon has its own mount namespace
@@ -100,7 +113,7 @@ func newLab(t *testing.T, env ...string) *lab {
 
 func (l *lab) start(n *node) {
 	l.t.Helper()
-	d, err := startDaemon(l.t, n.ns, n.dir, l.env)
+	d, err := startDaemon(l.t, n.ns, n.dir, slices.Concat(l.env, n.env))
 	l.check(err)
 	n.daemon = d
 }
@@ -128,9 +141,14 @@ func (l *lab) taskOn(n *node, user bool) *task {
 		c.six = netip.AddrFrom16([16]byte{0xfd, 15: i})
 		mesh = append(mesh, netip.PrefixFrom(c.six, 64))
 	}
+	onUser := []netip.Prefix{netip.PrefixFrom(c.user, 24)}
+	if l.dualUser {
+		c.userSix = netip.AddrFrom16([16]byte{0xfd, 1, 15: i})
+		onUser = append(onUser, netip.PrefixFrom(c.userSix, 64))
+	}
 	for dev, a := range map[string]overlay.Attachment{
 		"eth0": {NetworkID: "mesh", VNI: meshVNI, Mesh: true, Addrs: mesh, MAC: overlay.MACFor(c.mesh)},
-		"eth1": {NetworkID: "user", VNI: userVNI, Addrs: []netip.Prefix{netip.PrefixFrom(c.user, 24)}, MAC: overlay.MACFor(c.user)},
+		"eth1": {NetworkID: "user", VNI: userVNI, Addrs: onUser, MAC: overlay.MACFor(c.user)},
 	} {
 		if !a.Mesh && !user {
 			c.user = netip.Addr{}
@@ -161,7 +179,7 @@ func (l *lab) settle() {
 		l.ask(n, request{Overlay: &o})
 		l.ask(n, request{IPVS: &b})
 	}
-	if l.encrypted && l.nodes[0].keys == nil {
+	if (l.encrypted || l.encryptedUser) && l.nodes[0].keys == nil {
 		for _, n := range l.nodes { // they have created their keys
 			n.keys = l.ask(n, request{Keys: true}).Keys
 		}
@@ -183,6 +201,13 @@ func (l *lab) overlayOf(n *node) overlay.State {
 		{ID: "user", Name: "user", VNI: userVNI, Internal: l.internal, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.1.0/24")},
 			Gateways: []netip.Addr{netip.MustParseAddr("10.0.1.1")}},
 	}}
+	user := &s.Networks[1]
+	if l.dualUser {
+		user.Subnets, user.Gateways = append(user.Subnets, userSubnetSix), append(user.Gateways, userSubnetSix.Addr().Next())
+	}
+	if l.encryptedUser {
+		user.Transport = overlay.TransportWireGuard
+	}
 	for _, peer := range l.nodes {
 		if peer != n {
 			s.Peers = append(s.Peers, overlay.Peer{ID: peer.ns, Addr: peer.addr, Transport: cmp.Or(l.transport, overlay.TransportVXLAN), Keys: peer.keys})
@@ -193,6 +218,9 @@ func (l *lab) overlayOf(n *node) overlay.State {
 			s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: meshVNI, Addr: c.mesh, Node: c.node.addr})
 			if c.user.IsValid() {
 				s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: userVNI, Addr: c.user, Node: c.node.addr})
+			}
+			if l.dualUser {
+				s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: userVNI, Addr: c.userSix, Node: c.node.addr})
 			}
 			if l.dual {
 				s.Endpoints = append(s.Endpoints, overlay.Endpoint{VNI: meshVNI, Addr: c.six, Node: c.node.addr})

@@ -27,10 +27,14 @@ func greeting(name string, client net.Addr) string { return name + " " + client.
 // serve runs a TCP and a UDP server in a namespace until the test ends. They send a greeting, and then echo the client's data.
 func (l *lab) serve(ns string, port int) {
 	l.t.Helper()
+	l.serveOn(ns, fmt.Sprintf(":%d", port))
+}
+
+func (l *lab) serveOn(ns, at string) {
+	l.t.Helper()
 	var listener net.Listener
 	var packets net.PacketConn
 	l.check(in(ns, func() (err error) {
-		at := fmt.Sprintf(":%d", port)
 		if listener, err = net.Listen("tcp", at); err != nil {
 			return err
 		}
