@@ -37,6 +37,8 @@ import (
 	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/record/survey"
 	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/meshd/usage"
 	"github.com/meshd/meshd/meshd/usage/recorder"
@@ -70,6 +72,7 @@ type Daemon struct {
 	proxy    *launch.Proxy
 	observer *observe.Observer
 	recorder *recorder.Recorder
+	record   *record.Recorder
 	api      *api.Server
 
 	credentials *credentials.Helpers
@@ -113,6 +116,8 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.data.Run(ctx) })
 	g.Go(func() error { return d.firewall.Run(ctx) })
 	g.Go(func() error { return d.recorder.Run(ctx) })
+	g.Go(func() error { return d.record.Run(ctx) })
+	g.Go(func() error { return survey.Copy(ctx, d.record, func() (survey.Cluster, bool) { return d.Manager() }) })
 	g.Go(func() error { return d.runner.CleanImages(ctx) })
 	g.Go(func() error {
 		return machine.Watch(ctx, d.machineChanged, d.log, machine.ResolvConf, machine.EnginePID)
@@ -146,6 +151,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	d := &Daemon{log: cfg.Logger, credentials: helpers, recorder: recorder.New("/proc", cfg.Logger)}
+	d.record = record.Open(cfg.recordFile(), cfg.Logger)
 	path, err := d.openDataplane(cfg)
 	if err != nil {
 		return nil, err
@@ -167,7 +173,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			Credentials: d.credentials, PolicyError: d.policy.Err,
 			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: d.images, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
-		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet,
+		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet, Erase: d.record.Erase,
 	})
 	d.Examiner = selftest.New(ctx, selftest.Config{
 		Node: d.Node, Dataplane: d.data, Overlay: d.overlay, Runner: engine, Datapath: path, Balancer: d.edge.Why,
@@ -181,6 +187,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			EngineRoot: engine.EngineRoot,
 			Inside:     d.data.Inside,
 			Usage:      d.recorder.Counters,
+			Enforcer:   d.policy, Lookups: d.resolver.Lookups, Record: d.record,
 		},
 		Version: cfg.Version, Logger: cfg.Logger,
 	})
@@ -206,7 +213,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 			Direct: cfg.DirectRouting, KeepFirewall: cfg.KeepFirewall, Logger: cfg.Logger,
 		},
 		Balancer:       dataplane.BalancerConfig{Balancer: cfg.Balancer, Mode: ebpf.Mode(cfg.LoadBalancer), RunDir: cfg.RunDir, Logger: cfg.Logger},
-		Policy:         dataplane.PolicyConfig{StateDir: cfg.StateDir, Lookups: d.resolver.Lookups},
+		Policy:         dataplane.PolicyConfig{StateDir: cfg.StateDir, Lookups: d.resolver.Lookups, Record: d.record.Record},
 		BypassFirewall: cfg.BypassFirewall,
 	})
 	if err != nil {
@@ -222,6 +229,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)
 	}
+	d.resolver.Lookups.OnLookup(d.record.Lookup)
 	d.resolver.SetNext(d.driver.DialEngineResolver)
 	d.resolver.Lookups.OnConfine(d.driver.Reconfine)
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
@@ -251,13 +259,14 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},
 		Observer: d.observer, Examiner: d, TryContainer: d.TryContainer, HTTPStatus: d.proxy.Status, GossipPort: cfg.ports().Gossip, WireGuardPort: cfg.ports().WireGuard,
-		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP, AllowNodes: d.firewall.Allow, HTTPCommand: d.proxy.Command,
+		GivenPorts: cfg.ports().Given, AnyOrigin: cfg.InsecureTCP, AllowNodes: d.firewall.Allow, HTTPCommand: d.proxy.Command, Record: d.record,
 	}), nil
 }
 
 // registerHandlers registers the handlers for requests of managers.
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
+	survey.Register(calls, d.record, d.policy.Flush)
 	calls.Handle(catalog.PathKeep, catalog.KeepHandler(engine.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes"} {
 		calls.Handle("GET "+api.NetPath+path, d.api)
@@ -277,7 +286,7 @@ func (d *Daemon) machineChanged() {
 func (d *Daemon) close() {
 	d.Close()
 	d.images.Close()
-	if err := errors.Join(d.balancer.Close(), d.policy.Close(), d.overlay.Close(), d.resolver.Close()); err != nil {
+	if err := errors.Join(d.balancer.Close(), d.policy.Close(), d.overlay.Close(), d.resolver.Close(), d.record.Save()); err != nil {
 		d.log.Warn("closing the data plane", "error", err)
 	}
 }

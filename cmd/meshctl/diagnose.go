@@ -62,9 +62,9 @@ func netCheck(dockerCLI command.Cli) *cobra.Command {
 func netTrace(dockerCLI command.Cli) *cobra.Command {
 	var format string
 	cmd := &cobra.Command{
-		Use:   "trace [OPTIONS] CONTAINER NAME|ADDRESS|NODE[:PORT]",
+		Use:   "trace [OPTIONS] CONTAINER NAME|ADDRESS|NODE[:PORT[/udp]|:icmp]",
 		Short: "Trace the path of a packet from a container",
-		Long: "Show each step on the path of a packet: name, network, virtual IP, backends, node, tunnel, MTU.\n\n" +
+		Long: "Show each step on the path of a packet: name, network, policy, virtual IP, backends, node, tunnel, MTU.\n\n" +
 			"CONTAINER is a container or task on the connected node, SERVICE.SLOT, or an address. Managers also find tasks on\n" +
 			"other nodes. No packet is sent. The exit status is 1 if there is no working path.",
 		Args:              cli.ExactArgs(2),
@@ -79,17 +79,24 @@ func netTrace(dockerCLI command.Cli) *cobra.Command {
 
 func netFlows(dockerCLI command.Cli) *cobra.Command {
 	var o diagnose.FlowsOptions
+	var denied bool
 	cmd := &cobra.Command{
 		Use:   "flows [OPTIONS]",
 		Short: "List the connections that this node forwards to tasks",
 		Long: "List the connections that this node forwards to tasks of services: those to published ports that arrive here, and\n" +
-			"those from its containers to virtual IPs.",
+			"those from its containers to virtual IPs.\n\n" +
+			"With --denied, list what network policy has refused in the last days, or would refuse without audit mode. A manager\n" +
+			"asks all nodes.",
 		Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if denied {
+				return diagnose.Denied(cmd.Context(), dockerCLI.Out(), dockerCLI.Err(), meshapi.New(dockerCLI.Client()), o)
+			}
 			return diagnose.Flows(cmd.Context(), dockerCLI.Out(), meshapi.New(dockerCLI.Client()), o)
 		},
 	}
-	cmd.Flags().StringVar(&o.Service, "service", "", "Only show connections to this service")
+	cmd.Flags().StringVar(&o.Service, "service", "", "Only show connections to this service; with --denied also those from it")
+	cmd.Flags().BoolVar(&denied, "denied", false, "Show connections that network policy does not allow")
 	cmd.Flags().BoolVarP(&o.All, "all", "a", false, "Also show connections that are closing or have been idle for long")
 	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "Continue to print new connections")
 	cmd.Flags().StringVar(&o.Format, "format", "table", formatUsage)

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/policies"
 	"github.com/meshd/meshd/meshd/api/report"
 )
@@ -20,7 +21,7 @@ func policyCommand(dockerCLI command.Cli) *cobra.Command {
 		Use: "policy", Short: "Manage who may connect to whom", Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	root.AddCommand(policyList(dockerCLI), policyDefault(dockerCLI), policyRestrict(dockerCLI), policyWait(dockerCLI))
+	root.AddCommand(policyList(dockerCLI), policySuggest(dockerCLI), policyDefault(dockerCLI), policyRestrict(dockerCLI), policyWait(dockerCLI))
 	return root
 }
 
@@ -95,5 +96,23 @@ func withWaiter(dockerCLI command.Cli, cmd *cobra.Command, run func(policies.Wai
 		}
 		return run(policies.Waiter{Daemon: dockerCLI.Client(), Timeout: timeout, Out: dockerCLI.Out(), Err: dockerCLI.Err()}, args)
 	}
+	return cmd
+}
+
+func policySuggest(dockerCLI command.Cli) *cobra.Command {
+	var since string
+	cmd := &cobra.Command{
+		Use:   "suggest [OPTIONS] STACK|SERVICE",
+		Short: "Print the labels that allow what was seen in audit mode",
+		Long: "Print the labels that allow what was seen in audit mode, on all nodes.\n\n" +
+			"The output is a stack file. Read it, since it also allows what should not have happened. Then copy the labels into your\n" +
+			"own file, or deploy it as a second one. Warnings say if connections may be missing.",
+		Args:              cli.ExactArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return policies.Suggest(cmd.Context(), dockerCLI.Out(), dockerCLI.Err(), meshapi.New(dockerCLI.Client()), args[0], since)
+		},
+	}
+	cmd.Flags().StringVar(&since, "since", "", "Only use connections of this last period, such as 48h")
 	return cmd
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/ports"
+	"github.com/meshd/meshd/meshd/record"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/credentials"
@@ -62,6 +63,8 @@ type Config struct {
 	Trusts func([]*x509.Certificate) error
 	// Observer handles /metrics and /mesh/net. If it is nil, these requests fail.
 	Observer Observer
+	// Record has the connections that policy has refused or audited. If it is nil, requests for them fail.
+	Record *record.Recorder
 	// Examiner handles /mesh/doctor. If it is nil, these requests fail.
 	Examiner Examiner
 	// HTTPStatus returns what this node serves by host name, or only the route that a URL takes. If it is nil, these requests fail.
@@ -141,7 +144,7 @@ func New(c Config) *Server {
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		mesh.New(mesh.Config{
 			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,
-			HTTPCommand: c.HTTPCommand, VolumeSizes: e.VolumeSizes, Version: c.Version,
+			HTTPCommand: c.HTTPCommand, VolumeSizes: e.VolumeSizes, Record: c.Record, Version: c.Version,
 		}).Routes(),
 	)
 	return s

@@ -12,8 +12,9 @@ import (
 
 // Activity holds the load of the nodes and the traffic to services.
 type Activity struct {
-	Nodes map[string]Load `json:"nodes"`
-	Edges []Edge          `json:"edges"`
+	Nodes    map[string]Load `json:"nodes"`
+	Edges    []Edge          `json:"edges"`
+	Refusals []Refusal       `json:"refusals,omitempty"`
 }
 
 // Load is the resource usage of a node. Sizes are in bytes.
@@ -69,7 +70,7 @@ func (s edgeSet) at(from string, to *store.Service, port uint16) *Edge {
 
 // compare computes the activity between two collections.
 func compare(v *store.View, before, now map[string]sample) Activity {
-	out := Activity{Nodes: make(map[string]Load, len(now)), Edges: []Edge{}}
+	out := Activity{Nodes: make(map[string]Load, len(now)), Edges: []Edge{}, Refusals: refusalsOf(v, now)}
 	edges := edgeSet{}
 	for id, s := range now {
 		old, known := before[id]

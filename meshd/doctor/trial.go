@@ -24,6 +24,8 @@ type Trial struct {
 	Beyond  []netip.Addr
 	Reached netip.Addr
 	NoWay   bool
+	// Restricted is true if machines were left out of Beyond because they are in restricted ranges.
+	Restricted bool
 	// Own are the container's addresses, with their networks' prefixes.
 	Own []netip.Prefix
 	// Published is the container's published address.
@@ -88,6 +90,8 @@ func (t Trial) names() Finding {
 func (t Trial) egress() Finding {
 	const check = "egress"
 	switch {
+	case len(t.Beyond) == 0 && t.Restricted:
+		return passed(check, "not tested: this machine's gateways and name servers are in restricted ranges")
 	case len(t.Beyond) == 0:
 		return passed(check, "not tested: this machine has neither an IPv4 default gateway nor a name server on another machine")
 	case t.Tried.Reached.IsValid():

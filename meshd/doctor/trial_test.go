@@ -32,6 +32,7 @@ func TestTrialFindings(t *testing.T) {
 		{"dead server", "names", func(t *Trial) { t.Tried.Outside, t.Silent = "server misbehaving", t.Servers }, Problem, "do not respond to it: 192.0.2.53:53", "/etc/resolv.conf"},
 		{"resolver asks nobody", "names", func(t *Trial) { t.Tried.Outside = "server misbehaving" }, Problem, "respond to this machine: server misbehaving", "journalctl"},
 		{"nothing beyond", "egress", func(t *Trial) { t.Beyond, t.Tried.Reached = nil, netip.Addr{} }, OK, "not tested", ""},
+		{"restricted", "egress", func(t *Trial) { t.Beyond, t.Restricted = nil, true }, OK, "restricted ranges", ""},
 		{"not forwarded", "egress", func(t *Trial) { t.Tried.Reached, t.Tried.Beyond = netip.Addr{}, "no response" }, Problem, "does not reach 192.0.2.1, which responds to this machine", "inet strict through"},
 		{"no route", "egress", func(t *Trial) { t.Tried.Reached, t.Reached, t.NoWay = netip.Addr{}, netip.Addr{}, true }, Problem, "neither this machine nor", "ip route"},
 		{"silence", "egress", func(t *Trial) { t.Tried.Reached, t.Reached = netip.Addr{}, netip.Addr{} }, Unseen, "neither a container nor", "may just not respond"},

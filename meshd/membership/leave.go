@@ -67,6 +67,9 @@ func (m *Membership) forget() error {
 	m.setFailure(nil)
 	m.cfg.Firewall.Leave()
 	var errs []error
+	if m.cfg.Erase != nil {
+		errs = append(errs, m.cfg.Erase())
+	}
 	for _, path := range []string{m.cfg.Dir.Record(), m.cfg.Dir.Certificates(), m.cfg.Dir.Raft(), m.cfg.Dir.Agent()} {
 		errs = append(errs, os.RemoveAll(path))
 	}

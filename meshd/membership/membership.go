@@ -41,6 +41,8 @@ type Config struct {
 	node.Config
 	// EngineSocket is the path of the Docker Engine's unix socket.
 	EngineSocket string
+	// Erase removes what other parts have stored about the swarm, when the node leaves it. It may be nil.
+	Erase func() error
 
 	// BesideSwarm allows an engine that is in a Docker swarm.
 	BesideSwarm bool

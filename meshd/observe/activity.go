@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/record"
 )
 
 // Activity is what a node is busy with. Who asks twice can compute rates from the counters.
@@ -18,6 +19,8 @@ type Activity struct {
 	Traffic []Traffic
 	// Routes contains the routes of the node's HTTP proxy that have had a request. It is nil if they are not known.
 	Routes map[string]Requests
+	// Refusals are the latest ones of network policy.
+	Refusals []record.Entry `json:",omitempty"`
 }
 
 // Traffic is one way to a service: a virtual IP, or a published port.
@@ -64,7 +67,7 @@ func (o *Observer) Activity(context.Context) (Activity, error) {
 		return Activity{}, err
 	}
 	clients := clientsOf(o.View(), flows)
-	out := Activity{Load: load, Routes: proxied{o.Proxy}.requests()}
+	out := Activity{Load: load, Routes: proxied{o.Proxy}.requests(), Refusals: o.recentRefusals()}
 	for _, s := range stats.Services {
 		t := Traffic{Way: fmt.Sprint(s.Key), Service: s.Name, Connections: s.Connections, Clients: clients[s.Key]}
 		for _, b := range s.Backends {

@@ -82,6 +82,7 @@ func (o *Observer) compare(ctx context.Context) (Report, error) {
 	r.Differences = append(r.Differences, tooSmallForIPv6(v, o.Overlay.TunnelLimit())...)
 	r.Differences = append(r.Differences, o.overlapping(v)...)
 	r.Differences = append(r.Differences, o.withoutHandshake(v)...)
+	r.Differences = append(r.Differences, o.unenforced()...)
 	fromOverlay, err := o.Overlay.Differences(v.Desired.Overlay)
 	if err != nil {
 		return r, fmt.Errorf("compare the overlay: %w", err)

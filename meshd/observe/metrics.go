@@ -23,6 +23,7 @@ type collector struct {
 	descs    descs
 	managers managerDescs
 	usage    usageDescs
+	policy   policyDescs
 	// warn limits log messages about scrapes, which anybody may cause.
 	warn rate.Sometimes
 	// turn allows only one scrape at a time to read the kernel's tables. With a million connections, they take some 100 MB.
@@ -46,7 +47,7 @@ type descs struct {
 func newCollector(o *Observer, version string) *collector {
 	d := newDesc
 	service := []string{"service", "network", "vip", "port", "protocol"}
-	return &collector{o: o, version: version, warn: rate.Sometimes{Interval: time.Minute}, managers: newManagerDescs(), usage: newUsageDescs(), descs: descs{
+	return &collector{o: o, version: version, warn: rate.Sometimes{Interval: time.Minute}, managers: newManagerDescs(), usage: newUsageDescs(), policy: newPolicyDescs(), descs: descs{
 		info:               d("build_info", "Always 1; the label is meshd's version.", "version"),
 		readable:           d("part_readable", "1 if the part could be read for this scrape.", "part"),
 		connections:        d("service_connections_total", "Connections that this node forwarded to a backend of the service.", service...),
@@ -93,6 +94,9 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	c.networks(s, v)
 	c.resolver(s)
 	c.member(s, v)
+	if c.o.Record != nil {
+		c.policy.collect(s, c.o)
+	}
 	if c.o.Usage != nil {
 		c.usage.tasks(s, c.o.Usage())
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/meshd/record"
 	"github.com/meshd/meshd/meshd/usage/recorder"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
@@ -44,6 +45,10 @@ type Sources struct {
 	Inside func(netip.Addr) bool
 	// Usage returns the processor time and memory of the node's tasks. It is optional.
 	Usage func() []recorder.Counters
+	// Enforcer, Lookups and Record belong to network policy. They are optional.
+	Enforcer Enforcer
+	Lookups  Lookups
+	Record   *record.Recorder
 	// Member returns the node's own state in the swarm.
 	Member func() Member
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // Trace is the path of a packet from a container of this node, as far as this node's kernel determines it.
@@ -31,7 +32,8 @@ func (o *Observer) Trace(_ context.Context, from, to string) (Trace, error) {
 	if err != nil {
 		return Trace{}, err
 	}
-	host, port, err := splitTarget(to)
+	target, transport := cutProtocol(to)
+	host, port, err := splitTarget(target)
 	if err != nil {
 		return Trace{}, err
 	}
@@ -48,12 +50,30 @@ func (o *Observer) Trace(_ context.Context, from, to string) (Trace, error) {
 		return Trace{}, fmt.Errorf("read the overlay's state: %w", err)
 	}
 	t := tracer{o: o, view: v, held: held, paths: paths, from: c, port: port, trace: Trace{From: c.name, To: to}}
+	t.protocol, t.policy = transport, &policy.Index{}
+	if port == 0 && transport != policy.ICMP {
+		t.protocol = 0
+	}
+	if o.Enforcer != nil {
+		t.policy = o.Enforcer.Index()
+	}
 	if t.leave() {
 		for _, addr := range t.resolve(host) {
 			t.to(addr)
 		}
 	}
 	return t.trace, nil
+}
+
+// cutProtocol removes "/tcp", "/udp" or ":icmp" from a destination.
+func cutProtocol(to string) (string, policy.Protocol) {
+	if rest, found := strings.CutSuffix(to, ":icmp"); found {
+		return strings.Trim(rest, "[]"), policy.ICMP
+	}
+	if rest, found := strings.CutSuffix(to, "/udp"); found {
+		return rest, policy.UDP
+	}
+	return strings.TrimSuffix(to, "/tcp"), policy.TCP
 }
 
 // splitTarget parses "name", "name:80", "10.0.0.1:80", "[fd00::1]:80" and plain addresses.
@@ -81,6 +101,9 @@ type tracer struct {
 	from  container
 	port  uint16
 	trace Trace
+	// protocol is zero for a destination without a port.
+	protocol policy.Protocol
+	policy   *policy.Index
 	// isolated is true if the node drops the container's packets that leave its networks.
 	isolated bool
 }
@@ -129,7 +152,9 @@ func (t *tracer) to(addr netip.Addr) {
 			t.broken("network", "use an overlay network that both are on", "%s is on the ingress network, where containers reach their node and outside addresses, but not each other", addr)
 		default:
 			t.ok("network", "%s is on network %s (VNI %d); the packet leaves from %s", addr, n.Name, n.VNI, own)
-			t.onNetwork(n, addr)
+			if t.permitted(n.VNI, own, addr) {
+				t.onNetwork(n, addr)
+			}
 		}
 		return
 	}
@@ -160,6 +185,9 @@ func (t *tracer) outside(addr netip.Addr) {
 			"%s is on internal networks only: such packets are dropped (internal)", t.from.name)
 		return
 	}
+	if own, ok := t.resolverClient(); ok && !t.permitted(t.policy.State.IngressVNI, own, addr) {
+		return
+	}
 	self := slices.Contains(t.held.NodeAddrs, addr)
 	at := slices.IndexFunc(t.view.Nodes, func(n protocol.Node) bool { return n.DataAddr == addr })
 	if !self && at < 0 {
@@ -176,7 +204,9 @@ func (t *tracer) outside(addr netip.Addr) {
 	for _, s := range t.held.Services {
 		if s.VNI == t.held.MeshVNI && s.Published() && s.Port == t.port && (s.Everywhere() || s.VIP == addr) {
 			published = true
-			t.balanced("port", fmt.Sprintf("port %d/%s of %s", s.Port, protocolName(s.Protocol), name), mesh, s)
+			if t.admitted(mesh, s, self) {
+				t.balanced("port", fmt.Sprintf("port %d/%s of %s", s.Port, protocolName(s.Protocol), name), mesh, s)
+			}
 		}
 	}
 	if !published {

@@ -58,6 +58,9 @@ func (t *tracer) resolveElsewhere(host string, upstreams []netip.AddrPort, isola
 			"%s is unknown on the networks of %s, which are internal: the query is not forwarded", host, t.from.name)
 		return nil
 	}
+	if addrs, handled := t.resolveByPolicy(host); handled {
+		return addrs
+	}
 	t.broken("name", "docker service ls shows the services; both must be on one network", "%s is unknown on the networks of %s; the query is forwarded to %v", host, t.from.name, upstreams)
 	return nil
 }

@@ -147,31 +147,48 @@ func Flows(ctx context.Context, w io.Writer, c meshapi.Client, o FlowsOptions) e
 	if o.All {
 		query.Set("all", "1")
 	}
-	seen := map[string]bool{}
-	for first := true; ; first = false {
+	return followRows(ctx, w, o, flowsTable, flowsHeader(), func() (rows []followedRow, err error) {
 		var flows []report.Flow
-		if err := c.Get(ctx, "/mesh/net/flows", query, &flows); err != nil {
-			return err
-		}
+		err = c.Get(ctx, "/mesh/net/flows", query, &flows)
 		if !terminal.ExactFormat(o.Format) {
 			terminal.MakePrintable(&flows)
 		}
+		for _, f := range flows {
+			rows = append(rows, &flowRow{Flow: f})
+		}
+		return rows, err
+	})
+}
+
+// followedRow is printed again when its id changes.
+type followedRow interface {
+	formatter.SubContext
+	id() string
+}
+
+// followRows prints the rows that list returns, and with o.Follow the new ones of further calls. list makes them printable.
+func followRows(ctx context.Context, w io.Writer, o FlowsOptions, table string, header formatter.SubHeaderContext, list func() ([]followedRow, error)) error {
+	seen := map[string]bool{}
+	for first := true; ; first = false {
+		all, err := list()
+		if err != nil {
+			return err
+		}
 		now := map[string]bool{}
 		var rows []formatter.SubContext
-		for _, f := range flows {
-			id := fmt.Sprint(f.Network, f.Protocol, f.Client, f.To, f.Backend)
-			now[id] = true
-			if !seen[id] {
-				rows = append(rows, &flowRow{Flow: f})
+		for _, r := range all {
+			now[r.id()] = true
+			if !seen[r.id()] {
+				rows = append(rows, r)
 			}
 		}
 		seen = now
-		format, header := o.Format, flowsHeader()
+		format := o.Format
 		if !first && format == "table" {
-			format = strings.TrimPrefix(flowsTable, "table ") // the header has already been printed
+			format = strings.TrimPrefix(table, "table ") // the header has already been printed
 		}
 		if first || len(rows) > 0 {
-			if err := terminal.WriteRows(w, format, flowsTable, header, rows); err != nil {
+			if err := terminal.WriteRows(w, format, table, header, rows); err != nil {
 				return err
 			}
 		}
@@ -236,6 +253,8 @@ type flowRow struct {
 	terminal.NoHeader
 	report.Flow
 }
+
+func (r *flowRow) id() string { return fmt.Sprint(r.Network, r.Protocol, r.Client, r.To, r.Backend) }
 
 // Idle returns how long the connection has been idle.
 func (r *flowRow) Idle() string {

@@ -16,7 +16,7 @@ var viewerPaths = []string{
 	"/_ping", "/version", "/info",
 	"/services", "/services/*", "/tasks", "/tasks/*", "/nodes", "/nodes/*", "/networks", "/networks/*", "/secrets", "/secrets/*",
 	"/mesh/tasks/*/explain", "/mesh/http", "/mesh/usage", "/mesh/volumes",
-	"/mesh/net/check", "/mesh/net/checks", "/mesh/net/flows", "/mesh/net/lags", "/mesh/net/trace",
+	"/mesh/net/check", "/mesh/net/checks", "/mesh/net/denials", "/mesh/net/flows", "/mesh/net/lags", "/mesh/net/trace",
 	"/mesh/nodes/*/net/check", "/mesh/nodes/*/net/flows", "/mesh/nodes/*/net/trace",
 }
 

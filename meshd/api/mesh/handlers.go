@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/dashboard"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/record"
 	"github.com/meshd/meshd/meshd/web"
 )
 
@@ -34,8 +35,8 @@ type Handlers struct {
 	activity sharedCall[dashboard.Activity]
 	meter    dashboard.Meter
 	streams  *semaphore.Weighted
-	// usageReports limits the reports about usage that are being collected.
-	usageReports *semaphore.Weighted
+	// collections limits the reports that are being collected from many nodes.
+	collections *semaphore.Weighted
 }
 
 // Config configures Handlers.
@@ -43,6 +44,8 @@ type Config struct {
 	Node member.Node
 	// Observer handles /metrics and /mesh/net. If it is nil, these requests fail.
 	Observer Observer
+	// Record has the connections that policy has refused or audited. If it is nil, requests for them fail.
+	Record *record.Recorder
 	// Examiner handles /mesh/doctor. If it is nil, these requests fail.
 	Examiner Examiner
 	// TryContainer tests the network from inside a container on this node. It may be nil.
@@ -64,7 +67,7 @@ type Config struct {
 func New(c Config) *Handlers {
 	return &Handlers{
 		Config: c, pageFiles: sync.OnceValues(dashboard.PageFiles), live: dashboard.Live{Version: c.Version, HTTP: c.proxyStatus}, streams: semaphore.NewWeighted(maxStreams),
-		usageReports: semaphore.NewWeighted(maxUsageReports),
+		collections: semaphore.NewWeighted(maxCollections),
 	}
 }
 

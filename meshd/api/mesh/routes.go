@@ -18,6 +18,7 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(get, NetPath+"doctor", h.examineSelf), wire.NewRoute(get, NetPath+"try", h.trySelf), wire.NewRoute(get, "/mesh/doctor", h.examineAll),
 		wire.NewRoute(get, "/mesh/net/flows", h.netFlows), wire.NewRoute(get, "/mesh/net/trace", h.netTrace),
 		wire.NewRoute(get, NetPath+"activity", h.netActivity),
+		wire.NewRoute(get, NetPath+"denials", h.netDenials), wire.NewRoute(get, "/mesh/policy/suggest", member.OnManager(h.Node, h.suggestPolicy)),
 		wire.NewRoute(get, usage.Path, member.Unsynced(h.Node, h.serviceUsage)),
 		wire.NewRoute(get, "/mesh/http", h.httpRoutes),
 		h.certificateRoute(web.Renew), h.certificateRoute(web.Import), h.certificateRoute(web.RotateRoot),

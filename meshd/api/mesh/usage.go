@@ -12,24 +12,13 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// maxUsageReports is the number of reports that a manager collects at the same time. Further requests wait.
-const maxUsageReports = 16
-
 // serviceUsage returns how much processor time and memory services use.
 func (h *Handlers) serviceUsage(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	q, err := usageQuery(r, c.Store())
 	if err != nil {
 		return err
 	}
-	if h.usageReports.Acquire(r.Context(), 1) != nil {
-		return nil // the client has disconnected
-	}
-	report := func() usage.Report {
-		defer h.usageReports.Release(1) // before the response, which a client may read slowly
-		return collect.Report(r.Context(), c.Store(), c.Nodes(), q)
-	}()
-	wire.Reply(w, http.StatusOK, report)
-	return nil
+	return h.collect(w, r, func() (any, error) { return collect.Report(r.Context(), c.Store(), c.Nodes(), q), nil })
 }
 
 func usageQuery(r *http.Request, from *store.Store) (usage.Query, error) {

@@ -72,7 +72,7 @@ type Trace struct {
 
 // Step is one decision on the path.
 type Step struct {
-	// Hop is the kind of step: container, name, network, vip, port, endpoint, tunnel, direct, encryption, mtu, response or egress.
+	// Hop is the kind of step: container, name, network, policy, vip, port, endpoint, tunnel, direct, encryption, mtu, response or egress.
 	Hop string
 	// Says describes the decision.
 	Says string

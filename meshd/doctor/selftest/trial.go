@@ -111,7 +111,7 @@ func (e *Examiner) runTests(n *node.Node, helper *runner.Helper, spec runner.Hel
 	defer cancel()
 	t.Servers = machine.NameServers()
 	t.Own = spec.Network.Addrs
-	t.Beyond = externalHosts(t.Servers, spec.Network.Addrs)
+	t.Beyond, t.Restricted = e.unrestricted(externalHosts(t.Servers, spec.Network.Addrs))
 	what := doctor.ContainerTests{Own: spec.Name, Beyond: t.Beyond, Time: tryTime, Word: word}
 	if len(t.Servers) > 0 {
 		what.Outside = doctor.OutsideName()
@@ -144,6 +144,17 @@ func (e *Examiner) runTests(n *node.Node, helper *runner.Helper, spec runner.Hel
 	}
 	t.Input, t.Forward, _ = overlay.DenyingChains() // without the chains, the advice is less specific
 	return t, err
+}
+
+// unrestricted removes the addresses in restricted ranges, where the node's own refusal would look like a response.
+func (e *Examiner) unrestricted(all []netip.Addr) (rest []netip.Addr, removed bool) {
+	rest = all
+	for _, n := range e.cfg.Dataplane.View().Networks {
+		for _, p := range n.Restricted {
+			rest = slices.DeleteFunc(rest, p.Contains)
+		}
+	}
+	return rest, len(rest) < len(all)
 }
 
 // tryMachine runs the container's tests on the machine itself, for comparison.

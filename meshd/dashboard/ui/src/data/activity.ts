@@ -1,7 +1,7 @@
 import { signal } from "@preact/signals"
 import { useEffect } from "preact/hooks"
 import { Stream } from "./stream"
-import type { Activity, Edge, Load } from "./types"
+import type { Activity, Edge, Load, Refusal } from "./types"
 
 /** SeenEdge is an edge with the time at which it last had traffic. */
 export interface SeenEdge extends Edge {
@@ -10,6 +10,7 @@ export interface SeenEdge extends Edge {
 
 export const loads = signal<ReadonlyMap<string, Load>>(new Map())
 export const edges = signal<readonly SeenEdge[]>([])
+export const refusals = signal<readonly Refusal[]>([])
 
 /** memory is how long an edge stays on the map after its last traffic, so that the map does not jump. */
 const memory = 10 * 60_000
@@ -36,6 +37,7 @@ export function useActivity() {
         const activity: Activity = JSON.parse(event.data)
         loads.value = new Map(Object.entries(activity.nodes ?? {}))
         edges.value = remember(edges.value, activity.edges ?? [], Date.now())
+        refusals.value = activity.refusals ?? []
       })
     }
     return () => {

@@ -167,7 +167,21 @@ export interface Edge {
   failures?: number
 }
 
+/** Refusal counts connections that network policy has refused lately. */
+export interface Refusal {
+  /** from and to are keys as in an Edge. */
+  from: string
+  to: string
+  /** source and destination are the names of the ends. */
+  source: string
+  destination: string
+  port: string
+  reason: string
+  count: number
+}
+
 export interface Activity {
   nodes: Record<string, Load>
   edges: Edge[]
+  refusals?: Refusal[]
 }

@@ -103,7 +103,10 @@ interface TrafficProps {
   far: boolean
 }
 
-const kindOf = (l: Line) => (l.failures > 0 ? "failing" : l.rate + l.open === 0 ? "silent" : "")
+function kindOf(l: Line): string {
+  if (l.refused) return "failing refused"
+  return l.failures > 0 ? "failing" : l.rate + l.open === 0 ? "silent" : ""
+}
 
 const Traffic = ({ line, url, path, far }: TrafficProps) => (
   <g class={`${kindOf(line)} ${far ? "far" : ""}`}>

@@ -1,7 +1,7 @@
 import type { SeenEdge } from "../data/activity"
 import { byName, count } from "../data/format"
 import { type Level, worse, worst } from "../data/health"
-import type { Service } from "../data/types"
+import type { Refusal, Service } from "../data/types"
 
 /** Box is a service on the map, or a group of them. */
 export interface Box {
@@ -23,6 +23,8 @@ export interface Line {
   open: number
   rate: number
   failures: number
+  /** refused is the number of connections that network policy has refused. */
+  refused?: number
 }
 
 /** isOutside reports whether a line comes from outside of the cluster: to a published port, or by host name. */
@@ -38,6 +40,7 @@ export interface Graph {
 export interface Source {
   services: readonly Service[]
   edges: readonly SeenEdge[]
+  refusals?: readonly Refusal[]
   levelOf: (s: Service) => Level
   networkName: (id: string) => string
 }
@@ -72,7 +75,7 @@ export function graphOf(source: Source, group = ""): Graph {
     groups.set(id, [...(groups.get(id) ?? []), s])
   }
   const shown = new Set(single.map(s => `service/${s.id}`))
-  const lines = linesOf(source.edges, boxOf).filter(l => !group || shown.has(l.from) || shown.has(l.to))
+  const lines = linesOf(source, boxOf).filter(l => !group || shown.has(l.from) || shown.has(l.to))
   const linked = new Set(lines.flatMap(l => [l.from, l.to]))
   const groupBoxes = [...groups]
     .filter(([id]) => !group || linked.has(id))
@@ -144,26 +147,36 @@ function publishedAs(s: Service): string {
   return ports.length === 1 ? `port ${ports[0]}` : `${ports.length} ports`
 }
 
-const others: Record<string, string> = { nodes: "Programs on nodes", container: "Other containers" }
+const others: Record<string, Pick<Box, "title" | "detail">> = {
+  nodes: { title: "Programs on nodes", detail: "on the machines" },
+  container: { title: "Other containers", detail: "on the machines" },
+  egress: { title: "Outside servers", detail: "only refusals are drawn" },
+}
 
-/** otherBoxes returns the sources of traffic that are neither services nor outside of the cluster. */
+/** otherBoxes returns the ends of lines that are neither services nor clients outside of the cluster. */
 const otherBoxes = (linked: Set<string>): Box[] =>
   Object.entries(others)
     .filter(([id]) => linked.has(id))
-    .map(([id, title]) => ({ id, title, detail: "on the machines", level: "idle", ports: "", http: false }))
+    .map(([id, texts]) => ({ id, ...texts, level: "idle", ports: "", http: false }))
 
 /** linesOf adds up the traffic between boxes. */
-function linesOf(edges: readonly SeenEdge[], boxOf: Map<string, string>): Line[] {
+function linesOf({ edges, refusals = [] }: Source, boxOf: Map<string, string>): Line[] {
   const lines = new Map<string, Line>()
-  for (const e of edges) {
-    const from = e.from.startsWith("node/") ? "nodes" : (boxOf.get(e.from) ?? e.from)
-    const to = boxOf.get(e.to)
-    if (!to || from === to) continue
-    const line = lines.get(`${from} ${to}`) ?? { from, to, open: 0, rate: 0, failures: 0 }
+  const box = (end: string) => (end.startsWith("node/") ? "nodes" : (boxOf.get(end) ?? end))
+  const between = (from: string, to: string) => {
+    const line: Line = lines.get(`${from} ${to}`) ?? { from, to, open: 0, rate: 0, failures: 0 }
+    if (from !== to) lines.set(`${from} ${to}`, line)
+    return line
+  }
+  for (const e of edges.filter(e => boxOf.has(e.to))) {
+    const line = between(box(e.from), box(e.to))
     line.open += e.open ?? 0
     line.rate += e.rate ?? 0
     line.failures += e.failures ?? 0
-    lines.set(`${from} ${to}`, line)
+  }
+  for (const r of refusals) {
+    const line = between(box(r.from), r.to === "outside" ? "egress" : box(r.to))
+    line.refused = (line.refused ?? 0) + r.count
   }
   return [...lines.values()]
 }

@@ -1,4 +1,4 @@
-import { rate } from "../data/format"
+import { number, rate } from "../data/format"
 import { type Curve, pointsOf } from "./curves"
 import type { Box, Line } from "./graph"
 import { boxHeight, boxWidth, type Point } from "./layout"
@@ -25,8 +25,9 @@ const overlap = (a: Label, b: Area) =>
 /** textsOf returns the texts that a line's label may have, the longest first. */
 function textsOf(line: Line, boxes: Box[]): string[] {
   const entrance = line.from === "http" ? "HTTP" : line.from === "outside" && boxes.find(b => b.id === line.to)?.ports
-  const number = line.failures > 0 ? `${rate(line.failures)} fail` : line.rate + line.open > 0 && rate(line.rate)
-  return [entrance && number && `${entrance} · ${number}`, number || entrance].flatMap(text => text || [])
+  const traffic = line.failures > 0 ? `${rate(line.failures)} fail` : line.rate + line.open > 0 && rate(line.rate)
+  const parts = [entrance, traffic, line.refused && `${number(line.refused)} refused`].filter(Boolean)
+  return parts.map((_, i) => parts.slice(i).join(" · "))
 }
 
 /**
@@ -44,7 +45,7 @@ export function labelsOf(curves: [Line, Curve][], boxes: Box[], places: Map<stri
   const isFree = (label: Label) =>
     !taken.some(area => overlap(label, area)) &&
     !lines.some(l => l.line !== label.line && l.points.some(p => overlap(label, p)))
-  lines.sort((a, b) => b.line.failures - a.line.failures)
+  lines.sort((a, b) => b.line.failures - a.line.failures || (b.line.refused ?? 0) - (a.line.refused ?? 0))
   return lines.flatMap(({ line, points }) => {
     const middleFirst = points
       .map((point, i) => ({ point, distance: Math.abs(i - (points.length - 1) / 2) }))

@@ -159,3 +159,13 @@ test("requests by host name have a line beside that of the published port", () =
     "port 80 · 1/s",
   ])
 })
+
+test("refusals are added up on lines, also to outside servers", () => {
+  const refusal = { from: "service/a", source: "a", destination: "", port: "", reason: "", count: 2 }
+  const refusals = ["service/b", "outside", "outside"].map(to => ({ ...refusal, to }))
+  const { lines } = graphOf({ ...source([service("a"), service("b")], [edge("service/a", "service/b")]), refusals })
+  assert.deepEqual(
+    lines.map(l => `${l.to} ${l.rate} ${l.refused}`),
+    ["service/b 1 2", "egress 0 4"],
+  )
+})

@@ -1,4 +1,4 @@
-import { edges, useActivity } from "../data/activity"
+import { edges, refusals, useActivity } from "../data/activity"
 import { healthOfService } from "../data/health"
 import { networkName, networks, services, stacks } from "../data/stacks"
 import { NoServices } from "../pages/noservices"
@@ -7,7 +7,7 @@ import { link, route } from "../route"
 import { Drawing } from "./drawing"
 import { type Graph, graphOf } from "./graph"
 import { Inspector } from "./inspector"
-import { TrafficTable } from "./table"
+import { RefusalTable, TrafficTable } from "./table"
 
 /** MapPage shows who talks to whom. Its URL has the group that is shown (of), the chosen box (at) and the view (as). */
 export function MapPage() {
@@ -22,7 +22,10 @@ export function MapPage() {
     )
   }
   const levelOf = (s: (typeof services.value)[number]) => healthOfService(s).level
-  const graph = graphOf({ services: services.value, edges: edges.value, levelOf, networkName }, of)
+  const graph = graphOf(
+    { services: services.value, edges: edges.value, refusals: refusals.value, levelOf, networkName },
+    of,
+  )
   return (
     <Page
       title="Map"
@@ -48,6 +51,7 @@ export function MapPage() {
         </div>
       )}
       <NotDrawn graph={graph} of={of} />
+      <RefusalTable of={of} at={at} />
     </Page>
   )
 }

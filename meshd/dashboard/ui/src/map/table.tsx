@@ -1,8 +1,8 @@
-import { edges, type SeenEdge } from "../data/activity"
+import { edges, refusals, type SeenEdge } from "../data/activity"
 import { byName, number, rate } from "../data/format"
 import { networkName, services } from "../data/stacks"
 import { live, splitKey } from "../data/state"
-import type { Service } from "../data/types"
+import type { Refusal, Service } from "../data/types"
 import { portsOf } from "../pages/services"
 import { Section } from "../parts/page"
 import { type Column, Table } from "../parts/table"
@@ -52,6 +52,27 @@ const members: Column<Service>[] = [
   { head: "Published", cell: portsOf, sort: (a, b) => byName(portsOf(a), portsOf(b)) },
   { head: "Networks", cell: s => <Networks service={s} /> },
 ]
+
+const refused: Column<Refusal>[] = [
+  { head: "From", cell: r => r.source, sort: (a, b) => byName(a.source, b.source) },
+  { head: "To", cell: r => r.destination, sort: (a, b) => byName(a.destination, b.destination) },
+  { head: "Port", cell: r => r.port },
+  { head: "Reason", cell: r => r.reason, kind: "extra" },
+  { head: "Total", cell: r => number(r.count), kind: "number", sort: (a, b) => a.count - b.count },
+]
+
+/** RefusalTable lists the refusals of the chosen service, or else of the group that is shown. */
+export function RefusalTable({ of, at }: { of: string; at: string }) {
+  const members = services.value.filter(s => of && isIn(s, of)).map(s => `service/${s.id}`)
+  const ids = new Set(at.startsWith("service/") ? [at] : members)
+  const rows = refusals.value.filter(r => (!of && ids.size === 0) || ids.has(r.from) || ids.has(r.to))
+  if (rows.length === 0) return null
+  return (
+    <Section title="Refused by policy in the last ten minutes">
+      <Table label="Refused by policy" rows={rows} columns={refused} keyOf={r => JSON.stringify({ ...r, count: 0 })} />
+    </Section>
+  )
+}
 
 /** TrafficTable has everything that the map shows. */
 export function TrafficTable({ of }: { of: string }) {

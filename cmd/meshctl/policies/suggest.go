@@ -1,0 +1,57 @@
+package policies
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// Suggest prints the labels that allow what a stack has done in audit mode, as a stack file. since is a duration, or empty.
+func Suggest(ctx context.Context, w, warnings io.Writer, c meshapi.Client, stack, since string) error {
+	var s report.Suggestion
+	if err := c.Get(ctx, "/mesh/policy/suggest", url.Values{"stack": {stack}, "since": {since}}, &s); err != nil {
+		return err
+	}
+	_, err := io.WriteString(w, stackFile(s))
+	for _, gap := range s.Gaps {
+		fmt.Fprintln(warnings, "WARNING:", terminal.Printable(gap))
+	}
+	return err
+}
+
+func stackFile(s report.Suggestion) string {
+	const minute = "2006-01-02 15:04"
+	var b strings.Builder
+	if !s.Last.IsZero() {
+		fmt.Fprintf(&b, "# Connections from %s to %s UTC.\n", s.First.UTC().Format(minute), s.Last.UTC().Format(minute))
+	}
+	b.WriteString("services:\n")
+	for _, service := range s.Services {
+		fmt.Fprintf(&b, "  %s:\n", scalar(service.Name))
+		for _, note := range service.Notes {
+			quoted := strconv.QuoteToASCII(note) // YAML has more line breaks than a terminal
+			fmt.Fprintf(&b, "    # %s\n", quoted[1:len(quoted)-1])
+		}
+		fmt.Fprintf(&b, "    deploy:\n      labels:\n        %s: deny\n", label.Policy)
+		fmt.Fprintf(&b, "        %s: %s\n        %s: %s\n", label.AllowFrom, scalar(service.From), label.AllowTo, scalar(service.To))
+	}
+	return b.String()
+}
+
+// scalar returns a text as YAML on one line, with quotes only if it needs them.
+func scalar(text string) string {
+	if plain, err := yaml.Marshal(text); err == nil && string(plain) == text+"\n" && terminal.Printable(text) == text {
+		return text
+	}
+	return strconv.QuoteToASCII(text)
+}

@@ -1,0 +1,188 @@
+package survey
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/policy"
+)
+
+// maxNotes limits the notes about one service.
+const maxNotes = 30
+
+// draft collects the rules of one service.
+type draft struct {
+	view     *store.View
+	self     policy.Peer
+	stack    string
+	from, to []policy.Rule
+	notes    []string
+	// incomplete says that the rules would refuse connections that have passed.
+	incomplete bool
+}
+
+// newDraft begins with the present rules for visitors, seen or not. Without them, "none" would lock visitors out, and a port that is open
+// to one range would be open to all.
+func newDraft(v *store.View, s *store.Service) *draft {
+	subject := access.Service(s)
+	d := &draft{view: v, self: policy.Peer{Kind: policy.Service, Name: subject.Name}, stack: subject.Stack}
+	for _, r := range subject.Policy(v).From.Rules {
+		if k := r.Peer.Kind; k == policy.Outside || k == policy.Range || k == policy.Proxy {
+			d.from = append(d.from, r)
+		}
+	}
+	return d
+}
+
+// addAll adds the entries that concern the service. doubtful has the node that has reported each key.
+func (d *draft) addAll(entries []record.Entry, doubtful map[record.Key]string) {
+	var lookups []policy.Peer
+	seen := false
+	for _, e := range entries {
+		switch {
+		case !e.Involves(d.self.Name):
+		case e.Lookup:
+			lookups = append(lookups, e.To)
+		default:
+			seen = true
+			d.add(e.Key)
+		}
+	}
+	for _, name := range lookups {
+		if !slices.ContainsFunc(d.to, func(r policy.Rule) bool { return r.Peer == name }) {
+			d.note("Looked up %s without connecting. The lookup fails unless a rule has the name.", record.PeerText(name))
+		}
+	}
+	for k, node := range doubtful {
+		if k.Involves(d.self.Name) && !k.Refused {
+			d.omit(k, "only "+node+" reports it, and its tasks do not confirm that")
+		}
+	}
+	if !seen {
+		d.note("No connection was seen.")
+	}
+}
+
+func (d *draft) add(k record.Key) {
+	ports, valid := portsOf(k)
+	switch {
+	case k.Refused:
+		d.note("Refused, and still not allowed: %s (%s).", describe(k), k.Reason)
+	case k.Folded:
+		d.omit(k, "too many to record; use a wider rule if they are wanted")
+	case k.From.Kind == policy.Proxy: // newDraft has its rule
+	case !valid:
+		d.omit(k, "only a rule without a port allows that")
+	case !exact(k):
+		d.omit(k, "no rule can name that peer")
+	default:
+		if k.From == d.self {
+			d.to = d.allow(d.to, k, policy.Rule{Peer: k.To, Ports: ports})
+		}
+		if k.To == d.self {
+			d.from = d.allow(d.from, k, policy.Rule{Peer: k.From, Ports: ports})
+		}
+	}
+}
+
+// exact reports whether both ends can stand in a label, and the destination is a single one.
+func exact(k record.Key) bool {
+	wide := k.To.Kind == policy.Outside || k.To.Kind == policy.Range && !k.To.Range.IsSingleIP()
+	return !wide && k.From.Kind != policy.Name && record.Nameable(k.From) && record.Nameable(k.To)
+}
+
+func portsOf(k record.Key) (ports policy.Ports, valid bool) {
+	if k.Protocol == policy.ICMP {
+		return policy.Ports{Protocol: policy.ICMP}, true
+	}
+	return policy.Ports{Protocol: k.Protocol, First: k.Port, Last: k.Port}, k.Port != 0 && (k.Protocol == policy.TCP || k.Protocol == policy.UDP)
+}
+
+// allow appends the rule for a key, unless another one covers it.
+func (d *draft) allow(rules []policy.Rule, k record.Key, r policy.Rule) []policy.Rule {
+	if r.Peer.Kind == policy.Service {
+		if r.Peer.Name = d.nameInLabel(r.Peer.Name); r.Peer.Name == "" {
+			d.omit(k, "a service of this stack has the same name")
+			return rules
+		}
+	}
+	switch {
+	case slices.ContainsFunc(rules, func(o policy.Rule) bool { return o.Peer == r.Peer && o.Ports.Contains(k.Protocol, k.Port) }):
+		return rules
+	case len(rules) >= policy.MaxRules:
+		d.omit(k, "the label is full")
+		return rules
+	case r.Peer.Kind == policy.Outside:
+		d.note("%s admits every visitor, which the present rules may not.", r)
+	}
+	return append(rules, r)
+}
+
+// nameInLabel returns how rules refer to a service, or "" if that would mean another one.
+func (d *draft) nameInLabel(name string) string {
+	inStack := func(name string) bool {
+		s := d.view.ServiceByName(name)
+		return s != nil && s.Spec.Labels[store.StackLabel] == d.stack
+	}
+	short, cut := strings.CutPrefix(name, d.stack+"_")
+	switch {
+	case cut && inStack(name) && record.Nameable(policy.Peer{Kind: policy.Service, Name: short}):
+		return short
+	case inStack(d.stack + "_" + name):
+		return ""
+	case d.view.ServiceByName(name) == nil:
+		d.note("The service %s no longer exists.", name)
+	case !inStack(name):
+		d.note("%s is not in this stack. If it gets rules, they must allow %s.", name, d.self)
+	}
+	return name
+}
+
+func describe(k record.Key) string {
+	return fmt.Sprintf("%s -> %s, %s", record.PeerText(k.From), record.PeerText(k.To), k.PortText())
+}
+
+func (d *draft) note(format string, args ...any) {
+	d.notes = append(d.notes, fmt.Sprintf(format, args...))
+}
+
+func (d *draft) omit(k record.Key, why string) {
+	d.incomplete = true
+	d.note("Left out: %s (%s).", describe(k), why)
+}
+
+func (d *draft) labels() report.SuggestedLabels {
+	slices.Sort(d.notes)
+	notes := slices.Compact(d.notes)
+	if more := len(notes) - maxNotes; more > 0 {
+		notes = append(notes[:maxNotes], fmt.Sprintf("%d more notes are not shown.", more))
+	}
+	return report.SuggestedLabels{Name: strings.TrimPrefix(d.self.Name, d.stack+"_"), From: format(d.from), To: format(d.to), Notes: notes}
+}
+
+// format returns the value of a label, with services first, and adjacent ports as ranges.
+func format(rules []policy.Rule) string {
+	slices.SortFunc(rules, func(a, b policy.Rule) int {
+		return cmp.Or(cmp.Compare(b.Peer.Kind, a.Peer.Kind), cmp.Compare(a.Peer.Name, b.Peer.Name), a.Peer.Range.Addr().Compare(b.Peer.Range.Addr()),
+			cmp.Compare(a.Ports.Protocol, b.Ports.Protocol), cmp.Compare(a.Ports.First, b.Ports.First))
+	})
+	var joined []policy.Rule
+	for _, r := range rules {
+		if n := len(joined) - 1; n >= 0 && adjacent(joined[n], r) {
+			joined[n].Ports.Last = r.Ports.Last
+		} else {
+			joined = append(joined, r)
+		}
+	}
+	return policy.Format(joined)
+}
+
+func adjacent(a, b policy.Rule) bool {
+	return a.Peer == b.Peer && a.Ports.Protocol == b.Ports.Protocol && a.Ports.Last != 0 && a.Ports.Last+1 == b.Ports.First
+}
