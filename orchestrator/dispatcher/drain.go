@@ -223,8 +223,7 @@ func (d *Dispatcher) handleDrained(w http.ResponseWriter, r *http.Request) {
 		rpc.Fail(w, rpc.Errorf(errdefs.ErrInvalidArgument, "invalid ID of a task: %.100q", req.TaskID))
 		return
 	}
-	one := protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: req.TaskID}}}
-	if err := d.checkReport(peer.NodeID, one); err != nil {
+	if err := d.checkDrain(peer.NodeID, req); err != nil {
 		rpc.Fail(w, err)
 		return
 	}
@@ -240,6 +239,19 @@ func (d *Dispatcher) handleDrained(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	rpc.Reply(w, reply)
+}
+
+// checkDrain returns an error if a node may not wait for a task. It may wait for the start of its attachments, too.
+func (d *Dispatcher) checkDrain(node string, req protocol.DrainedRequest) (err error) {
+	d.cfg.Store.View(func(v *store.View) {
+		switch t := v.Task(req.TaskID); {
+		case !req.Starting:
+			err = checkOwner(t, node)
+		case t == nil || t.NodeID != node:
+			err = rpc.Errorf(errdefs.ErrPermissionDenied, "task %s does not run on node %s", req.TaskID, node)
+		}
+	})
+	return err
 }
 
 // askDrained waits for the drain on the leader, which has the acknowledgements of all nodes.

@@ -250,3 +250,17 @@ func TestStartWaitsForPeers(t *testing.T) {
 		}
 	}
 }
+
+func TestNodesWaitOnlyForTheirOwnStarts(t *testing.T) {
+	w := newTestCluster(t)
+	own, foreign := newAttachment("n2", store.NewID()), newAttachment("n1", store.NewID())
+	w.add(own)
+	w.add(foreign)
+	n := w.serveNode(Config{DrainTimeout: time.Millisecond}, "n2")
+	for _, id := range []string{own.ID, foreign.ID, store.NewID()} {
+		err := n.client.Call(t.Context(), n.addr, protocol.PathDrained, protocol.DrainedRequest{TaskID: id, Starting: true}, &protocol.DrainedReply{})
+		if (err == nil) != (id == own.ID) {
+			t.Errorf("task %s: error %v, want success only for %s", id, err, own.ID)
+		}
+	}
+}
