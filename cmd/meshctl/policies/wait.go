@@ -66,6 +66,9 @@ func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
 	}
 	p, err := w.follow(ctx, nil, func(p report.Policy) bool { return len(p.Missing) == 0 })
 	p.Held = nil // the ranges apply to all versions
+	for i := range p.Workloads {
+		p.Workloads[i].From, p.Workloads[i].To = nil, nil // their problems are another matter
+	}
 	return stored(w.conclude(p, err))
 }
 
