@@ -31,16 +31,20 @@ func NewIndex(s State) *Index {
 func (x *Index) Owner(vni uint32, addr netip.Addr) *Workload { return x.owners[place{vni, addr}] }
 
 // Ends returns the ends of a connection, without DNS names. On the ingress network the far end is never a workload: a task that calls a
-// published port calls a node, and arrives like any other client.
+// published port calls a node, and arrives with the address of its own node.
 func (x *Index) Ends(c Connection) (source, destination End) {
 	from, to := c.Source.Addr(), c.Destination.Addr()
 	source, destination = End{Addr: from, Workload: x.Owner(c.VNI, from)}, End{Addr: to, Workload: x.Owner(c.VNI, to)}
 	switch s := x.State; {
 	case c.VNI != s.IngressVNI:
 	case c.Inbound:
-		source = End{Addr: from, External: true, Node: slices.Contains(s.Gateways, from)}
+		source = End{Addr: from, External: true, Node: s.isNode(from)}
 	default:
-		destination = End{Addr: to, External: true, Node: slices.Contains(s.Gateways, to) || slices.Contains(s.Nodes, to)}
+		destination = End{Addr: to, External: true, Node: s.isNode(to)}
 	}
 	return source, destination
+}
+
+func (s State) isNode(a netip.Addr) bool {
+	return slices.Contains(s.Gateways, a) || slices.Contains(s.Nodes, a)
 }

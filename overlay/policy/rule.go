@@ -19,7 +19,7 @@ const (
 	Range     Kind = "range"
 	// Name is a DNS name, or with "*." all names below one. It matches the addresses that a workload got for it.
 	Name Kind = "name"
-	// Node as a source is a process of a node. As a destination it is an address of any node.
+	// Node is an address of any node. As a source, that includes tasks that call a published port, since they are masqueraded.
 	Node Kind = "node"
 	// Outside as a source is every client. As a destination it is every address that no node has.
 	Outside Kind = "outside"

@@ -4,7 +4,7 @@ import "net/netip"
 
 // State is all that a node needs to decide about the connections of its containers. The zero value allows everything.
 type State struct {
-	// IngressVNI and Gateways belong to the ingress network. Processes of nodes call containers from a gateway.
+	// IngressVNI and Gateways belong to the ingress network. Processes of nodes call containers from a gateway or from one of Nodes.
 	IngressVNI uint32
 	Gateways   []netip.Addr
 	// Nodes are the other addresses of this node, and those of the other nodes.
