@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/google/nftables"
 
@@ -27,7 +28,12 @@ type PolicyFilter struct {
 	// grants are those of the last Set. checked is the generation in which it found the tables complete, or zero.
 	grants  []policy.Grant
 	checked uint32
+	// verified is when the kernel was last known to have the elements of tables. It is zero after an error.
+	verified time.Time
 }
+
+// trustElements is how long changes build on the last verification. A Set without a change always verifies.
+const trustElements = 30 * time.Second
 
 // NewPolicyFilter returns a filter for the caller's network namespace. resolver is Egress.Resolver.
 func NewPolicyFilter(resolver uint16) *PolicyFilter { return &PolicyFilter{resolver: resolver} }
@@ -42,15 +48,23 @@ func (f *PolicyFilter) Set(s policy.State, grants []policy.Grant) error {
 	if err != nil {
 		return err
 	}
-	if now == f.checked && slices.Equal(grants, f.grants) && reflect.DeepEqual(s, f.state) {
+	same := slices.Equal(grants, f.grants) && reflect.DeepEqual(s, f.state)
+	if same && now == f.checked {
+		f.verified = time.Now()
 		return nil
 	}
-	f.checked = 0
+	var last4, last6 *wantedTable
+	if same || time.Since(f.verified) > trustElements {
+		f.checked, f.verified = now, time.Now()
+	} else {
+		f.checked, last4, last6 = 0, f.tables[0].wantedTable, f.tables[1].wantedTable
+	}
 	tables := []*policyTable{compilePolicy(s, grants, false, f.resolver), compilePolicy(s, grants, true, f.resolver)}
-	if err := errors.Join(tables[0].apply(), tables[1].apply()); err != nil {
+	if err := errors.Join(tables[0].apply(last4), tables[1].apply(last6)); err != nil {
+		f.checked, f.verified = 0, time.Time{}
 		return err
 	}
-	f.state, f.tables, f.grants, f.checked = s, tables, slices.Clone(grants), now
+	f.state, f.tables, f.grants = s, tables, slices.Clone(grants)
 	f.addresses = map[netip.Addr]policy.Address{}
 	for _, w := range s.Workloads {
 		for _, a := range w.Addresses {
@@ -67,15 +81,20 @@ func (f *PolicyFilter) Grant(grants []policy.Grant) error {
 		for _, g := range grants {
 			if s := t.sets[grantSet(g.Workload, g.Ports)]; s != nil && t.has(g.Addr) {
 				added[s] = append(added[s], nftables.SetElement{Key: g.Addr.AsSlice()})
+				s.elements[string(g.Addr.AsSlice())] = ""
 			}
 		}
 	}
-	return change("sets of table "+PolicyTable, func(c *nftables.Conn) (err error) {
+	err := change("sets of table "+PolicyTable, func(c *nftables.Conn) (err error) {
 		for s, list := range added {
 			err = errors.Join(err, s.inParts(c.SetAddElements, list))
 		}
 		return err
 	}, largeBuffers())
+	if err != nil {
+		f.checked, f.verified = 0, time.Time{}
+	}
+	return err
 }
 
 // DeletePolicy removes PolicyTable. A missing table is no error.

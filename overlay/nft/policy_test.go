@@ -93,6 +93,11 @@ func TestPolicyIsRepaired(t *testing.T) {
 			t.Fatalf("%q is not repaired", damage)
 		}
 	}
+	must(t, f.Set(services(4, 3), nil))
+	command(t, "nft", "flush ruleset")
+	if must(t, f.Set(s, nil)); !slices.Equal(listing(t), want) {
+		t.Error("a change does not restore the tables")
+	}
 	must(t, NewPolicyFilter(53).Set(policy.State{}, nil))
 	if left := listing(t); len(left) > 0 {
 		t.Errorf("without a policy, there is still %v", left)

@@ -75,9 +75,16 @@ const maxRounds = 4
 
 // apply updates the table until it finds no difference, since the kernel may omit objects from a list while it changes or resizes something.
 // It replaces a table that cannot be updated, such as that of another version.
-func (t *wantedTable) apply() error {
+//
+// If last is not nil, apply trusts that sets still have its elements. Reading them takes most of the time.
+func (t *wantedTable) apply(last *wantedTable) error {
+	if last != nil {
+		if _, err := t.update(last.sets); err == nil {
+			return nil
+		}
+	}
 	for range maxRounds {
-		if changed, err := t.update(); err == nil && !changed {
+		if changed, err := t.update(nil); err == nil && !changed {
 			return nil
 		}
 	}
@@ -88,8 +95,8 @@ func (t *wantedTable) apply() error {
 	}, largeBuffers())
 }
 
-func (t *wantedTable) update() (changed bool, err error) {
-	held, err := t.read()
+func (t *wantedTable) update(known map[string]*wantedSet) (changed bool, err error) {
+	held, err := t.read(known)
 	if err != nil {
 		return false, err
 	}
@@ -197,7 +204,7 @@ func (h heldTable) has(c *wantedChain) bool {
 	return ok && len(comments) == len(c.rules) && !slices.ContainsFunc(comments, func(b []byte) bool { return !bytes.Equal(b, c.digest()) })
 }
 
-func (t *wantedTable) read() (heldTable, error) {
+func (t *wantedTable) read(known map[string]*wantedSet) (heldTable, error) {
 	c, err := nftables.New(nftables.AsLasting())
 	if err != nil {
 		return heldTable{}, err
@@ -216,7 +223,9 @@ func (t *wantedTable) read() (heldTable, error) {
 		}),
 		t.list(unix.NFT_MSG_GETSET, func(a attributes) { held.sets[a.text(unix.NFTA_SET_NAME)] = map[string]string{} }))
 	for name, elements := range held.sets {
-		if s := t.sets[name]; s != nil && !s.Dynamic {
+		if s := known[name]; s != nil {
+			held.sets[name] = s.elements
+		} else if s := t.sets[name]; s != nil && !s.Dynamic {
 			err = errors.Join(err, s.read(c, elements))
 		}
 	}

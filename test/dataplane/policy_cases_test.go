@@ -108,9 +108,14 @@ func (l *policyLab) testStrayPackets() {
 			for number, packets := range strayPackets(other.user, web.user, uint16(100+i)) {
 				l.nothingArrives(other, app, web, number, packets...)
 			}
+			// Nor can the server go on with a connection that the other end must not open.
+			l.nothingArrives(web, l.tasks[2+i], other, syscall.IPPROTO_TCP, rawSegment(web.user, other.user, 120, ack))
 		}
 	}
 }
+
+// The flags of TCP.
+const fin, syn, rst, ack = 1, 2, 4, 16
 
 // strayPackets returns the payloads of IPv4 packets, by protocol.
 func strayPackets(from, to netip.Addr, port uint16) map[int][][]byte {
@@ -124,7 +129,7 @@ func strayPackets(from, to netip.Addr, port uint16) map[int][][]byte {
 		return append([]byte{0, byte(port), 0, 9, byte(size >> 8), byte(size)}, make([]byte, size-6)...)
 	}
 	quote := slices.Concat([]byte{0x45, 0, 0, 28, 0, 0, 0, 0, 64, syscall.IPPROTO_UDP, 0, 0}, to.AsSlice(), from.AsSlice(), datagram(8))
-	const fin, syn, rst, ack, experimental = 1, 2, 4, 16, 253
+	const experimental = 253 // RFC 3692
 	return map[int][][]byte{ // the first of each is a valid start of a connection
 		syscall.IPPROTO_TCP:  {segment(syn), segment(ack), segment(syn | ack), segment(fin | ack), segment(rst), segment(0)},
 		syscall.IPPROTO_UDP:  {datagram(8), datagram(4000)},
