@@ -47,6 +47,10 @@ const (
 
 func (t *policyTable) addEvents() {
 	t.addSet(nftables.Set{Name: setLost, KeyType: nftables.TypeInetProto, Dynamic: true, Size: 256})
+	ownLink := netip.MustParsePrefix("224.0.0.0/24") // neighbour advertisements and reports of multicast groups are no connections
+	if t.v6 {
+		ownLink = netip.MustParsePrefix("ff02::/16")
+	}
 	keyType := nftables.MustConcatSetType(t.addrType, t.addrType, nftables.TypeInetProto, nftables.TypeInetService)
 	for _, k := range eventKinds() {
 		name, shares, container := k.name(), k.name()+"_shares", t.source
@@ -61,6 +65,7 @@ func (t *policyTable) addEvents() {
 		c := t.addChain(name)
 		c.add(inState(expr.CtStateBitINVALID), back())
 		c.add(midStream(), back())
+		c.add(within(ownLink, destination4, destination6), back())
 		for _, e := range t.eventKeys() {
 			c.add(e.match, e.key, []expr.Any{&expr.Lookup{SourceRegister: register, SetName: name}}, back()) // the lookup counts
 			c.add(e.match, withinShare, e.key, countIn(name), back())

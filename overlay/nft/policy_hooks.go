@@ -113,12 +113,13 @@ func (t *policyTable) addHooks(resolver uint16) {
 	}
 	leave.add(isIn(t.source, setIngress), goTo(string(outward)))
 
-	cross.add(toOthers(), accept())
+	// While routes are missing, packets for containers take the default route. They must not confirm a connection there.
 	cross.add(to(hostDevices), notIn(t.destination, setLocal), drop())
 	cross.add(fromOthers(), isIn(t.source, setGateways), drop()) // IPv6 accepts the node's own address from outside
 	cross.add(isIn(t.destination, setIngress), goTo(string(inward)))
-	cross.add(fromOthers(), accept()) // to a published port, on the way to another node
-	cross.add(from(hostDevices), isIn(t.source, setIngress), accept())
+	cross.add(fromOthers(), accept()) // of other programs, or to a published port of a task on another node
+	cross.add(isIn(t.source, setIngress), notFrom(tunnelDevice), accept())
+	cross.add(from(hostDevices), toOthers(), drop())
 	cross.add(goTo(string(across)))
 
 	send.add(related(), accept())

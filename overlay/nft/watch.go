@@ -15,7 +15,7 @@ import (
 func Watch(ctx context.Context, changed func()) error { return watch(ctx, changed, concerns) }
 
 func watch(ctx context.Context, changed func(), concerns func(*nftables.MonitorEvent) bool) error {
-	c, err := nftables.New()
+	c, err := nftables.New(largeBuffers())
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}

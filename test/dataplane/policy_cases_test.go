@@ -175,6 +175,18 @@ func (l *policyLab) nothingArrives(from, allowed, to *task, number int, packets 
 	}
 }
 
+// A packet that takes the default route, as after a reboot, does not open the way for the next one.
+func (l *policyLab) testMissingRoutes() {
+	l.assign("app", "", "", "")
+	l.enforce(l.nodes...)
+	n, web, app, other := l.nodes[0], l.tasks[0], l.tasks[2], l.tasks[4]
+	packet := strayPackets(other.user, web.user, 130)[syscall.IPPROTO_UDP][0]
+	for _, verb := range []string{"add", "del"} {
+		l.sh("ip", "-n", n.ns, "rule", verb, "priority", "1", "from", other.user.String(), "lookup", "main")
+		l.nothingArrives(other, app, web, syscall.IPPROTO_UDP, packet)
+	}
+}
+
 // One node with the current state is enough, whichever end it has. Unknown addresses have no rights.
 func (l *policyLab) testStaleNode() {
 	for i, current := range l.nodes {

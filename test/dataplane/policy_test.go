@@ -56,6 +56,7 @@ func TestPolicy(t *testing.T) {
 			}
 			l.run("responses", l.testResponses)
 			l.run("stray packets", l.testStrayPackets)
+			l.run("missing routes", l.testMissingRoutes)
 			l.run("stale node", l.testStaleNode)
 			l.run("end", l.testEnd)
 			l.run("updates", l.testUpdates)
