@@ -60,6 +60,9 @@ func TestPolicy(t *testing.T) {
 			l.run("stale node", l.testStaleNode)
 			l.run("end", l.testEnd)
 			l.run("updates", l.testUpdates)
+			l.run("detached stage", l.testDetachedStage)
+			l.run("refused visitors", l.testRefusedVisitors)
+			l.run("checksums of refusals", l.testRefusalChecksums)
 			l.testRestart() // its daemons log to t
 		})
 	}
