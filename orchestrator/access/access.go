@@ -117,8 +117,9 @@ func (s Subject) Policy(v *store.View) policy.Policy {
 		Audit: mode == Audit,
 	}
 	// An invalid entry may have been meant to restrict the visitors.
-	noVisitors := s.has(label.AllowFrom) && (err != nil || len(from) == 0)
-	if p.From.Closed && !noVisitors {
+	if s.has(label.AllowFrom) && (err != nil || len(from) == 0) {
+		p.From.Rules = slices.DeleteFunc(p.From.Rules, isProxy)
+	} else if p.From.Closed {
 		p.From.Rules = s.admitVisitors(p.From.Rules)
 	}
 	return p
@@ -146,7 +147,7 @@ func (s Subject) resolve(v *store.View, rules []policy.Rule) []policy.Rule {
 func (s Subject) admitVisitors(rules []policy.Rule) []policy.Rule {
 	for _, p := range s.Ports {
 		protocol, port := protocolOf(p), uint16(cmp.Or(p.TargetPort, p.PublishedPort))
-		if slices.ContainsFunc(rules, func(r policy.Rule) bool { return forVisitors(r) && r.Ports.Contains(protocol, port) }) {
+		if (policy.Side{Rules: rules}).NamesVisitors(protocol, port) {
 			continue
 		}
 		if n := len(rules) - 1; n >= 0 && rules[n].Implied && rules[n].Ports.Protocol == protocol && rules[n].Ports.Last+1 == port {
@@ -155,15 +156,13 @@ func (s Subject) admitVisitors(rules []policy.Rule) []policy.Rule {
 		}
 		rules = append(rules, implied(policy.Outside, policy.Ports{Protocol: protocol, First: port, Last: port}))
 	}
-	if s.Routed && !slices.ContainsFunc(rules, func(r policy.Rule) bool { return r.Peer.Kind == policy.Proxy }) {
+	if s.Routed && !slices.ContainsFunc(rules, isProxy) {
 		rules = append(rules, implied(policy.Proxy, policy.RoutePorts()))
 	}
 	return rules
 }
 
-func forVisitors(r policy.Rule) bool {
-	return r.Peer.Kind == policy.Outside || r.Peer.Kind == policy.Range || r.Peer.Kind == policy.Any
-}
+func isProxy(r policy.Rule) bool { return r.Peer.Kind == policy.Proxy }
 
 func implied(kind policy.Kind, ports policy.Ports) policy.Rule {
 	return policy.Rule{Peer: policy.Peer{Kind: kind}, Ports: ports, Implied: true}

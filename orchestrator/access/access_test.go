@@ -84,7 +84,7 @@ func TestPolicy(t *testing.T) {
 		{"a", "from=192.0.2.0/24:22 port=22 port=80", "192.0.2.0/24:22, outside:80 | open"},
 		{"a", "from=192.0.2.1,http-proxy:81 port=22 host=a.example", "192.0.2.1, http-proxy:81 | open"},
 		{"a", "from=none port=80 host=a.example", "none | open"},
-		{"a", "from=db,192.0.2.0/33 to= port=80", "db | none"},
+		{"a", "from=db,http-proxy,192.0.2.0/33 to= port=80", "db | none"},
 		{"a", "mode=Audit", "none | none"},
 		{"invalid_a", "", "none | none"},
 		{"a", "net=invalid", "none | none"},

@@ -82,6 +82,13 @@ type Side struct {
 	Rules  []Rule `json:",omitempty"`
 }
 
+// NamesVisitors reports whether a rule says which clients outside of the cluster may use a port.
+func (s Side) NamesVisitors(protocol Protocol, port uint16) bool {
+	return slices.ContainsFunc(s.Rules, func(r Rule) bool {
+		return (r.Peer.Kind == Outside || r.Peer.Kind == Range || r.Peer.Kind == Any) && r.Ports.Contains(protocol, port)
+	})
+}
+
 // Policy says who may connect to a workload, and where it may connect.
 type Policy struct {
 	From Side `json:",omitzero"`
@@ -105,6 +112,9 @@ func (s Side) equal(t Side) bool { return s.Closed == t.Closed && slices.Equal(s
 func RoutePorts() Ports { return Ports{Protocol: TCP} }
 
 // WithRoutes returns the policy with the given TCP ports instead of RoutePorts.
+//
+// A node with several addresses may call from one that other nodes do not know. So a port is open to all addresses unless it has a rule
+// for visitors: it is not published then, and only processes of nodes can reach it.
 func (p Policy) WithRoutes(ports []uint16) Policy {
 	i := slices.IndexFunc(p.From.Rules, func(r Rule) bool { return r.Peer.Kind == Proxy && r.Ports == RoutePorts() })
 	if i < 0 {
@@ -113,6 +123,9 @@ func (p Policy) WithRoutes(ports []uint16) Policy {
 	routes := slices.Repeat(p.From.Rules[i:i+1], len(ports))
 	for j, port := range ports {
 		routes[j].Ports = Ports{TCP, port, port}
+		if !p.From.NamesVisitors(TCP, port) {
+			routes = append(routes, Rule{Peer: Peer{Kind: Outside}, Ports: routes[j].Ports, Implied: true})
+		}
 	}
 	p.From.Rules = slices.Concat(p.From.Rules[:i], routes, p.From.Rules[i+1:])
 	return p
