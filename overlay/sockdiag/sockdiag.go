@@ -29,12 +29,14 @@ const (
 )
 
 // States of the kernel's tcp_states.h, and the mask of all up to TCP_CLOSING.
-const stateTimeWait, stateListen, allStates = 6, 10, 1<<12 - 1
+const stateSynSent, stateTimeWait, stateListen, allStates = 2, 6, 10, 1<<12 - 1
 
 // Socket is a socket of TCP or UDP. The port of Remote is zero if it is not connected.
 type Socket struct {
 	Protocol      uint8
 	Local, Remote netip.AddrPort
+	// Connecting says that a TCP socket waits for the response to its SYN.
+	Connecting bool
 
 	family uint8
 	id     [idSize]byte
@@ -162,7 +164,7 @@ func appendSockets(all []Socket, response []byte) (_ []Socket, last bool, err er
 }
 
 func socketOf(message []byte) Socket {
-	family := message[0]
+	family, state := message[0], message[1]
 	end := func(addrOffset, portOffset int) netip.AddrPort {
 		addr := netip.AddrFrom16([16]byte(message[addrOffset:])).Unmap()
 		if family == unix.AF_INET {
@@ -171,7 +173,7 @@ func socketOf(message []byte) Socket {
 		return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(message[portOffset:]))
 	}
 	return Socket{
-		Local: end(addrOffset, portOffset), Remote: end(remoteAddrOffset, remotePortOffset),
+		Local: end(addrOffset, portOffset), Remote: end(remoteAddrOffset, remotePortOffset), Connecting: state == stateSynSent,
 		family: family, id: [idSize]byte(message[portOffset:]), inode: binary.NativeEndian.Uint32(message[inodeOffset:]),
 	}
 }

@@ -169,6 +169,17 @@ func TestRestoreIntoAnotherFilterOpensNothing(t *testing.T) {
 	r.wantOwner("10.0.0.2", "db")
 }
 
+func TestSocketWithoutHandshakeIsNoWayOut(t *testing.T) {
+	r := newRig(t)
+	r.dial("10.255.0.2:80", "192.0.2.1:40000")
+	r.dial("10.255.0.2:81", "192.0.2.1:40000")
+	r.sockets[0].Connecting, r.sockets[1].Protocol = true, uint8(policy.UDP)
+	r.restart()
+	if r.e.Restore(stateOf(r.local("db", "", "none"))); len(r.tracked) > 0 {
+		t.Errorf("the filter tracks %v", r.tracked)
+	}
+}
+
 func TestVirtualIPsThatContainersTranslate(t *testing.T) {
 	r := newRig(t)
 	r.e.cfg.BalancedInside = true

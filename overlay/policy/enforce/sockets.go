@@ -80,33 +80,31 @@ func (e *Enforcer) eachSocket(x *policy.Index, c container, visit func(Sockets, 
 	}
 }
 
-// servers are the ports on which a container waits for clients.
-type servers map[port]bool
+// servers are the TCP ports on which a container waits for clients.
+type servers map[uint16]bool
 
 func serversOf(all []sockdiag.Socket) servers {
 	out := servers{}
 	for _, s := range all {
-		if s.Remote.Port() == 0 && !s.Local.Addr().IsLoopback() {
-			out[portOf(s)] = true
+		if isTCP(s) && s.Remote.Port() == 0 && !s.Local.Addr().IsLoopback() {
+			out[s.Local.Port()] = true
 		}
 	}
 	return out
 }
 
-type port struct {
-	protocol uint8
-	number   uint16
-}
-
-func portOf(s sockdiag.Socket) port { return port{s.Protocol, s.Local.Port()} }
+func isTCP(s sockdiag.Socket) bool { return policy.Protocol(s.Protocol) == policy.TCP }
 
 // firstEphemeral is the lowest port that Linux gives to clients by default.
 const firstEphemeral = 32768
 
 // accepted reports whether the other end has opened a connection, which the kernel does not remember. A server that is shutting down has
-// closed its listener.
+// closed its listener. Only a handshake proves that there is another end. Without one, a container could invent a client to send to.
 func (v servers) accepted(s sockdiag.Socket) bool {
-	return v[portOf(s)] || s.Local.Port() < firstEphemeral && s.Remote.Port() >= firstEphemeral
+	if !isTCP(s) || s.Connecting {
+		return false
+	}
+	return v[s.Local.Port()] || s.Local.Port() < firstEphemeral && s.Remote.Port() >= firstEphemeral
 }
 
 func reverse(c policy.Connection) policy.Connection {
