@@ -72,6 +72,14 @@ func BenchmarkChange(b *testing.B) {
 			Compile(changed(i))
 		}
 	})
+	b.Run("compile with policy", func(b *testing.B) {
+		var c Compiler
+		for i := 0; b.Loop(); i++ {
+			in := changed(i)
+			in.Enforcing = true
+			c.Compile(in)
+		}
+	})
 	b.Run("compile", func(b *testing.B) {
 		var c Compiler
 		c.Compile(in)
