@@ -9,6 +9,8 @@
 //	bench net       throughput, round trips and new connections between containers,
 //	                through a VIP and a published port, against the bare nodes
 //	                and Docker Swarm's own overlay
+//	bench policy    the same figures in a cluster with 10,000 rules, against one
+//	                without any
 //	bench encryption
 //	                one stream and eight, round trips and new connections on an
 //	                encrypted network, against a clear one and a bare WireGuard
@@ -89,6 +91,11 @@ func run(ctx context.Context) error {
 		"net":        {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchNet(ctx, l, options) }},
 		"encryption": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchEncryption(ctx, l, options) }},
 		"failover":   {failoverNodes, 3, func(ctx context.Context, l *lab.Lab) error { return benchFailover(ctx, l, *rounds, *sample) }},
+		"policy": {3, 1, func(ctx context.Context, with *lab.Lab) error {
+			return benchmark{nodes: 3, managers: 1}.inLab(ctx, "benchopen", *meshd, *image, func(ctx context.Context, without *lab.Lab) error {
+				return benchPolicy(ctx, with, without, options)
+			})
+		}},
 		"swarm": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchSwarm(ctx, l, rivalOptions{options, *tasks, *figures})
 		}},
@@ -97,7 +104,7 @@ func run(ctx context.Context) error {
 		}},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: create, deploy, net, encryption, failover, swarm or turnover")
+		return errors.New("name a benchmark: create, deploy, net, policy, encryption, failover, swarm or turnover")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
@@ -123,7 +130,7 @@ func (b benchmark) inLab(ctx context.Context, purpose, meshd, image string, use 
 	defer os.RemoveAll(dir)
 	everywhere, there := "--prefer-offline-images", "" // the lab's engines use no registry
 	switch flag.Arg(0) {
-	case "net", "encryption":
+	case "net", "policy", "encryption":
 		there = "--direct-routing=off"
 	case "deploy":
 		everywhere = ""

@@ -71,15 +71,16 @@ type way struct {
 // netBench holds the cluster and what is measured in it.
 type netBench struct {
 	netOptions
-	modes   []mode
-	lab     *lab.Lab
-	api     *client.Client
-	network string            // ID of the network of new services
-	address map[string]string // addresses of the nodes by name
+	modes    []mode
+	duration time.Duration // of one measurement
+	lab      *lab.Lab
+	api      *client.Client
+	network  string            // ID of the network of new services
+	address  map[string]string // addresses of the nodes by name
 }
 
 func newNetBench(ctx context.Context, l *lab.Lab, o netOptions, modes []mode) (*netBench, error) {
-	b := &netBench{netOptions: o, modes: modes, lab: l, address: map[string]string{}}
+	b := &netBench{netOptions: o, modes: modes, duration: netTime, lab: l, address: map[string]string{}}
 	var err error
 	if b.sample, err = filepath.Abs(o.sample); err != nil {
 		return nil, err
