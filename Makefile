@@ -5,7 +5,7 @@ export PATH := $(CURDIR)/build/clang:$(PATH):/usr/local/go/bin:/usr/local/sbin:/
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
 
-.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-race-e2e test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
+.PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-race-e2e test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-policy test-policy bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
 # Says what is missing before it builds anything.
@@ -167,6 +167,10 @@ test-upgrade: setup build
 test-source: setup build engine guestbook-images
 	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 20m -v -run TestSource -e2e.source
 
+# The voting app runs with the rules that its traffic suggests, through 50 updates: some minutes.
+test-policy: setup build engine voting-images
+	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 30m -v -run '^TestPolicy$$' -e2e.policy-updates 50
+
 # No call is lost while a service moves from a real Docker swarm with its routing mesh: about ten minutes, in a virtual machine. NODES=2 is quicker.
 test-migration: setup build
 	test/vm/setup.sh
@@ -237,8 +241,11 @@ BASE ?= $(shell git describe --tags --abbrev=0 --match 'v*' 2>/dev/null || echo 
 ROUNDS ?= 8
 COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
 
-bench-net: setup build
+bench-net: setup build bench-policy
 	go run ./test/bench $(COMPARE) net
+
+bench-policy: setup build
+	go run ./test/bench -rounds 60 policy
 
 # With this machine's WireGuard, then with that of a kernel in a virtual machine.
 bench-encryption: setup build

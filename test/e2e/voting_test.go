@@ -97,19 +97,32 @@ func testDeploy(t *testing.T, r *registry) {
 }
 
 // votes sends a vote through one node, and waits for the result on another.
-func (r *registry) votes(through, seen, choice, want string) {
-	r.t.Helper()
+func (c *cluster) votes(through, seen, choice, want string) {
+	c.t.Helper()
 	voter := "voter=" + rand.Text() // a request that timed out may have been counted
-	r.eventually("a vote for "+choice+" is accepted", func() error {
-		got := r.outside("curl", "-sS", "--fail-with-body", "-m", "5", "-b", voter, "-d", "vote="+choice, "http://"+r.address(through)+":5000")
+	c.eventually("a vote for "+choice+" is accepted", func() error {
+		got := c.outside("curl", "-sS", "--fail-with-body", "-m", "5", "-b", voter, "-d", "vote="+choice, "http://"+c.address(through)+":5000")
 		if got.code != 0 || !strings.Contains(got.out, "a vote for "+choice) {
 			return fmt.Errorf("%v", got)
 		}
 		return nil
 	})
-	r.eventually("the result is "+want, func() error {
-		got := r.outside("curl", "-sS", "--fail-with-body", "-m", "5", "http://"+r.address(seen)+":5001")
+	c.eventually("the result is "+want, func() error {
+		got := c.outside("curl", "-sS", "--fail-with-body", "-m", "5", "http://"+c.address(seen)+":5001")
 		if got.code != 0 || got.out != want {
+			return fmt.Errorf("%v", got)
+		}
+		return nil
+	})
+}
+
+// resultByHostName waits for the result over HTTPS.
+func (c *cluster) resultByHostName(want string) {
+	c.t.Helper()
+	root := temporary(c.t, c.meshctl("node1", "http", "root").out+"\n")
+	c.eventually("the result is served by host name", func() error {
+		got := c.outside("curl", "-sS", "-m", "5", "--cacert", root, "--resolve", "result.voting.internal:443:"+c.address("node3"), "https://result.voting.internal")
+		if got.out != want {
 			return fmt.Errorf("%v", got)
 		}
 		return nil
@@ -124,15 +137,7 @@ func testVotes(t *testing.T, r *registry) {
 	db := r.tasks("node1", "voting_db")[0]
 	r.mustDocker(db.Node, "rm", "-f", db.Name+"."+db.ID)
 	r.votes("node3", "node2", "b", "a=1 b=1") // the first vote is still in the volume
-
-	root := temporary(t, r.meshctl("node1", "http", "root").out+"\n")
-	r.eventually("the result is served by host name", func() error {
-		got := r.outside("curl", "-sS", "-m", "5", "--cacert", root, "--resolve", "result.voting.internal:443:"+r.address("node3"), "https://result.voting.internal")
-		if got.out != "a=1 b=1" {
-			return fmt.Errorf("%v", got)
-		}
-		return nil
-	})
+	r.resultByHostName("a=1 b=1")
 
 	worker := ""
 	for _, tk := range r.tasks("node1", "voting_vote") {
