@@ -106,7 +106,8 @@ func policySuggest(dockerCLI command.Cli) *cobra.Command {
 		Short: "Print the labels that allow what was seen in audit mode",
 		Long: "Print the labels that allow what was seen in audit mode, on all nodes.\n\n" +
 			"The output is a stack file. Read it, since it also allows what should not have happened. Then copy the labels into your\n" +
-			"own file, or deploy it as a second one. Warnings say if connections may be missing.",
+			"own file, or deploy it as a second one; docker needs the same version line in both.\n" +
+			"Warnings say if connections may be missing.",
 		Args:              cli.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -47,7 +47,9 @@ func peerKey(v *store.View, p policy.Peer) string {
 	switch s := v.ServiceByName(p.Name); {
 	case p.Kind == policy.Service && s != nil:
 		return key(kindService, s.ID)
-	case p.Kind == policy.Service || p.Kind == policy.Container:
+	case p.Kind == policy.Service:
+		return "" // it has no box on the map
+	case p.Kind == policy.Container:
 		return fromContainer
 	case p.Kind == policy.Node:
 		return key(kindNode, "")

@@ -40,7 +40,7 @@ func TestTraceNamesTheRule(t *testing.T) {
 	}
 	web := policy.Policy{From: side("client:85-99, client:53/udp")}
 	p := fakePolicy{state: policy.State{
-		IngressVNI: 4096, Nodes: []netip.Addr{at("198.18.0.2")}, Restricted: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")},
+		IngressVNI: 4096, Nodes: []netip.Addr{at("198.18.0.1"), at("198.18.0.2")}, Restricted: []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")},
 		Workloads: []*policy.Workload{
 			{Kind: policy.Service, Name: "web", Policy: web, Addresses: []policy.Address{{VNI: 4097, Addr: at("10.0.1.2")}}},
 			{
@@ -68,7 +68,8 @@ func TestTraceNamesTheRule(t *testing.T) {
 		{"other.test:443", "the lookup is refused", false},
 		{"192.0.2.81", "add 192.0.2.81 to", false},
 		{"203.0.113.1:22", "restricted range 203.0.113.0/24", false},
-		{"node2:8080", ":80 to mesh.allow.from of web", false},
+		{"node2:8080", "add 198.18.0.1:80 to mesh.allow.from of web", false},
+		{"node1:8080", "add 10.255.0.13:80 to mesh.allow.from of web", false},
 	} {
 		tr, err := o.Trace(t.Context(), "client.1", c.to)
 		if err != nil || tr.Reaches != c.reaches || !strings.Contains(fmt.Sprint(tr.Steps), c.says) {

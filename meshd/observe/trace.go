@@ -202,7 +202,8 @@ func (t *tracer) outside(addr netip.Addr) {
 	mesh, _ := t.view.network(t.held.MeshVNI)
 	published := false
 	for _, s := range t.held.Services {
-		if s.VNI == t.held.MeshVNI && s.Published() && s.Port == t.port && (s.Everywhere() || s.VIP == addr) {
+		sameKind := s.VIP.Is6() == addr.Is6() && (t.protocol != policy.UDP || s.Protocol == ipvs.UDP)
+		if sameKind && s.VNI == t.held.MeshVNI && s.Published() && s.Port == t.port && (s.Everywhere() || s.VIP == addr) {
 			published = true
 			if t.admitted(mesh, s, self) {
 				t.balanced("port", fmt.Sprintf("port %d/%s of %s", s.Port, protocolName(s.Protocol), name), mesh, s)

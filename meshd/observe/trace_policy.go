@@ -23,11 +23,12 @@ func (t *tracer) permitted(vni uint32, from, to netip.Addr) bool {
 	return t.judge(source, destination, t.port)
 }
 
-// admitted is like permitted for the service behind a published port. The container arrives there as a visitor from its node.
+// admitted is like permitted for the service behind a published port. The container arrives there as a visitor: with its own
+// address if it calls its own node, and else with that node's.
 func (t *tracer) admitted(ingress protocol.Network, port ipvs.Service, ownNode bool) bool {
 	visitor := policy.End{External: true, Addr: t.view.node(t.view.Self).DataAddr}
-	if gateways := t.policy.State.Gateways; ownNode && len(gateways) > 0 {
-		visitor.Addr, visitor.Node = gateways[0], true
+	if ownNode {
+		visitor.Addr, _ = t.resolverClient()
 	}
 	for _, s := range ingress.Services {
 		for _, p := range s.Ports {

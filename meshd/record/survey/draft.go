@@ -112,11 +112,15 @@ func (d *draft) allow(rules []policy.Rule, k record.Key, r policy.Rule) []policy
 			return rules
 		}
 	}
+	limitsVisitors := func(o policy.Rule) bool { return o.Peer.Kind == policy.Range && o.Ports.Contains(k.Protocol, k.Port) }
 	switch {
 	case slices.ContainsFunc(rules, func(o policy.Rule) bool { return o.Peer == r.Peer && o.Ports.Contains(k.Protocol, k.Port) }):
 		return rules
 	case len(rules) >= policy.MaxRules:
 		d.omit(k, "the label is full")
+		return rules
+	case r.Peer.Kind == policy.Outside && slices.ContainsFunc(rules, limitsVisitors):
+		d.omit(k, "the port is only open to some addresses")
 		return rules
 	case r.Peer.Kind == policy.Outside:
 		d.note("%s admits every visitor, which the present rules may not.", r)

@@ -88,7 +88,7 @@ func (c cluster) suggest(t *testing.T, since time.Time) report.Suggestion {
 func TestSuggest(t *testing.T) {
 	c := newCluster(t)
 	c.saw(worker, "shop_web", "shop_db:5432 shop_db:5433 shop_db:icmp pay.example:443 pay.example mx.example [2001:db8::1]:53/udp")
-	c.saw(worker, "outside", "shop_web:80")
+	c.saw(worker, "outside", "shop_web:80 shop_web:9000")
 	c.saw(manager, "ops_backup", "shop_db:5432")
 	c.saw(worker, "shop_db", "forged.example:443")
 	c.saw(worker, "shop_web", "*.example:443 192.0.2.0/24:22")
@@ -99,6 +99,7 @@ func TestSuggest(t *testing.T) {
 			"ops_backup is not in this stack. If it gets rules, they must allow shop_db.",
 		}},
 		{Name: "web", From: "192.0.2.0/24:9000, outside:80", To: "db:icmp, db:5432-5433, [2001:db8::1]:53/udp, pay.example:443", Notes: []string{
+			"Left out: outside -> shop_web, 9000/tcp (the port is only open to some addresses).",
 			"Left out: shop_web -> *.example, 443/tcp (no rule can name that peer).",
 			"Left out: shop_web -> 192.0.2.0/24, 22/tcp (no rule can name that peer).",
 			"Looked up mx.example without connecting. The lookup fails unless a rule has the name.",

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 has_flow() { curl -fsS http://node1:8080/ && meshctl net flows --all --service shop_web | grep shop_web; }
-is_refused() { ! meshctl service exec shop_web nc -z cache 6379; }
+is_refused() { meshctl service exec shop_web sh -c 'nc cache 6379 -e true 2>&1 | grep refused'; }
 
 follow logs-metrics-and-checks
 await logs-and-events
