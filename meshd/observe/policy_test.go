@@ -68,7 +68,7 @@ func TestTraceNamesTheRule(t *testing.T) {
 		{"other.test:443", "the lookup is refused", false},
 		{"192.0.2.81", "add 192.0.2.81 to", false},
 		{"203.0.113.1:22", "restricted range 203.0.113.0/24", false},
-		{"node2:8080", "add 198.18.0.1:80 to mesh.allow.from of web", false},
+		{"node2:8080", "add node:80 to mesh.allow.from of web", false},
 		{"node1:8080", "add 10.255.0.13:80 to mesh.allow.from of web", false},
 	} {
 		tr, err := o.Trace(t.Context(), "client.1", c.to)

@@ -26,7 +26,7 @@ func (t *tracer) permitted(vni uint32, from, to netip.Addr) bool {
 // admitted is like permitted for the service behind a published port. The container arrives there as a visitor: with its own
 // address if it calls its own node, and else with that node's.
 func (t *tracer) admitted(ingress protocol.Network, port ipvs.Service, ownNode bool) bool {
-	visitor := policy.End{External: true, Addr: t.view.node(t.view.Self).DataAddr}
+	visitor := policy.End{External: true, Node: !ownNode, Addr: t.view.node(t.view.Self).DataAddr}
 	if ownNode {
 		visitor.Addr, _ = t.resolverClient()
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/record"
 	"github.com/meshd/meshd/orchestrator/access"
@@ -20,7 +22,7 @@ const maxNotes = 30
 type draft struct {
 	view     *store.View
 	self     policy.Peer
-	stack    string
+	subject  access.Subject
 	from, to []policy.Rule
 	notes    []string
 	// incomplete says that the rules would refuse connections that have passed.
@@ -31,7 +33,7 @@ type draft struct {
 // to one range would be open to all.
 func newDraft(v *store.View, s *store.Service) *draft {
 	subject := access.Service(s)
-	d := &draft{view: v, self: policy.Peer{Kind: policy.Service, Name: subject.Name}, stack: subject.Stack}
+	d := &draft{view: v, self: policy.Peer{Kind: policy.Service, Name: subject.Name}, subject: subject}
 	for _, r := range subject.Policy(v).From.Rules {
 		if k := r.Peer.Kind; k == policy.Outside || k == policy.Range || k == policy.Proxy {
 			d.from = append(d.from, r)
@@ -76,7 +78,7 @@ func (d *draft) add(k record.Key) {
 		d.note("Refused, and still not allowed: %s (%s).", describe(k), k.Reason)
 	case k.Folded:
 		d.omit(k, "too many to record; use a wider rule if they are wanted")
-	case k.From.Kind == policy.Proxy: // newDraft has its rule
+	case d.fromProxy(k): // newDraft has its rule
 	case !valid:
 		d.omit(k, "only a rule without a port allows that")
 	case !exact(k):
@@ -89,6 +91,12 @@ func (d *draft) add(k record.Key) {
 			d.from = d.allow(d.from, k, policy.Rule{Peer: k.From, Ports: ports})
 		}
 	}
+}
+
+// fromProxy reports whether the source is the HTTP proxy. It looks like a visitor if it calls from an address that other nodes do not know.
+func (d *draft) fromProxy(k record.Key) bool {
+	published := slices.ContainsFunc(d.subject.Ports, func(p swarm.PortConfig) bool { return cmp.Or(p.TargetPort, p.PublishedPort) == uint32(k.Port) })
+	return k.From.Kind == policy.Proxy || k.From.Kind == policy.Outside && d.subject.Routed && !published
 }
 
 // exact reports whether both ends can stand in a label, and the destination is a single one.
@@ -132,13 +140,13 @@ func (d *draft) allow(rules []policy.Rule, k record.Key, r policy.Rule) []policy
 func (d *draft) nameInLabel(name string) string {
 	inStack := func(name string) bool {
 		s := d.view.ServiceByName(name)
-		return s != nil && s.Spec.Labels[store.StackLabel] == d.stack
+		return s != nil && s.Spec.Labels[store.StackLabel] == d.subject.Stack
 	}
-	short, cut := strings.CutPrefix(name, d.stack+"_")
+	short, cut := strings.CutPrefix(name, d.subject.Stack+"_")
 	switch {
 	case cut && inStack(name) && record.Nameable(policy.Peer{Kind: policy.Service, Name: short}):
 		return short
-	case inStack(d.stack + "_" + name):
+	case inStack(d.subject.Stack + "_" + name):
 		return ""
 	case d.view.ServiceByName(name) == nil:
 		d.note("The service %s no longer exists.", name)
@@ -167,7 +175,7 @@ func (d *draft) labels() report.SuggestedLabels {
 	if more := len(notes) - maxNotes; more > 0 {
 		notes = append(notes[:maxNotes], fmt.Sprintf("%d more notes are not shown.", more))
 	}
-	return report.SuggestedLabels{Name: strings.TrimPrefix(d.self.Name, d.stack+"_"), From: format(d.from), To: format(d.to), Notes: notes}
+	return report.SuggestedLabels{Name: strings.TrimPrefix(d.self.Name, d.subject.Stack+"_"), From: format(d.from), To: format(d.to), Notes: notes}
 }
 
 // format returns the value of a label, with services first, and adjacent ports as ranges.

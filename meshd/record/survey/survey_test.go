@@ -47,6 +47,7 @@ func newCluster(t *testing.T) cluster {
 		task.ID, task.NodeID = name, manager
 		if name == "shop_web" {
 			task.NodeID, s.Spec.Labels[label.AllowFrom] = worker, "192.0.2.0/24:9000, unused"
+			s.Spec.Labels[label.HTTPHost] = "shop.example"
 			s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80}, {TargetPort: 9000}}}
 		}
 		c.Create(t, s, task)
@@ -88,7 +89,7 @@ func (c cluster) suggest(t *testing.T, since time.Time) report.Suggestion {
 func TestSuggest(t *testing.T) {
 	c := newCluster(t)
 	c.saw(worker, "shop_web", "shop_db:5432 shop_db:5433 shop_db:icmp pay.example:443 pay.example mx.example [2001:db8::1]:53/udp")
-	c.saw(worker, "outside", "shop_web:80 shop_web:9000")
+	c.saw(worker, "outside", "shop_web:80 shop_web:3000 shop_web:9000")
 	c.saw(manager, "ops_backup", "shop_db:5432")
 	c.saw(worker, "shop_db", "forged.example:443")
 	c.saw(worker, "shop_web", "*.example:443 192.0.2.0/24:22")
@@ -98,7 +99,7 @@ func TestSuggest(t *testing.T) {
 			"Left out: shop_db -> forged.example, 443/tcp (only node2 reports it, and its tasks do not confirm that).",
 			"ops_backup is not in this stack. If it gets rules, they must allow shop_db.",
 		}},
-		{Name: "web", From: "192.0.2.0/24:9000, outside:80", To: "db:icmp, db:5432-5433, [2001:db8::1]:53/udp, pay.example:443", Notes: []string{
+		{Name: "web", From: "192.0.2.0/24:9000, outside:80, http-proxy", To: "db:icmp, db:5432-5433, [2001:db8::1]:53/udp, pay.example:443", Notes: []string{
 			"Left out: outside -> shop_web, 9000/tcp (the port is only open to some addresses).",
 			"Left out: shop_web -> *.example, 443/tcp (no rule can name that peer).",
 			"Left out: shop_web -> 192.0.2.0/24, 22/tcp (no rule can name that peer).",
