@@ -38,6 +38,8 @@ type rig struct {
 	t      testing.TB
 	path   string
 	stages *ebpf.Map
+	// out and in are the programs in the policy stages.
+	out, in *ebpf.Program
 }
 
 func newRig(t testing.TB) *rig {
@@ -63,7 +65,7 @@ func newRig(t testing.TB) *rig {
 		p.Close()
 	}
 	r.Filter = New(r)
-	t.Cleanup(func() { r.Close(); r.stages.Close() })
+	t.Cleanup(func() { r.Close(); r.stages.Close(); r.out.Close(); r.in.Close() })
 	return r
 }
 
@@ -71,7 +73,9 @@ func (r *rig) HooksPath() string { return r.path }
 
 func (r *rig) SetPolicyStages(out, in int) error {
 	r.must(r.stages.Put(slotOut, uint32(out)))
-	return r.stages.Put(slotIn, uint32(in))
+	r.must(r.stages.Put(slotIn, uint32(in)))
+	r.must(r.stages.Lookup(slotOut, &r.out))
+	return r.stages.Lookup(slotIn, &r.in)
 }
 
 func (r *rig) ClearPolicyStages() error {
@@ -95,13 +99,10 @@ func (r *rig) change(f func(*ebpf.CollectionSpec)) {
 }
 
 func (r *rig) run(p packet, repeat int) fate {
-	slot := slotOut
+	program := r.out
 	if p.Inbound {
-		slot = slotIn
+		program = r.in
 	}
-	var program *ebpf.Program
-	r.must(r.stages.Lookup(slot, &program))
-	defer program.Close()
 	skb := [17]uint32{12: p.VNI << 8} // up to cb
 	result, err := program.Run(&ebpf.RunOptions{Data: p.frame(), Context: &skb, Repeat: uint32(repeat)})
 	r.must(err)

@@ -14,7 +14,10 @@ import (
 // halfClosedSeconds is how long a TCP connection may be idle after one end has closed it. The other end may have vanished.
 const halfClosedSeconds = 24 * 60 * 60
 
-// sweep keeps a quarter of the table of connections free. From a full one, the kernel would evict idle connections of any client.
+// keptConnections leaves a quarter of the map flows free. From a full one, the kernel would evict idle connections of any client.
+const keptConnections = 122880
+
+// sweep removes the connections that have expired, and those beyond the limit.
 func (f *Filter) sweep() error {
 	if time.Now().Before(f.nextSweep) {
 		return nil
@@ -24,7 +27,7 @@ func (f *Filter) sweep() error {
 	if err != nil {
 		return err
 	}
-	for _, k := range surplus(flows, int(f.kernel.objects.Maps[policyMapFlows].MaxEntries())*3/4) {
+	for _, k := range surplus(flows, keptConnections) {
 		if err := f.kernel.flows.Delete(k); err != nil {
 			return err
 		}

@@ -117,7 +117,7 @@ static __always_inline __u32 origin_of(const struct scratch *s, const struct pai
 		return 0;
 	if (!is_external(pair))
 		return FLOW_INBOUND;
-	return FLOW_INBOUND | (pair->flags & PAIR_GATEWAY ? FLOW_OF_NODE : FLOW_OUTSIDE);
+	return FLOW_INBOUND | (pair->flags & PAIR_NODE ? FLOW_OF_NODE : FLOW_OUTSIDE);
 }
 
 /* track makes the entry of the connection at hand. It returns non-zero if that fails. */
@@ -154,6 +154,8 @@ __noinline int forget(__u32 flags)
 		give_back(usage_of(s, &s->flow, clock->salt, OWN));
 	if (flags & FLOW_REPLACEABLE)
 		return 0;
+	if (flags & FLOW_OUTSIDE)
+		give_back(usage_of(s, &s->flow, clock->salt, CLAIMED));
 	if (!(flags & FLOW_ASSURED))
 		give_back(bpf_map_lookup_elem(&usages, &unassured));
 	__sync_fetch_and_add(&clock->made, -1);

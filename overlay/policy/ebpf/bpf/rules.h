@@ -89,6 +89,7 @@ BANKS(grants, BPF_MAP_TYPE_LPM_TRIE, struct rule_key, __u8, 1 << 19);
 #define PAIR_GATEWAY 8  /* the far end is the gateway of the ingress network */
 #define PAIR_OPEN 16    /* only the far end has rules, which its own node enforces */
 #define PAIR_NO_OWNER 32 /* the container is not in the state */
+#define PAIR_NODE 64    /* the far end is a node */
 
 /* What a state says about a container of this node, `near`, and another address. */
 struct pair {
@@ -138,8 +139,8 @@ static __always_inline __u32 flags_of(const struct pair *pair)
 		return PAIR_NO_OWNER;
 	both = near->flags;
 	if (is_external(pair)) {
-		if (far && far->flags & OWNER_GATEWAY)
-			flags = PAIR_GATEWAY;
+		if (far && far->flags & OWNER_NODE)
+			flags = far->flags & OWNER_GATEWAY ? PAIR_NODE | PAIR_GATEWAY : PAIR_NODE;
 		if (!(both & OWNER_POLICY)) {
 			struct range *range = range_of(pair, &near->to);
 
@@ -216,7 +217,7 @@ __noinline int decide(const struct pair *pair, __u32 request)
 		return 0;
 	far = owner_of(pair, &pair->far);
 	if (is_external(pair))
-		return allows_external(pair, &k, near, far && far->flags & (inbound ? OWNER_GATEWAY : OWNER_NODE), inbound);
+		return allows_external(pair, &k, near, far && far->flags & OWNER_NODE, inbound);
 	return allows_workload(pair, &k, near, far, inbound) && (!far || allows_workload(pair, &k, far, near, !inbound));
 }
 
