@@ -1,6 +1,7 @@
 package nft
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -11,6 +12,9 @@ import (
 
 	"github.com/meshd/meshd/overlay/policy"
 )
+
+// States of TCP in linux/netfilter/nf_conntrack_tcp.h.
+const tcpEstablished, tcpTimeWait, tcpClose = 3, 7, 8
 
 func withConntrack(what string, do func(*conntrack.Conn) error) error {
 	c, err := conntrack.Dial(nil)
@@ -31,15 +35,26 @@ func canTrack() error {
 	})
 }
 
-// Connections implements policy.Filter. It returns all connections of the node's containers.
+// Connections implements policy.Filter. It returns all open connections of the node's containers. It deletes closed ones that the rules refuse
+// without a grant, since raw sockets could go on using their entries.
 func (f *PolicyFilter) Connections() (list []policy.Connection, err error) {
 	if len(f.tables) == 0 {
 		return nil, nil
 	}
+	index := policy.NewIndex(f.state)
+	refused := func(c policy.Connection) bool {
+		source, destination := index.Ends(c)
+		return policy.Decide(source, destination, c.Protocol, c.Destination.Port(), f.state.Restricted).Verdict() == policy.Refused
+	}
 	err = withConntrack("list connections", func(c *conntrack.Conn) error {
 		flows, err := c.Dump(nil)
-		for i := range flows {
-			list = append(list, f.connectionsOf(&flows[i])...)
+		for _, flow := range flows {
+			views := f.connectionsOf(&flow)
+			if tcp := flow.ProtoInfo.TCP; tcp == nil || tcp.State != tcpTimeWait && tcp.State != tcpClose {
+				list = append(list, views...)
+			} else if slices.ContainsFunc(views, refused) {
+				err = cmp.Or(err, deleteFlow(c, &flow))
+			}
 		}
 		return err
 	})
@@ -83,29 +98,32 @@ func (f *PolicyFilter) End(list []policy.Connection) error {
 	return withConntrack("end connections", func(c *conntrack.Conn) error {
 		flows, err := c.Dump(nil)
 		for _, flow := range flows {
-			if !slices.ContainsFunc(f.connectionsOf(&flow), func(c policy.Connection) bool { return ended[c] }) {
-				continue
-			}
-			if flow.TupleOrig.Proto.Protocol == 0 {
-				continue // the library cannot name it, and no socket receives it
-			}
-			err := c.Delete(conntrack.Flow{TupleOrig: flow.TupleOrig, TupleReply: flow.TupleReply, Zone: flow.Zone})
-			if err != nil && !errors.Is(err, unix.ENOENT) {
-				return err
+			if slices.ContainsFunc(f.connectionsOf(&flow), func(c policy.Connection) bool { return ended[c] }) {
+				err = cmp.Or(err, deleteFlow(c, &flow))
 			}
 		}
 		return err
 	})
 }
 
+func deleteFlow(c *conntrack.Conn, flow *conntrack.Flow) error {
+	if flow.TupleOrig.Proto.Protocol == 0 {
+		return nil // the library cannot name it, and no IP socket receives it
+	}
+	err := c.Delete(conntrack.Flow{TupleOrig: flow.TupleOrig, TupleReply: flow.TupleReply, Zone: flow.Zone})
+	if errors.Is(err, unix.ENOENT) {
+		return nil
+	}
+	return err
+}
+
 // Track implements policy.Filter. The kernel knows most connections already, but not those that eBPF has carried so far. Only TCP needs an
 // entry, since a client's next datagram makes one.
 func (f *PolicyFilter) Track(list []policy.Connection) error {
 	const (
-		established = 3                // TCP_CONNTRACK_ESTABLISHED
-		liberal     = 0x0808           // IP_CT_TCP_FLAG_BE_LIBERAL and its mask: the scale of the windows is unknown
-		timeout     = 5 * 24 * 60 * 60 // the kernel's default, in seconds
-		status      = conntrack.StatusConfirmed | conntrack.StatusSeenReply | conntrack.StatusAssured
+		liberal = 0x0808           // IP_CT_TCP_FLAG_BE_LIBERAL and its mask: the scale of the windows is unknown
+		timeout = 5 * 24 * 60 * 60 // the kernel's default, in seconds
+		status  = conntrack.StatusConfirmed | conntrack.StatusSeenReply | conntrack.StatusAssured
 	)
 	return withConntrack("add connections", func(ct *conntrack.Conn) error {
 		for _, c := range list {
@@ -113,7 +131,7 @@ func (f *PolicyFilter) Track(list []policy.Connection) error {
 				continue
 			}
 			flow := conntrack.NewFlow(unix.IPPROTO_TCP, status, c.Source.Addr(), c.Destination.Addr(), c.Source.Port(), c.Destination.Port(), timeout, 0)
-			flow.ProtoInfo.TCP = &conntrack.ProtoInfoTCP{State: established, OriginalFlags: liberal, ReplyFlags: liberal}
+			flow.ProtoInfo.TCP = &conntrack.ProtoInfoTCP{State: tcpEstablished, OriginalFlags: liberal, ReplyFlags: liberal}
 			if err := ct.Create(flow); err != nil && !errors.Is(err, unix.EEXIST) {
 				return err
 			}

@@ -31,13 +31,14 @@ const (
 
 // The sets and maps of PolicyTable. Their keys are addresses.
 const (
+	setKnown    = "known"     // all workloads; older kernels cannot use a map as a set
 	setLocal    = "locals"    // containers of this node
 	setIngress  = "ingresses" // the same, on the ingress network only
 	setGuarded  = "guarded"   // workloads with a closed side, unless they are audited
 	setAudited  = "audited"
 	setGateways = "gateways"
 	setNodes    = "nodes"      // including the gateways
-	mapNames    = "names"      // to the identity of the service or container; has all workloads
+	mapNames    = "names"      // to the identity of the service or container
 	mapStacks   = "stacks"     // to the identity of the stack
 	mapTo       = "allow_to"   // to the chain for connections from the address
 	mapFrom     = "allow_from" // to the chain for connections to the address
@@ -77,7 +78,7 @@ func newPolicyTable(v6 bool, resolver uint16) *policyTable {
 	t.source = &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: source, Len: t.addrType.Bytes}
 	t.destination = &expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: destination, Len: t.addrType.Bytes}
 	t.quoted = transport(icmpHeader+destination, t.addrType.Bytes)
-	for _, name := range []string{setLocal, setIngress, setGuarded, setAudited, setGateways, setNodes} {
+	for _, name := range []string{setKnown, setLocal, setIngress, setGuarded, setAudited, setGateways, setNodes} {
 		t.addSet(nftables.Set{Name: name, KeyType: t.addrType})
 	}
 	for name, value := range map[string]nftables.SetDatatype{
@@ -103,7 +104,8 @@ func (t *policyTable) addHooks(resolver uint16) {
 	cross := t.addHook(policyCross, nftables.ChainHookForward, *nftables.ChainPriorityFilter+afterEdge)
 	send := t.addHook(policySend, nftables.ChainHookOutput, *nftables.ChainPriorityFilter+afterEdge)
 	for _, c := range []*wantedChain{leave, cross, send} {
-		c.add(confirmed(), accept())
+		c.add(confirmed(), midStream(), accept()) // a SYN may find the entry of an earlier connection
+		c.add(confirmed(), notProtocol(unix.IPPROTO_TCP), accept())
 	}
 	leave.add(notFrom(hostDevices), accept())
 	leave.add(notIn(t.source, setLocal), drop())
@@ -137,7 +139,7 @@ func (t *policyTable) addWay(w way, ends ...policyEnd) {
 	decide, refuse := t.addChain(string(w)), t.addChain(w.refusal())
 	for _, e := range ends {
 		decide.add(isIn(e.addr, setGuarded), jump(chainStrict))
-		refuse.add(notIn(e.addr, mapNames), drop()) // the state that knows it may be about to arrive
+		refuse.add(notIn(e.addr, setKnown), drop()) // the state that knows it may be about to arrive
 	}
 	for _, e := range ends {
 		decide.add([]expr.Any{e.addr, &expr.Lookup{SourceRegister: register, SetName: e.rules, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true}})
@@ -168,15 +170,14 @@ func (t *policyTable) addRefusals() {
 	route := t.addHook(policyRefusal, nftables.ChainHookOutput, *nftables.ChainPriorityMangle)
 	route.Type = nftables.ChainTypeRoute
 	route.add(unrelated(), accept())
-	route.add(confirmed(), accept())
-	route.add(protocol(unix.IPPROTO_TCP), isIn(t.source, mapNames), []expr.Any{
+	route.add(protocol(unix.IPPROTO_TCP), isIn(t.source, setKnown), []expr.Any{
 		&expr.Immediate{Register: register, Data: binaryutil.BigEndian.PutUint16(refusalWindow)},
 		&expr.Payload{
 			OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseTransportHeader, Offset: tcpWindow, Len: 2,
 			CsumType: expr.CsumTypeInet, CsumOffset: tcpChecksum,
 		},
 	}, markByConnection())
-	route.add(prohibited(t.v6), isIn(t.quoted, mapNames), t.fromQuoted(), markByConnection())
+	route.add(prohibited(t.v6), isIn(t.quoted, setKnown), t.fromQuoted(), markByConnection())
 }
 
 // fromQuoted sets the source of an ICMP error to the destination of the packet that it quotes.

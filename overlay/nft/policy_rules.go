@@ -77,6 +77,7 @@ func (c policyCompiler) addWorkload(w *policy.Workload) {
 		if !c.has(a.Addr) {
 			continue
 		}
+		c.put(setKnown, a.Addr, "")
 		c.put(mapNames, a.Addr, name)
 		c.put(mapStacks, a.Addr, stack)
 		if a.Local {
@@ -171,13 +172,10 @@ func (c policyCompiler) matchWorkload(s workloadSide, r policy.Rule) (match []ex
 
 // matchExternal is like matchWorkload, for the ingress network.
 func (c policyCompiler) matchExternal(s workloadSide, r policy.Rule) (match []expr.Any, possible bool) {
-	node := r.Peer.Kind == policy.Node || r.Peer.Kind == policy.Proxy
 	switch kind := r.Peer.Kind; {
 	case kind == policy.Range:
 		return within(r.Peer.Range, s.far.Offset, s.far.Offset), c.has(r.Peer.Range.Addr())
-	case node && s.way == inward:
-		return isIn(s.far, setGateways), true
-	case node:
+	case kind == policy.Node || kind == policy.Proxy:
 		return isIn(s.far, setNodes), true
 	case kind == policy.Outside && s.way == outward:
 		return notIn(s.far, setNodes), true

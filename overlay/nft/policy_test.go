@@ -2,6 +2,7 @@ package nft
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -190,6 +191,32 @@ func TestTrackAndEnd(t *testing.T) {
 			t.Errorf("connections %v, %v; want %v", got, err, want)
 		}
 		must(t, f.End([]policy.Connection{in}))
+	}
+}
+
+// The entry of a closed connection is not listed, and does not pass the next one.
+func TestClosedConnection(t *testing.T) {
+	ownNamespace(t)
+	f, open := NewPolicyFilter(53), services(1, 1)
+	open.Workloads[0].Policy = policy.Policy{}
+	must(t, f.Set(open, nil))
+	listener, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 1, 0, 1)})
+	must(t, err)
+	defer listener.Close()
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{Port: 20000}, Timeout: time.Minute}
+	client, err := dialer.Dial("tcp4", listener.Addr().String())
+	must(t, err)
+	server, err := listener.AcceptTCP()
+	must(t, err)
+	must(t, errors.Join(server.SetLinger(0), server.Close()))
+	client.Read(make([]byte, 1)) // waits for the reset
+	client.Close()
+	if list, err := f.Connections(); err != nil || len(list) > 0 {
+		t.Errorf("connections %v, %v; want none", list, err)
+	}
+	must(t, f.Set(services(1, 1), nil))
+	if _, err := dialer.Dial("tcp4", listener.Addr().String()); !errors.Is(err, unix.ECONNREFUSED) {
+		t.Errorf("the next connection from that port: %v, want a refusal", err)
 	}
 }
 
