@@ -3,8 +3,6 @@ package main
 import (
 	"strings"
 	"testing"
-
-	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 // policy runs a policy command, and checks its status and a part of its output, in which all white space counts as one space.
@@ -34,9 +32,7 @@ func TestPolicy(t *testing.T) {
 	s.policy(0, "ls shop_web", "shop_web enforce from outside:80 in force implied shop_web enforce from http-proxy in force implied "+
 		"shop_web enforce to shop_cache in force missing in mesh.allow.from of shop_cache Default of network shop_default: deny")
 
-	s.Control.Enforced.Workloads = map[string]protocol.Coverage{
-		s.Control.Service("shop_cache").ID: {Nodes: 2, Missing: []protocol.MissingNode{{Hostname: "node2", Reason: protocol.NodeSilent}}},
-	}
+	s.Control.LoseAcknowledgement("shop_cache")
 	s.policy(0, "ls", "shop_cache enforce to none 1/2 nodes")
 	s.policy(1, "wait --timeout 0 shop", "node node2 is silent")
 	s.policy(1, "restrict --timeout 0 192.0.2.0/24", "the change is stored, but")

@@ -9,7 +9,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -79,10 +78,8 @@ func TestInvalidPolicy(t *testing.T) {
 func TestPolicyList(t *testing.T) {
 	r := policyRig(t)
 	r.Control.Upgrade(t)
-	r.Control.Enforced.Workloads = map[string]protocol.Coverage{
-		r.Control.Service("shop_web").ID: {Nodes: 2, Missing: []protocol.MissingNode{{ID: "2", Hostname: "node2", Reason: protocol.NodeSilent}}},
-	}
-	const silent = `"Missing":[{"ID":"2","Hostname":"node2","Reason":"silent"}]`
+	r.Control.LoseAcknowledgement("shop_web")
+	const silent = `"Missing":[{"ID":"node2id","Hostname":"node2","Reason":"silent"}]`
 	r.Do("GET", "/mesh/policy?name=shop&if-used=1", nil).Want(200, `{"Workloads":[]}`)
 	deployInShop(r, "web", "front", `"mesh.allow.from":"none",`).Want(200, "also refuses the visitors")
 	deployInShop(r, "web", "front", `"mesh.allow.from":"db",`).Want(200, "")

@@ -203,6 +203,12 @@ func (c *Control) Barrier(context.Context) error { return c.BarrierErr }
 
 func (c *Control) Leader() (string, string) { return "node1id", "192.0.2.1:2377" }
 
+// LoseAcknowledgement makes node2 silent about the policy of a service that runs on both nodes.
+func (c *Control) LoseAcknowledgement(service string) {
+	silent := protocol.MissingNode{ID: "node2id", Hostname: "node2", Reason: protocol.NodeSilent}
+	c.Enforced.Workloads = map[string]protocol.Coverage{c.Service(service).ID: {Nodes: 2, Missing: []protocol.MissingNode{silent}}}
+}
+
 // seed creates a swarm of two nodes with an ingress network.
 func (c *Control) seed(t testing.TB) {
 	t.Helper()
