@@ -81,11 +81,10 @@ func TestWorkloads(t *testing.T) {
 			}},
 		},
 	}).Policy.Workloads
-	proxy.Ports.First, proxy.Ports.Last = 8080, 8080
 	want := []*policy.Workload{
 		{ID: "hand", Kind: policy.Container, Name: "shell", Addresses: []policy.Address{{VNI: 2, Addr: addr("10.0.0.5"), Task: "hand"}}},
 		{ID: "removed", Addresses: []policy.Address{{VNI: 2, Addr: addr("10.0.0.4"), Task: "r2"}}},
-		{ID: "web", Kind: policy.Service, Name: "shop_web", Stack: "shop", Policy: closedTo(proxy), Addresses: []policy.Address{
+		{ID: "web", Kind: policy.Service, Name: "shop_web", Stack: "shop", Policy: closedTo(proxy).WithRoutes([]uint16{8080}), Addresses: []policy.Address{
 			{VNI: 1, Addr: addr("10.255.0.3"), Task: "w1", Local: true}, {VNI: 2, Addr: addr("10.0.0.3"), Task: "w1", Local: true}, {VNI: 2, Addr: addr("10.0.0.2")},
 		}},
 	}
