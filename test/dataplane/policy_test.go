@@ -17,7 +17,7 @@ import (
 
 var (
 	policySeed  = flag.Uint64("policy.seed", 1, "the first seed of TestPolicy")
-	policySeeds = flag.Uint64("policy.seeds", 5, "the number of random states for each setup of TestPolicy")
+	policySeeds = flag.Uint64("policy.seeds", 8, "the number of random states for each setup of TestPolicy")
 	policyAll   = flag.Bool("policy.all", false, "run TestPolicy with more combinations of drivers and transports")
 )
 
