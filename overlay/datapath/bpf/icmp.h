@@ -54,15 +54,29 @@ static __always_inline int swap_macs(struct __sk_buff *skb)
 	return bpf_skb_store_bytes(skb, 0, &eth, sizeof(eth), 0);
 }
 
+#define MOST_PADDING 1280 /* shortcut.h unwraps no longer packets */
+
 /*
- * resize makes room for a frame that replaces the packet. It returns non-zero if that fails. The kernel does not change the tail of
- * a packet that shortcut.h has unwrapped behind a veth pair, since it still counts as encapsulated. Surplus bytes are padding then.
+ * resize makes room for a frame that replaces the packet, whose MACs it keeps. It returns non-zero if that fails.
+ *
+ * The kernel does not change the tail of a packet that shortcut.h has unwrapped behind a veth pair, since it still counts as
+ * encapsulated. Surplus bytes are padding then. They must be zero, since a device that completes the checksum includes them.
  */
-static __always_inline int resize(struct __sk_buff *skb, __u32 length)
+__noinline int resize(struct __sk_buff *skb, __u32 length)
 {
-	if (!bpf_skb_change_tail(skb, length, 0) || skb->len >= length)
+	__u32 end = skb->len;
+	__u64 zeros[4] = {};
+
+	if (!bpf_skb_change_tail(skb, length, 0))
 		return 0;
-	return bpf_skb_adjust_room(skb, length - skb->len, BPF_ADJ_ROOM_NET, 0);
+	if (end < length)
+		return -1;
+	for (int i = 0; i < MOST_PADDING / sizeof(zeros) && end > length; i++) {
+		end -= sizeof(zeros);
+		if (bpf_skb_store_bytes(skb, end, zeros, sizeof(zeros), 0))
+			return -1;
+	}
+	return end > length;
 }
 
 /* ip_header fills in the IPv4 header of an answer. length is that of the whole packet. */

@@ -10,6 +10,7 @@
 #define MESH_SHORTCUT_H
 
 #include "direct.h"
+#include "icmp.h"
 
 #define ECN 3 /* bits of the type of service; both are set for "congestion experienced" (RFC 3168) */
 #define FRAGMENTED bpf_htons(0x3fff)
@@ -197,6 +198,17 @@ static __always_inline int is_short(const struct __sk_buff *skb, const struct ou
 	return bpf_ntohs(o->ip.tot_len) == length && bpf_ntohs(o->udp.len) == length - sizeof(o->ip) && !ip_sum(&o->ip);
 }
 
+/* can_be_refused reports whether network policy could replace the unwrapped packet. Not every packet can grow: see resize. */
+static __always_inline int can_be_refused(struct __sk_buff *skb)
+{
+	__u8 protocol = 0;
+
+	if (skb->len >= OUTER_LEN + sizeof(struct unreachable) || !required_stages())
+		return 1;
+	bpf_skb_load_bytes(skb, OUTER_LEN + offsetof(struct iphdr, protocol), &protocol, 1);
+	return protocol == IPPROTO_TCP || !bpf_skb_change_tail(skb, skb->len, 0);
+}
+
 /*
  * unwrap removes the headers of a tunnelled packet, if the last one that came the same way has passed the kernel. So it
  * overtakes no other. It returns the sender and the VNI in one number, or zero if the packet is left to the kernel.
@@ -216,7 +228,7 @@ static __noinline __u64 unwrap(struct __sk_buff *skb)
 		return 0;
 	simple = is_simple(skb, &o);
 	if (simple && a->at && bpf_jiffies64() - a->at < KEPT_JIFFIES && a->ifindex == skb->ifindex && a->from == o.ip.saddr &&
-	    a->to == o.ip.daddr && a->vni == o.vni && same_mac(a->source_mac, o.eth.h_source) && is_short(skb, &o) &&
+	    a->to == o.ip.daddr && a->vni == o.vni && same_mac(a->source_mac, o.eth.h_source) && is_short(skb, &o) && can_be_refused(skb) &&
 	    !bpf_skb_adjust_room(skb, -(int)OVERHEAD, BPF_ADJ_ROOM_MAC, 0)) {
 		bpf_skb_store_bytes(skb, 0, &o.inner, ETH_HLEN, 0); /* cannot fail: the header was just moved */
 		return (__u64)o.ip.saddr << 32 | vni;
