@@ -17,35 +17,32 @@ import (
 //
 // A policy concerns the nodes of its workload, and the other nodes on the workload's overlay networks, which check its rules too. The
 // latter do not count while they are down or cannot filter, because the workload's own nodes refuse what they let pass.
-func (d *Dispatcher) Enforcement(ctx context.Context) (out protocol.Enforcement, err error) {
+func (d *Dispatcher) Enforcement(ctx context.Context) (protocol.Enforcement, error) {
 	acks, err := d.allPolicyAcks(ctx)
-	if err == nil {
-		d.cfg.Store.View(func(v *store.View) { out = enforcement(v, acks) })
+	if err != nil {
+		return protocol.Enforcement{}, err
 	}
-	return out, err
-}
-
-func enforcement(v *store.View, acks policyAcks) protocol.Enforcement {
-	c := census{view: v, acks: acks, nodesOn: map[string]map[string]bool{}, peers: map[string]peerNodes{}}
-	if n := v.Ingress(); n != nil {
-		c.ingress = n.ID
+	c := census{
+		acks: acks, nodes: map[string]*store.Node{}, footprints: map[string]*footprint{},
+		nodesOn: map[string]map[string]bool{}, peers: map[string]peerNodes{},
 	}
+	d.cfg.Store.View(c.read)
 	out := protocol.Enforcement{Workloads: map[string]protocol.Coverage{}}
-	for _, s := range v.Services() {
-		out.Workloads[s.ID] = protocol.Coverage{}
-	}
-	for id, f := range c.footprints() {
+	for id, f := range c.footprints {
 		out.Workloads[id] = c.coverage(f)
 	}
-	out.Restricted = c.coverage(&footprint{nodes: c.nodesOn[c.ingress], closed: len(access.Restricted(v)) > 0})
-	return out
+	out.Restricted = c.coverage(&footprint{nodes: c.nodesOn[c.ingress], closed: c.restricted})
+	return out, nil
 }
 
-// census computes the coverage of policies within one view.
+// census computes the coverage of policies. That takes a step for each pair of a service and a node, so it must not block the store.
 type census struct {
-	view    *store.View
-	acks    policyAcks
-	ingress string
+	acks       policyAcks
+	ingress    string
+	restricted bool
+	nodes      map[string]*store.Node
+	// footprints has all services and live attachments.
+	footprints map[string]*footprint
 	// nodesOn has the nodes with live tasks by network.
 	nodesOn map[string]map[string]bool
 	// peers caches peersOn, because thousands of services may share a network with thousands of nodes.
@@ -62,51 +59,62 @@ type footprint struct {
 type peerNodes struct {
 	all     map[string]bool
 	missing map[string]protocol.MissingNode
+	// sorted has the values of missing. Workloads share it.
+	sorted []protocol.MissingNode
 }
 
-// footprints returns those of all workloads with live tasks, and fills in nodesOn.
-func (c *census) footprints() map[string]*footprint {
-	out := map[string]*footprint{}
-	for t := range c.view.EachTask() {
-		if !live(t) || len(t.NetworksAttachments) == 0 || c.view.Node(t.NodeID) == nil {
+// read copies what the census needs from the store.
+func (c *census) read(v *store.View) {
+	if n := v.Ingress(); n != nil {
+		c.ingress = n.ID
+	}
+	c.restricted = len(access.Restricted(v)) > 0
+	for _, s := range v.Services() {
+		c.footprints[s.ID] = &footprint{closed: access.Service(s).Closed(v)}
+	}
+	for t := range v.EachTask() {
+		if !live(t) || len(t.NetworksAttachments) == 0 || v.Node(t.NodeID) == nil {
 			continue
 		}
-		id := t.ServiceID
-		if t.Hook() || t.Attached() {
-			id = t.ID
+		f := cmp.Or(c.footprints[t.ServiceID], &footprint{})
+		if t.Attached() {
+			c.footprints[t.ID], f.closed = f, access.Container(t).Closed(v)
 		}
-		f := out[id]
-		if f == nil {
-			subject, _ := access.Task(c.view, t)
-			f = &footprint{closed: subject.Closed(c.view)}
-			out[id] = f
-		}
+		c.nodes[t.NodeID] = v.Node(t.NodeID)
 		f.nodes = addTo(f.nodes, t.NodeID)
 		for _, a := range t.NetworksAttachments {
 			c.nodesOn[a.Network.ID] = addTo(c.nodesOn[a.Network.ID], t.NodeID)
-			if a.Network.ID != c.ingress && c.view.Network(a.Network.ID) != nil {
+			if a.Network.ID != c.ingress && v.Network(a.Network.ID) != nil {
 				f.networks = addTo(f.networks, a.Network.ID)
 			}
 		}
 	}
-	return out
 }
 
 func (c *census) coverage(f *footprint) protocol.Coverage {
 	peers := c.peersOn(slices.Sorted(maps.Keys(f.networks)))
-	count, missing := len(peers.all), maps.Clone(peers.missing)
+	count, missing := len(peers.all), map[string]protocol.MissingNode{}
 	for id := range f.nodes {
-		n := c.view.Node(id)
+		n := c.nodes[id]
 		if !f.closed && !placement.EnforcesPolicy(n.Description) {
 			continue
 		}
 		if !peers.all[id] {
 			count++
 		}
-		c.judge(n, c.ingress, missing)
+		if !has(peers.missing, id) {
+			c.judge(n, c.ingress, missing)
+		}
 	}
-	byID := func(a, b protocol.MissingNode) int { return cmp.Compare(a.ID, b.ID) }
-	return protocol.Coverage{Nodes: count, Missing: slices.SortedFunc(maps.Values(missing), byID)}
+	if len(missing) == 0 {
+		return protocol.Coverage{Nodes: count, Missing: peers.sorted}
+	}
+	maps.Copy(missing, peers.missing)
+	return protocol.Coverage{Nodes: count, Missing: sortMissing(missing)}
+}
+
+func sortMissing(missing map[string]protocol.MissingNode) []protocol.MissingNode {
+	return slices.SortedFunc(maps.Values(missing), func(a, b protocol.MissingNode) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func (c *census) peersOn(networks []string) peerNodes {
@@ -117,12 +125,13 @@ func (c *census) peersOn(networks []string) peerNodes {
 	p := peerNodes{all: map[string]bool{}, missing: map[string]protocol.MissingNode{}}
 	for _, network := range networks {
 		for id := range c.nodesOn[network] {
-			if n := c.view.Node(id); placement.Reached(n) && placement.EnforcesPolicy(n.Description) {
+			if n := c.nodes[id]; placement.Reached(n) && placement.EnforcesPolicy(n.Description) {
 				p.all[id] = true
 				c.judge(n, network, p.missing)
 			}
 		}
 	}
+	p.sorted = sortMissing(p.missing)
 	c.peers[k] = p
 	return p
 }

@@ -108,3 +108,15 @@ func coverageText(c protocol.Coverage) string {
 	}
 	return text
 }
+
+func TestHookCountsForItsService(t *testing.T) {
+	w := newTestCluster(t)
+	w.enablePolicy("n2")
+	hook := task("hook", "db", "n2", 11, swarm.TaskStateRunning)
+	hook.Labels = labels{label.PreStart: "1"}
+	w.add(hook)
+	e, err := w.start(Config{Config: liveness.Config{NodeID: "n1"}}).Enforcement(t.Context())
+	if got := coverageText(e.Workloads["db"]); err != nil || got != "1 nodes, n2 silent" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}

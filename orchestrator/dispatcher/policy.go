@@ -3,6 +3,7 @@ package dispatcher
 import (
 	"maps"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/meshd/meshd/orchestrator/access"
@@ -29,12 +30,15 @@ func workloadOf(v *store.View, t *store.Task) *policy.Workload {
 // It does not compare policies. Sessions build them from views that may be newer than the commit, so they may have sent one that the
 // tracker never sees.
 type policyTracker struct {
-	// rules has the text of the rules, in lower case, of each service and attachment that has any.
-	rules map[key]string
+	// rules has an entry for each service and attachment with rules, and two for a held version with other ones.
+	rules map[key][]ruleText
 }
 
+// ruleText has the text of rules in lower case, and the stack in which their short names are resolved.
+type ruleText struct{ text, stack string }
+
 func newPolicyTracker(v *store.View) *policyTracker {
-	p := &policyTracker{rules: map[key]string{}}
+	p := &policyTracker{rules: map[key][]ruleText{}}
 	for _, s := range v.Services() {
 		p.remember(key{id: s.ID}, s.Spec.Labels, s.Active().Labels)
 	}
@@ -50,7 +54,7 @@ func (p *policyTracker) remember(k key, labels ...map[string]string) {
 	delete(p.rules, k)
 	for _, l := range labels {
 		if text := l[label.AllowFrom] + l[label.AllowTo]; text != "" {
-			p.rules[k] += strings.ToLower(text)
+			p.rules[k] = slices.Compact(append(p.rules[k], ruleText{strings.ToLower(text), l[store.StackLabel]}))
 		}
 	}
 }
@@ -116,9 +120,13 @@ func (p *policyTracker) markMentions(s *store.Service, stale map[key]bool) {
 	if s == nil {
 		return
 	}
-	short := strings.TrimPrefix(strings.ToLower(s.Spec.Name), strings.ToLower(s.Spec.Labels[store.StackLabel])+"_")
-	for k, text := range p.rules {
-		if strings.Contains(text, short) {
+	name, stack := strings.ToLower(s.Spec.Name), s.Spec.Labels[store.StackLabel]
+	short := strings.TrimPrefix(name, strings.ToLower(stack)+"_")
+	mentions := func(r ruleText) bool {
+		return strings.Contains(r.text, name) || r.stack == stack && strings.Contains(r.text, short)
+	}
+	for k, versions := range p.rules {
+		if slices.ContainsFunc(versions, mentions) {
 			stale[k] = true
 		}
 	}

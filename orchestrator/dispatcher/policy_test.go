@@ -264,3 +264,17 @@ func TestNodesWaitOnlyForTheirOwnStarts(t *testing.T) {
 		}
 	}
 }
+
+// Many stacks have a service named web.
+func TestNewServiceLeavesOtherStacksAlone(t *testing.T) {
+	p, stale := policyTracker{rules: map[key][]ruleText{}}, map[key]bool{}
+	for stack, rule := range (labels{"shop": "web", "blog": "web", "ops": "shop_web"}) {
+		p.remember(key{id: stack}, labels{store.StackLabel: stack, label.AllowTo: rule})
+	}
+	s := service("shop_web", userNet)
+	s.Spec.Labels = labels{store.StackLabel: "shop"}
+	p.markMentions(s, stale)
+	if want := (map[key]bool{{id: "shop"}: true, {id: "ops"}: true}); !maps.Equal(stale, want) {
+		t.Errorf("got %v, want %v", stale, want)
+	}
+}

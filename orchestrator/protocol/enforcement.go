@@ -2,7 +2,7 @@ package protocol
 
 // Enforcement says whether the nodes enforce the current network policy.
 type Enforcement struct {
-	// Workloads has all services by their ID, and all live hooks and attachments by the ID of their task.
+	// Workloads has all services, with their hooks, by their ID, and all live attachments by the ID of their task.
 	Workloads map[string]Coverage
 	// Restricted is about the restricted ranges. They concern all nodes with containers on networks of the cluster.
 	Restricted Coverage
