@@ -44,7 +44,28 @@ func Spec(spec *swarm.ServiceSpec) Subject {
 
 // Service returns the subject for the replicas of a service. While a version is held, they keep the rules of the one that serves.
 func Service(service *store.Service) Subject {
-	return Spec(service.Active())
+	s := Spec(service.Active())
+	s.Ports = append(slices.Clip(s.Ports), formerPorts(service)...)
+	return s
+}
+
+// formerPorts returns the ports in mode host that only the old tasks of an unfinished update publish. It returns none if the update
+// changes who may connect: a limit for the new port would not cover them.
+func formerPorts(service *store.Service) (out []swarm.PortConfig) {
+	previous, u := service.PreviousSpec, service.UpdateStatus
+	if previous == nil || u != nil && u.CompletedAt != nil || previous.Labels[label.AllowFrom] != service.Spec.Labels[label.AllowFrom] {
+		return nil
+	}
+	before, now := Spec(previous).Ports, Spec(service.Active()).Ports
+	if slices.Equal(before, now) {
+		return nil
+	}
+	for _, p := range before {
+		if p.PublishMode == swarm.PortConfigPublishModeHost && !slices.Contains(now, p) {
+			out = append(out, p)
+		}
+	}
+	return out
 }
 
 // Hook returns the subject for the pre-start hooks of a service. They have the rules of their own version, and no visitors.

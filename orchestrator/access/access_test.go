@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -115,6 +116,30 @@ func TestTask(t *testing.T) {
 	})
 }
 
+func TestUpdateKeepsHostPortOfOldTasks(t *testing.T) {
+	st := cluster(t, store.LevelKinds, "")
+	for _, c := range []struct {
+		before, after string
+		status        *swarm.UpdateStatus
+		want          string
+	}{
+		{"db", "db", nil, "db, outside:90, outside:80"},
+		{"db", "db", &swarm.UpdateStatus{State: swarm.UpdateStatePaused}, "db, outside:90, outside:80"},
+		{"db", "db", &swarm.UpdateStatus{CompletedAt: new(time.Time)}, "db, outside:90"},
+		{"192.0.2.1", "192.0.2.1", nil, "192.0.2.1"},
+		{"192.0.2.1:80", "192.0.2.1:90", nil, "192.0.2.1:90"},
+	} {
+		s := service("a", "port=90 from="+c.after)
+		s.UpdateStatus, s.PreviousSpec = c.status, &service("a", "port=80 from="+c.before).Spec
+		s.PreviousSpec.EndpointSpec.Ports[0].PublishMode = swarm.PortConfigPublishModeHost
+		st.View(func(v *store.View) {
+			if got := policy.Format(Service(s).Policy(v).From.Rules); got != c.want {
+				t.Errorf("%+v: got %s", c, got)
+			}
+		})
+	}
+}
+
 func TestImageGrantsNothing(t *testing.T) {
 	got := ContainerLabels(service("a", "from=web to=any mode=allow").Spec.Labels, service("a", "from=any to=any mode=allow").Spec.Labels)
 	if want := service("a", "from=web to=none").Spec.Labels; !maps.Equal(got, want) {
@@ -175,6 +200,22 @@ func TestStoredLabelsAllowOtherChanges(t *testing.T) {
 		}
 		if _, err := AdmitSwarm(v, v.Cluster().Spec.Labels); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestRangeWithWrongPort(t *testing.T) {
+	cluster(t, store.LevelKinds, "").View(func(v *store.View) {
+		for settings, want := range map[string]int{
+			"from=192.0.2.0/24:30000 port=80":      1,
+			"from=192.0.2.0/24:53 port=53/udp":     1,
+			"from=192.0.2.0/24:22 port=22 port=80": 0,
+			"from=192.0.2.0/24:22,outside port=80": 0,
+			"from=web:81 port=80":                  0,
+		} {
+			if got := Service(service("a", settings)).Warnings(v); len(got) != want {
+				t.Errorf("%s: got %q, want %d warnings", settings, got, want)
+			}
 		}
 	})
 }

@@ -99,6 +99,9 @@ func summary(p report.Policy) (lines []string) {
 
 // obstacles returns the reasons why the policy is not in force.
 func obstacles(p report.Policy) (out []string) {
+	if p.Ignored {
+		out = append(out, "the rules have no effect until all managers have a newer meshd")
+	}
 	for _, name := range p.Held {
 		out = append(out, "the new version of "+name+" has not started, and the earlier rules apply")
 	}

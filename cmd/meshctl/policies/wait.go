@@ -165,6 +165,8 @@ func confirmation(p report.Policy) string {
 		return slices.ContainsFunc(p.Workloads, func(w report.WorkloadPolicy) bool { return w.Mode == mode })
 	}
 	switch {
+	case has(report.PolicyAudited) && (has(report.PolicyEnforced) || len(p.Restricted) > 0):
+		return "Network policy is in force, with some services in audit mode."
 	case has(report.PolicyEnforced) || len(p.Restricted) > 0:
 		return "Network policy is in force."
 	case has(report.PolicyAudited):

@@ -53,3 +53,16 @@ func TestAfterDeploy(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitNamesWhatIsNotEnforced(t *testing.T) {
+	for want, p := range map[string]report.Policy{
+		"not confirmed: the rules have no effect": {Ignored: true},
+		"some services in audit mode":             {Workloads: []report.WorkloadPolicy{{Mode: report.PolicyAudited}}, Restricted: []string{"192.0.2.0/24"}},
+	} {
+		var out strings.Builder
+		err := Waiter{Daemon: clitest.Daemon(t, clitest.Answer(p)), Out: &out, Err: &out}.Wait(t.Context())
+		if got := fmt.Sprint(&out, err); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

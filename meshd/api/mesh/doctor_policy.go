@@ -20,6 +20,10 @@ func policyFindings(ctx context.Context, c member.Control) (out []doctor.Finding
 		add(doctor.Unseen, "cannot tell whether the rules are in force: %v", err)
 		return out
 	}
+	if p.Ignored {
+		add(doctor.Problem, "the rules have no effect until all managers have a newer meshd")
+		return out
+	}
 	for _, n := range p.Missing {
 		level := doctor.Problem
 		if n.Reason == "pending" {

@@ -150,7 +150,7 @@ func addMember(out *report.Policy, v *store.View, review *access.Review, m *acce
 	w := report.WorkloadPolicy{ID: m.ID, Name: policy.Peer{Kind: m.Kind, Name: cmp.Or(m.Name, m.ID)}.String(), Mode: report.PolicyOpen}
 	if s := v.Service(m.ID); s != nil {
 		latest := access.Spec(&s.Spec).Policy(v)
-		if !latest.Equal(p) {
+		if s.Hold != nil && !latest.Equal(p) {
 			out.Held = append(out.Held, m.Name)
 		}
 		out.Changed = out.Changed || s.PreviousSpec != nil && !latest.Equal(access.Spec(s.PreviousSpec).Policy(v))
@@ -169,6 +169,7 @@ func addMember(out *report.Policy, v *store.View, review *access.Review, m *acce
 	case label.OfPolicy(m.Labels) == nil:
 		return
 	}
+	out.Ignored = out.Ignored || !p.Closed() && access.Asks(m.Labels)
 	_, w.Origin = m.Mode(v)
 	w.From, w.To, w.Warnings = rulesOf(review, m, p.From, true), rulesOf(review, m, p.To, false), m.Warnings(v)
 	out.Workloads = append(out.Workloads, w)

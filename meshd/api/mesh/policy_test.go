@@ -109,3 +109,11 @@ func TestSwarmUpdateKeepsPolicy(t *testing.T) {
 	r.Do("POST", "/mesh/policy/restrict", `{"Remove":["192.0.2.1"]}`).Want(200, "")
 	r.Do("GET", "/swarm", nil).Want(200, `"Labels":{}`)
 }
+
+func TestLabelsOfOlderManager(t *testing.T) {
+	r := policyRig(t)
+	s := *r.Control.Service("shop_web")
+	s.Spec.Labels = map[string]string{"mesh.allow.to": "none"}
+	r.Change(func(tx *store.Tx) error { tx.Update(&s); return nil })
+	r.Do("GET", "/mesh/policy", nil).Want(200, `"Ignored":true`)
+}
