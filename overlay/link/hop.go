@@ -82,7 +82,7 @@ func (c *Netlink) PutHop(k HopKey, h Hop) error {
 
 // DeleteHop removes a route. A missing route is no error.
 func (c *Netlink) DeleteHop(k HopKey) error {
-	if err := c.h.RouteDel(hopRoute(k)); err != nil && !missing(err) {
+	if err := c.deleteRoute(hopRoute(k)); err != nil {
 		return fmt.Errorf("delete route to %s in table %d: %w", k.To, k.Table, err)
 	}
 	return nil

@@ -64,8 +64,17 @@ func (c *Netlink) enableIPv6At(a netip.Addr, ifindex int) error {
 
 // DeleteRoute removes our route to an address. A missing route is no error.
 func (c *Netlink) DeleteRoute(to netip.Addr) error {
-	if err := c.h.RouteDel(hostRoute(to)); err != nil && !missing(err) {
+	if err := c.deleteRoute(hostRoute(to)); err != nil {
 		return fmt.Errorf("delete route to %s: %w", to, err)
+	}
+	return nil
+}
+
+// deleteRoute removes a route of any scope, if it exists.
+func (c *Netlink) deleteRoute(r *netlink.Route) error {
+	r.Scope = netlink.SCOPE_NOWHERE
+	if err := c.h.RouteDel(r); !missing(err) {
+		return err
 	}
 	return nil
 }
