@@ -39,11 +39,10 @@ type Config struct {
 	// Driver is one that Choose returned, or empty for DriverEBPF. DriverBridge ignores Direct,
 	// Admit and NoTCX.
 	Driver Driver
-	// BeforeAdopt is called by New before Driver carries the packets of containers that another driver has left. It can install what must
-	// see all of them. It is optional.
-	BeforeAdopt func(*Overlay) error
-	Logger      *slog.Logger
+	Logger *slog.Logger
 }
+
+var _ map[Config]bool // it was released as comparable
 
 const (
 	defaultVXLANPort     = wellknown.VXLANPort

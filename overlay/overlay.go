@@ -42,6 +42,12 @@ type Overlay struct {
 // New adopts what an earlier process left in the network namespace of this
 // process, or creates it. It changes no network before the first Set.
 func New(cfg Config) (*Overlay, error) {
+	return NewPrepared(cfg, func(*Overlay) error { return nil })
+}
+
+// NewPrepared is like New. It calls prepare before the driver carries the packets of containers that another driver has left, so that
+// prepare can install what must see all of them.
+func NewPrepared(cfg Config, prepare func(*Overlay) error) (*Overlay, error) {
 	cfg = cfg.withDefaults()
 	ring, err := wireguard.OpenKeyring(cfg.KeyFile, cfg.WireGuardPort)
 	if err != nil {
@@ -52,9 +58,7 @@ func New(cfg Config) (*Overlay, error) {
 		return nil, fmt.Errorf("overlay: %w", err)
 	}
 	o := newOverlay(cfg, k, ring)
-	if cfg.BeforeAdopt != nil {
-		err = cfg.BeforeAdopt(o)
-	}
+	err = prepare(o)
 	if err == nil {
 		err = o.adopt()
 	}

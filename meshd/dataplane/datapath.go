@@ -75,11 +75,10 @@ func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) 
 	}
 	cfg.Overlay.Driver, cfg.Overlay.Admit, cfg.Overlay.Direct = driver, path.Admit, path.Direct
 	var p *Policy
-	cfg.Overlay.BeforeAdopt = func(o *overlay.Overlay) (err error) {
+	o, err := overlay.NewPrepared(cfg.Overlay, func(o *overlay.Overlay) (err error) {
 		p, err = cfg.openPolicy(o, path)
 		return err
-	}
-	o, err := overlay.New(cfg.Overlay)
+	})
 	if err != nil {
 		return Kernel{}, errors.Join(fmt.Errorf("open the overlay data plane: %w", err), p.Close())
 	}

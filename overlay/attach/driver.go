@@ -39,10 +39,17 @@ type Config struct {
 	Overlay Attacher
 	// Dir stores the data that the engine sends only once. It must last as long as the engine's networks do.
 	Dir string
-	// Confined reports whether a task must not reach the engine's DNS server in its container, which may forward queries from the host.
-	// It is optional. Call Driver.Reconfine when its result changes.
-	Confined func(task string) bool
+	// Confiner is optional.
+	Confiner Confiner
 	Logger   *slog.Logger
+}
+
+var _ map[Config]bool // it was released as comparable
+
+// Confiner keeps tasks from the engine's DNS server in their containers, which may forward queries from the host.
+type Confiner interface {
+	// Confined reports whether a task must not reach that server. Call Driver.Reconfine when its result changes.
+	Confined(task string) bool
 }
 
 const (
@@ -60,7 +67,7 @@ type Driver struct {
 	// waiting counts the goroutines that wait for a container's network namespace. They end when stopped is closed.
 	waiting sync.WaitGroup
 	stopped chan struct{}
-	// confining is held for reading from a call of Config.Confined until its result is in the kernel.
+	// confining is held for reading from a call of Config.Confiner until its result is in the kernel.
 	confining sync.RWMutex
 }
 

@@ -86,7 +86,7 @@ func (d *Driver) logRedirect(e endpoint, err error) {
 	}
 }
 
-// Reconfine applies Config.Confined to a task's container, if that runs.
+// Reconfine applies Config.Confiner to a task's container, if that runs.
 func (d *Driver) Reconfine(task string) error {
 	for _, e := range d.store.endpoints(func(e endpoint) bool { return e.Mesh && e.TaskID == task }) {
 		d.confining.Lock()
@@ -113,7 +113,7 @@ func (d *Driver) redirectLocked(e endpoint) error {
 	defer ns.Close()
 	for _, gateway := range d.store.gateways(e.NetworkID) {
 		if gateway.Is4() {
-			return redirectIn(ns, e.Addrs[0].Addr(), gateway, d.cfg.Confined != nil && d.cfg.Confined(e.TaskID))
+			return redirectIn(ns, e.Addrs[0].Addr(), gateway, d.cfg.Confiner != nil && d.cfg.Confiner.Confined(e.TaskID))
 		}
 	}
 	return errors.New("the ingress network has no IPv4 gateway")
