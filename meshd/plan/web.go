@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // This file decides which tasks the node's HTTP proxy can reach, and how. Each task port gets a port forward: a port on the
@@ -71,10 +72,23 @@ func servedByHost(in local, n protocol.Network, nodes map[string]node) []served 
 		t := servedTask{addr: addr, ports: httpPorts(out[i].routed, s.Ports, e.Exposed), task: web.Task{
 			ID: e.TaskID, Name: e.Name, Local: e.NodeID == in.Self, Port: defaultPort(s.Ports, e.Exposed), Weight: w.on(on),
 		}}
+		if t.task.Port != 0 || !slices.Contains(out[i].routed, 0) { // or a route without a port would take the one that is left
+			t.ports = slices.DeleteFunc(t.ports, func(port uint16) bool { return refusesProxy(s.Policy, port) })
+		}
 		t.task.Draining = e.State == protocol.EndpointDraining || on.away || t.task.Weight == 0
 		out[i].tasks = append(out[i].tasks, t)
 	}
 	return out
+}
+
+// refusesProxy reports whether a policy refuses the proxy, whichever address it calls from. Such a port gets no forward, so that requests
+// fail at once instead of being retried.
+func refusesProxy(p policy.Policy, port uint16) bool {
+	if !p.From.Closed || p.From.NamesVisitors(policy.TCP, port) {
+		return false
+	}
+	task := policy.End{Workload: &policy.Workload{Policy: p.WithRoutes([]uint16{port})}}
+	return policy.Decide(policy.End{External: true, Node: true}, task, policy.TCP, port, nil).Verdict() == policy.Refused
 }
 
 // webService returns a service for the proxy, without its tasks.

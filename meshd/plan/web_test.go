@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 // servedFixture is fixture with a service that is routed by host name and publishes no port. Its image exposes port 8000.
@@ -29,6 +30,19 @@ func servedFixture() Input {
 	}
 	in.Tasks[0].Service.Labels = labels
 	return in
+}
+
+func TestNoForwardToPortThatRefusesProxy(t *testing.T) {
+	for from, want := range map[string]int{"none": 0, "http-proxy:9000": 1, "192.0.2.0/24:8000": 1, "http-proxy": 2, "node": 2} {
+		rules, _ := policy.ParseFrom(from)
+		for audit, want := range map[bool]int{false: want, true: 2} {
+			in := servedFixture()
+			in.Networks[0].Services[0].Policy = policy.Policy{From: policy.Side{Closed: true, Rules: rules}, Audit: audit}
+			if got := Compile(in).Web[0].Tasks[0].Forwards; len(got) != want {
+				t.Errorf("%s, audit %v: got %v, want %d forwards", from, audit, got, want)
+			}
+		}
+	}
 }
 
 func TestTasksServedByHost(t *testing.T) {

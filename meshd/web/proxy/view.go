@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -119,7 +120,7 @@ func (v *view) report(t *target, text string) {
 
 // addBackends adds a backend to t for each task that is not draining.
 func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
-	closed, trust := 0, v.taskTrust(t)
+	closed, port, trust := 0, t.Port, v.taskTrust(t)
 	for i := range tasks {
 		task := &tasks[i]
 		if task.Draining {
@@ -127,7 +128,7 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 		}
 		addr, ok := forwardOf(task, t.Port)
 		if !ok {
-			closed++
+			closed, port = closed+1, cmp.Or(port, task.Port)
 			continue
 		}
 		d := backendKey{task.ID, addr, t.Protocol, t.Timeout, trust}
@@ -150,10 +151,10 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 	if closed == 0 || len(t.backends) > 0 {
 		return
 	}
-	if t.Port == 0 {
+	if port == 0 {
 		v.fail(t, fmt.Errorf("the service publishes no port, and its image names none, or an earlier version of meshd started its tasks: name the port with the label %s", label.HTTPPort))
 	} else {
-		v.fail(t, fmt.Errorf("port %d of the tasks cannot be reached from this node", t.Port))
+		v.fail(t, fmt.Errorf("port %d of the tasks cannot be reached from this node, or %s does not allow http-proxy", port, label.AllowFrom))
 	}
 }
 
