@@ -52,6 +52,7 @@ func (cfg KernelConfig) newPolicy(o *overlay.Overlay, path Datapath, files *poli
 		p.programs = ebpf.New(o)
 		c.Filter = table.Wrap(p.programs)
 	}
+	c.Inherited = func() bool { return !driverChanges(o, path.Driver) && (p.programs == nil || p.programs.Inherited()) }
 	c.Supported = sync.OnceValue(func() error {
 		err := supported()
 		for attempt := 1; err != nil && attempt < trials; attempt++ {

@@ -25,6 +25,8 @@ type Config struct {
 	Filter policy.Filter
 	// Supported returns an error if the kernel cannot run the filter. It is called often.
 	Supported func() error
+	// Inherited reports whether the filter has the connections of the earlier process. It is called only before the filter has a state.
+	Inherited func() bool
 	// Watch calls changed when another program has changed the filter, until ctx ends. It is optional.
 	Watch   func(ctx context.Context, changed func()) error
 	Overlay Overlay
@@ -132,25 +134,35 @@ func (e *Enforcer) apply() error {
 
 // change replaces the state of the filter so that no allowed connection breaks.
 func (e *Enforcer) change(next policy.State) error {
-	old := e.Index().State
+	old := e.Index()
 	switch {
 	case !Needed(next) || e.Supported() != nil: // such a node gets no container with a policy, and the other end checks its connections
-		if e.loaded && len(old.Workloads) == 0 && e.setErr == nil {
+		if e.loaded && len(old.State.Workloads) == 0 && e.setErr == nil {
 			return nil
 		}
 		return e.install(policy.State{})
+	case !e.loaded && next.Equal(e.restored) && e.cfg.Inherited(): // a container can forge sockets, so they count only where they must
 	case !e.loaded: // an earlier process may have enforced the rules, which a transition would suspend
 		x := policy.NewIndex(next)
 		e.adopt(x, func(c policy.Connection) bool { return e.judge(x, c).Decision.Verdict() != policy.Refused })
 	default:
-		if step, needed := transition(old, next); needed {
+		if step, needed := transition(old.State, next); needed {
 			if err := e.install(step); err != nil {
 				return err
 			}
-			e.adopt(e.Index(), func(policy.Connection) bool { return true })
+			e.adopt(e.Index(), func(c policy.Connection) bool { return e.passesUntracked(old, c) })
 		}
 	}
 	return e.install(next)
+}
+
+// passesUntracked reports whether a container may send on a connection that the filter does not track. Otherwise its socket is only an
+// attempt to get past the rules, or is left from a connection that they have ended.
+func (e *Enforcer) passesUntracked(x *policy.Index, c policy.Connection) bool {
+	if c.Inbound {
+		c = reverse(c)
+	}
+	return e.judge(x, c).Decision.Verdict() != policy.Refused
 }
 
 func (e *Enforcer) install(s policy.State) error {

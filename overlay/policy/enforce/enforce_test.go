@@ -180,6 +180,28 @@ func TestSocketWithoutHandshakeIsNoWayOut(t *testing.T) {
 	}
 }
 
+func TestRefusedSocketsAreNotAdoptedLater(t *testing.T) {
+	for name, event := range map[string]func(*rig, *policy.Workload){
+		"first rule of another service": func(r *rig, db *policy.Workload) {
+			other := web()
+			other.Policy.From.Closed = true
+			r.set(db, other)
+		},
+		"restart": func(r *rig, _ *policy.Workload) { r.restart(); r.inherited = true; r.e.Restore(r.saved) },
+	} {
+		r := newRig(t)
+		db := r.local("db", "", "a.example.com")
+		r.set(db, web())
+		r.dial("10.255.0.2:40000", "192.0.2.1:443")
+		r.dial("10.255.0.2:80", "192.0.2.1:40000") // it looks like a visitor's
+		r.sockets[0].Protocol = uint8(policy.UDP)
+		clear(r.tracked)
+		if event(r, db); len(r.tracked) > 0 {
+			t.Errorf("%s: the filter tracks %v", name, r.tracked)
+		}
+	}
+}
+
 func TestVirtualIPsThatContainersTranslate(t *testing.T) {
 	r := newRig(t)
 	r.e.cfg.BalancedInside = true

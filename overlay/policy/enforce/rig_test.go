@@ -23,6 +23,7 @@ type kernel struct {
 	sockets     []sockdiag.Socket
 	attachments []overlay.Attachment
 	sets, dumps int
+	inherited   bool
 	// beforeSet is optional.
 	beforeSet                   func(policy.State)
 	setErr, endErr, unsupported error
@@ -99,6 +100,7 @@ func (r *rig) restart() {
 	r.e = New(Config{
 		Filter: r, Overlay: r, Logger: slog.New(slog.DiscardHandler),
 		Supported: func() error { return r.unsupported },
+		Inherited: func() bool { return r.inherited },
 		Sockets:   func(policy.Address) (Sockets, error) { return r, nil },
 		Names:     func(*policy.Workload, netip.Addr) []string { return nil },
 		Save:      func(s policy.State) error { r.saved = s; return nil },
