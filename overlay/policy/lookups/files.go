@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 )
 
 // Each task has a file. It is not synced, since a power cut also ends the containers.
@@ -41,11 +42,6 @@ func (t *Table) loadFile(path string) error {
 		return errors.Join(fmt.Errorf("%s: %w", path, err), os.Remove(path))
 	}
 	t.tasks[k.ID] = k
-	for _, addr := range k.Clients {
-		if k.Assigned || t.clients[addr] == nil {
-			t.clients[addr] = k
-		}
-	}
 	return nil
 }
 
@@ -80,7 +76,7 @@ func (t *Table) saveOrWarn(k *task) {
 func (t *Table) save(k *task) error {
 	t.mu.Lock()
 	saved := task{Task: k.Task, Assigned: k.Assigned, Entries: slices.Clone(k.Entries)}
-	k.dirty, k.hasFile = false, true
+	k.dirty, k.hasFile, k.saved = false, true, time.Now()
 	t.mu.Unlock()
 	if k.Workload != nil {
 		saved.Workload = new(*k.Workload)

@@ -82,6 +82,7 @@ func (t *Table) setState(s policy.State) {
 		}
 	}
 	t.forgetEnded()
+	t.indexClients()
 }
 
 // setFilter gives the filter the state and all grants. The caller holds t.kernel.
@@ -100,7 +101,10 @@ func (t *Table) setFilter() error {
 	}
 	maps.DeleteFunc(t.granted, func(g policy.Grant, _ bool) bool { return !want[g] })
 	t.mu.Unlock()
-	err := t.filter.Set(t.state, slices.Collect(maps.Keys(want)))
+	if len(t.given) != len(want) || slices.ContainsFunc(t.given, func(g policy.Grant) bool { return !want[g] }) {
+		t.given = slices.Collect(maps.Keys(want))
+	}
+	err := t.filter.Set(t.state, t.given)
 	if err != nil {
 		clear(want)
 	}

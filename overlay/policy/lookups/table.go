@@ -54,6 +54,8 @@ type Table struct {
 	state     policy.State
 	expired   time.Time
 	onConfine func(task string) error
+	// given are the grants of the last Set. They keep their order, so that the filter sees when nothing has changed.
+	given []policy.Grant
 	// behind says that a task has changed after it entered the state.
 	behind bool
 
@@ -73,6 +75,7 @@ func Open(cfg Config) (_ *Table, complete bool) {
 	}
 	t := &Table{cfg: cfg, ready: make(chan struct{}), tasks: map[string]*task{}, clients: map[netip.Addr]*task{}, granted: map[policy.Grant]bool{}}
 	err := t.load()
+	t.indexClients()
 	if err != nil {
 		cfg.Logger.Warn("cannot read saved DNS lookups", "error", err)
 	}
@@ -102,11 +105,25 @@ func (t *Table) setTasks(tasks []Task) {
 			k.dirty, t.behind = true, true
 		}
 		k.Task, k.Assigned = given, true
-		for _, addr := range given.Clients {
-			t.clients[addr] = k
-		}
 	}
 	t.forgetEnded()
+	t.indexClients()
+}
+
+// indexClients finds the task for each address that queries come from. The filter's state wins, because a container may still run when its
+// address is assigned again. The caller holds both locks.
+func (t *Table) indexClients() {
+	for _, k := range t.tasks {
+		for _, addr := range k.Clients {
+			if other := t.clients[addr]; other == nil || other != k && (t.holds(k, addr) || k.Assigned && !t.holds(other, addr)) {
+				t.clients[addr] = k
+			}
+		}
+	}
+}
+
+func (t *Table) holds(k *task, addr netip.Addr) bool {
+	return k.Workload != nil && slices.Contains(k.Workload.Addresses, policy.Address{VNI: t.state.IngressVNI, Addr: addr, Task: k.ID, Local: true})
 }
 
 // task finds or adds a task. The caller holds t.mu.

@@ -73,6 +73,7 @@ func TestNewTaskInheritsNothing(t *testing.T) {
 	n.wantOpen("192.0.2.1:443")
 	n.wantAllowed(false, "other.test")
 	n.assign(Task{ID: "next"})
+	n.wantAllowed(false, "other.test") // the old container has the address until the state says otherwise
 	n.must(n.wrapped.Set(n.stateOf("next", "a.test:443"), nil))
 	n.wantOpen("")
 	n.wantAllowed(false, "b.test")
@@ -234,5 +235,41 @@ func TestConfinement(t *testing.T) {
 	n.assign(Task{ID: "task", AsksEngine: true})
 	if want := []bool{true, true, false}; !slices.Equal(got, want) {
 		t.Errorf("changes: %v, want %v", got, want)
+	}
+}
+
+func TestRepeatedAnswerCausesNoWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t)
+		const rules = "a.test:1, a.test:3, a.test:5, a.test:7"
+		saves := func(addrs ...string) bool {
+			n.must(n.resolve("a.test", addrs...))
+			n.allow(rules)
+			return os.Remove(n.path(n.tasks["task"])) == nil
+		}
+		saves("192.0.2.1", "192.0.2.2")
+		before := n.fake.grants
+		if saves("192.0.2.2", "192.0.2.1") || !slices.Equal(before, n.fake.grants) {
+			t.Error("the file or the order of grants has changed")
+		}
+		if !saves("192.0.2.1") || !saves("192.0.2.1", "192.0.2.2") {
+			t.Error("another answer was not saved")
+		}
+		if time.Sleep(2 * refreshPeriod); !saves("192.0.2.1", "192.0.2.2") {
+			t.Error("the later expiry was not saved")
+		}
+	})
+}
+
+// BenchmarkLookupWithoutPolicy measures what remembering adds to a forwarded query.
+func BenchmarkLookupWithoutPolicy(b *testing.B) {
+	for _, count := range []int{16, maxEntries} {
+		b.Run(fmt.Sprint(count, " names"), func(b *testing.B) {
+			table, _ := Open(Config{Dir: b.TempDir()})
+			table.SetTasks([]Task{{ID: "task", Clients: []netip.Addr{client}}})
+			for i := 0; b.Loop(); i++ {
+				table.Resolved(b.Context(), client, fmt.Sprint(i%count, ".test"), 1, []netip.Addr{client}, nil, time.Minute)
+			}
+		})
 	}
 }

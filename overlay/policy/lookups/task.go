@@ -15,6 +15,8 @@ const (
 	maxOrigins = 8
 	// grace is how long an address counts beyond its TTL, once its name has others.
 	grace = time.Hour
+	// refreshPeriod is how often answers without news cause a task to be saved, for their later expiry.
+	refreshPeriod = time.Minute
 	// maxTTL limits the TTL of a record.
 	maxTTL = 24 * time.Hour
 )
@@ -32,8 +34,8 @@ type task struct {
 	dirty, unsaved, hasFile bool
 	// told is what confined returned at the last successful OnConfine callback.
 	told bool
-	// trimmed is when grants last had to make room.
-	trimmed time.Time
+	// saved is when the file was last written, and trimmed when grants last had to make room.
+	saved, trimmed time.Time
 	// refused are the last names that the task may not resolve.
 	refused []string
 }
@@ -159,7 +161,11 @@ func (k *task) record(a answer) bool {
 	if size > maxEntries {
 		return false
 	}
-	k.Entries = slices.DeleteFunc(k.Entries, func(e entry) bool { return e.question == q && fresh[e.fact] })
+	k.dirty = k.dirty || size > len(k.Entries) || time.Since(k.saved) > refreshPeriod
+	k.Entries = slices.DeleteFunc(k.Entries, func(e entry) bool {
+		k.dirty = k.dirty || e.question == q && e.Replaced == fresh[e.fact] // it returns, or is replaced now
+		return e.question == q && fresh[e.fact]
+	})
 	for i := range k.Entries {
 		if e := &k.Entries[i]; e.question == q {
 			e.Replaced = true
@@ -170,7 +176,6 @@ func (k *task) record(a answer) bool {
 			k.Entries, fresh[f] = append(k.Entries, entry{question: q, fact: f, Until: a.until}), false
 		}
 	}
-	k.dirty = true
 	return true
 }
 
