@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/overlay/policy"
@@ -37,8 +38,16 @@ func (f *policyFiles) load() (policy.State, error) {
 	return s, err
 }
 
+// save depends on the disk only if there are containers that were started by hand. After a reboot, the engine may start those without a
+// manager. Tasks wait for one.
 func (f *policyFiles) save(s policy.State) error {
-	return errors.Join(f.whole.save(s), f.local.save(enforce.LocalPart(s)))
+	local := enforce.LocalPart(s)
+	byHand := slices.ContainsFunc(local.Workloads, func(w *policy.Workload) bool { return w.Kind == policy.Container })
+	wholeErr, localErr := f.whole.save(s, false), f.local.save(local, byHand)
+	if !byHand && f.whole.saved != nil {
+		return nil
+	}
+	return errors.Join(wholeErr, localErr)
 }
 
 // policyFile is a file with a state. It exists only if that has a policy.
@@ -46,7 +55,8 @@ type policyFile struct {
 	path string
 	log  *slog.Logger
 	// saved is nil if the content is not known.
-	saved *policy.State
+	saved   *policy.State
+	failing bool
 }
 
 func (f *policyFile) load() (s policy.State, err error) {
@@ -61,34 +71,50 @@ func (f *policyFile) load() (s policy.State, err error) {
 }
 
 // save empties the file if it cannot replace it. That works on a full disk, and tells the next daemon that the rules are lost.
-func (f *policyFile) save(s policy.State) error {
+func (f *policyFile) save(s policy.State, sync bool) error {
 	if f.saved != nil && f.saved.Equal(s) {
 		return nil
 	}
-	if err := f.replace(s); err != nil {
-		f.saved = nil
-		f.log.Warn("cannot save network policy, after a restart containers will wait for a manager", "error", err)
-		return f.empty()
+	if err := f.replace(s, sync); err != nil {
+		if !f.failing {
+			f.log.Warn("cannot save network policy, after a restart containers will wait for a manager", "error", err)
+		}
+		f.saved, f.failing = nil, true
+		return f.empty(sync)
 	}
-	f.saved = &s
+	f.saved, f.failing = &s, false
 	return nil
 }
 
-func (f *policyFile) replace(s policy.State) error {
+func (f *policyFile) replace(s policy.State, sync bool) error {
 	if !enforce.Needed(s) {
-		return os.RemoveAll(f.path)
+		if _, err := os.Lstat(f.path); errors.Is(err, fs.ErrNotExist) { // on a read-only disk, Remove would fail
+			return nil
+		}
+		return os.Remove(f.path)
 	}
 	data, err := json.Marshal(s)
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(f.path, data)
+	if sync {
+		return durable.WriteFile(f.path, data)
+	}
+	temporary := f.path + ".new"
+	defer os.Remove(temporary)
+	if err := os.WriteFile(temporary, data, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(temporary, f.path)
 }
 
-func (f *policyFile) empty() error {
+func (f *policyFile) empty(sync bool) error {
 	file, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	return errors.Join(file.Sync(), file.Close(), durable.SyncDir(filepath.Dir(f.path)))
+	if sync {
+		err = errors.Join(file.Sync(), durable.SyncDir(filepath.Dir(f.path)))
+	}
+	return errors.Join(err, file.Close())
 }

@@ -94,3 +94,23 @@ func TestFullDiskKeepsNoOutdatedPolicy(t *testing.T) {
 		t.Errorf("after a retry: %+v, %v", got, err)
 	}
 }
+
+func TestOnlyContainersStartedByHandNeedTheDisk(t *testing.T) {
+	disk := t.TempDir()
+	if err := unix.Mount("tmpfs", disk, "tmpfs", unix.MS_RDONLY, ""); err != nil {
+		t.Skip("needs root:", err)
+	}
+	defer unix.Unmount(disk, 0)
+	files := newPolicyFiles(t.TempDir(), disk, slog.New(slog.DiscardHandler))
+	if err := files.save(policy.State{}); err != nil || files.local.failing {
+		t.Errorf("the disk is needed without a policy: %v", err)
+	}
+	if err := files.save(closedState("db")); err != nil {
+		t.Errorf("with tasks only: %v", err)
+	}
+	byHand := closedState("debug")
+	byHand.Workloads[0].Kind = policy.Container
+	if files.save(byHand) == nil {
+		t.Error("success, although the container would have no rules after a reboot")
+	}
+}
