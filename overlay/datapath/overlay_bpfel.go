@@ -55,6 +55,7 @@ const (
 	overlayProgFromTunnel       = "from_tunnel"
 	overlayProgFromUnderlay     = "from_underlay"
 	overlayProgHandOver         = "hand_over"
+	overlayProgResume           = "resume"
 	overlayProgSendBack         = "send_back"
 	overlayProgToUnderlay       = "to_underlay"
 )
@@ -113,6 +114,7 @@ type overlayProgramSpecs struct {
 	FromTunnel       *ebpf.ProgramSpec `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.ProgramSpec `ebpf:"from_underlay"`
 	HandOver         *ebpf.ProgramSpec `ebpf:"hand_over"`
+	Resume           *ebpf.ProgramSpec `ebpf:"resume"`
 	SendBack         *ebpf.ProgramSpec `ebpf:"send_back"`
 	ToUnderlay       *ebpf.ProgramSpec `ebpf:"to_underlay"`
 }
@@ -259,6 +261,7 @@ type overlayPrograms struct {
 	FromTunnel       *ebpf.Program `ebpf:"from_tunnel"`
 	FromUnderlay     *ebpf.Program `ebpf:"from_underlay"`
 	HandOver         *ebpf.Program `ebpf:"hand_over"`
+	Resume           *ebpf.Program `ebpf:"resume"`
 	SendBack         *ebpf.Program `ebpf:"send_back"`
 	ToUnderlay       *ebpf.Program `ebpf:"to_underlay"`
 }
@@ -277,6 +280,7 @@ func (p *overlayPrograms) Close() error {
 		p.FromTunnel,
 		p.FromUnderlay,
 		p.HandOver,
+		p.Resume,
 		p.SendBack,
 		p.ToUnderlay,
 	)

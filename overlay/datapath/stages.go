@@ -18,6 +18,7 @@ const (
 	slotPolicyIn         uint32 = 10
 	slotHandOver         uint32 = 11
 	slotSendBack         uint32 = 12
+	slotResume           uint32 = 13
 )
 
 // HooksName is the pinned program array's file name in the bpffs directory.
@@ -28,7 +29,7 @@ const KeptFor = 40 * time.Millisecond
 
 // Slots lists the slots that belong to the overlay. A stage comes before those that lead to it.
 func Slots() []uint32 {
-	return []uint32{slotHandOver, slotSendBack, slotForwardContainer, slotForwardTunnel, slotForwardUnderlay, slotForwardLocal}
+	return []uint32{slotHandOver, slotSendBack, slotForwardContainer, slotForwardTunnel, slotForwardUnderlay, slotForwardLocal, slotResume}
 }
 
 // slots returns the overlay's stages by their slot.
@@ -40,6 +41,7 @@ func (d *Datapath) slots() map[uint32]*ebpf.Program {
 		slotForwardLocal:     d.obj.ForwardLocal,
 		slotHandOver:         d.obj.HandOver,
 		slotSendBack:         d.obj.SendBack,
+		slotResume:           d.obj.Resume,
 	}
 }
 

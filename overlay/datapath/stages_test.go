@@ -9,6 +9,8 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
+
+	"github.com/meshd/meshd/test/eventually"
 )
 
 // Verdicts of tc, and of the stubs for stages.
@@ -56,15 +58,20 @@ func addContainers(t *testing.T, d *Datapath) {
 // expect checks the verdict about a TCP packet.
 func expect(t *testing.T, what string, p *ebpf.Program, flags byte, want int32) {
 	t.Helper()
+	if got := verdictOf(t, p, flags); got != want {
+		t.Errorf("%s, flags %#x: verdict %d, want %d", what, flags, got, want)
+	}
+}
+
+func verdictOf(t *testing.T, p *ebpf.Program, flags byte) int32 {
+	t.Helper()
 	got, err := p.Run(&ebpf.RunOptions{Data: slices.Concat(
 		[]byte{2, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 8, 0},
 		[]byte{0x45, 0, 0, 40, 0, 0, 0, 0, 64, 6, 0, 0, 10, 0, 1, 2, 10, 0, 1, 3},
 		[]byte{200, 0, 0, 80, 12: 5 << 4, flags, 19: 0},
 	)})
 	check(t, err)
-	if int32(got) != want {
-		t.Errorf("%s, flags %#x: verdict %d, want %d", what, flags, int32(got), want)
-	}
+	return int32(got)
 }
 
 func reload(t *testing.T, d *Datapath) *Datapath {
@@ -115,6 +122,25 @@ func TestPolicyStages(t *testing.T) {
 	if n := drops["no-stage"]; n != 3 {
 		t.Errorf("counted %d packets without a stage, want 3", n)
 	}
+}
+
+func TestLastPacketsPassOnlyPolicy(t *testing.T) {
+	d, _ := loaded(t)
+	defer d.Close()
+	addContainers(t, d)
+	// The second stage stops the packets that have not got MESH_PLAIN from the balancer: it computes an empty slot for them.
+	const cb, plain = 48, 5
+	in := stub(t, atIn, asm.LoadMem(asm.R3, asm.R1, cb, asm.Word), asm.And.Imm(asm.R3, plain), asm.Mul.Imm(asm.R3, -10),
+		asm.Add.Imm(asm.R3, 10*plain+int32(slotHandOver)), asm.LoadMapPtr(asm.R2, d.obj.MeshStages.FD()), asm.FnTailCall.Call())
+	check(t, d.PutPolicy(passTo(t, d, slotResume).FD(), in.FD()))
+	check(t, d.RequirePolicy(true))
+	eventually.True(t, "a FIN and the next packet skip the balancer, but not policy", func() bool {
+		var got []int32
+		for _, flags := range []byte{syn, ack, fin | ack, ack} { // a decision lasts for a moment, on one processor
+			got = append(got, verdictOf(t, d.obj.FromContainer, flags))
+		}
+		return slices.Equal(got, []int32{redirected, redirected, atIn, atIn})
+	})
 }
 
 func TestPolicySurvivesAnotherLayout(t *testing.T) {

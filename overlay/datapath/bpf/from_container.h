@@ -101,10 +101,35 @@ int forward_container(struct __sk_buff *skb)
 	return forward_from(skb, in, &p);
 }
 
+/* resume looks for the decision again, since the guard may have been of another process. */
+SEC("tc")
+int resume(struct __sk_buff *skb)
+{
+	int sent = send_cached(skb, known(skb));
+
+	return sent >= 0 ? sent : next_stage(skb, MESH_RESUME);
+}
+
+/* from_known handles a container's packet that has a decision. For others it returns a negative number. */
+static __always_inline int from_known(struct __sk_buff *skb)
+{
+	struct mesh_addr stages = {{MESH_REQUIRED(MESH_RESUME)}};
+	struct decision *d = known(skb);
+
+	if (!d || !d->closing)
+		return send_cached(skb, d);
+	skb = again(skb);
+	if (skb->mark != REFUSAL_MARK) {
+		mark(skb, d->vni, &stages);
+		bpf_tail_call_static(skb, &mesh_stages, MESH_POLICY_OUT);
+	}
+	return -1;
+}
+
 SEC("tc")
 int from_container(struct __sk_buff *skb)
 {
-	int sent = skb->vlan_present ? -1 : send_cached(skb);
+	int sent = skb->vlan_present ? -1 : from_known(skb);
 	struct mesh_addr none = {};
 	struct iface *in;
 	struct packet p;

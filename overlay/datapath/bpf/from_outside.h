@@ -159,7 +159,7 @@ int from_underlay(struct __sk_buff *skb)
 	if (not_ours(skb))
 		return from_outer(skb);
 	if (switched(SWITCH_DIRECT)) {
-		int taken = skb->pkt_type == PACKET_HOST ? send_cached(skb) : -1;
+		int taken = skb->pkt_type == PACKET_HOST ? send_cached(skb, known(skb)) : -1;
 
 		skb = again(skb);
 		if (taken < 0)

@@ -59,7 +59,7 @@ static __always_inline int from_node(struct __sk_buff *skb, __u32 vni, struct me
 	struct packet p;
 
 	if (d && d->vni == vni && same_addr(&d->node, from))
-		return send_frame(skb, d);
+		return send_kept(skb, d);
 	skb = again(skb);
 	if (!in_order(skb, vni, from))
 		return drop(DROP_NOT_ENCRYPTED);

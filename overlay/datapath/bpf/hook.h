@@ -42,6 +42,7 @@ enum mesh_stage {
 	MESH_POLICY_IN         = 10, /* a packet as a local container will receive it */
 	MESH_HAND_OVER         = 11, /* ... which has passed */
 	MESH_SEND_BACK         = 12, /* ... which was replaced by a refusal */
+	MESH_RESUME            = 13, /* after policy out, if cb[1] names it: a packet whose way is known, see known.h */
 	MESH_STAGES            = 64,
 };
 

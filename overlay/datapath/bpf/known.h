@@ -5,7 +5,8 @@
  * and nobody needs to delete anything.
  *
  * A decision is only kept if the balancer does not lead the connection (MESH_PLAIN). A SYN ends what all processors have kept
- * about the connection's ports: the balancer may lead the new one. With network policy, so do FIN and RST, which its stages must see.
+ * about the connection's ports: the balancer may lead the new one. The stages of network policy must see how a connection ends, so
+ * from a FIN or RST on, a decision skips only the other stages.
  */
 #ifndef MESH_KNOWN_H
 #define MESH_KNOWN_H
@@ -37,10 +38,16 @@ struct tuple {
 	__u8 pad;
 };
 
+/* Numbers of packets with SYN, and with FIN or RST. The latter count only with network policy. */
+struct counts {
+	__u32 begun, closed;
+};
+
 struct decision {
 	struct tuple of;
 	__u64 at;    /* jiffies */
-	__u32 begun; /* the value in mesh_begun */
+	struct counts counts; /* the value in mesh_begun */
+	__u32 closing;        /* the packet at hand must pass the policy stages */
 	__u32 vni;
 	struct mesh_addr node; /* that the packet is tunnelled to, or came from */
 	__u32 ifindex;         /* where the packet leaves; zero: through the tunnel */
@@ -55,12 +62,12 @@ struct {
 	__type(value, struct decision);
 } mesh_known SEC(".maps");
 
-/* The number of connections that began, by the place of their decisions. */
+/* The connections that began and ended, by the place of their decisions. */
 struct {
 	__uint(type, BPF_MAP_TYPE_ARRAY);
 	__uint(max_entries, KNOWN);
 	__type(key, __u32);
-	__type(value, __u32);
+	__type(value, struct counts);
 } mesh_begun SEC(".maps");
 
 static __always_inline void read_tcp(const struct tcp *tcp, struct tuple *t)
@@ -101,7 +108,7 @@ static __always_inline int tuple_of(struct __sk_buff *skb, struct tuple *t)
 	return 0;
 }
 
-static __always_inline int ends_decisions(const struct tuple *t)
+static __always_inline int is_counted(const struct tuple *t)
 {
 	return t->flags && (t->flags & TCP_SYN || required_stages());
 }
@@ -147,21 +154,25 @@ static __always_inline struct decision *known(struct __sk_buff *skb)
 {
 	struct decision *d;
 	struct tuple t;
-	__u32 place, *begun;
+	struct counts *counts;
+	__u32 place;
 
 	if (tuple_of(skb, &t))
 		return NULL;
 	place = place_of(&t);
-	begun = bpf_map_lookup_elem(&mesh_begun, &place);
+	counts = bpf_map_lookup_elem(&mesh_begun, &place);
 	d = bpf_map_lookup_elem(&mesh_known, &place);
-	if (!begun || !d)
+	if (!counts || !d)
 		return NULL;
-	if (ends_decisions(&t)) {
-		__sync_fetch_and_add(begun, 1);
+	if (t.flags & TCP_SYN) {
+		__sync_fetch_and_add(&counts->begun, 1);
 		return NULL;
 	}
-	if (d->begun != *begun || bpf_jiffies64() - d->at >= KEPT_JIFFIES || !same_tuple(&d->of, &t))
+	if (is_counted(&t))
+		counts->closed++; /* it only has to change */
+	if (d->counts.begun != counts->begun || bpf_jiffies64() - d->at >= KEPT_JIFFIES || !same_tuple(&d->of, &t))
 		return NULL;
+	d->closing = d->counts.closed != counts->closed && required_stages();
 	return d;
 }
 
@@ -169,17 +180,18 @@ static __always_inline struct decision *known(struct __sk_buff *skb)
 static __always_inline void keep(struct __sk_buff *skb, struct decision *d)
 {
 	struct decision *kept;
-	__u32 place, *begun;
+	struct counts *counts;
+	__u32 place;
 
-	if (MESH_CB_VERDICT(skb->cb[0]) != MESH_PLAIN || tuple_of(skb, &d->of) || ends_decisions(&d->of))
+	if (MESH_CB_VERDICT(skb->cb[0]) != MESH_PLAIN || tuple_of(skb, &d->of) || is_counted(&d->of))
 		return;
 	place = place_of(&d->of);
-	begun = bpf_map_lookup_elem(&mesh_begun, &place);
+	counts = bpf_map_lookup_elem(&mesh_begun, &place);
 	kept = bpf_map_lookup_elem(&mesh_known, &place);
-	if (!begun || !kept)
+	if (!counts || !kept)
 		return;
 	d->at = bpf_jiffies64();
-	d->begun = *begun;
+	d->counts = *counts;
 	*kept = *d;
 }
 

@@ -114,16 +114,24 @@ static __always_inline int to_endpoint(struct __sk_buff *skb, __u32 vni, const s
 	return tunnel(skb, vni, &node);
 }
 
-/* send_cached sends a packet like the one before it. It returns a negative number if the packet needs a decision. */
-static __always_inline int send_cached(struct __sk_buff *skb)
+/* send_kept sends a packet like the one before it, which did not leave through the tunnel. */
+static __always_inline int send_kept(struct __sk_buff *skb, const struct decision *d)
 {
-	struct decision *d = known(skb);
+	if (!d->closing || !d->here)
+		return send_frame(skb, d);
+	mark(again(skb), d->vni, &d->node);
+	return to_policy(skb, d->ifindex, d->macs);
+}
+
+/* send_cached sends a packet like the one before it. It returns a negative number if there is no decision. */
+static __always_inline int send_cached(struct __sk_buff *skb, const struct decision *d)
+{
 	struct mesh_addr node;
 
 	if (!d)
 		return -1;
 	if (d->ifindex)
-		return send_frame(skb, d);
+		return send_kept(skb, d);
 	node = d->node;
 	return tunnel(skb, d->vni, &node);
 }

@@ -21,6 +21,8 @@ static __always_inline int next_stage(struct __sk_buff *skb, const enum mesh_sta
 	} else if (after == MESH_QUERIES && skb->cb[1] & MESH_REQUIRED(MESH_POLICY_OUT)) {
 		bpf_tail_call_static(skb, &mesh_stages, MESH_POLICY_OUT);
 	} else {
+		if (after == MESH_POLICY_OUT && skb->cb[1] & MESH_REQUIRED(MESH_RESUME))
+			bpf_tail_call_static(skb, &mesh_stages, MESH_RESUME);
 		bpf_tail_call_static(skb, &mesh_stages, MESH_BALANCE_CONTAINER);
 		bpf_tail_call_static(skb, &mesh_stages, MESH_FORWARD_CONTAINER);
 	}

@@ -30,6 +30,11 @@ static __always_inline int is_pair_of(const struct pair *pair, const struct flow
 	return pair->state == state && pair->vni == k->vni && same_addr(&pair->near, &k->src) && same_addr(&pair->far, &k->dst);
 }
 
+static __always_inline int is_plain(const struct pair *pair, const struct flow_key *k)
+{
+	return pair && pair->flags & PAIR_PLAIN && is_pair_of(pair, k);
+}
+
 /* refresh makes a place have the pair of a connection, under the current state. */
 __noinline int refresh(struct pair *pair, const struct flow_key *k)
 {

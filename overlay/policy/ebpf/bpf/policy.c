@@ -204,6 +204,19 @@ __noinline int make_refusal(struct __sk_buff *skb)
 	return s ? into_refusal(skb, &s->p) : -1;
 }
 
+/* is_plain4 quickly finds most IPv4 packets that no rule concerns. */
+static __always_inline int is_plain4(struct __sk_buff *skb, __u32 vni, const int inbound)
+{
+	struct iphdr *ip = (void *)(long)skb->data + L3;
+	struct flow_key k = { .vni = vni };
+
+	if ((void *)(ip + 1) > (void *)(long)skb->data_end || skb->protocol != bpf_htons(ETH_P_IP))
+		return 0;
+	k.src = v4_mapped(inbound ? ip->daddr : ip->saddr);
+	k.dst = v4_mapped(inbound ? ip->saddr : ip->daddr);
+	return is_plain(place_of(&k), &k);
+}
+
 static __always_inline int filter(struct __sk_buff *skb, const enum mesh_stage stage)
 {
 	__u32 vni = MESH_CB_VNI(skb->cb[0]);
@@ -211,6 +224,8 @@ static __always_inline int filter(struct __sk_buff *skb, const enum mesh_stage s
 	enum action action;
 	struct pair *pair;
 
+	if (is_plain4(skb, vni, stage == MESH_POLICY_IN))
+		return next_stage(skb, stage);
 	if (!s || parse(skb, &s->p, vni))
 		return TC_ACT_SHOT;
 	s->inbound = stage == MESH_POLICY_IN;
@@ -221,7 +236,7 @@ static __always_inline int filter(struct __sk_buff *skb, const enum mesh_stage s
 	pair = place_of(&s->key);
 	if (!pair)
 		return TC_ACT_SHOT;
-	if (pair->flags & PAIR_PLAIN && is_pair_of(pair, &s->key))
+	if (is_plain(pair, &s->key))
 		return next_stage(skb, stage);
 	action = check(skb, pair);
 	if (action != PASS)
