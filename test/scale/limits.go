@@ -38,7 +38,7 @@ func (s *scenario) refuse(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s and %s", exact(task), exact(node)), s.limit(ctx, map[string]string{label.MaxTasks: fmt.Sprint(s.tasks() + s.nodes + managersCount)}) // with room for a global service
+	return fmt.Sprintf("%s and %s", exact(task), exact(node)), s.limit(ctx, map[string]string{label.MaxTasks: fmt.Sprint(s.tasks() + 1)}) // with room for a probe
 }
 
 // limit sets the labels of the swarm.

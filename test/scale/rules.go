@@ -6,13 +6,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -20,7 +18,7 @@ import (
 )
 
 const (
-	// guardedName is the service whose rule changes, and its network. It has a task on every node.
+	// guardedName is the service whose rule changes. It publishes a port, so all nodes get its policy.
 	guardedName = "guarded"
 	// peerPrefix and the number of a trial are the peer of that rule.
 	peerPrefix = "trial-"
@@ -51,10 +49,10 @@ func (p *ruleProbe) hear(node string, services json.RawMessage) {
 	trial, _, _ := bytes.Cut(rest, []byte(`"`))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.trial != string(trial) {
+	if p.trial < string(trial) { // a snapshot that is still on its way may repeat an earlier one
 		p.trial, p.heard = string(trial), map[string]time.Time{}
 	}
-	if p.heard[node].IsZero() {
+	if p.trial == string(trial) && p.heard[node].IsZero() {
 		p.heard[node] = time.Now()
 	}
 }
@@ -78,11 +76,11 @@ func (s *scenario) changeRules(ctx context.Context) (string, error) {
 	var most, last []time.Duration
 	for i := range s.trials + 1 {
 		pause(ctx, time.Duration(s.nodes)*spreadPerNode)
-		began, got, err := s.changeRule(ctx, fmt.Sprint(i))
+		began, got, err := s.changeRule(ctx, fmt.Sprintf("%06d", i))
 		if err != nil {
 			return "", err
 		}
-		if i > 0 { // the first change waits until all nodes have the network
+		if i > 0 { // the first change adds the rules
 			most, last = append(most, got.Most.Sub(began)), append(last, got.Last.Sub(began))
 		}
 	}
@@ -100,17 +98,8 @@ func (s *scenario) changeRules(ctx context.Context) (string, error) {
 
 // createRules creates the guarded service, and services without tasks for the other rules. It returns their names.
 func (s *scenario) createRules(ctx context.Context) (names []string, err error) {
-	err = patiently(ctx, func() error {
-		ipam := &network.IPAM{Config: []network.IPAMConfig{{Subnet: netip.MustParsePrefix("198.18.0.0/16")}}}
-		_, err := s.api.NetworkCreate(ctx, guardedName, client.NetworkCreateOptions{Driver: "overlay", IPAM: ipam})
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	guarded := serviceOf(guardedName, 0)
-	guarded.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}}
-	guarded.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: guardedName}}
+	guarded := serviceOf(guardedName, 1)
+	guarded.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80}}}
 	specs := []swarm.ServiceSpec{guarded}
 	for i := range s.rules / rulesPerService {
 		spec := serviceOf(fmt.Sprint("ruled", i), 0)
@@ -123,7 +112,7 @@ func (s *scenario) createRules(ctx context.Context) (names []string, err error) 
 		}
 		names = append(names, spec.Name)
 	}
-	return names, s.agents.until(ctx, "the guarded tasks run", func(a agentsState) bool { return int(a.Run) >= s.tasks()+s.nodes })
+	return names, s.everywhere(ctx, "the guarded task runs", func(m managerState) bool { return m.Run > s.tasks() })
 }
 
 func rulesFor(peer string, count int) string {
