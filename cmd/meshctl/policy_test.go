@@ -32,6 +32,11 @@ func TestPolicy(t *testing.T) {
 	s.policy(0, "ls shop_web", "shop_web enforce from outside:80 in force implied shop_web enforce from http-proxy in force implied "+
 		"shop_web enforce to shop_cache in force missing in mesh.allow.from of shop_cache Default of network shop_default: deny")
 
+	if _, errs, err := meshctlHere(t, "", strings.Fields("service update --detach --container-label-add mesh.allow.to=none shop_cache")...); err != nil {
+		t.Fatal(err, errs)
+	}
+	s.policy(0, "wait shop_cache", "move them to deploy.labels")
+
 	s.Control.LoseAcknowledgement("shop_cache")
 	s.policy(0, "ls", "shop_cache enforce to none 1/2 nodes")
 	s.policy(1, "wait --timeout 0 shop", "node node2 is silent")

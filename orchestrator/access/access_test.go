@@ -165,7 +165,7 @@ func TestProblem(t *testing.T) {
 		"to=stack/shop":   "",
 		"to=audited":      "",
 		"to=10.0.0.0/8":   "",
-		"to=db:80/udp":    "missing in mesh.allow.from of shop_db",
+		"to=db:80/udp":    "mesh.allow.from of shop_db has other ports",
 		"from=db":         "missing in mesh.allow.to of shop_db",
 		"to=bd":           "no such service",
 		"to=stack/ops":    "no such stack",

@@ -120,24 +120,28 @@ func (r *Review) Problem(m *Member, rule policy.Rule, inbound bool) string {
 }
 
 func (r *Review) peerProblem(m *Member, rule policy.Rule, inbound bool) string {
-	peers, near := r.byPeer[rule.Peer], false
+	peers, near, named := r.byPeer[rule.Peer], false, false
 	for _, peer := range peers {
 		if r.shareNetwork(m, peer) {
 			if peer.agrees(m, rule.Ports, inbound) {
 				return ""
 			}
-			near = true
+			near, named = true, named || peer.agrees(m, policy.Ports{}, inbound)
 		}
+	}
+	opposite := label.AllowFrom
+	if inbound {
+		opposite = label.AllowTo
 	}
 	switch {
 	case len(peers) == 0:
 		return "no such " + string(rule.Peer.Kind)
 	case !near:
 		return "no common network"
-	case inbound:
-		return fmt.Sprintf("missing in %s of %s", label.AllowTo, rule.Peer)
+	case named:
+		return fmt.Sprintf("%s of %s has other ports", opposite, rule.Peer)
 	}
-	return fmt.Sprintf("missing in %s of %s", label.AllowFrom, rule.Peer)
+	return fmt.Sprintf("missing in %s of %s", opposite, rule.Peer)
 }
 
 func (r *Review) shareNetwork(a, b *Member) bool {

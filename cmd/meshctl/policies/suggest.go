@@ -35,7 +35,7 @@ func stackFile(s report.Suggestion) string {
 	if !s.Last.IsZero() {
 		fmt.Fprintf(&b, "# Connections from %s to %s UTC.\n", s.First.UTC().Format(minute), s.Last.UTC().Format(minute))
 	}
-	b.WriteString("services:\n")
+	b.WriteString("# If your stack file has a line \"version:\", the docker client needs it here too.\nservices:\n")
 	for _, service := range s.Services {
 		fmt.Fprintf(&b, "  %s:\n", scalar(service.Name))
 		for _, note := range service.Notes {

@@ -65,6 +65,9 @@ func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
 		return meshapi.Explain(err)
 	}
 	p, err := w.follow(ctx, nil, func(p report.Policy) bool { return len(p.Missing) == 0 })
+	if len(r.Add) > 0 {
+		p.Warnings = append(p.Warnings, `rules for DNS names and wider ranges do not open these addresses; "meshctl net flows --denied" shows who is refused`)
+	}
 	p.Held = nil // the ranges apply to all versions
 	for i := range p.Workloads {
 		p.Workloads[i].From, p.Workloads[i].To = nil, nil // their problems are another matter

@@ -149,6 +149,9 @@ func addMember(out *report.Policy, v *store.View, review *access.Review, m *acce
 	p := m.Effective()
 	w := report.WorkloadPolicy{ID: m.ID, Name: policy.Peer{Kind: m.Kind, Name: cmp.Or(m.Name, m.ID)}.String(), Mode: report.PolicyOpen}
 	if s := v.Service(m.ID); s != nil {
+		if c := s.Spec.TaskTemplate.ContainerSpec; c != nil && label.OfPolicy(c.Labels) != nil {
+			out.Warnings = append(out.Warnings, m.Name+" has rules in the labels of its containers, where they have no effect: move them to deploy.labels")
+		}
 		latest := access.Spec(&s.Spec).Policy(v)
 		if s.Hold != nil && !latest.Equal(p) {
 			out.Held = append(out.Held, m.Name)
@@ -178,7 +181,7 @@ func addMember(out *report.Policy, v *store.View, review *access.Review, m *acce
 func rulesOf(review *access.Review, m *access.Member, side policy.Side, inbound bool) (out []report.PolicyRule) {
 	switch {
 	case !side.Closed:
-		return []report.PolicyRule{{Rule: string(policy.Any)}}
+		return []report.PolicyRule{{Rule: string(policy.Any), Implied: true}}
 	case len(side.Rules) == 0:
 		return []report.PolicyRule{{Rule: policy.None}}
 	}

@@ -85,7 +85,7 @@ func TestPolicyList(t *testing.T) {
 	deployInShop(r, "web", "front", `"mesh.allow.from":"db",`).Want(200, "")
 	for _, name := range []string{"shop", "stack/shop", "shop_web", "network/front"} {
 		r.Do("GET", "/mesh/policy?name="+name, nil).Want(200, silent).Want(200,
-			`"From":[{"Rule":"db","Problem":"no such service"},{"Rule":"outside:80","Implied":true}],"To":[{"Rule":"any"}],"Nodes":2,"Acknowledged":1`)
+			`"From":[{"Rule":"db","Problem":"no such service"},{"Rule":"outside:80","Implied":true}],"To":[{"Rule":"any","Implied":true}],"Nodes":2,"Acknowledged":1`)
 	}
 	deployInShop(r, "web", "front", "").Want(200, "")
 	r.Do("GET", "/mesh/policy?name=shop&if-used=1", nil).Want(200, silent+`,"Changed":true`)
