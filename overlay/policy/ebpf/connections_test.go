@@ -119,6 +119,9 @@ func testFragments(r *rig, f family) {
 	p := f.out(network, policy.UDP, db, 54)
 	r.want(refused, "first fragment", p.fragment(4, 0))
 	r.want(dropped, "later fragment", p.fragment(4, 3))
+	p = f.out(network, policy.UDP, db, 53).fragment(5, 0)
+	p.padding = len(p.transport())
+	r.want(dropped, "ports that are not part of the fragment", p)
 }
 
 func testOptions(r *rig, f family) {
@@ -136,6 +139,8 @@ func testResolver(r *rig, f family) {
 	r.connect(tcp)
 	r.wantTracked(0)
 	r.want(refused, "no query", tcp.back(), f.out(ingress, policy.UDP, gateway, 54), f.out(ingress, policy.UDP, stranger, 53))
+	udp.device = 1
+	r.want(refused, "visitor with the resolver's address", udp.back())
 }
 
 func testUnknown(r *rig, f family) {

@@ -23,6 +23,10 @@ type packet struct {
 	id, offset uint16
 	// options is the number of IPv6 extension headers, or of words with IPv4 options.
 	options int
+	// padding is the number of bytes at the end that the length in the IP header leaves out.
+	padding int
+	// device is where the packet has entered the node, or zero for one of its processes.
+	device uint32
 }
 
 func (p packet) back() packet {
@@ -83,7 +87,7 @@ func (p packet) frame() []byte {
 	body, next, more := p.transport(), uint16(p.Protocol), min(p.id, 1)
 	if p.Source.Addr().Is4() {
 		body = append(make([]byte, 4*p.options), body...)
-		header := words(unix.ETH_P_IP, uint16(0x45+p.options)<<8, uint16(20+len(body)), p.id, more<<13|p.offset, 64<<8|next, 0)
+		header := words(unix.ETH_P_IP, uint16(0x45+p.options)<<8, uint16(20+len(body)-p.padding), p.id, more<<13|p.offset, 64<<8|next, 0)
 		return slices.Concat(macs, header, addrs, body)
 	}
 	if p.Protocol == policy.ICMP {
@@ -95,5 +99,5 @@ func (p packet) frame() []byte {
 	for range p.options {
 		body, next = append(words(next<<8, 0, 0, 0), body...), unix.IPPROTO_DSTOPTS
 	}
-	return slices.Concat(macs, words(unix.ETH_P_IPV6, 6<<12, 0, uint16(len(body)), next<<8|64), addrs, body)
+	return slices.Concat(macs, words(unix.ETH_P_IPV6, 6<<12, 0, uint16(len(body)-p.padding), next<<8|64), addrs, body)
 }

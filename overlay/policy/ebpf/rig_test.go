@@ -103,7 +103,7 @@ func (r *rig) run(p packet, repeat int) fate {
 	if p.Inbound {
 		program = r.in
 	}
-	skb := [17]uint32{12: p.VNI << 8} // up to cb
+	skb := [17]uint32{9: p.device, 12: p.VNI << 8} // up to cb
 	result, err := program.Run(&ebpf.RunOptions{Data: p.frame(), Context: &skb, Repeat: uint32(repeat)})
 	r.must(err)
 	return map[uint32]fate{resultShot: dropped, resultRedirect: refused, resultNext: passed}[result]

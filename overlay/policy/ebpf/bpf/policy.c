@@ -50,10 +50,22 @@ static __always_inline int disguised(const struct packet *p)
 	       p->proto == IPPROTO_ROUTING || p->proto == IPPROTO_DSTOPTS || p->proto == IPPROTO_FRAGMENT;
 }
 
+/* truncated reports whether a first fragment ends before its transport header (RFC 7112). parse has then read the frame's padding. */
+static __always_inline int truncated(const struct packet *p)
+{
+	return p->first && p->l4 + (p->proto == IPPROTO_TCP ? sizeof(struct tcp_start) : sizeof(struct echo)) > L3 + p->length;
+}
+
 /* is_lookup reports whether a connection is with the node's resolver. Those get no entries, since each query has a port of its own. */
 static __always_inline int is_lookup(const struct pair *pair, const struct flow_key *k)
 {
 	return pair->flags & PAIR_GATEWAY && k->dport == DNS_PORT && (k->proto == IPPROTO_UDP || k->proto == IPPROTO_TCP);
+}
+
+/* may_be_lookup excludes what the resolver cannot have sent. A visitor of a published port can forge its address. */
+static __always_inline int may_be_lookup(const struct __sk_buff *skb, const struct scratch *s)
+{
+	return !s->inbound || (!skb->ingress_ifindex && !opens(&s->p));
 }
 
 /* admit decides about the first packet of a connection. */
@@ -106,7 +118,7 @@ static __always_inline enum action stray(const struct scratch *s, struct pair *p
 }
 
 /* judge applies the rules to the packet at hand. */
-__noinline int judge(struct pair *pair)
+__noinline int judge(struct __sk_buff *skb, struct pair *pair)
 {
 	struct scratch *s = get_scratch();
 	enum action action;
@@ -116,7 +128,7 @@ __noinline int judge(struct pair *pair)
 	refresh(pair, &s->key);
 	if (pair->flags & PAIR_NO_OWNER)
 		action = DROP;
-	else if (pair->flags & PAIR_PLAIN || (is_lookup(pair, &s->key) && !(s->inbound && opens(&s->p))))
+	else if (pair->flags & PAIR_PLAIN || (is_lookup(pair, &s->key) && may_be_lookup(skb, s)))
 		action = PASS;
 	else if (may_open(&s->p))
 		return admit(s, pair);
@@ -169,7 +181,7 @@ __noinline int check(struct __sk_buff *skb, struct pair *pair)
 	enum action action;
 	struct flow *f;
 
-	if (!s || !pair || disguised(&s->p))
+	if (!s || !pair || disguised(&s->p) || truncated(&s->p))
 		return DROP;
 	f = opens(&s->p) ? NULL : flow_of(&s->key);
 	if (f && continues(s, f)) {
@@ -180,8 +192,8 @@ __noinline int check(struct __sk_buff *skb, struct pair *pair)
 	}
 	if (is_error(&s->p) && is_related(skb, pair))
 		return PASS;
-	action = judge(pair);
-	return action == AGAIN ? judge(pair) : action;
+	action = judge(skb, pair);
+	return action == AGAIN ? judge(skb, pair) : action;
 }
 
 /* remember lets the other fragments of the packet at hand find its connection. */
