@@ -27,8 +27,8 @@ const (
 	joinsAtOnce = 16
 	// joinTries is how often a node tries to join. Managers may be busy.
 	joinTries = 20
-	// firstAddr is the address of the first node. It belongs to the discard-only prefix (RFC 6666), in which no host answers.
-	firstAddr = "100::1"
+	// firstAddr is the address of the first node. It is link-local and has no zone, so the probes of lost nodes fail without a packet.
+	firstAddr = "fe80::1"
 )
 
 // agentsState is what the process with the agents reports to the coordinator.
