@@ -73,6 +73,7 @@ type netBench struct {
 	netOptions
 	modes    []mode
 	duration time.Duration // of one measurement
+	launcher []string      // precedes the command of each client
 	lab      *lab.Lab
 	api      *client.Client
 	network  string            // ID of the network of new services

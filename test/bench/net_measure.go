@@ -45,6 +45,7 @@ func (b *netBench) once(w way, m mode) (float64, error) {
 		args = inNetns(w.netns, b.sample)
 	}
 	args = append(args, "bench-client", "-mode", m.name, "-streams", strconv.Itoa(m.streams), "-for", b.duration.String(), w.target)
+	args = slices.Concat(b.launcher, args)
 	cmd := exec.Command(args[0], args[1:]...)
 	var out, complaint bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &complaint

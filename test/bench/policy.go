@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,7 +23,9 @@ const (
 	rulesEach     = 20
 
 	// policyTime is short, because only many alternating measurements show a difference of 3 %.
-	policyTime = 100 * time.Millisecond
+	policyTime = 40 * time.Millisecond
+	// policyCPU runs clients and servers. Waking another processor takes longer than policy does, and varies more.
+	policyCPU = "0"
 )
 
 // benchPolicy compares services with and without rules, in a cluster with 10,000 rules, to the same services in a cluster without any.
@@ -60,7 +63,7 @@ func benchPolicy(ctx context.Context, with, without *lab.Lab, o netOptions) erro
 	var ways []way
 	for i, w := range bare {
 		open[i].name, open[i].against = w.name+", beside rules of others", []string{w.name}
-		ruled[i].name, ruled[i].against = w.name+", with rules", []string{w.name, open[i].name}
+		ruled[i].name, ruled[i].against = w.name+", with rules", []string{w.name}
 		ways = append(ways, w, ruled[i], open[i])
 	}
 	results := map[string][]float64{}
@@ -77,7 +80,7 @@ func newPolicyBench(ctx context.Context, l *lab.Lab, o netOptions) (*netBench, e
 	if err != nil {
 		return nil, err
 	}
-	b.duration = policyTime
+	b.duration, b.launcher = policyTime, []string{"taskset", "-c", policyCPU}
 	return b, b.onNetwork(ctx, "bench", nil)
 }
 
@@ -92,12 +95,15 @@ func (b *netBench) policyWays(ctx context.Context, prefix string, port int, labe
 	servers := map[string]instance{}
 	for _, node := range []string{"node1", "node2", tunnelOnly} {
 		spec := b.replicas(prefix+"-"+node, 1, "sample", "bench-serve")
-		spec.Labels = labels
+		spec.Labels, spec.TaskTemplate.ContainerSpec.Env = labels, []string{"GOMAXPROCS=1"}
 		if node == "node2" {
 			spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{Protocol: network.TCP, TargetPort: netPort, PublishedPort: uint32(port)}}}
 		}
 		if servers[node], err = b.start(ctx, spec, node); err != nil {
 			return nil, err
+		}
+		if err := b.lab.Exec(node, exec.Command("taskset", "-apc", policyCPU, strconv.Itoa(servers[node].pid))); err != nil {
+			return nil, fmt.Errorf("pin %s: %w", spec.Name, err)
 		}
 	}
 	to := func(name, addr string) way {
