@@ -55,6 +55,7 @@ func policyOf(ctx context.Context, c member.Control, q policyQuery) (out report.
 		}
 		if len(out.Workloads)+len(out.Restricted) > 0 {
 			out.Warnings = append(out.Warnings, unsupportedNodes(v)...)
+			out.Warnings = append(out.Warnings, downNodes(v)...)
 		}
 		return err
 	})
@@ -142,6 +143,19 @@ func unsupportedNodes(v *store.View) []string {
 		name += fmt.Sprintf(" and %d more", len(nodes)-1)
 	}
 	return []string{"node " + name + " cannot enforce network policy, so new tasks with a policy and those on their networks need other nodes"}
+}
+
+// downNodes returns a warning that names the nodes that are down. Managers forget their tasks, so they cannot tell which rules concern them.
+func downNodes(v *store.View) []string {
+	var names []string
+	for _, n := range slices.DeleteFunc(v.Nodes(), placement.Reached) {
+		names = append(names, cmp.Or(n.Hostname(), n.ID))
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	return []string{"containers that still run on nodes that are down keep their earlier rules: " + strings.Join(names, ", ")}
 }
 
 // addMember adds what there is to say about a service or a container.

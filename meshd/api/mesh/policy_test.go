@@ -97,6 +97,16 @@ func TestPolicyList(t *testing.T) {
 	deployInShop(r, "second", "host", `"mesh.policy":"allow",`).Want(201, "")
 }
 
+func TestPolicyNamesDownNodeWithoutTasks(t *testing.T) {
+	r := policyRig(t)
+	r.Control.Upgrade(t)
+	deployInShop(r, "web", "front", `"mesh.allow.to":"none",`).Want(200, "")
+	var n store.Node
+	n.ID, n.Description.Hostname, n.Status.State = "node9id", "node9", swarm.NodeStateDown
+	r.Change(func(tx *store.Tx) error { tx.Create(&n); return nil })
+	r.Do("GET", "/mesh/policy?name=shop", nil).Want(200, "keep their earlier rules: node9")
+}
+
 // Some clients send a spec without the labels.
 func TestSwarmUpdateKeepsPolicy(t *testing.T) {
 	r := apitest.New(t)
