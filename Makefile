@@ -167,8 +167,10 @@ test-upgrade: setup build
 test-source: setup build engine guestbook-images
 	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 20m -v -run TestSource -e2e.source
 
-# The voting app runs with the rules that its traffic suggests, through 50 updates: some minutes.
+# Real packets obey random rules in all setups, faults of nodes open nothing, and the voting app runs with its suggested rules through 50 updates.
 test-policy: setup build engine voting-images
+	go test ./test/dataplane -count=1 -timeout 30m -run '^TestPolicy$$' -policy.all -policy.seeds 30
+	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 30m -v -run '^TestPolicyFaults$$' -e2e.policy-faults
 	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 30m -v -run '^TestPolicy$$' -e2e.policy-updates 50
 
 # No call is lost while a service moves from a real Docker swarm with its routing mesh: about ten minutes, in a virtual machine. NODES=2 is quicker.

@@ -276,7 +276,7 @@ func (l *policyLab) meanwhile(f func()) {
 func (l *policyLab) testUpdates() {
 	l.onlyAppToWeb()
 	l.meanwhile(func() {
-		for i := range min(*policySeeds/2, 1000) {
+		for i := range min(2+*policySeeds, 1000) {
 			l.assign(fmt.Sprintf("other:%d, app:%d-7000", i+1, 7000-i), "none", "none", []string{"web:7000", "any", ""}[i%3])
 			l.enforce(l.nodes...)
 		}

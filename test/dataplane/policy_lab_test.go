@@ -179,6 +179,18 @@ func (l *policyLab) onFilter(n *node, c filterCall) filterResult {
 	return l.ask(n, request{Filter: &c}).Filter
 }
 
+// takeEvents asks until no event is left: nftables may list only a part of a set while the kernel resizes it.
+func (l *policyLab) takeEvents(n *node) (all []policy.Event) {
+	l.t.Helper()
+	for {
+		some := l.onFilter(n, filterCall{Events: true}).Events
+		if len(some) == 0 {
+			return all
+		}
+		all = append(all, some...)
+	}
+}
+
 // attempt opens a new connection, and returns the client's address as a TCP or UDP server sees it.
 func attempt(ns string, protocol policy.Protocol, to netip.AddrPort) (netip.Addr, error) {
 	if protocol == policy.ICMP {

@@ -17,7 +17,7 @@ import (
 
 var (
 	policySeed  = flag.Uint64("policy.seed", 1, "the first seed of TestPolicy")
-	policySeeds = flag.Uint64("policy.seeds", 8, "the number of random states for each setup of TestPolicy")
+	policySeeds = flag.Uint64("policy.seeds", 4, "the number of random states for each setup of TestPolicy")
 	policyAll   = flag.Bool("policy.all", false, "run TestPolicy with more combinations of drivers and transports")
 )
 
@@ -45,14 +45,14 @@ func policySetups() []policySetup {
 
 // The filters of both drivers treat real packets as policy.Decide says, and keep the other promises of policy.Filter.
 func TestPolicy(t *testing.T) {
-	for _, setup := range policySetups() {
+	for i, setup := range policySetups() {
 		t.Run(setup.name, func(t *testing.T) {
 			l := newPolicyLab(t, setup)
 			defer l.blame()
 			trials := l.trials()
 			l.run("first rule", l.testFirstRule)
 			for seed := *policySeed; seed < *policySeed+*policySeeds && !t.Failed(); seed++ {
-				l.run(fmt.Sprint("seed ", seed), func() { l.testRandom(rand.New(rand.NewPCG(seed, 0)), trials) })
+				l.run(fmt.Sprint("seed ", seed), func() { l.testRandom(rand.New(rand.NewPCG(seed, uint64(i))), trials) })
 			}
 			l.run("responses", l.testResponses)
 			l.run("stray packets", l.testStrayPackets)
@@ -63,7 +63,9 @@ func TestPolicy(t *testing.T) {
 			l.run("detached stage", l.testDetachedStage)
 			l.run("refused visitors", l.testRefusedVisitors)
 			l.run("checksums of refusals", l.testRefusalChecksums)
-			l.testRestart() // its daemons log to t
+			if *policyAll || !setup.encrypted { // restarts are slow, and the other setups have both drivers
+				l.testRestart() // its daemons log to t
+			}
 		})
 	}
 }
@@ -214,7 +216,7 @@ func (l *policyLab) testRandom(r *rand.Rand, groups [][]trial) {
 	indexes, want := map[*node]*policy.Index{}, map[sighting]bool{}
 	for _, n := range l.nodes {
 		indexes[n] = policy.NewIndex(l.stateOf(n))
-		l.onFilter(n, filterCall{Events: true})
+		l.takeEvents(n)
 	}
 	for range 200 {
 		c, refused := policytest.Pick(r, policytest.Pick(r, groups...)...), false
@@ -226,7 +228,7 @@ func (l *policyLab) testRandom(r *rand.Rand, groups [][]trial) {
 		l.expect(!refused, c.ns, c.protocol, c.to)
 	}
 	for _, n := range l.nodes {
-		for _, e := range l.onFilter(n, filterCall{Events: true}).Events {
+		for _, e := range l.takeEvents(n) {
 			s, recorded := l.judge(indexes[n], view{n, e.Connection})
 			if !recorded || s.refused != e.Refused || e.Count == 0 || e.Source.Port() != 0 {
 				l.t.Errorf("%s has the wrong event %+v", n.ns, e)

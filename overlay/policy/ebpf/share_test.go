@@ -15,6 +15,7 @@ func TestIdleConnectionsSurviveFloods(t *testing.T) {
 	size := 1024 + 128*runtime.NumCPU() // each processor keeps free entries
 	r.change(func(s *ebpf.CollectionSpec) {
 		s.Maps[policyMapFlows].MaxEntries = uint32(size)
+		s.Maps[policyMapUsageClock].Contents = []ebpf.MapKV{{Key: uint32(0), Value: [2]uint32{1: 1}}} // with a random salt, two clients may have one share
 		for name, n := range map[string]uint32{"connections": 384, "client_connections": 48, "unassured_connections": 96, "replaceable_connections": 192} {
 			r.must(s.Variables[name].Set(n))
 		}
