@@ -234,7 +234,7 @@ func compare(op expr.CmpOp, subnet netip.Prefix, base expr.PayloadBase, offset4,
 	}
 }
 
-// setAddr replaces the address at one of the offsets of the IP header, and updates the checksums.
+// setAddr replaces the address at one of the offsets of the IP header, and updates the checksums. For IPv6, the rule needs replaceRules.
 func setAddr(a netip.Addr, offset4, offset6 uint32) []expr.Any {
 	return []expr.Any{&expr.Immediate{Register: register, Data: a.AsSlice()}, writeAddr(a.Is6(), offset4, offset6)}
 }

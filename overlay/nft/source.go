@@ -27,8 +27,8 @@ type Sender struct {
 	WireGuard [2]uint16
 }
 
-// senderFormat is the format of the comment of each rule.
-const senderFormat = "%s %d %d %d"
+// senderFormat is the format of the comment of each rule. It differs from that of earlier versions, so that their rules are replaced.
+const senderFormat = "from %s %d %d %d"
 
 // matches returns what each rule matches. The tunnel has no rule for IPv6, since nftables cannot update the
 // checksum of an outer packet whose inner checksum is left to the network card.
@@ -47,19 +47,28 @@ func (s Sender) matches() (out [][]expr.Any) {
 // Empty reports whether s needs no rule.
 func (s Sender) Empty() bool { return len(s.matches()) == 0 }
 
-// PutSender replaces the table.
+// PutSender replaces the table's rules.
 func PutSender(s Sender) error {
-	return replaceTables(SourceTable, func(c *nftables.Conn) {
-		t := c.AddTable(&nftables.Table{Name: SourceTable, Family: family(s.Addr.Is6())})
-		// The kernel looks up the route again if a chain of this type changes the source.
-		chain := c.AddChain(&nftables.Chain{
-			Name: sourceChain, Table: t, Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: new(*nftables.ChainPriorityRaw - 1),
-		})
-		comment := userdata.AppendString(nil, userdata.TypeComment, fmt.Sprintf(senderFormat, s.Addr, s.Tunnel, s.WireGuard[0], s.WireGuard[1]))
-		for _, match := range s.matches() {
-			c.AddRule(&nftables.Rule{Table: t, Chain: chain, UserData: comment, Exprs: slices.Concat(match, setSource(s.Addr))})
-		}
+	// The kernel looks up the route again if a chain of this type changes the source.
+	chain := &nftables.Chain{
+		Name: sourceChain, Table: &nftables.Table{Name: SourceTable, Family: family(s.Addr.Is6())},
+		Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: new(*nftables.ChainPriorityRaw - 1),
+	}
+	err := change("table "+SourceTable, func(c *nftables.Conn) error {
+		c.AddTable(chain.Table)
+		c.AddChain(chain)
+		_, err := remove(c, SourceTable, family(!s.Addr.Is6()))
+		return err
 	})
+	if err != nil {
+		return err
+	}
+	var rules [][]expr.Any
+	for _, match := range s.matches() {
+		rules = append(rules, slices.Concat(match, setSource(s.Addr)))
+	}
+	comment := fmt.Sprintf(senderFormat, s.Addr, s.Tunnel, s.WireGuard[0], s.WireGuard[1])
+	return replaceRules(chain, userdata.AppendString(nil, userdata.TypeComment, comment), rules)
 }
 
 // DeleteSender removes the table. A missing table is no error.

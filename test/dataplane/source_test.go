@@ -96,6 +96,7 @@ func TestFloatingAdvertisedAddress(t *testing.T) {
 				if _, err := call(l.client, "tcp", netip.AddrPortFrom(first, published).String(), 200_000); err != nil {
 					t.Errorf("through the published port: %v", err)
 				}
+				l.offloadsOff()
 				l.encryptUserNetwork()
 				l.reaches(caller, server)
 			})
