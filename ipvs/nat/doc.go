@@ -7,6 +7,7 @@
 //	exprs.go      rules and maps in the kernel's format
 //	balancer.go   Set, which replaces all rules in one transaction
 //	entry.go      closes the ports of containers that are not published to other nodes
+//	detour.go     routes connections of this node that another node sends back to a task here
 //	conntrack.go  removes connections to removed backends, and misdirected UDP flows, from connection tracking
 //
 // # Limits compared to eBPF

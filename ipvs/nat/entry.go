@@ -15,7 +15,7 @@ import (
 )
 
 // EntryTable closes all ports of this node's containers on the mesh network to other nodes, except those that published ports forward
-// to. Otherwise any node could reach every port of every container, whatever networks it is on.
+// to. Otherwise any node could reach every port of every container, whatever networks it is on. It also has the rules of detour.go.
 const EntryTable = "meshd_entry"
 
 // tunnelDevice is the device on which packets of other nodes arrive, link.VXLANName of the overlay.
@@ -26,11 +26,13 @@ type entries struct {
 	// containers are the addresses on the mesh network, and targets their open ports. Both are sorted.
 	containers []netip.Addr
 	targets    []ipvs.Target
+	// own are the addresses of the node.
+	own []netip.Addr
 }
 
 // entriesOf returns the content for a normalized state.
 func entriesOf(s ipvs.State) entries {
-	var e entries
+	e := entries{own: s.NodeAddrs}
 	for _, c := range s.Clients {
 		for _, a := range c.Addrs {
 			if a.VNI == s.MeshVNI {
@@ -50,7 +52,7 @@ func entriesOf(s ipvs.State) entries {
 }
 
 // entryRules changes whenever the rules do, so that those of another version are replaced.
-const entryRules = 2
+const entryRules = 3
 
 // digest returns a hash of the content, which is the comment of each rule.
 func (e entries) digest() string {
@@ -65,7 +67,7 @@ func putEntries(e entries) error {
 	if err != nil {
 		return fmt.Errorf("nftables: table %s: %w", EntryTable, err)
 	}
-	ours, want := commentOf(e.digest()), len(versions())
+	ours, want := commentOf(e.digest()), len(versions())*(1+detourRules)
 	if len(e.containers) == 0 {
 		want = 0
 	}
@@ -125,6 +127,9 @@ func (e entries) write(c *nftables.Conn, t *nftables.Table, comment []byte) erro
 			return err
 		}
 		c.AddRule(&nftables.Rule{Table: t, Chain: chain, UserData: comment, Exprs: v.closed(containers, targets)})
+		if err := e.writeDetour(c, v, containers, comment); err != nil {
+			return err
+		}
 	}
 	return nil
 }

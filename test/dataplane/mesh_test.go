@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/meshd/meshd/overlay/policy"
 )
 
 func (n *node) published() string { return fmt.Sprintf("%s:%d", n.addr, published) }
@@ -231,4 +233,25 @@ func TestLoopbackWithoutADaemon(t *testing.T) {
 		t.Errorf("links: %s", links)
 	}
 	l.blame()
+}
+
+// A node and its containers reach a task of that node through another node, although the connection returns with the node's own address.
+func TestPublishedPortLeadsBack(t *testing.T) {
+	l := newPolicyLab(t, policySetups()[0])
+	defer l.blame()
+	home, server := l.nodes[0], l.tasks[0]
+	l.sh("ip", "netns", "exec", home.ns, "sh", "-c", "echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter")
+	l.offloadsOff()
+	for v, other := range l.nodes[1].addrs() {
+		for _, ns := range []string{home.ns, server.ns, l.tasks[2].ns} {
+			l.serves(server, ns, home.addrs()[v], other)
+		}
+	}
+	l.assign("none", "", "", "")
+	l.enforce(l.nodes...)
+	for _, other := range l.nodes[1].addrs() {
+		for _, p := range []policy.Protocol{policy.TCP, policy.UDP} {
+			l.expect(false, l.tasks[2].ns, p, netip.AddrPortFrom(other, published))
+		}
+	}
 }

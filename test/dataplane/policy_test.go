@@ -149,9 +149,7 @@ func (l *policyLab) publishedTrials(v int, p policy.Protocol) (trials []trial) {
 			add(l.client)
 			add(n.ns)
 			for _, c := range l.tasks[2:4] {
-				if c.node == n || c.node != server.node { // the driver bridge drops what returns with the node's own address
-					add(c.ns, c.view(meshVNI, p, c.onMesh()[v], to, false))
-				}
+				add(c.ns, c.view(meshVNI, p, c.onMesh()[v], to, false))
 			}
 		}
 	}
