@@ -247,7 +247,7 @@ bench-net: setup build bench-policy
 	go run ./test/bench $(COMPARE) net
 
 bench-policy: setup build
-	go run ./test/bench -rounds 100 policy
+	go run ./test/bench -rounds 80 policy
 
 # With this machine's WireGuard, then with that of a kernel in a virtual machine.
 bench-encryption: setup build
