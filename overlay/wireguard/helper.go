@@ -107,7 +107,7 @@ func serve(name, size string) error {
 		return errors.Join(err, t.Close())
 	}
 	logger := &device.Logger{Verbosef: device.DiscardLogf, Errorf: log.New(os.Stderr, "wireguard-go "+name+": ", log.LstdFlags).Printf}
-	dev := device.NewDevice(t, conn.NewDefaultBind(), logger)
+	dev := device.NewDevice(checksummed{t}, conn.NewDefaultBind(), logger)
 	defer dev.Close()
 	listener, err := ipc.UAPIListen(name, socket)
 	if err != nil {
