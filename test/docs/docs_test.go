@@ -94,8 +94,7 @@ func TestChecksCatch(t *testing.T) {
 
 func TestLinksResolve(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)#]*)(?:#([^)]+))?\)`)
-	texts := documents(t)
-	for name, text := range texts {
+	for name, text := range documents(t) {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			if strings.Contains(m[1], "://") || !strings.HasSuffix(name, ".md") {
 				continue
@@ -103,7 +102,7 @@ func TestLinksResolve(t *testing.T) {
 			target := filepath.Join(filepath.Dir(name), cmp.Or(m[1], filepath.Base(name)))
 			if _, err := os.Stat(filepath.Join(root, target)); err != nil {
 				t.Errorf("%s: %v", name, err)
-			} else if m[2] != "" && !slices.Contains(anchors(texts[target]), m[2]) {
+			} else if page, _ := os.ReadFile(filepath.Join(root, target)); m[2] != "" && !slices.Contains(anchors(string(page)), m[2]) {
 				t.Errorf("%s: %s has no heading %s", name, target, m[2])
 			}
 		}

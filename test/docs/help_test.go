@@ -44,7 +44,10 @@ func (h *helper) check(words []string) string {
 			break
 		}
 	}
-	it, err := h.ask(path)
+	it := top
+	for n := 1; n <= len(path) && it.group; n++ { // after an argument, exec would run --help in a container
+		it, err = h.ask(path[:n])
+	}
 	if err != nil {
 		return err.Error()
 	}
