@@ -26,6 +26,7 @@ import (
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/policy"
+	"github.com/meshd/meshd/overlay/policy/lookups"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -112,9 +113,11 @@ func serve(dir string) error {
 
 // chooseDriver starts as meshd does, and returns the driver that it chose. It does not clean up what failed attempts left in the kernel.
 func chooseDriver(dir string, log *slog.Logger) (overlay.Driver, error) {
+	table, _ := lookups.Open(lookups.Config{Dir: filepath.Join(dir, "lookups")})
 	k, err := daemons.OpenKernel(daemons.KernelConfig{
 		Overlay:  overlay.Config{RunDir: dir, KeyFile: filepath.Join(dir, "wireguard.json"), Logger: log},
 		Balancer: daemons.BalancerConfig{RunDir: dir, Logger: log},
+		Policy:   daemons.PolicyConfig{StateDir: dir, Lookups: table},
 	})
 	if err != nil {
 		return "", err
