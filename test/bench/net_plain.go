@@ -24,6 +24,8 @@ func (b *netBench) plainWays() (_ []way, stop func() error, err error) {
 			ip -n %[1]s link set eth0 up
 			ip -n %[1]s route add default via %[2]s.1
 			ip route add %[3]s.0/24 via %[4]s
+			echo 1 >/proc/sys/net/ipv4/ip_forward # otherwise meshd forwards only for its containers
+			timeout 60 sh -c 'while nft list table ip meshd_transit >/dev/null 2>&1; do sleep 0.2; done'
 			`, netns, own, other, via)
 	}
 	node1, node2 := b.address["node1"], b.address["node2"]
