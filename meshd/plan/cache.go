@@ -73,7 +73,7 @@ type changes struct {
 
 // makePart compiles a network. It reuses what still holds of old, which may be nil.
 func makePart(in local, n protocol.Network, old *part, c changes) *part {
-	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), services: loadBalanced(in, n, c.nodes), hasPolicy: hasPolicy(n)}
+	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), services: loadBalanced(in, n, c.nodes), hasPolicy: n.HasPolicy()}
 	if n.Ingress {
 		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)
 		return out

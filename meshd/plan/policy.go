@@ -13,13 +13,6 @@ import (
 // workloads are workloads by ID.
 type workloads map[string]*policy.Workload
 
-// hasPolicy reports whether anything on a network has a policy.
-func hasPolicy(n protocol.Network) bool {
-	return len(n.Restricted) > 0 ||
-		slices.ContainsFunc(n.Services, func(s protocol.Service) bool { return s.Policy.Closed() }) ||
-		slices.ContainsFunc(n.Endpoints, func(e protocol.Endpoint) bool { return e.Workload != nil && e.Workload.Policy.Closed() })
-}
-
 // assemblePolicy returns the state of network policy. Unchanged workloads keep their pointers.
 func (c *Compiler) assemblePolicy(in Input) policy.State {
 	var s policy.State

@@ -16,8 +16,7 @@ func MustFilter(v *store.View, t *store.Task) bool {
 	if !found || !filterable(t) {
 		return false
 	}
-	mode, _ := s.Mode(v)
-	return mode != Audit && s.Closed(v) || len(Restricted(v)) > 0
+	return s.enforced(v) || len(Restricted(v)) > 0
 }
 
 // filterable reports whether a task is on networks of the cluster, or stands for one that may be.

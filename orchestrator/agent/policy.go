@@ -33,8 +33,7 @@ func (a *Agent) awaitPeers(ctx context.Context, taskID string) {
 // hasPolicies reports whether a workload on an overlay network has a policy.
 func (a *Agent) hasPolicies(networkID string) bool {
 	n, _, _ := a.cluster.network(networkID)
-	return !n.Ingress && (slices.ContainsFunc(n.Services, func(s protocol.Service) bool { return s.Policy.Closed() }) ||
-		slices.ContainsFunc(n.Endpoints, func(e protocol.Endpoint) bool { return e.Workload != nil && e.Workload.Policy.Closed() }))
+	return !n.Ingress && n.HasPolicy()
 }
 
 // policyError returns Ack.PolicyError.

@@ -247,6 +247,13 @@ type Network struct {
 	Local *swarm.NetworkSpec `json:",omitempty"`
 }
 
+// HasPolicy reports whether anything on the network has a policy.
+func (n Network) HasPolicy() bool {
+	return len(n.Restricted) > 0 ||
+		slices.ContainsFunc(n.Services, func(s Service) bool { return s.Policy.Closed() }) ||
+		slices.ContainsFunc(n.Endpoints, func(e Endpoint) bool { return e.Workload != nil && e.Workload.Policy.Closed() })
+}
+
 // Subnet is an address range of a network.
 type Subnet struct {
 	Prefix  netip.Prefix
