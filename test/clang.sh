@@ -15,4 +15,5 @@ wrap() {
 	chmod +x "build/clang/$1"
 }
 wrap llvm-strip-14
-wrap clang-14 "--sysroot=$root" "-I$root/usr/include/$platform"
+# Objects name the headers whose functions they contain. These names must not depend on where the source tree is.
+wrap clang-14 "--sysroot=$root" "-I$root/usr/include/$platform" "-fdebug-prefix-map=$root/="
