@@ -132,6 +132,22 @@ const (
 	Rebalance = "mesh.rebalance"
 	// Volume is how the tasks use their volumes. As a label of the swarm, it is the default.
 	Volume = "mesh.volume"
+	// VolumeMove says whether volumes follow a task that has to leave its node. As a label of the swarm, it is the default.
+	VolumeMove = "mesh.volume.move"
+	// VolumeRate limits the bytes per second with which volumes are copied. As a label of the swarm, it is the default.
+	VolumeRate = "mesh.volume.rate"
+	// VolumeKeep is how long the old copy stays after a move. As a label of the swarm, it is the default.
+	VolumeKeep = "mesh.volume.keep"
+	// Backup is the schedule on which the volumes are backed up.
+	Backup = "mesh.backup"
+	// BackupKeep says which backups are kept.
+	BackupKeep = "mesh.backup.keep"
+	// BackupBefore is a command that runs in the task before a backup.
+	BackupBefore = "mesh.backup.before"
+	// BackupMode says whether the task is paused or stopped for the last pass of a backup.
+	BackupMode = "mesh.backup.mode"
+	// BackupMaxPause is how long that may take before the backup is given up.
+	BackupMaxPause = "mesh.backup.max-pause"
 )
 
 // Labels of containers that request more than Swarm offers. They are not service labels, because a change of them must update the tasks.

@@ -34,6 +34,7 @@ var known = map[place][]string{
 	onService: {
 		label.Balance, label.Affinity, label.Locality, label.Weight, label.Eject, label.EjectFor, label.Publish, label.Ingress,
 		label.VIP, label.StableIP, label.DNSTTL, label.Fence, label.History, label.Reload, label.Rebalance, label.Volume,
+		label.VolumeMove, label.VolumeRate, label.VolumeKeep, label.Backup, label.BackupKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause,
 		label.After, label.PreStart, label.Once, label.AllowFrom, label.AllowTo, label.Policy,
 		label.Schedule, label.ScheduleTimezone, label.ScheduleConcurrency, label.ScheduleMissed, label.ScheduleHistory,
 		label.HTTPHost, label.HTTPPath, label.HTTPPort, label.HTTPTLS, label.HTTPAuth, label.HTTPAllow, label.HTTPUsers, label.HTTPForwardAuth,
@@ -44,7 +45,7 @@ var known = map[place][]string{
 	onNode:      {label.NodeWeight, label.MaxAttachments, label.DiskFull, label.SSH},
 	onEngine:    {label.Version, label.Capability, label.Networks, label.DiskFull, placement.LabelAllowed},
 	onCluster: {
-		label.HoldLevel, label.Encrypt, label.MaxTasks, label.MaxNodes, label.Volume, label.Restricted,
+		label.HoldLevel, label.Encrypt, label.MaxTasks, label.MaxNodes, label.Volume, label.Restricted, label.VolumeMove, label.VolumeRate, label.VolumeKeep,
 		label.ACME, label.ACMEEmail, label.ACMERoots, label.ACMEBinding, label.HTTPProxies, label.Traefik,
 	},
 }

@@ -52,9 +52,15 @@ var (
 		volumeByName: func(v *Volume) []string { return one(v.Name) },
 		volumeByNode: func(v *Volume) []string { return one(v.NodeID) },
 	}})
+	volumeOpTable = declare(LevelKinds, traits[*VolumeOp]{indexes: []func(*VolumeOp) []string{
+		volumeByName: func(o *VolumeOp) []string { return o.Volumes },
+	}})
+	repositoryTable = declare(LevelKinds, traits[*Repository]{indexes: []func(*Repository) []string{
+		volumeByName: func(r *Repository) []string { return one(r.Volume) },
+	}})
 )
 
-// Indexes of volumes.
+// Indexes of volumes. Their operations and repositories have the first one.
 const volumeByName, volumeByNode = 0, 1
 
 // Indexes of tasks.

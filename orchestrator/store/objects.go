@@ -87,6 +87,8 @@ type Cluster struct {
 	HeartbeatSet bool `json:",omitempty"`
 	// Backups are the regular backups.
 	Backups []BackupSchedule `json:",omitempty"`
+	// BackupTarget is where volumes are backed up, or nil. It needs LevelKinds.
+	BackupTarget *BackupTarget `json:",omitempty"`
 	// Restored is when the cluster was restored from a backup, or zero if it was not.
 	Restored time.Time `json:",omitzero"`
 }

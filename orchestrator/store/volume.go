@@ -17,6 +17,8 @@ type Volume struct {
 	Services []string `json:",omitempty"`
 	// Released is set if the administrator has let the tasks of these services start without this copy.
 	Released bool `json:",omitempty"`
+	// Stale is set if an operation has made another copy the valid one, or has not made this one valid. No task starts on it.
+	Stale bool `json:",omitempty"`
 }
 
 // VolumeKey returns the key of a volume on a node.

@@ -1,0 +1,74 @@
+package store
+
+import (
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+)
+
+// KindRepository is the kind of Repository.
+const KindRepository Kind = "repository"
+
+// BackupTarget is where the backups of volumes are. Only managers know it.
+type BackupTarget struct {
+	// ID is also in a file of the target, which tells it from an empty mount point or another manager's folder of the same name.
+	ID string
+	// Folder is empty if S3 is set.
+	Folder string       `json:",omitempty"`
+	S3     *ObjectStore `json:",omitempty"`
+	// Password opens all repositories.
+	Password string
+}
+
+// VolumeBackup is a complete backup of one volume.
+type VolumeBackup struct {
+	// Repository is the path in the target, and ID that of the snapshot there.
+	Repository, ID string
+	// Time is the moment whose data it has, by the leader's clock. Volumes that were backed up together have the same.
+	Time time.Time
+	// Size is that of the files, and Added what the target needed for them.
+	Size  int64
+	Added int64 `json:",omitempty"`
+}
+
+// Repository sums up the backups of one volume. The target has their list, since this state may come from an older backup itself.
+type Repository struct {
+	swarm.Meta
+	// Path is the folder in the target.
+	Path string
+	// Volume and Service are names. Hostname is set if each node has data of its own under these names.
+	Volume   string
+	Service  string `json:",omitempty"`
+	Hostname string `json:",omitempty"`
+	// Newest is zero until there is a backup.
+	Newest VolumeBackup `json:",omitzero"`
+	// Backup, Prune and Check are the last attempts to add a backup, to remove old ones, and to read them.
+	Backup Attempt `json:",omitzero"`
+	Prune  Attempt `json:",omitzero"`
+	Check  Attempt `json:",omitzero"`
+}
+
+// Attempt says when something was tried, and why it failed if it did.
+type Attempt struct {
+	At    time.Time
+	Error string `json:",omitempty"`
+}
+
+// Kind implements Object.
+func (*Repository) Kind() Kind { return KindRepository }
+
+// Key implements Object.
+func (o *Repository) Key() string       { return o.Path }
+func (o *Repository) meta() *swarm.Meta { return &o.Meta }
+func (o *Repository) clone() Object     { c := *o; return &c }
+
+// Repository returns the repository with a path, or nil if there is none.
+func (v *View) Repository(path string) *Repository { return repositoryTable.in(v).get(path) }
+
+// Repositories returns all repositories, sorted by path.
+func (v *View) Repositories() []*Repository { return repositoryTable.in(v).all() }
+
+// RepositoriesOf returns the repositories of the volumes with a name, sorted by path.
+func (v *View) RepositoriesOf(volume string) []*Repository {
+	return repositoryTable.in(v).by(volumeByName, volume)
+}
