@@ -1,6 +1,11 @@
 package store
 
-import "github.com/moby/moby/api/types/swarm"
+import (
+	"cmp"
+	"strconv"
+
+	"github.com/moby/moby/api/types/swarm"
+)
 
 // Volume is a named volume on one node. Nodes with a volume of the same name have separate copies.
 type Volume struct {
@@ -19,6 +24,13 @@ type Volume struct {
 	Released bool `json:",omitempty"`
 	// Stale is set if an operation has made another copy the valid one, or has not made this one valid. No task starts on it.
 	Stale bool `json:",omitempty"`
+	// Origin is the lineage of the data that was moved or restored into this copy, if any was.
+	Origin string `json:",omitempty"`
+}
+
+// Lineage identifies the data through moves and restores. A volume that starts empty has a new one.
+func (o *Volume) Lineage() string {
+	return cmp.Or(o.Origin, o.NodeID+"-"+strconv.FormatInt(o.CreatedAt.UnixMilli(), 36))
 }
 
 // VolumeKey returns the key of a volume on a node.

@@ -29,6 +29,10 @@ type VolumeBackup struct {
 	// Size is that of the files, and Added what the target needed for them.
 	Size  int64
 	Added int64 `json:",omitempty"`
+	// Lineage is that of the volume. Backups of one lineage never push out those of another.
+	Lineage string `json:",omitempty"`
+	// Group has the repositories of all volumes that were backed up together, separated by spaces.
+	Group string `json:",omitempty"`
 }
 
 // Repository sums up the backups of one volume. The target has their list, since this state may come from an older backup itself.
