@@ -50,6 +50,12 @@ type Repository struct {
 	Backup Attempt `json:",omitzero"`
 	Prune  Attempt `json:",omitzero"`
 	Check  Attempt `json:",omitzero"`
+	// Checks counts the checks that have passed. It selects the part of the data that the next one reads.
+	Checks int `json:",omitempty"`
+	// Damaged is set from when a check finds bad data until one passes.
+	Damaged bool `json:",omitempty"`
+	// CheckAsked and PruneAsked count the requests of users that the leader has yet to carry out.
+	CheckAsked, PruneAsked int `json:",omitempty"`
 }
 
 // Attempt says when something was tried, and why it failed if it did.
