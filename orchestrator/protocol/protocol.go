@@ -278,6 +278,8 @@ type Service struct {
 	// Created is set only on the ingress network, for services that nodes serve by host name: the
 	// oldest has a name that several ask for.
 	Created time.Time `json:",omitzero"`
+	// Held is set like Created, while an operation on volumes has stopped tasks that will return.
+	Held bool `json:",omitempty"`
 	// Policy is the effective policy of the service's tasks, with defaults and implied rules.
 	Policy policy.Policy `json:",omitzero"`
 }
