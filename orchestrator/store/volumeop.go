@@ -72,6 +72,8 @@ type VolumeOp struct {
 	// Phase has lasted since Since.
 	Phase VolumePhase
 	Since time.Time
+	// Installing is set during the hold, when the staging copies are complete. From then on, they may have replaced the volumes on To.
+	Installing bool `json:",omitempty"`
 	// Cancel is the reason why the operation should be given up, if that is still possible.
 	Cancel string `json:",omitempty"`
 	// Error is why the operation failed, or why its last attempt did.
