@@ -13,6 +13,7 @@
 //	stacks      drafts of deploys, and the history of stacks
 //	networks    networks of the swarm and of the engine
 //	containers  containers, also on networks of the swarm
+//	volumes     moves, backups, exports and imports of volumes
 //	system      ping, version, info, events
 //	mesh        requests that Docker does not have: /mesh/..., /metrics
 //	engine      the proxy, and translation for engines that are older than the client

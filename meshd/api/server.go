@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/stacks"
 	"github.com/meshd/meshd/meshd/api/system"
+	"github.com/meshd/meshd/meshd/api/volumes"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/ports"
@@ -141,6 +142,7 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		pins.Routes(),
+		volumes.Handlers{Node: c.Node}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		mesh.New(mesh.Config{
 			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,

@@ -1,0 +1,65 @@
+package report
+
+import "time"
+
+// VolumeOpsPath lists the operations on volumes. Below it, an ID or the name of a volume selects one.
+const VolumeOpsPath = "/mesh/volume-operations"
+
+// VolumeOp is a move, a backup, a restore or an import.
+type VolumeOp struct {
+	ID, Action, Cause string
+	Volumes           []string
+	Service           string `json:",omitempty"`
+	// From and To are hostnames.
+	From, To string `json:",omitempty"`
+	// Phase is queued, copying, holding, starting, done or failed. It has lasted since Since.
+	Phase          string
+	Created, Since time.Time
+	// Step is what it is doing now. That step has handled Done of Total bytes. Total is zero if it is not known.
+	Step        string `json:",omitempty"`
+	Done, Total int64  `json:",omitempty"`
+	Error       string `json:",omitempty"`
+	// Bytes is the size of the data, and Held how long the tasks were stopped or paused.
+	Bytes int64         `json:",omitempty"`
+	Held  time.Duration `json:",omitempty"`
+	Kept  []KeptVolume  `json:",omitempty"`
+}
+
+// Failed reports whether the operation has ended without success.
+func (o VolumeOp) Failed() bool { return o.Phase == "failed" }
+
+// Ended reports whether the operation is done or has failed.
+func (o VolumeOp) Ended() bool { return o.Phase == "done" || o.Failed() }
+
+// KeptVolume is former data under a new name.
+type KeptVolume struct {
+	Name, Hostname string
+	// Until is when it is removed, or zero if only the user removes it.
+	Until time.Time `json:",omitzero"`
+}
+
+// MoveRequest moves a volume, and those that belong with it.
+type MoveRequest struct {
+	// From and To are names or IDs of nodes. From may be empty.
+	From, To string
+	// Rate has the form of the label mesh.volume.rate. If it is empty, that label applies.
+	Rate string
+}
+
+// RemainsPath, followed by the name or ID of a node, returns its Remains.
+const RemainsPath = "/mesh/remains/"
+
+// Remains is what is still on a node.
+type Remains struct {
+	Hostname string
+	// Drained is set if the availability of the node is drain.
+	Drained bool
+	Items   []Remnant
+}
+
+// Remnant is a task, a container or a volume on a node.
+type Remnant struct {
+	Kind, Name, Reason string
+	// Leaving is set if it goes without the user's help. Spare is set for a volume that no service needs.
+	Leaving, Spare bool
+}

@@ -1,0 +1,26 @@
+// Package volumes handles requests that move, back up, restore, export and import volumes.
+//
+// This package is internal to meshd. Other modules should not import it.
+package volumes
+
+import (
+	"net/http"
+
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+)
+
+// Handlers handles the requests about the data in volumes.
+type Handlers struct {
+	Node member.Node
+}
+
+// Routes returns the routes of all handlers.
+func (h Handlers) Routes() []wire.Route {
+	return []wire.Route{
+		wire.NewRoute(http.MethodGet, report.VolumeOpsPath, member.OnManager(h.Node, listOperations)),
+		wire.NewRoute(http.MethodGet, report.VolumeOpsPath+"/*", member.OnManager(h.Node, inspectOperation)),
+		wire.NewRoute(http.MethodPost, report.VolumeOpsPath+"/*/cancel", member.OnManager(h.Node, cancelOperation)),
+	}
+}
