@@ -73,7 +73,7 @@ func Of(labels map[string]string) (*Plan, error) {
 	}
 	p := &Plan{Concurrency: Forbid, History: -1}
 	var err error
-	if p.times, err = parse(text, labels[label.ScheduleTimezone]); err != nil {
+	if p.times, err = parse(label.Schedule, text, labels[label.ScheduleTimezone]); err != nil {
 		return nil, err
 	}
 	switch c := Concurrency(labels[label.ScheduleConcurrency]); c {
@@ -108,10 +108,19 @@ func rejectUnknown(labels map[string]string) error {
 	return nil
 }
 
-// parse parses the times. They may start with a time zone, as in crontab files
+// Times parses the value of another label that has the form of mesh.schedule. next returns the first time after a given one.
+func Times(key, text string) (next func(time.Time) time.Time, err error) {
+	times, err := parse(key, text, "")
+	if err != nil {
+		return nil, err
+	}
+	return times.Next, nil
+}
+
+// parse parses the times in a label. They may start with a time zone, as in crontab files
 // (CRON_TZ=Europe/Berlin 0 5 * * *). The local time zone is never used, because it may
 // differ between managers.
-func parse(text, zone string) (cron.Schedule, error) {
+func parse(key, text, zone string) (cron.Schedule, error) {
 	spec := strings.TrimSpace(text)
 	for _, prefix := range []string{"CRON_TZ=", "TZ="} {
 		rest, found := strings.CutPrefix(spec, prefix)
@@ -120,7 +129,7 @@ func parse(text, zone string) (cron.Schedule, error) {
 		}
 		name, fields, _ := strings.Cut(rest, " ")
 		if zone != "" && zone != name {
-			return nil, fmt.Errorf("label %s specifies time zone %s, but label %s specifies %s", label.Schedule, name, label.ScheduleTimezone, zone)
+			return nil, fmt.Errorf("label %s specifies time zone %s, but label %s specifies %s", key, name, label.ScheduleTimezone, zone)
 		}
 		zone, spec = name, strings.TrimSpace(fields)
 		break
@@ -129,17 +138,17 @@ func parse(text, zone string) (cron.Schedule, error) {
 		zone = "UTC"
 	}
 	if _, err := time.LoadLocation(zone); err != nil || zone == "Local" || strings.ContainsAny(zone, " \t") {
-		return nil, fmt.Errorf("label %s: unknown time zone %q", label.Schedule, zone)
+		return nil, fmt.Errorf("label %s: unknown time zone %q", key, zone)
 	}
 	if spec == "" || strings.Contains(spec, "TZ=") {
-		return nil, fmt.Errorf("label %s: %q has no times, want five fields such as \"0 5 * * *\"", label.Schedule, text)
+		return nil, fmt.Errorf("label %s: %q has no times, want five fields such as \"0 5 * * *\"", key, text)
 	}
 	times, err := cron.ParseStandard("CRON_TZ=" + zone + " " + spec)
 	if err != nil {
-		return nil, fmt.Errorf("label %s: %q: %w", label.Schedule, text, err)
+		return nil, fmt.Errorf("label %s: %q: %w", key, text, err)
 	}
 	if times.Next(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() { // a leap year, so that 29 February occurs
-		return nil, fmt.Errorf("label %s: %q never occurs", label.Schedule, text)
+		return nil, fmt.Errorf("label %s: %q never occurs", key, text)
 	}
 	return times, nil
 }

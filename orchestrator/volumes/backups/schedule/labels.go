@@ -1,0 +1,126 @@
+// Package schedule decides which volumes are backed up, into which repository, and when. Its functions are pure.
+//
+// This package is internal to meshd. Other modules should not import it.
+package schedule
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/cron"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// Values of label.BackupMode.
+const (
+	Pause = "pause"
+	Stop  = "stop"
+	Live  = "live"
+)
+
+// NoTarget says why nothing can be backed up.
+const NoTarget = `the cluster has no backup target; set one with "meshctl volume target set"`
+
+// Settings are the labels of a service that say when and how it is backed up.
+type Settings struct {
+	// Next returns the first scheduled time after a given one. It is nil if backups are made only on request.
+	Next         func(time.Time) time.Time
+	Before, Mode string
+	MaxPause     time.Duration
+}
+
+// SettingsOf parses the labels of a service. Errors name the label.
+func SettingsOf(labels map[string]string) (s Settings, err error) {
+	s = Settings{Before: labels[label.BackupBefore], Mode: cmp.Or(labels[label.BackupMode], Pause)}
+	if text, found := labels[label.Backup]; found {
+		if s.Next, err = cron.Times(label.Backup, text); err != nil {
+			return Settings{}, fmt.Errorf(`%w (examples: "@daily", "@every 6h", "30 2 * * *")`, err)
+		}
+	}
+	if !slices.Contains([]string{Pause, Stop, Live}, s.Mode) {
+		return Settings{}, fmt.Errorf("label %s: invalid value %q, must be %s, %s or %s", label.BackupMode, s.Mode, Pause, Stop, Live)
+	}
+	text := cmp.Or(labels[label.BackupMaxPause], "1m")
+	if s.MaxPause, err = time.ParseDuration(text); err != nil || s.MaxPause < time.Second || s.MaxPause > 24*time.Hour {
+		return Settings{}, fmt.Errorf("label %s: %q is not a duration from 1s to 24h", label.BackupMaxPause, text)
+	}
+	return s, nil
+}
+
+// Check returns an error if the settings of a service are invalid.
+func Check(spec *swarm.ServiceSpec) error {
+	s, err := SettingsOf(spec.Labels)
+	if s.Before != "" && tasklife.IsJob(spec.Mode) {
+		return fmt.Errorf("label %s is not for jobs, because the command needs a running task", label.BackupBefore)
+	}
+	return err
+}
+
+// Scheduled reports whether a service asks for regular backups.
+func Scheduled(s *store.Service) bool { return s.Spec.Labels[label.Backup] != "" }
+
+// Warnings says which data of a service is not backed up, although its labels suggest so.
+func Warnings(v *store.View, s *store.Service) (out []string) {
+	if !Scheduled(s) {
+		for _, key := range []string{label.BackupKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause} {
+			if s.Spec.Labels[key] != "" {
+				return []string{fmt.Sprintf("label %s alone makes no regular backups: add a schedule such as %s=@daily", key, label.Backup)}
+			}
+		}
+		return nil
+	}
+	if err := v.Require("label "+label.Backup, store.Need{Level: store.LevelKinds}); err != nil {
+		out = append(out, "nothing is backed up yet: "+err.Error())
+	} else if !HasTarget(v) {
+		out = append(out, "nothing is backed up yet: "+NoTarget)
+	}
+	template := &s.Spec.TaskTemplate
+	if len(covered(template)) == 0 {
+		out = append(out, "label "+label.Backup+" has no effect, because the service writes to no named volume on a node's own disk")
+	}
+	for _, m := range mountsOf(template) {
+		if reason := notCovered(m); reason != "" && !m.ReadOnly && m.Type != mount.TypeTmpfs {
+			out = append(out, fmt.Sprintf("the data in %q is not backed up, because %s", m.Target, reason))
+		}
+	}
+	return out
+}
+
+// HasTarget reports whether the cluster has a place for backups.
+func HasTarget(v *store.View) bool { return v.Cluster() != nil && v.Cluster().BackupTarget != nil }
+
+func mountsOf(template *swarm.TaskSpec) []mount.Mount {
+	if template.ContainerSpec == nil {
+		return nil
+	}
+	return template.ContainerSpec.Mounts
+}
+
+// covered returns the mounts that are backed up.
+func covered(template *swarm.TaskSpec) []mount.Mount {
+	return slices.DeleteFunc(volumes.Writable(template), func(m mount.Mount) bool { return notCovered(m) != "" })
+}
+
+// notCovered says why a writable mount is not backed up, or returns "" if it is.
+func notCovered(m mount.Mount) string {
+	switch o := m.VolumeOptions; {
+	case m.Type != mount.TypeVolume:
+		return "it is not in a volume"
+	case m.Source == "" || strings.Contains(m.Source, ".Task.ID") || strings.Contains(m.Source, ".Task.Name"):
+		return "each task gets a new volume"
+	case o != nil && o.DriverConfig != nil && !volumes.OnOwnDisk(o.DriverConfig.Name, o.DriverConfig.Options):
+		return notOnDisk
+	}
+	return ""
+}
+
+const notOnDisk = "the volume is not on the node's own disk"

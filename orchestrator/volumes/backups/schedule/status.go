@@ -1,0 +1,162 @@
+package schedule
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+const (
+	// The pause after a failure doubles from minRetry to maxRetry, since each attempt may pause the task.
+	minRetry, maxRetry = time.Minute, 6 * time.Hour
+	// A backup is overdue if it is late by one interval, within these bounds.
+	minGrace, maxGrace = 10 * time.Minute, 6 * time.Hour
+)
+
+// Due returns when the next backup into a repository should start. One backup makes up for all that were missed.
+func (s Settings) Due(r store.Repository, now time.Time) time.Time {
+	last := r.Backup.At
+	if last.IsZero() {
+		last = r.Newest.Time
+	}
+	switch {
+	case last.After(now.Add(time.Hour)): // a clock was wrong
+		return now
+	case r.Backup.Error != "":
+		first := r.CreatedAt
+		if r.Newest.ID != "" {
+			first = s.Next(r.Newest.Time)
+		}
+		return control.Earlier(s.Next(last), later(first, last.Add(min(max(last.Sub(first), minRetry), maxRetry))))
+	case r.Newest.ID == "":
+		return later(now, last.Add(minRetry))
+	}
+	return s.Next(last)
+}
+
+// overdue reports whether the backup after the newest one should be complete by now. None was expected before since.
+func (s Settings) overdue(newest, since, now time.Time) bool {
+	if !newest.IsZero() {
+		since = later(since, s.Next(newest))
+	}
+	next := s.Next(since)
+	return now.Sub(since) > min(max(s.Next(next).Sub(next), minGrace), maxGrace)
+}
+
+func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
+
+// Obstacle says why a set cannot be backed up now, or returns "" if it can.
+func (s Set) Obstacle(v *store.View) string {
+	switch n := v.Node(s.NodeID); {
+	case !HasTarget(v):
+		return NoTarget
+	case n == nil:
+		return "node " + s.Copies[0].Hostname + " was removed"
+	case !placement.Reached(n):
+		return "node " + n.Hostname() + " is down"
+	}
+	return ""
+}
+
+// Status is the state of the regular backups of a volume.
+type Status struct {
+	// Hostname is that of the node with the volume.
+	Service, Volume, Hostname, Repository string
+	// Newest is the time of the newest backup, or zero if there is none.
+	Newest time.Time
+	// Failed is why the last attempt failed, or why none can be made.
+	Failed  string
+	Overdue bool
+	// Waits says what the next backup waits for, if that is known.
+	Waits string
+}
+
+// Problem describes a failed or overdue backup, or returns "" if all is well.
+func (s Status) Problem() string {
+	subject := fmt.Sprintf("the backup of volume %s of service %s", s.Volume, s.Service)
+	switch {
+	case s.Failed != "":
+		return subject + " has failed: " + s.Failed
+	case s.Overdue && s.Waits != "":
+		return subject + " is overdue: " + s.Waits
+	case s.Overdue:
+		return subject + " is overdue"
+	}
+	return ""
+}
+
+// Statuses returns the status of each volume that has a schedule.
+func Statuses(v *store.View, now time.Time) (out []Status) {
+	for _, s := range v.Services() {
+		out = append(out, StatusesOf(v, s, now)...)
+	}
+	return out
+}
+
+// StatusesOf is like Statuses, for one service.
+func StatusesOf(v *store.View, s *store.Service, now time.Time) (out []Status) {
+	if !Scheduled(s) {
+		return nil
+	}
+	seen := map[string]bool{}
+	for _, set := range SetsOf(v, s) {
+		for _, c := range set.Copies {
+			if status := statusOf(v, s, set, c, now); !seen[status.Repository] {
+				seen[status.Repository] = true
+				out = append(out, status)
+			}
+		}
+	}
+	return append(out, unreachable(v, s)...)
+}
+
+func statusOf(v *store.View, s *store.Service, set Set, c *store.Volume, now time.Time) Status {
+	r := RepositoryOf(v, set.Service, c)
+	out := Status{Service: set.Service, Volume: c.Name, Hostname: c.Hostname, Repository: r.Path, Newest: r.Newest.Time, Failed: r.Backup.Error, Waits: set.Obstacle(v)}
+	settings, err := SettingsOf(s.Spec.Labels)
+	switch {
+	case err != nil: // earlier versions accepted any value
+		out.Failed = err.Error()
+		return out
+	case !HasTarget(v):
+		out.Failed = NoTarget
+	case out.Waits == "" && set.Starting():
+		out.Waits = "the task is not healthy"
+	}
+	since := s.CreatedAt
+	if out.Newest.IsZero() {
+		since = later(s.UpdatedAt, c.CreatedAt) // the label or the volume may be new
+	}
+	out.Overdue = settings.overdue(out.Newest, since, now)
+	return out
+}
+
+// unreachable returns a failure for each volume of a running task that is in no set, although the spec gave no reason for a warning.
+func unreachable(v *store.View, s *store.Service) (out []Status) {
+	seen := map[string]bool{}
+	for _, t := range v.TasksOfService(s.ID) {
+		n, spec := v.Node(t.NodeID), v.Spec(s.ID, t.SpecVersion)
+		if n == nil || spec == nil || t.Status.State != swarm.TaskStateRunning {
+			continue
+		}
+		for _, name := range expand(covered(&spec.Template), s, t.Slot, n) {
+			status := Status{Service: s.Spec.Name, Volume: name, Hostname: n.Hostname()}
+			if c := v.Volume(name, n.ID); c != nil && c.Remote {
+				status.Failed = notOnDisk
+			} else if c == nil && min(n.Capability(), v.Level()) < store.LevelKinds {
+				status.Failed = "the managers or node " + n.Hostname() + " run an earlier version of meshd"
+			}
+			if status.Failed != "" && !seen[name] {
+				seen[name] = true
+				out = append(out, status)
+			}
+		}
+	}
+	return out
+}
