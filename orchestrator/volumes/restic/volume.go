@@ -1,0 +1,89 @@
+package restic
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+)
+
+var snapshotID = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+// CheckID returns an error unless id is the full ID of a snapshot.
+func CheckID(id string) error {
+	if !snapshotID.MatchString(id) {
+		return fmt.Errorf("invalid snapshot ID %.80q", id)
+	}
+	return nil
+}
+
+// Snapshot is the result of a backup.
+type Snapshot struct {
+	ID string
+	// Size is that of the files, and Added what the repository needed for them, in bytes.
+	Size, Added int64
+	// Files counts the regular files.
+	Files int64
+}
+
+// Progress gets the bytes that are done, and their total as far as it is known.
+type Progress func(done, total int64)
+
+// Source is a directory to back up.
+type Source struct {
+	Dir string
+	// Parent is a snapshot, or empty. Files whose inode, size and times are the same as there are not read.
+	Parent string
+	Tags   []string
+	// Urgent is set if tasks wait for the backup.
+	Urgent bool
+}
+
+// Backup makes a snapshot. It also returns one with ErrIncomplete.
+func (p Program) Backup(ctx context.Context, repo Repository, from Source, progress Progress) (Snapshot, error) {
+	args := []string{"backup", dataDir, "--no-scan", "--force"}
+	if from.Parent != "" {
+		args[len(args)-1] = "--parent=" + from.Parent
+	}
+	for _, tag := range from.Tags {
+		args = append(args, "--tag="+tag)
+	}
+	m, err := p.follow(ctx, repo, command{args: args, volume: from.Dir, urgent: from.Urgent}, progress)
+	if err == nil {
+		err = CheckID(m.Snapshot)
+	}
+	return Snapshot{ID: m.Snapshot, Size: m.Size, Added: m.Added, Files: m.Files}, err
+}
+
+// Restore makes dir equal to a snapshot, and reads the files again to verify them. It continues an earlier attempt, and does not sync.
+func (p Program) Restore(ctx context.Context, repo Repository, id, dir string, progress Progress) error {
+	if err := CheckID(id); err != nil {
+		return err
+	}
+	// restic does not restore the attributes of the target itself, so the volume is below it.
+	args := []string{"restore", id, "--target=/", "--include=" + dataDir, "--delete", "--sparse", "--verify", "--no-lock"}
+	m, err := p.follow(ctx, repo, command{args: args, volume: dir, restore: true, urgent: true}, progress)
+	if err == nil && m.Entries == 0 {
+		return fmt.Errorf("snapshot %.8s has no directory %s", id, dataDir)
+	}
+	return err
+}
+
+// follow runs a command that reports progress, and returns its summary.
+func (p Program) follow(ctx context.Context, repo Repository, c command, progress Progress) (summary message, err error) {
+	c.out = &lines{each: func(line []byte) {
+		var m message
+		switch err := json.Unmarshal(line, &m); {
+		case err != nil:
+		case m.Type == "status":
+			progress(m.Read+m.Restored, m.Total)
+		case m.Type == "summary":
+			summary = m
+		}
+	}}
+	if err = p.run(ctx, repo, c); err == nil && summary.Type == "" {
+		err = errors.New("restic reported no result")
+	}
+	return summary, err
+}
