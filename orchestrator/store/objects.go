@@ -246,6 +246,11 @@ type Task struct {
 	// Replaces is the ID of the task that ran in the slot when this one was created. InPlace lets this one have its ports and resources.
 	Replaces string `json:",omitempty"`
 	InPlace  bool   `json:",omitempty"`
+	// AheadOf is the ID of the operation that brings the task's volumes to its node. It is cleared when the task is told to start.
+	AheadOf string `json:",omitempty"`
+	// HeldBy is the ID of the operation on volumes for which the task was stopped. Its successor has its node in Resumes.
+	HeldBy  string `json:",omitempty"`
+	Resumes string `json:",omitempty"`
 	// Reload is the last reload of the task, or nil.
 	Reload *Reload `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.

@@ -112,17 +112,19 @@ const (
 	NeedsStopFirst = "cannot start beside the previous task"
 )
 
-// Beginnings of two texts in Status.Err that are not failures. They are there because "service ps" shows no other text of a task.
+// Beginnings of texts in Status.Err that are not failures. They are there because "service ps" shows no other text of a task.
 const (
 	// Pulling begins the progress of a task that waits for its image.
 	Pulling = "pulling image"
+	// AwaitsVolume begins the text of a task that starts when an operation on its volume has got far enough.
+	AwaitsVolume = "waiting for volume "
 	// LocalImage begins the warning of a task that uses its node's copy of an image, because the pull has failed. The task keeps it unless it fails or is shut down.
 	LocalImage = "using the node's local image"
 )
 
-// Problem returns the error in a status, or "" if there is none or it begins with Pulling or LocalImage.
+// Problem returns the error in a status, or "" if there is none or it is not a failure.
 func Problem(s swarm.TaskStatus) string {
-	if strings.HasPrefix(s.Err, Pulling) || strings.HasPrefix(s.Err, LocalImage) {
+	if strings.HasPrefix(s.Err, Pulling) || strings.HasPrefix(s.Err, LocalImage) || strings.HasPrefix(s.Err, AwaitsVolume) {
 		return ""
 	}
 	return s.Err
