@@ -1,0 +1,129 @@
+// Package disktest provides a disk.Node on a fake engine, whose volumes are real directories.
+//
+// This package is internal to meshd. Other modules should not import it.
+package disktest
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/volume"
+
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
+)
+
+// Machine is a node with its engine.
+type Machine struct {
+	Node   *disk.Node
+	Engine *Engine
+	// Config is that of Node, and Client reaches it under any ID.
+	Config disk.Config
+	Client disk.Client
+}
+
+// New returns a machine without volumes.
+func New(t testing.TB) *Machine {
+	t.Helper()
+	e := &Engine{Root: t.TempDir(), specs: map[string]disk.Spec{}, users: map[string][]disk.User{}}
+	m := &Machine{Engine: e, Config: disk.Config{
+		Engine: e, Journal: filepath.Join(t.TempDir(), "journal"), Logger: slog.New(slog.DiscardHandler),
+		Pin: func(context.Context, []string) (func(), error) { return func() {}, nil },
+	}}
+	err := os.Mkdir(filepath.Join(e.Root, "volumes"), 0o700)
+	if err == nil {
+		m.Node, err = disk.New(m.Config)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Client.Nodes = Serve(t, m.Node)
+	return m
+}
+
+// Serve returns a transport that sends the requests for all hosts to a handler.
+func Serve(t testing.TB, h http.Handler) http.RoundTripper {
+	s := httptest.NewServer(h)
+	t.Cleanup(s.Close)
+	return transport{s}
+}
+
+type transport struct{ server *httptest.Server }
+
+func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL.Host = t.server.Listener.Addr().String()
+	return t.server.Client().Transport.RoundTrip(r)
+}
+
+// Engine is a fake disk.Engine.
+type Engine struct {
+	Root string
+
+	mu    sync.Mutex
+	specs map[string]disk.Spec
+	users map[string][]disk.User
+}
+
+// Dir returns the directory of a volume.
+func (e *Engine) Dir(name string) string { return filepath.Join(e.Root, "volumes", name, "_data") }
+
+// SetUsers replaces the containers that have a volume.
+func (e *Engine) SetUsers(name string, users ...disk.User) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.users[name] = users
+}
+
+// DataRoot implements disk.Engine.
+func (e *Engine) DataRoot(context.Context) (dir string, uid, gid int, err error) {
+	return e.Root, 0, 0, nil
+}
+
+// InspectVolume implements disk.Engine.
+func (e *Engine) InspectVolume(_ context.Context, name string) (volume.Volume, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s, ok := e.specs[name]
+	if !ok {
+		return volume.Volume{}, errdefs.ErrNotFound.WithMessage("get " + name + ": no such volume")
+	}
+	return volume.Volume{Name: name, Driver: "local", Mountpoint: e.Dir(name), Labels: s.Labels, Options: s.Options}, nil
+}
+
+// CreateVolume implements disk.Engine.
+func (e *Engine) CreateVolume(_ context.Context, name string, spec disk.Spec) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if _, exists := e.specs[name]; exists {
+		return nil
+	}
+	e.specs[name] = spec
+	return os.MkdirAll(e.Dir(name), 0o755)
+}
+
+// RemoveVolume implements disk.Engine.
+func (e *Engine) RemoveVolume(_ context.Context, name string) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if slices.ContainsFunc(e.users[name], func(u disk.User) bool { return u.Running || u.TaskID == "" }) {
+		return errdefs.ErrConflict.WithMessage("remove " + name + ": volume is in use")
+	}
+	delete(e.specs, name)
+	delete(e.users, name)
+	return os.RemoveAll(filepath.Dir(e.Dir(name)))
+}
+
+// VolumeUsers implements disk.Engine.
+func (e *Engine) VolumeUsers(_ context.Context, name, _ string) ([]disk.User, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clone(e.users[name]), nil
+}

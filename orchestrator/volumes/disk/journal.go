@@ -1,0 +1,146 @@
+package disk
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/meshd/meshd/certs/durable"
+)
+
+// phase says how far an operation has got on this node.
+type phase string
+
+const (
+	staging    phase = ""
+	installing phase = "installing"
+	installed  phase = "installed"
+	ended      phase = "ended"
+)
+
+// record is what the node remembers of an operation. Its maps are by the names of volumes, and are replaced instead of changed.
+type record struct {
+	Phase phase `json:",omitempty"`
+	// Created is the time of the operation by the leader's clock, and Saved that of the record by this node's.
+	Created, Saved time.Time
+	// Ready has the staging copies that are complete and synced.
+	Ready map[string]ready `json:",omitempty"`
+	// Sent has the stamps of the volumes at their last pass to another node.
+	Sent map[string]string `json:",omitempty"`
+	// Replaced has the new names of the data that an install replaces, and Retired those of stale copies.
+	Replaced map[string]string `json:",omitempty"`
+	Retired  map[string]string `json:",omitempty"`
+	// Changed is as in Aside.
+	Changed bool `json:",omitempty"`
+}
+
+// ready describes a staging copy that can be installed.
+type ready struct {
+	Spec Spec
+	// Stamp is that of the source, if this is a move.
+	Stamp string `json:",omitempty"`
+	// Inode identifies the directory, also after it was renamed.
+	Inode uint64
+}
+
+// state is the content of the journal.
+type state struct {
+	Operations map[string]record
+	// Away has the volumes that were set aside because another node has the valid copy, with the ID of that node.
+	Away map[string]string
+}
+
+// journal keeps the state in a file. A change takes effect only if it is on the disk.
+type journal struct {
+	file    string
+	writing sync.Mutex
+	mu      sync.Mutex
+	state   state
+}
+
+func openJournal(file string) (*journal, error) {
+	j := &journal{file: file}
+	data, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(data, &j.state)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read the journal of volumes %s: %w", file, err)
+	}
+	return j, nil
+}
+
+// read returns the state, which the caller must not change.
+func (j *journal) read() state {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.state
+}
+
+func (j *journal) update(change func(*state)) error {
+	j.writing.Lock()
+	defer j.writing.Unlock()
+	next := j.read()
+	change(&next)
+	data, err := json.Marshal(next)
+	if err == nil {
+		err = durable.WriteFile(j.file, data)
+	}
+	if err != nil {
+		return fmt.Errorf("write the journal of volumes: %w", err)
+	}
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.state = next
+	return nil
+}
+
+func (j *journal) record(op string) record { return j.read().Operations[op] }
+
+// save changes the record of an operation.
+func (j *journal) save(op string, change func(*record)) error {
+	return j.update(func(s *state) { s.change(op, change) })
+}
+
+func (s *state) change(op string, change func(*record)) {
+	r := s.Operations[op]
+	change(&r)
+	r.Saved = time.Now()
+	s.Operations = with(s.Operations, op, r)
+}
+
+func (j *journal) movedAway(name string) bool {
+	_, is := j.read().Away[name]
+	return is
+}
+
+// checkWhole returns an error while a volume is being installed.
+func (j *journal) checkWhole(name string) error {
+	for _, r := range j.read().Operations {
+		if _, has := r.Ready[name]; has && r.Phase == installing {
+			return unavailable("the new data of volume %s is not completely in place yet; if this lasts, see the log of meshd on its node", name)
+		}
+	}
+	return nil
+}
+
+// with returns a copy of a map with one more entry.
+func with[V any](m map[string]V, key string, value V) map[string]V {
+	out := make(map[string]V, len(m)+1)
+	maps.Copy(out, m)
+	out[key] = value
+	return out
+}
+
+// without returns a copy of a map without some keys.
+func without[V any](m map[string]V, keys ...string) map[string]V {
+	out := maps.Clone(m)
+	maps.DeleteFunc(out, func(key string, _ V) bool { return slices.Contains(keys, key) })
+	return out
+}

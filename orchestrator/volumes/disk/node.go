@@ -1,0 +1,104 @@
+package disk
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Config holds the dependencies of a Node.
+type Config struct {
+	Engine Engine
+	// Journal is the file in which the node remembers operations.
+	Journal string
+	// Peers reaches other nodes. It is bulk.Node's RoundTrip.
+	Peers http.RoundTripper
+	// Pin keeps "docker volume prune" from removing volumes until release is called.
+	Pin    func(ctx context.Context, volumes []string) (release func(), err error)
+	Logger *slog.Logger
+}
+
+// Node carries out orders on the volumes of this node.
+type Node struct {
+	cfg     Config
+	journal *journal
+	orders  *http.ServeMux
+	leases  sync.Map // the timers of running orders
+	grants  sync.Map // the *grant of each operation that is sending
+	// wake gets a value when there may be something to clean up later.
+	wake chan struct{}
+
+	mu   sync.Mutex
+	jobs map[string]*job
+}
+
+// job is what an operation has in memory. The order that holds it owns transfer.
+type job struct {
+	// interrupt and free belong to the order that holds the job, and are nil if none does. Node.mu protects them and used.
+	interrupt context.CancelCauseFunc
+	free      chan struct{}
+	used      time.Time
+
+	transfer
+}
+
+// New returns a Node. The engine does not have to be available yet.
+func New(cfg Config) (*Node, error) {
+	j, err := openJournal(cfg.Journal)
+	if err != nil {
+		return nil, err
+	}
+	n := &Node{cfg: cfg, journal: j, orders: http.NewServeMux(), wake: make(chan struct{}, 1), jobs: map[string]*job{}}
+	n.orders.HandleFunc("POST "+renewPath, n.renew)
+	//HANDLERS
+	return n, nil
+}
+
+// hold calls do as the only one that works for an operation. It interrupts an earlier caller, whose leader may be gone, and waits for it.
+func (n *Node) hold(ctx context.Context, op string, do func(context.Context, *job) error) error {
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
+	for ctx.Err() == nil {
+		j, free := n.take(op, interrupt)
+		if j != nil {
+			defer n.release(j)
+			return explain(ctx, do(ctx, j))
+		}
+		select {
+		case <-free:
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// take returns the job of an operation, or interrupts its holder and returns a channel that is closed when that has returned.
+func (n *Node) take(op string, interrupt context.CancelCauseFunc) (*job, <-chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.jobs[op] == nil {
+		n.jobs[op] = &job{}
+	}
+	j := n.jobs[op]
+	if j.interrupt != nil {
+		j.interrupt(unavailable("a later order has taken over"))
+		return nil, j.free
+	}
+	j.interrupt, j.free = interrupt, make(chan struct{})
+	return j, nil
+}
+
+func (n *Node) release(j *job) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	close(j.free)
+	j.interrupt, j.free, j.used = nil, nil, time.Now()
+	select {
+	case n.wake <- struct{}{}:
+	default:
+	}
+}
+
+type transfer struct{}
