@@ -6,4 +6,8 @@
 // slot (mounts.go). The store has an object for each copy of a volume. Nodes report which copies exist (inventory.go). When a task starts,
 // its service becomes the owner of the copies on that node (record.go). Owners are names of services, so that they outlive "stack rm". The
 // scheduler asks where the data of a task is (home.go).
+//
+// An operation (store.VolumeOp) works on a group of volumes that tasks use together (group.go). It bars tasks from their copies and
+// changes the owners (operation.go), and waits for the tasks between its phases (phases.go). leaving.go says what a drain or a
+// constraint moves.
 package volumes

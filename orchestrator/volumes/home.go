@@ -59,10 +59,14 @@ type Locator struct {
 	view *store.View
 	// previous has the newest task that has run, by service and slot. It is filled when a service needs it.
 	previous map[string]map[int]*store.Task
+	// unsettled caches unsettledNodes.
+	unsettled map[string][]string
 }
 
 // NewLocator returns a Locator that is valid as long as v is.
-func NewLocator(v *store.View) Locator { return Locator{v, map[string]map[int]*store.Task{}} }
+func NewLocator(v *store.View) Locator {
+	return Locator{v, map[string]map[int]*store.Task{}, map[string][]string{}}
+}
 
 // HomeOf returns where the data of a task is.
 func (l Locator) HomeOf(t *store.Task) Home {
@@ -84,11 +88,42 @@ func (l Locator) HomeOf(t *store.Task) Home {
 		found = slices.DeleteFunc(found, func(c candidates) bool { return c.claim == ofOther })
 	}
 	slices.SortStableFunc(found, func(a, b candidates) int { return cmp.Compare(b.claim, a.claim) })
-	h := homeIn(found, isPinned(l.view, s))
+	h := homeIn(found, isPinned(l.view, s) || slices.ContainsFunc(found[0].copies, l.inTransit))
 	if len(h.Nodes) == 0 && !h.Pinned {
 		return homeIn(found[:1], false)
 	}
 	return h
+}
+
+// inTransit reports whether a copy is about to be moved or replaced. Even a task that may run anywhere waits for that.
+func (l Locator) inTransit(c *store.Volume) bool {
+	if op := OpOn(l.view, c.Name, c.NodeID); op != nil && (op.Action != store.BackUpVolumes || op.Phase == store.OpHolding) {
+		return true
+	}
+	return placement.Reached(l.view.Node(c.NodeID)) && Leaving(l.view, c) != ""
+}
+
+// Incoming returns the status of a task that waits for an operation to bring the first data of its slot, or "".
+func (l Locator) Incoming(t *store.Task) string {
+	s, spec := l.view.Service(t.ServiceID), l.view.Spec(t.ServiceID, t.SpecVersion)
+	if s == nil || spec == nil {
+		return ""
+	}
+	for _, name := range namesOf(s, &spec.Template, t.Slot) {
+		for _, op := range l.view.VolumeOpsOn(name) {
+			fills := op.Action != store.BackUpVolumes && !op.Ended() && op.Phase != store.OpStarting
+			ofOther := op.Service != s.Spec.Name && l.view.ServiceByName(op.Service) != nil
+			if fills && !ofOther && l.candidates(name, s, t, &spec.Template).claim != own {
+				return Awaiting(l.view, op, name)
+			}
+		}
+	}
+	return ""
+}
+
+// RanOn reports whether the last task in the slot of t ran on a node.
+func (l Locator) RanOn(t *store.Task, nodeID string) bool {
+	return t.Resumes == nodeID || l.previousNode(t) == nodeID
 }
 
 func homeIn(found []candidates, pinned bool) Home {
@@ -133,7 +168,7 @@ func (l Locator) candidates(name string, s *store.Service, t *store.Task, templa
 func (l Locator) claimOn(c *store.Volume, s *store.Service, t *store.Task, allowed func(*store.Volume) bool) claim {
 	owned := len(c.Services) > 0
 	switch {
-	case c.Remote, c.Released:
+	case c.Remote, c.Released, c.Stale:
 		return noClaim
 	case slices.Contains(c.Services, s.Spec.Name):
 		return own
@@ -156,7 +191,7 @@ func (l Locator) previousNode(t *store.Task) string {
 		last = map[int]*store.Task{}
 		for o := range l.view.EachTaskOfService(t.ServiceID) {
 			ran := o.Status.ContainerStatus != nil && o.Status.State != swarm.TaskStateRejected && tasklife.Before(swarm.TaskStateReady, o.Status.State)
-			if ran && (last[o.Slot] == nil || o.CreatedAt.After(last[o.Slot].CreatedAt)) {
+			if ran && o.AheadOf == "" && (last[o.Slot] == nil || o.CreatedAt.After(last[o.Slot].CreatedAt)) {
 				last[o.Slot] = o
 			}
 		}

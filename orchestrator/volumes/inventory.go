@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -60,11 +61,18 @@ func applyReport(tx *store.Tx, nodeID string, volumes []protocol.Volume) error {
 	}
 	for _, c := range tx.VolumesOnNode(nodeID) {
 		// A task may have created the volume after the node listed them.
-		if !exists[c.Name] && tx.Len() < control.MaxBatch && !inUse(tx.View, c) {
+		if !exists[c.Name] && tx.Len() < control.MaxBatch && !inUse(tx.View, c) && !reserved(tx.View, c) {
 			tx.Remove(c)
 		}
 	}
 	return nil
+}
+
+// reserved reports whether an operation needs the record of a copy, which its node may not have yet or any more.
+func reserved(v *store.View, c *store.Volume) bool {
+	return slices.ContainsFunc(v.VolumeOpsOn(c.Name), func(op *store.VolumeOp) bool {
+		return op.To == c.NodeID && !op.Ended() || c.Stale && touches(op, c.NodeID) && !op.Cleaned
+	})
 }
 
 // save stores a volume that a node has.
@@ -76,5 +84,6 @@ func save(tx *store.Tx, n *store.Node, v protocol.Volume) {
 		}
 		return
 	}
-	tx.Create(&store.Volume{Name: v.Name, NodeID: n.ID, Hostname: n.Hostname(), Remote: v.Remote, Options: v.Options})
+	// The container of a task that is prepared ahead of its data creates an empty volume.
+	tx.Create(&store.Volume{Name: v.Name, NodeID: n.ID, Hostname: n.Hostname(), Remote: v.Remote, Options: v.Options, Stale: arrives(tx.View, v.Name, n.ID)})
 }

@@ -19,32 +19,38 @@ const (
 	Shared = "shared"
 )
 
-// CheckServiceLabel returns an error if label.Volume of a service is invalid, or the cluster cannot apply it.
+// CheckServiceLabel returns an error if a label for the volumes of a service is invalid, or the cluster cannot apply it.
 func CheckServiceLabel(v *store.View, labels map[string]string) error {
+	if err := new(Settings).read(labels); err != nil {
+		return err
+	}
 	switch value, found := labels[label.Volume]; {
 	case !found, value == Anywhere, value == Shared:
 		return nil
 	case value == Pinned:
 		return v.Require("label "+label.Volume+"="+value, store.Need{Level: store.LevelKinds})
 	default:
-		return invalid(value, Pinned+", "+Anywhere+" or "+Shared)
+		return invalid(label.Volume, value, Pinned+", "+Anywhere+" or "+Shared)
 	}
 }
 
-// CheckSwarmLabel returns an error if label.Volume of the swarm is invalid, or the cluster cannot apply it. v is nil for a new swarm.
+// CheckSwarmLabel returns an error if a label for the volumes of the swarm is invalid, or the cluster cannot apply it. v is nil for a new swarm.
 func CheckSwarmLabel(v *store.View, labels map[string]string) error {
+	if err := new(Settings).read(labels); err != nil {
+		return err
+	}
 	switch value, found := labels[label.Volume]; {
 	case !found, value == Anywhere, value == Pinned && (v == nil || Pins(v.Cluster())):
 		return nil
 	case value == Pinned: // earlier versions do not report their volumes
 		return v.Require("keeping tasks with their volumes", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
 	default:
-		return invalid(value, Pinned+" or "+Anywhere)
+		return invalid(label.Volume, value, Pinned+" or "+Anywhere)
 	}
 }
 
-func invalid(value, valid string) error {
-	return errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf("label %s: invalid value %q, must be %s", label.Volume, value, valid))
+func invalid(name, value, valid string) error {
+	return errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf("label %s: invalid value %q, must be %s", name, value, valid))
 }
 
 // Pins reports whether tasks run only on the node with their volumes, unless their service says otherwise. c may be nil.

@@ -73,6 +73,8 @@ func (l *Loop) Observe(e store.Event) {
 		if e.New == nil {
 			l.removed[o.ID], l.checkRemoved = true, true
 		}
+	case *store.VolumeOp:
+		l.checkRemoved = l.checkRemoved || o.Ended()
 	case *store.Volume:
 		l.checkRemoved = l.checkRemoved || e.New != nil && len(o.Services) == 0
 	}
@@ -167,13 +169,13 @@ func inherit(tx *store.Tx, gone *store.Volume) bool {
 	copies := tx.VolumesNamed(gone.Name)
 	i := slices.IndexFunc(copies, func(c *store.Volume) bool {
 		n := tx.Node(c.NodeID)
-		return n != nil && n.Hostname() == gone.Hostname && len(c.Services) == 0 && !c.Released
+		return n != nil && n.Hostname() == gone.Hostname && len(c.Services) == 0 && !c.Released && !c.Stale && OpOn(tx.View, c.Name, c.NodeID) == nil
 	})
-	if i < 0 {
+	if i < 0 || OpOn(tx.View, gone.Name, gone.NodeID) != nil {
 		return false
 	}
 	next := *copies[i]
-	next.Services = gone.Services
+	next.Services, next.Origin = gone.Services, gone.Lineage()
 	tx.Update(&next)
 	return true
 }

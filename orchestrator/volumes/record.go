@@ -54,6 +54,9 @@ func (r recorder) own(service string, names []string, nodeID string) {
 	}
 	for _, name := range names {
 		copies := r.copies(name)
+		if c := copies[nodeID]; c != nil && c.Stale { // the task is about to be stopped
+			continue
+		}
 		for _, c := range copies {
 			c.Services = slices.DeleteFunc(slices.Clone(c.Services), func(owner string) bool { return owner == service })
 		}
@@ -99,18 +102,23 @@ func Holding(v *store.View, name, nodeID string) ([]*store.Volume, error) {
 	}
 	copies := slices.DeleteFunc(v.VolumesNamed(name), func(c *store.Volume) bool { return nodeID != "" && c.NodeID != nodeID })
 	if len(copies) == 0 {
-		return nil, errdefs.ErrNotFound.WithMessage(fmt.Sprintf("volume %s not found; \"meshctl volume ls --all-nodes\" lists the volumes", name))
+		return nil, notFound(name)
 	}
-	copies = slices.DeleteFunc(copies, func(c *store.Volume) bool { return c.Released || c.Remote })
+	copies = slices.DeleteFunc(copies, func(c *store.Volume) bool { return c.Released || c.Remote || c.Stale })
 	if owned := slices.DeleteFunc(slices.Clone(copies), func(c *store.Volume) bool { return len(c.Services) == 0 }); len(owned) > 0 {
 		copies = owned
 	}
 	if len(copies) == 0 {
 		return nil, errdefs.ErrConflict.WithMessage(fmt.Sprintf("volume %s keeps no task on a node", name))
 	}
+	for _, c := range copies {
+		if err := Conflict(v, &store.VolumeOp{Volumes: []string{name}, From: c.NodeID}); err != nil && OpOn(v, name, c.NodeID).Action != store.BackUpVolumes {
+			return nil, err
+		}
+	}
 	first := copies[0]
 	if copies = slices.DeleteFunc(copies, func(c *store.Volume) bool { return inUse(v, c) }); len(copies) == 0 {
-		return nil, errdefs.ErrConflict.WithMessage(fmt.Sprintf("volume %s is in use by %s on node %s: first drain the node, or scale the service to 0",
+		return nil, errdefs.ErrConflict.WithMessage(fmt.Sprintf("volume %s is in use by %s on node %s: first scale the service to 0",
 			name, strings.Join(first.Services, ", "), first.Hostname))
 	}
 	return copies, nil

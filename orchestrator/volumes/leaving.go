@@ -1,0 +1,72 @@
+package volumes
+
+import (
+	"slices"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Leaving returns why a copy has to move to another node without being asked to, or "" if it does not. c may be nil.
+func Leaving(v *store.View, c *store.Volume) store.VolumeCause {
+	if c == nil || c.Remote {
+		return ""
+	}
+	n := v.Node(c.NodeID)
+	if !placement.HandlesVolumes(n) {
+		return ""
+	}
+	for _, owner := range c.Services {
+		s := v.ServiceByName(owner)
+		if s == nil {
+			continue
+		}
+		cause := store.ByDrain
+		if n.Spec.Availability != swarm.NodeAvailabilityDrain {
+			if rules, err := placement.RulesOf(&s.Active().TaskTemplate); err != nil || placement.Match(rules.Constraints, n) {
+				continue
+			}
+			cause = store.ByConstraint
+		}
+		if SlotVolumes(s, c.Name) != nil && Unmoved(v, c) == "" {
+			return cause
+		}
+	}
+	return ""
+}
+
+// Unmoved returns why neither a drain nor a constraint moves a copy, or "" if they do.
+func Unmoved(v *store.View, c *store.Volume) string {
+	why := "it belongs to no replica of a service"
+	for _, owner := range c.Services {
+		switch s := v.ServiceByName(owner); {
+		case s == nil || SlotVolumes(s, c.Name) == nil:
+		case slices.ContainsFunc(Owned(s.Active().Mode, &s.Active().TaskTemplate), func(m mount.Mount) bool { return driverOf(m).Options["device"] != "" }):
+			return "a volume of service " + owner + " is a directory or a device of the node"
+		case SettingsOf(v, owner).Move:
+			why = ""
+		case isPinned(v, s):
+			return label.VolumeMove + " is false for service " + owner
+		default:
+			return "service " + owner + " may start anywhere without it"
+		}
+	}
+	if why == "" && !placement.HandlesVolumes(v.Node(c.NodeID)) {
+		return "the meshd version on the node cannot move volumes"
+	}
+	return why
+}
+
+// Stays reports whether a task may run on its node in spite of a drain or a constraint, because its volumes have yet to move.
+func Stays(v *store.View, t *store.Task) bool {
+	s, n := v.Service(t.ServiceID), v.Node(t.NodeID)
+	if s == nil || !placement.Reached(n) || n.Stopping || global(s) || Finite(s) || t.Hook() {
+		return false
+	}
+	names := mounted(v, t, func(m mount.Mount) bool { return single(s.Active().Mode) || PerSlot(m) })
+	return slices.ContainsFunc(names, func(name string) bool { return Leaving(v, v.Volume(name, n.ID)) != "" })
+}
