@@ -66,6 +66,8 @@ type VolumeOp struct {
 	To string `json:",omitempty"`
 	// Rate limits the bytes per second while the tasks run. Zero means the default, and a negative value no limit.
 	Rate int64 `json:",omitempty"`
+	// Uploader is the ID of the manager to which a client sends the archive of an import.
+	Uploader string `json:",omitempty"`
 	// Backups are those to restore, or those that were made, by the name of the volume.
 	Backups map[string]VolumeBackup `json:",omitempty"`
 
