@@ -19,9 +19,18 @@ demo-down:
 	@[ -x bin/meshctl ] || $(MAKE) build
 	@bin/meshctl lab down --name $${LAB:-lab}
 
-build: go-is-there sample
+build: go-is-there sample restic
 	@echo "building bin/meshd, bin/meshd-http and bin/meshctl (the first time takes a minute or two)"
 	@go build -o bin/ ./cmd/meshd ./cmd/meshd-http ./cmd/meshctl
+
+# meshd runs it for backups of volumes.
+.PHONY: restic
+restic: build/restic/restic
+	@install -C -D $< bin/meshd-restic
+
+build/restic/restic: cmd/packaging/restic.sh | go-is-there
+	@echo "building restic, $@ (the first time takes a minute or two)"
+	@cmd/packaging/restic.sh build/restic
 
 # In dist/: .deb and .rpm for amd64 and arm64, and archives of meshctl for Linux, macOS and Windows. ARCH="amd64 darwin/arm64" selects some.
 packages: go-is-there

@@ -50,6 +50,7 @@ prepare() {
 packages() {
 	[ -d bin/man ] || prepare
 	programs "$1"
+	GOOS=linux GOARCH=$1 cmd/packaging/restic.sh "bin/$1/restic"
 	for format in deb rpm; do ARCH=$1 "$work/nfpm" package -f cmd/packaging/nfpm.yaml -p "$format" -t "$dist/" >/dev/null; done
 }
 

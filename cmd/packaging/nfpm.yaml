@@ -16,6 +16,8 @@ description: |
 contents:
   - {src: "bin/${ARCH}/meshd", dst: /usr/bin/meshd, expand: true}
   - {src: "bin/${ARCH}/meshd-http", dst: /usr/bin/meshd-http, expand: true}
+  - {src: "bin/${ARCH}/restic/restic", dst: /usr/bin/meshd-restic, expand: true}
+  - {src: "bin/${ARCH}/restic/LICENSE", dst: /usr/share/doc/meshd/LICENSE.restic, expand: true}
   - {src: "bin/${ARCH}/meshctl", dst: /usr/bin/meshctl, expand: true}
   - {src: cmd/packaging/meshd.default, dst: /etc/default/meshd, type: config|noreplace}
   - {src: cmd/meshd/meshd.service, dst: /usr/lib/systemd/system/meshd.service}

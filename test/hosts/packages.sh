@@ -77,7 +77,7 @@ check "the new version is installed" same "$version.1" "$(m dpkg-query -W meshd 
 check "the configuration is kept" m grep -q 'log-level DEBUG' /etc/default/meshd
 
 # The files of a clone after make build.
-install -D -t "$root/bin" "$root"/../usr/bin/{meshd,meshd-http,meshctl}
+install -D -t "$root/bin" "$root"/../usr/bin/{meshd,meshd-http,meshd-restic,meshctl}
 install -D -t "$root/cmd/meshd" cmd/meshd/*.{service,socket}
 start_load
 check "remove" m apt-get remove -qy meshd

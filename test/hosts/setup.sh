@@ -121,7 +121,7 @@ cp "build/hosts/$lab/1/root/root/cluster.backup" "build/hosts/$lab/4/root/root/"
 check "leave the cluster" within m 1 meshctl swarm leave --force
 follow 1 docs/install.md#uninstall
 check "everything is as before" diff <(echo "$before") <(settings)
-check "nothing is left of it" m 1 sh -c '! ls -d /usr/bin/meshd /usr/bin/meshd-http /usr/bin/meshctl /etc/default/meshd /etc/systemd/system/*/meshd* /etc/meshd /var/lib/meshd /run/meshd 2>/dev/null | grep .'
+check "nothing is left of it" m 1 sh -c '! ls -d /usr/bin/meshd /usr/bin/meshd-http /usr/bin/meshd-restic /usr/bin/meshctl /etc/default/meshd /etc/systemd/system/*/meshd* /etc/meshd /var/lib/meshd /run/meshd 2>/dev/null | grep .'
 check "the user's own container never stopped" keeps_container
 
 check "install the package on machine 4" install_package 4
