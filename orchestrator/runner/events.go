@@ -78,6 +78,11 @@ func (w *watch) reportUnhealthy() bool {
 	return first
 }
 
+// inspectLater causes an eventInspect in a second.
+func (w *watch) inspectLater() {
+	time.AfterFunc(time.Second, func() { w.set(func(w *watch) { w.inspect = true }) })
+}
+
 func (w *watch) exitCode() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -144,7 +149,7 @@ func (h *hub) dispatch(m events.Message) {
 			code = exitUnknown
 		}
 		w.set(func(w *watch) { w.died, w.code = true, code })
-	case m.Action == events.ActionDestroy:
+	case m.Action == events.ActionDestroy, m.Action == events.ActionUnPause:
 		w.set(func(w *watch) { w.inspect = true })
 	case m.Action == events.ActionHealthStatusHealthy:
 		w.set(func(w *watch) { w.health, w.reported = eventHealthy, false })
@@ -168,7 +173,7 @@ func (r *Runner) followEvents(ctx context.Context) error {
 		stream := r.engine().Events(ctx, client.EventsListOptions{
 			Since: strconv.FormatInt(since.Unix(), 10),
 			Filters: ownContainers().Add("type", string(events.ContainerEventType)).
-				Add("event", string(events.ActionDie), string(events.ActionDestroy), string(events.ActionHealthStatus)),
+				Add("event", string(events.ActionDie), string(events.ActionDestroy), string(events.ActionUnPause), string(events.ActionHealthStatus)),
 		})
 		err := r.dispatchEvents(stream, backoff.Reset)
 		if ctx.Err() != nil {

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,9 +12,16 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-func healthOf(s *container.State) container.HealthStatus {
+// healthUnknown is the health of a container that is paused, or has passed no check since. The engine calls it unhealthy, and so sends
+// no event if its checks really fail.
+const healthUnknown container.HealthStatus = "unknown"
+
+func healthOf(c *container.Config, s *container.State) container.HealthStatus {
 	if s.Health == nil || s.Health.Status == "" {
 		return container.NoHealthcheck
+	}
+	if s.Health.Status == container.Unhealthy && c != nil && c.Healthcheck != nil && s.Health.FailingStreak < cmp.Or(c.Healthcheck.Retries, defaultRetries) {
+		return healthUnknown
 	}
 	return s.Health.Status
 }

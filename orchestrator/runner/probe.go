@@ -17,6 +17,7 @@ import (
 const (
 	defaultInterval      = 30 * time.Second
 	defaultStartInterval = 5 * time.Second
+	defaultRetries       = 3
 	defaultProbeTimeout  = 30 * time.Second
 )
 
@@ -91,29 +92,7 @@ func (r *Runner) runCheck(ctx context.Context, id string, command []string, time
 	if timeout == 0 {
 		timeout = defaultProbeTimeout
 	}
-	created, err := r.engine().ExecCreate(ctx, id, client.ExecCreateOptions{Cmd: command, AttachStdout: true, AttachStderr: true})
-	if err != nil {
-		return false
-	}
 	began := time.Now()
-	stream, err := r.engine().ExecAttach(ctx, created.ID, client.ExecAttachOptions{})
-	if err != nil {
-		return false
-	}
-	defer stream.Close()
-	defer context.AfterFunc(ctx, stream.Close)()
-	_, _ = io.Copy(io.Discard, stream.Reader)
-	if ctx.Err() != nil || time.Since(began) > timeout {
-		return false
-	}
-	// The stream may end shortly before the engine knows the exit code.
-	for {
-		state, err := r.engine().ExecInspect(ctx, created.ID, client.ExecInspectOptions{})
-		if err != nil || !state.Running {
-			return err == nil && state.ExitCode == 0
-		}
-		if !tick.Sleep(ctx, 50*time.Millisecond) {
-			return false
-		}
-	}
+	code, err := r.exec(ctx, id, client.ExecCreateOptions{Cmd: command}, io.Discard)
+	return err == nil && code == 0 && time.Since(began) <= timeout
 }

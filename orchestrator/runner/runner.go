@@ -190,7 +190,7 @@ func (r *Runner) Wait(ctx context.Context, id string) (agent.Exit, error) {
 		if ev == eventHealthy {
 			continue
 		}
-		state, err := r.containerState(ctx, id)
+		config, state, err := r.inspectContainer(ctx, id)
 		if err == nil && !state.Running || errdefs.IsNotFound(err) {
 			r.taskEnded(r.taskOf(id))
 		}
@@ -206,7 +206,9 @@ func (r *Runner) Wait(ctx context.Context, id string) (agent.Exit, error) {
 			return agent.Exit{}, err
 		case !state.Running:
 			return exitOf(state), nil
-		case healthOf(state) == container.Unhealthy:
+		case healthOf(config, state) == healthUnknown:
+			w.inspectLater()
+		case healthOf(config, state) == container.Unhealthy:
 			if w.reportUnhealthy() {
 				return agent.Exit{}, unhealthy(state)
 			}

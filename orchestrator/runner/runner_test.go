@@ -36,6 +36,8 @@ func TestEngine(t *testing.T) {
 	t.Run("no such image", f.testNoImage)
 	t.Run("health", f.testHealth)
 	t.Run("early health", f.testEarlyHealth)
+	t.Run("pause", f.testPause)
+	t.Run("before backup", f.testBeforeBackup)
 	t.Run("adopt existing", f.testAdoptExisting)
 	t.Run("list", f.testList)
 	t.Run("copied labels", f.testCopiedLabels)

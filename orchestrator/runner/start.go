@@ -62,10 +62,13 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 		return process, true, exitOf(state).Err()
 	}
 	process = agent.Process{PID: state.Pid, Exposed: slices.Sorted(maps.Keys(tcpPorts(config)))}
-	switch healthOf(state) {
+	switch healthOf(config, state) {
 	case container.Unhealthy:
 		w.reportUnhealthy()
 		return process, true, unhealthy(state)
+	case healthUnknown:
+		w.inspectLater()
+		fallthrough
 	case container.Starting:
 		return process, ev == eventHealthy, nil
 	case container.NoHealthcheck:

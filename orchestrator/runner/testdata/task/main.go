@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -14,6 +15,9 @@ import (
 func main() {
 	if len(os.Args) < 2 {
 		os.Exit(64)
+	}
+	if os.Args[1] == "-c" { // as /bin/sh
+		os.Args = append(os.Args[:1], strings.Fields(os.Args[2])...)
 	}
 	switch os.Args[1] {
 	case "serve": // until told to stop
