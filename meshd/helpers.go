@@ -3,6 +3,7 @@ package meshd
 import (
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/sockets"
+	"github.com/meshd/meshd/orchestrator/volumes/pause"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -12,6 +13,7 @@ func Helpers() map[string]func(args []string) error {
 	return map[string]func([]string) error{
 		WireGuardCommand: ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
 		DockerSocketCommand: ServeDockerSocket, GuardCommand: ServeGuard, HoldCommand: Hold,
+		pause.Command: pause.Serve,
 	}
 }
 

@@ -71,7 +71,7 @@ func libraryRules() []libraryRule {
 		{"github.com/hashicorp/raft-boltdb", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},
 		{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "its callbacks run under its locks, which only one package should have to handle"},
 		{"github.com/miekg/dns", []string{"dns", "meshd/web/certificates", "test/sample", "test/docs/internet"}, "messages are parsed and limited in one place; certificates for wildcards need updates of DNS zones"},
-		{"github.com/moby/moby/client", []string{"orchestrator/runner", "orchestrator/images", "cmd/meshctl", "test"}, "only the runner and the transfer of images control the engine; meshctl and the lab are clients of meshd"},
+		{"github.com/moby/moby/client", []string{"orchestrator/runner", "orchestrator/images", "orchestrator/volumes/pause", "cmd/meshctl", "test"}, "only the runner, the transfer of images and the process that pauses containers control the engine; meshctl and the lab are clients of meshd"},
 		{"github.com/prometheus/client_golang", []string{"meshd/observe"}, "one collector reads the metrics from all parts, which only count"},
 		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
 		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},

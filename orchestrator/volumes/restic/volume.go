@@ -6,7 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"time"
 )
+
+// maxStall ends a backup that makes no progress.
+const maxStall = time.Hour
 
 var snapshotID = regexp.MustCompile(`^[0-9a-f]{64}$`)
 
@@ -49,20 +53,32 @@ func (p Program) Backup(ctx context.Context, repo Repository, from Source, progr
 	for _, tag := range from.Tags {
 		args = append(args, "--tag="+tag)
 	}
-	m, err := p.follow(ctx, repo, command{args: args, volume: from.Dir, urgent: from.Urgent}, progress)
+	// A container can make restic wait forever, by swapping a file for a FIFO.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(maxStall, func() { cancel(fmt.Errorf("restic has read nothing for %s", maxStall)) })
+	defer stalled.Stop()
+	var read int64
+	m, err := p.follow(ctx, repo, command{args: args, volume: from.Dir, urgent: from.Urgent}, func(done, total int64) {
+		if done != read {
+			read = done
+			stalled.Reset(maxStall)
+		}
+		progress(done, total)
+	})
 	if err == nil {
 		err = CheckID(m.Snapshot)
 	}
 	return Snapshot{ID: m.Snapshot, Size: m.Size, Added: m.Added, Files: m.Files}, err
 }
 
-// Restore makes dir equal to a snapshot, and reads the files again to verify them. It continues an earlier attempt, and does not sync.
+// Restore writes a snapshot into an empty directory, and reads the files again to verify them. It does not sync.
 func (p Program) Restore(ctx context.Context, repo Repository, id, dir string, progress Progress) error {
 	if err := CheckID(id); err != nil {
 		return err
 	}
 	// restic does not restore the attributes of the target itself, so the volume is below it.
-	args := []string{"restore", id, "--target=/", "--include=" + dataDir, "--delete", "--sparse", "--verify", "--no-lock"}
+	args := []string{"restore", id, "--target=/", "--include=" + dataDir, "--sparse", "--verify", "--no-lock"}
 	m, err := p.follow(ctx, repo, command{args: args, volume: dir, restore: true, urgent: true}, progress)
 	if err == nil && m.Entries == 0 {
 		return fmt.Errorf("snapshot %.8s has no directory %s", id, dataDir)
@@ -86,4 +102,18 @@ func (p Program) follow(ctx context.Context, repo Repository, c command, progres
 		err = errors.New("restic reported no result")
 	}
 	return summary, err
+}
+
+// Tags returns the tags of a snapshot.
+func (p Program) Tags(ctx context.Context, repo Repository, id string) ([]string, error) {
+	if err := CheckID(id); err != nil {
+		return nil, err
+	}
+	out, err := p.Run(ctx, repo, "cat", "snapshot", id, "--no-lock", "--no-cache")
+	if err != nil {
+		return nil, err
+	}
+	var snapshot struct{ Tags []string }
+	err = json.Unmarshal(out, &snapshot)
+	return snapshot.Tags, err
 }
