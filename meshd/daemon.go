@@ -268,7 +268,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.Handle(catalog.PathKeep, catalog.KeepHandler(engine.KeepImage))
-	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes"} {
+	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
 		calls.Handle("GET "+api.NetPath+path, d.api)
 	}
 	calls.Handle("GET "+usage.NodePath, d.recorder)

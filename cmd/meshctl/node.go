@@ -21,6 +21,7 @@ func extendNode(dockerCLI command.Cli, all []*cobra.Command) {
 	upgrade.ValidArgsFunction = dockercmd.SiblingCompletion(node, "inspect")
 	dockercmd.ShowVersions(dockerCLI, dockercmd.Find(node.Commands(), "ls"))
 	node.AddCommand(nodeAdd(dockerCLI), nodeAllow(dockerCLI), upgrade)
+	extendRetiring(dockerCLI, node, dockercmd.Find(all, "swarm"))
 }
 
 const sshHelp = "Run this command on a manager, or on any computer whose context points to one. Under sudo, it uses the ssh keys, agent\n" +

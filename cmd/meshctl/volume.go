@@ -19,6 +19,7 @@ import (
 func extendVolume(dockerCLI command.Cli, commands []*cobra.Command) {
 	volume := dockercmd.Find(commands, "volume")
 	volume.AddCommand(releaseCommand(dockerCLI))
+	volume.AddCommand(moveCommands(dockerCLI)...)
 	ls := dockercmd.Find(volume.Commands(), "ls")
 	run := ls.RunE
 	all := ls.Flags().Bool("all-nodes", false, "List the named volumes of all nodes, with their sizes and services; not with --filter")

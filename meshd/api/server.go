@@ -142,7 +142,7 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		pins.Routes(),
-		volumes.Handlers{Node: c.Node}.Routes(),
+		volumes.Handlers{Node: c.Node, Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		mesh.New(mesh.Config{
 			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,

@@ -27,6 +27,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "leases", Run: func(ctx context.Context) error { return m.fence.Lead(ctx, term) }},
 		{Name: "reaper", Run: reaper.New(reaper.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "volumes", Run: volumes.NewLoop(m.store, term, m.log).Run},
+		{Name: "volume operations", Run: func(ctx context.Context) error { return m.operations.Lead(ctx, term, m.volumeActions()) }},
 		{Name: "images", Run: func(ctx context.Context) error { return m.catalog.Lead(ctx, term) }},
 		{Name: "contents", Run: contents.NewLoop(m.store, term, m.log).Run},
 		{Name: "history", Run: history.NewLoop(m.store, term, m.log).Run},

@@ -17,6 +17,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshd/meshd/orchestrator/volumes/operations"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/web/secrets"
@@ -59,6 +61,7 @@ type Manager struct {
 	fence      *fence.Server
 	catalog    *catalog.Server
 	hub        *tunnel.Hub
+	operations *operations.Server
 	journal    *journal.Journal
 	stats      *stats.Recorder
 	web        *webstorage.Server
@@ -142,6 +145,10 @@ func Open(cfg Config) (*Manager, error) {
 		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Nodes: mgr.hub, Log: cfg.Logger,
 	})
 	mgr.catalog.Register(mgr.server)
+	mgr.operations = operations.NewServer(operations.Config{
+		Store: mgr.store, Disks: disk.Client{Nodes: mgr.hub}, Leader: leader, Call: cfg.Client.Call, Log: cfg.Logger,
+	})
+	mgr.operations.Register(mgr.server)
 	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)

@@ -79,6 +79,7 @@ func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 	cfg.Store.Advance(nextIndex(time.Now(), max(newest, cfg.Newer)))
 	err = store.Transact(ctx, cfg.Store, cfg.Store.Local(), func(tx *store.Tx) error {
 		restoreNodes(tx, id, cfg)
+		abandonVolumeOps(tx)
 		next := *tx.Cluster()
 		next.Restored = time.Now().UTC()
 		next.Backups = store.RenewBackups(next.Backups)
@@ -141,6 +142,22 @@ func restoreNodes(tx *store.Tx, id string, cfg RestoreConfig) {
 		return
 	}
 	tx.Create(self)
+}
+
+// abandonVolumeOps ends the operations on volumes, and all that they still had to remove. The data may have moved on since the backup, so a
+// copy that was old then may be the only one now.
+func abandonVolumeOps(tx *store.Tx) {
+	for _, op := range tx.VolumeOps() {
+		next := *op
+		if !op.Ended() {
+			next.Phase, next.Since, next.Error = store.OpFailed, time.Now().UTC(), "the swarm was restored from a backup"
+		}
+		next.Cleaned, next.Kept = true, nil
+		for _, k := range op.Kept {
+			next.Kept = append(next.Kept, store.KeptVolume{Name: k.Name, NodeID: k.NodeID})
+		}
+		tx.Update(&next)
+	}
 }
 
 // signRestored returns the certificate of the only manager.

@@ -1,4 +1,4 @@
-// Package volumes prints the volumes of all nodes and releases them, for `meshctl volume`.
+// Package volumes lists, moves, backs up and restores the volumes of all nodes, for `meshctl volume`.
 //
 // This package is internal to meshd. Other modules should not import it.
 package volumes
@@ -55,6 +55,15 @@ func volumeNotes(v report.Volume) string {
 	}
 	if v.Released {
 		notes = append(notes, "released")
+	}
+	if v.Operation != "" {
+		notes = append(notes, v.Operation+" in progress")
+	}
+	if v.Invalid {
+		notes = append(notes, "not the valid copy")
+	}
+	if !v.Expires.IsZero() {
+		notes = append(notes, "kept "+keptUntil(v.Expires))
 	}
 	if len(v.Others) > 0 {
 		notes = append(notes, "other copy on "+strings.Join(v.Others, ", "))

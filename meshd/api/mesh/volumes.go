@@ -48,6 +48,10 @@ func volumeOf(v *store.View, c *store.Volume, copies []*store.Volume) Volume {
 		out.NodeState = n.Status.State
 	}
 	out.Removed = slices.DeleteFunc(slices.Clone(c.Services), func(name string) bool { return v.ServiceByName(name) != nil })
+	out.Invalid = c.Stale
+	if op := volumes.OpOn(v, c.Name, c.NodeID); op != nil {
+		out.Operation = string(op.Action)
+	}
 	if !c.Remote {
 		out.Others = hostsOf(copies, func(o *store.Volume) bool { return o != c })
 	}
@@ -60,7 +64,7 @@ func hostsOf(copies []*store.Volume, match func(*store.Volume) bool) (out []stri
 		if len(out) == maxOthers {
 			break
 		}
-		if !c.Remote && match(c) {
+		if !c.Remote && !c.Stale && match(c) {
 			out = append(out, c.Hostname)
 		}
 	}
@@ -80,9 +84,17 @@ func (h *Handlers) listVolumes(w http.ResponseWriter, r *http.Request, c member.
 				nodes[n.ID] = n
 			}
 		}
+		expires := map[string]time.Time{}
+		for _, op := range v.VolumeOps() {
+			for _, k := range op.Kept {
+				expires[store.VolumeKey(k.Name, k.NodeID)] = k.Until
+			}
+		}
 		for _, copies := range byName {
 			for _, vol := range copies {
-				out = append(out, volumeOf(v, vol, copies))
+				shown := volumeOf(v, vol, copies)
+				shown.Expires = expires[vol.Key()]
+				out = append(out, shown)
 			}
 		}
 		return v.Require("listing the volumes of all nodes", store.Need{Level: store.LevelKinds})

@@ -36,6 +36,11 @@ type Volume struct {
 	// Others are the other nodes with a separate volume of this name. In the response to a release, those whose copy was released before
 	// are in Stale instead.
 	Others, Stale []string
+	// Invalid is set if no task may start on this copy. Operation is the action of the operation that works on it, if there is one.
+	Invalid bool `json:",omitempty"`
+	Operation string `json:",omitempty"`
+	// Expires is when this old copy of a moved volume is removed.
+	Expires time.Time `json:",omitzero"`
 	// Size is in bytes, or nil if it is not known.
 	Size *uint64 `json:",omitempty"`
 }

@@ -17,5 +17,5 @@
 // |-----------------------|---------------------|---------------------------------------|
 // | Server.Lead           | the queue           | with the term                         |
 // | one per operation     | its phase           | with the operation or its clean-up    |
-// | Run.while: a watcher  | -                   | with the step that it may interrupt   |
+// | interruptible         | -                   | with the step that it may interrupt   |
 package operations

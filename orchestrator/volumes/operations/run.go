@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/tick"
@@ -41,6 +42,13 @@ type Run struct {
 	action   Action
 	// first is the operation as it was when this leader took it up.
 	first *store.VolumeOp
+	// holds lets one operation at a time enter its hold, so that each sees those of the others.
+	holds *semaphore.Weighted
+	// size is that of the last pass of a move, and startup the time that the tasks took on the new data. Later transactions store them.
+	size int64
+	startup time.Duration
+	// barred is the result of bar.
+	barred []store.Volume
 
 	mu       sync.Mutex
 	progress Progress
@@ -109,16 +117,21 @@ func (r *Run) while(ctx context.Context, check func(*store.View, *store.VolumeOp
 	if r.cfg.Store.View(func(v *store.View) { err = check(v, r.in(v)) }); err != nil {
 		return err
 	}
+	return interruptible(ctx, func(ctx context.Context) (cause error) {
+		_ = r.cfg.Store.Await(ctx, func(v *store.View) bool { cause = check(v, r.in(v)); return cause != nil }) // fails only with ctx
+		return cause
+	}, step)
+}
+
+// interruptible runs step until watch returns. If step then fails, the result is the error of watch.
+func interruptible(ctx context.Context, watch, step func(context.Context) error) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
-	watcher.Go(func() {
-		var cause error
-		_ = r.cfg.Store.Await(ctx, func(v *store.View) bool { cause = check(v, r.in(v)); return cause != nil }) // fails only with ctx
-		interrupt(cause)
-	})
-	if err = step(ctx); err != nil && ctx.Err() != nil {
+	watcher.Go(func() { interrupt(watch(ctx)) })
+	err := step(ctx)
+	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -18,9 +19,19 @@ const pathProgress = "/v1/volumes/progress"
 // progressTimeout is how long a manager waits for that.
 const progressTimeout = 2 * time.Second
 
+// Disks gives orders to nodes. disk.Client implements it.
+type Disks interface {
+	Copy(ctx context.Context, op *store.VolumeOp, p disk.Pass, report func(disk.Progress)) (disk.Copied, error)
+	Install(ctx context.Context, op *store.VolumeOp, specs map[string]disk.Spec) ([]store.KeptVolume, error)
+	SetAside(ctx context.Context, op *store.VolumeOp, node string) (disk.Aside, error)
+	Discard(ctx context.Context, op *store.VolumeOp, node string) ([]store.KeptVolume, error)
+	Remove(ctx context.Context, k store.KeptVolume) error
+}
+
 // Config holds the dependencies of a Server. All fields must be set.
 type Config struct {
 	Store *store.Store
+	Disks Disks
 	// Leader returns the control address of the leader, or "" if there is none.
 	Leader func() string
 	// Call sends a request to another manager.
@@ -31,14 +42,12 @@ type Config struct {
 // Server runs the operations while its manager leads, and tells their progress on any manager.
 type Server struct {
 	cfg Config
-
-	mu sync.Mutex
-	// runs has the operations that have a goroutine, by ID.
-	runs map[string]*Run
+	// runs has the *Run of each operation that is being carried out, by ID.
+	runs sync.Map
 }
 
 // NewServer returns a server.
-func NewServer(cfg Config) *Server { return &Server{cfg: cfg, runs: map[string]*Run{}} }
+func NewServer(cfg Config) *Server { return &Server{cfg: cfg} }
 
 // Register adds the server's route.
 func (s *Server) Register(r *rpc.Server) {
@@ -59,11 +68,9 @@ func (s *Server) Progress(ctx context.Context) map[string]Progress {
 }
 
 func (s *Server) ownProgress() map[string]Progress {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	out := map[string]Progress{}
-	for id, r := range s.runs {
-		out[id] = r.reported()
+	for id, r := range s.runs.Range {
+		out[id.(string)] = r.(*Run).reported()
 	}
 	return out
 }

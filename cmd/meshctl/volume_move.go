@@ -1,0 +1,87 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli"
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/command/formatter"
+	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/volumes"
+	"github.com/meshd/meshd/meshd/api/report"
+)
+
+// moveCommands returns `volume move`, and the commands about operations.
+func moveCommands(dockerCLI command.Cli) []*cobra.Command {
+	return []*cobra.Command{moveCommand(dockerCLI), operationsCommand(dockerCLI), {
+		Use: "wait OPERATION|VOLUME", Short: "Wait until a move, backup, restore or import ends", Args: cli.ExactArgs(1),
+		Long: "Wait until a move, backup, restore or import ends, and fail if it does. The name of a volume stands for its newest operation.",
+		RunE: func(cmd *cobra.Command, args []string) error { return volumes.Wait(cmd.Context(), dockerCLI, args[0]) },
+	}, {
+		Use: "cancel OPERATION|VOLUME", Short: "Give up a move, backup, restore or import", Args: cli.ExactArgs(1),
+		Long: "Give up a move, backup, restore or import. Tasks that it has stopped start again with the data that they had.\n" +
+			"In the phase \"starting\", the new data stays the valid one, and only the wait for the tasks ends.",
+		RunE: func(cmd *cobra.Command, args []string) error { return volumes.Cancel(cmd.Context(), dockerCLI, args[0]) },
+	}}
+}
+
+func moveCommand(dockerCLI command.Cli) *cobra.Command {
+	var req report.MoveRequest
+	var detach bool
+	cmd := &cobra.Command{
+		Use: "move [OPTIONS] VOLUME --to NODE", Short: "Move a volume and its task to another node", Args: cli.ExactArgs(1),
+		Long: "Move a volume and its task to another node. The data is copied while the task runs. Then the task stops, the rest is\n" +
+			"copied, and the task starts there. Its other volumes move too. The move goes on if this command is interrupted.",
+		RunE: func(cmd *cobra.Command, args []string) error { return volumes.Move(cmd.Context(), dockerCLI, args[0], req, detach) },
+	}
+	cmd.Flags().StringVar(&req.To, "to", "", "`Node` that gets the volume")
+	cmd.Flags().StringVar(&req.From, "from", "", "`Node` that has the volume, if several have one of this name")
+	cmd.Flags().StringVar(&req.Rate, "rate", "", "`Bytes` per second while the task runs, such as 20MB, or 0 for no limit (default: the label mesh.volume.rate)")
+	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "Print the ID of the operation instead of waiting for it")
+	return cmd
+}
+
+func operationsCommand(dockerCLI command.Cli) *cobra.Command {
+	var format string
+	cmd := &cobra.Command{
+		Use: "operations [OPTIONS] [VOLUME]", Short: "List current and recent moves, backups, restores and imports", Args: cli.RequiresMaxArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return volumes.PrintOperations(cmd.Context(), dockerCLI, strings.Join(args, ""), format)
+		},
+	}
+	cmd.Flags().StringVar(&format, "format", formatter.TableFormatKey, "Format of the output: table, json or a Go template")
+	return cmd
+}
+
+// extendRetiring adds `node drain`, and lets the commands that take a node out of the swarm name the data that stays on it.
+func extendRetiring(dockerCLI command.Cli, node, swarm *cobra.Command) {
+	drain := drainCommand(dockerCLI)
+	drain.ValidArgsFunction = dockercmd.SiblingCompletion(node, "inspect")
+	node.AddCommand(drain)
+	rm, leave := dockercmd.Find(node.Commands(), "rm"), dockercmd.Find(swarm.Commands(), "leave")
+	rm.PreRun = func(cmd *cobra.Command, nodes []string) { volumes.WarnOfRemoval(cmd.Context(), dockerCLI, nodes) }
+	leave.PreRun = func(cmd *cobra.Command, _ []string) { volumes.WarnOfLeaving(cmd.Context(), dockerCLI) }
+}
+
+func drainCommand(dockerCLI command.Cli) *cobra.Command {
+	var wait bool
+	var timeout time.Duration
+	cmd := &cobra.Command{
+		Use: "drain [OPTIONS] NODE", Short: "Move a node's tasks and their volumes to other nodes", Args: cli.ExactArgs(1),
+		Long: "Move a node's tasks and their volumes to other nodes, by setting its availability to drain.\n" +
+			"With --wait, it ends when nothing more will leave, and lists what is left. It fails if that includes a task or its data.",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if timeout < 0 || timeout > 0 && !wait {
+				return errors.New("--timeout needs --wait and a positive duration")
+			}
+			return volumes.Drain(cmd.Context(), dockerCLI, args[0], wait, timeout)
+		},
+	}
+	cmd.Flags().BoolVar(&wait, "wait", false, "Wait until the node is empty, and list what is left")
+	cmd.Flags().DurationVar(&timeout, "timeout", 0, "Stop waiting after this time; the drain goes on")
+	return cmd
+}

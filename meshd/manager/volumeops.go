@@ -1,0 +1,20 @@
+package manager
+
+import (
+	"context"
+
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/operations"
+)
+
+// volumeActions returns what the leader does for each kind of operation on volumes.
+func (m *Manager) volumeActions() operations.Actions {
+	return operations.Actions{
+		store.MoveVolumes: operations.Move(),
+	}
+}
+
+// VolumeProgress returns the progress of the operations on volumes, by ID.
+func (m *Manager) VolumeProgress(ctx context.Context) map[string]operations.Progress {
+	return m.operations.Progress(ctx)
+}

@@ -1,0 +1,185 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/overlay/tick"
+)
+
+const (
+	// holdPatience is how long a node may be unavailable while the tasks are stopped.
+	holdPatience = 10 * time.Second
+	// stallTime is how long a move may keep the tasks stopped without progress, as with a disk that hangs.
+	stallTime = 2 * time.Minute
+)
+
+var errNotReady = errors.New("the tasks are not ready any more")
+
+// hold stops the tasks as soon as their successors are prepared.
+func (r *Run) hold(ctx context.Context) error {
+	for {
+		err := r.while(ctx, obstacle, func(ctx context.Context) error { return r.awaitTasks(ctx, volumes.Ready) })
+		if err == nil {
+			err = r.enterHold(ctx)
+		}
+		if !errors.Is(err, errNotReady) {
+			return err
+		}
+	}
+}
+
+func (r *Run) enterHold(ctx context.Context) error {
+	if err := r.holds.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.holds.Release(1)
+	return r.Update(ctx, func(tx *store.Tx, op *store.VolumeOp) error {
+		if waitsFor, err := volumes.Ready(tx.View, op); waitsFor != "" || err != nil {
+			return errNotReady
+		}
+		if enter(op, store.OpHolding); serving(tx.View, op.From, op) {
+			op.Held = time.Nanosecond // from now on, it counts
+		}
+		return obstacle(tx.View, op)
+	})
+}
+
+// finish completes the staging copies when the tasks have stopped, and announces their installation.
+func (r *Run) finish(ctx context.Context) error {
+	err := r.while(ctx, obstacle, func(ctx context.Context) error {
+		err := r.Await(ctx, func(v *store.View, op *store.VolumeOp) (string, error) { return volumes.Stopped(v, op), nil })
+		if err != nil || r.action.Finish == nil {
+			return err
+		}
+		return r.hurry(ctx, func(ctx context.Context) error { return r.action.Finish(ctx, r) })
+	})
+	if err != nil {
+		return err
+	}
+	return r.Update(ctx, func(tx *store.Tx, op *store.VolumeOp) (err error) {
+		op.Installing, op.Bytes = true, cmp.Or(r.size, op.Bytes)
+		if err = obstacle(tx.View, op); err == nil && op.To != op.From {
+			r.barred, err = bar(tx, op)
+		}
+		return err
+	})
+}
+
+// bar makes the copies on the node To stale, so that no task starts on what a failed operation has installed. It returns those that
+// were not, as they were before. Their version is zero if they had no record.
+func bar(tx *store.Tx, op *store.VolumeOp) (before []store.Volume, err error) {
+	for _, name := range op.Volumes {
+		c, save := store.Volume{Name: name, NodeID: op.To, Hostname: Hostname(tx.View, op.To)}, tx.Create
+		if old := tx.Volume(name, op.To); old != nil {
+			c, save = *old, tx.Update
+		}
+		if c.Stale {
+			continue
+		}
+		if len(c.Services) > 0 {
+			return nil, fmt.Errorf("volume %s on node %s has the data of service %s", name, c.Hostname, c.Services[0])
+		}
+		before = append(before, c)
+		c.Stale = true
+		save(&c)
+	}
+	return before, nil
+}
+
+// unbar undoes bar after the node has refused to install.
+func (r *Run) unbar(tx *store.Tx, op *store.VolumeOp) error {
+	for _, before := range r.barred {
+		if c := tx.Volume(before.Name, op.To); c != nil && before.Version.Index == 0 {
+			tx.Remove(c)
+		} else if c != nil {
+			before.Meta = c.Meta
+			tx.Update(&before)
+		}
+	}
+	op.Installing = false
+	return nil
+}
+
+// install puts the staging copies in place, and makes them the valid ones.
+func (r *Run) install(ctx context.Context) (err error) {
+	var kept []store.KeptVolume
+	var refused bool
+	order := func(ctx context.Context) (err error) {
+		r.Report(Progress{Step: "installing the copy"})
+		kept, err = r.cfg.Disks.Install(ctx, r.Op(), r.specs())
+		refused = errdefs.IsConflict(err)
+		return err
+	}
+	if r.first.From == r.first.To {
+		err = r.insist(ctx, order)
+	} else {
+		err = r.while(ctx, obstacle, func(ctx context.Context) error { return r.hurry(ctx, order) })
+	}
+	if refused {
+		err = errors.Join(err, r.Update(ctx, r.unbar))
+	}
+	if err != nil {
+		return err
+	}
+	return r.Update(ctx, func(tx *store.Tx, op *store.VolumeOp) error {
+		if err := obstacle(tx.View, op); err != nil && op.From != op.To {
+			return err
+		}
+		if op.Held > 0 {
+			op.Held = time.Since(op.Since)
+		}
+		addKept(op, op.To, kept, time.Time{})
+		enter(op, store.OpStarting)
+		op.Cancel = "" // it came too late
+		return volumes.Switch(tx, op)
+	})
+}
+
+// insist repeats an installation in place until its node answers. Before that, nobody knows which data a task would get. The user can give
+// up while the node is down, so that the volume can be restored on another.
+func (r *Run) insist(ctx context.Context, order func(context.Context) error) error {
+	lost := func(v *store.View, op *store.VolumeOp) error {
+		if n := v.Node(op.To); n == nil || op.Cancel != "" && !placement.Reached(n) {
+			return fmt.Errorf("node %s was lost during the installation, and may have the former or the new data", Hostname(v, op.To))
+		}
+		return nil
+	}
+	return r.while(ctx, lost, func(ctx context.Context) error {
+		for {
+			if err := r.retry(ctx, holdPatience, order); !errdefs.IsUnavailable(err) || ctx.Err() != nil {
+				return err
+			}
+		}
+	})
+}
+
+// hurry runs a step while the tasks are stopped. It gives up early, because they can start where they were.
+func (r *Run) hurry(ctx context.Context, step func(context.Context) error) error {
+	stalled := func(ctx context.Context) error {
+		for last := r.reported(); tick.Sleep(ctx, stallTime); last = r.reported() {
+			if r.reported() == last && r.first.Action == store.MoveVolumes { // a restore into a directory copies while it installs
+				return fmt.Errorf("no progress for %v while %s", stallTime, last.Step)
+			}
+		}
+		return nil
+	}
+	return interruptible(ctx, stalled, func(ctx context.Context) error { return r.retry(ctx, holdPatience, step) })
+}
+
+// specs returns the labels and options of the volumes that a restore or an import may have to create.
+func (r *Run) specs() map[string]disk.Spec {
+	out := map[string]disk.Spec{}
+	r.cfg.Store.View(func(v *store.View) {
+	})
+	return out
+}

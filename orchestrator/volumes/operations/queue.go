@@ -1,0 +1,223 @@
+package operations
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
+)
+
+// This many operations with the same action run at once. So a night of backups does not delay a restore.
+const perNode, perCluster = 2, 8
+
+// queue decides which operations have a goroutine. It lasts for one term.
+type queue struct {
+	*Server
+	proposer store.Proposer
+	actions  Actions
+	holds *semaphore.Weighted
+	workers  sync.WaitGroup
+	results  chan result
+	// jobs has the operations that this term has worked on, by ID.
+	jobs map[string]*job
+}
+
+// job is what the queue remembers of an operation.
+type job struct {
+	running bool
+	// tidy has the nodes that are cleaned up. It belongs to the goroutine while that runs.
+	tidy map[string]bool
+	// retryAt delays the next goroutine after a failure.
+	retryAt time.Time
+	backoff tick.Backoff
+}
+
+type result struct {
+	id  string
+	err error
+}
+
+// Lead runs operations until ctx ends. p must be limited to the current term.
+func (s *Server) Lead(ctx context.Context, p store.Proposer, actions Actions) error {
+	q := &queue{Server: s, proposer: p, actions: actions, holds: semaphore.NewWeighted(1), results: make(chan result), jobs: map[string]*job{}}
+	defer q.workers.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for ctx.Err() == nil {
+		q.follow(ctx)
+	}
+	return nil
+}
+
+// follow runs one round, and returns when the next is due.
+func (q *queue) follow(ctx context.Context) {
+	w := q.cfg.Store.Watch(nil)
+	defer w.Close()
+	var due <-chan time.Time
+	if at := q.round(ctx); !at.IsZero() {
+		due = time.After(time.Until(at))
+	}
+	for {
+		select {
+		case c, open := <-w.C:
+			if open && !slices.ContainsFunc(c.Events, concernsQueue) {
+				continue
+			}
+		case r := <-q.results:
+			q.finished(r)
+		case <-due:
+		case <-ctx.Done():
+		}
+		return
+	}
+}
+
+func concernsQueue(e store.Event) bool {
+	if old, ok := e.Old.(*store.Node); ok {
+		next, _ := e.New.(*store.Node)
+		return next == nil || next.Status.State != old.Status.State
+	}
+	return e.Object().Kind() == store.KindVolumeOp
+}
+
+func (q *queue) finished(r result) {
+	j := q.jobs[r.id]
+	if j.running = false; r.err != nil {
+		pause := j.backoff.Next()
+		j.retryAt = time.Now().Add(pause)
+		q.cfg.Log.Warn("work on volumes failed, will retry", "operation", r.id, "error", r.err, "in", pause)
+	}
+}
+
+// round starts the operations whose turn has come, and removes old ones. It returns when it has to run again, or zero.
+func (q *queue) round(ctx context.Context) (again time.Time) {
+	var ops, chosen []*store.VolumeOp
+	now := time.Now()
+	q.cfg.Store.View(func(v *store.View) {
+		ops = v.VolumeOps()
+		slices.SortStableFunc(ops, oldestFirst)
+		chosen, again = q.choose(v, ops, now)
+	})
+	cost := time.Since(now)
+	for _, op := range chosen {
+		q.start(ctx, op)
+	}
+	again = control.Earlier(again, q.trim(ctx, ops, now))
+	tick.Sleep(ctx, 4*cost) // a long queue must not keep the store locked
+	return again
+}
+
+// choose returns the operations that need a goroutine now. Those that have begun come first, then clean-ups, and then new ones.
+func (q *queue) choose(v *store.View, ops []*store.VolumeOp, now time.Time) (chosen []*store.VolumeOp, again time.Time) {
+	current := load{copies: map[string]bool{}, counts: map[lane]int{}}
+	var ended, queued []*store.VolumeOp
+	for _, op := range ops {
+		j := q.jobs[op.ID]
+		if j == nil {
+			j = &job{}
+		}
+		begun := !op.Ended() && op.Phase != store.OpQueued
+		if begun || j.running {
+			current.add(op)
+		}
+		switch {
+		case j.running:
+		case j.retryAt.After(now):
+			again = control.Earlier(again, j.retryAt)
+		case op.Ended():
+			again = control.Earlier(again, nextExpiry(op, now))
+			if needsCleanUp(v, op, j.tidy, now) {
+				ended = append(ended, op)
+			}
+		case begun || op.Cancel != "":
+			chosen = append(chosen, op)
+		default:
+			queued = append(queued, op)
+		}
+	}
+	for _, op := range append(ended, queued...) {
+		if current.admits(op) {
+			current.add(op)
+			chosen = append(chosen, op)
+		}
+	}
+	return chosen, again
+}
+
+// load is the work that is going on.
+type load struct {
+	copies map[string]bool // by store.VolumeKey
+	counts map[lane]int
+}
+
+// lane is an action on a node, or in the whole cluster if node is empty.
+type lane struct {
+	action store.VolumeAction
+	node   string
+}
+
+func (l load) add(op *store.VolumeOp) {
+	l.counts[lane{op.Action, ""}]++
+	for _, node := range nodesOf(op) {
+		l.counts[lane{op.Action, node}]++
+		for _, name := range op.Volumes {
+			l.copies[store.VolumeKey(name, node)] = true
+		}
+	}
+}
+
+// admits reports whether there is room for an operation or its clean-up. An import needs none, because its client is waiting to send.
+func (l load) admits(op *store.VolumeOp) bool {
+	full := l.counts[lane{op.Action, ""}] >= perCluster
+	for _, node := range nodesOf(op) {
+		full = full || l.counts[lane{op.Action, node}] >= perNode
+		if slices.ContainsFunc(op.Volumes, func(name string) bool { return l.copies[store.VolumeKey(name, node)] }) {
+			return false
+		}
+	}
+	return !full || op.Ended() || op.Action == store.ImportVolumes
+}
+
+// nodesOf returns the IDs of the nodes that take part in an operation.
+func nodesOf(op *store.VolumeOp) []string {
+	return slices.DeleteFunc(slices.Compact([]string{op.From, op.To}), func(id string) bool { return id == "" })
+}
+
+func (q *queue) start(ctx context.Context, op *store.VolumeOp) {
+	j := q.jobs[op.ID]
+	if j == nil {
+		j = &job{tidy: map[string]bool{}, backoff: tick.Backoff{Min: 200 * time.Millisecond, Max: 5 * time.Minute}}
+		q.jobs[op.ID] = j
+	}
+	j.running = true
+	r := &Run{cfg: q.cfg, proposer: q.proposer, action: q.actions[op.Action], first: op, holds: q.holds}
+	q.workers.Go(func() {
+		select {
+		case q.results <- result{op.ID, q.work(ctx, r, j.tidy)}:
+		case <-ctx.Done():
+		}
+	})
+}
+
+// work carries out an operation or cleans up after it. It returns a panic as an error, since that would end one leader after the other.
+func (s *Server) work(ctx context.Context, r *Run, tidy map[string]bool) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+	}()
+	if r.first.Ended() {
+		return r.cleanUp(ctx, tidy)
+	}
+	s.runs.Store(r.first.ID, r)
+	defer s.runs.Delete(r.first.ID)
+	return r.carryOut(ctx)
+}
