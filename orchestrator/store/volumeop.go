@@ -76,6 +76,8 @@ type VolumeOp struct {
 	Since time.Time
 	// Installing is set during the hold, when the staging copies are complete. From then on, they may have replaced the volumes on To.
 	Installing bool `json:",omitempty"`
+	// Switched is set together with OpStarting. The copies on To are then the valid ones, even if the operation fails.
+	Switched bool `json:",omitempty"`
 	// Cancel is the reason why the operation should be given up, if that is still possible.
 	Cancel string `json:",omitempty"`
 	// Error is why the operation failed, or why its last attempt did.

@@ -143,11 +143,11 @@ func (c Client) SetAside(ctx context.Context, op *store.VolumeOp, node string) (
 	return c.keep(ctx, orderSetAside, node, requestOf(op))
 }
 
-// Discard ends an operation on a node, and returns all that it has set aside there. If a move has failed, that includes what it has
-// installed. So a move must not fail once the new copy is the valid one.
+// Discard ends an operation on a node, and returns all that it has set aside there. If a move has failed before the switch of owners,
+// that includes what it has installed.
 func (c Client) Discard(ctx context.Context, op *store.VolumeOp, node string) ([]store.KeptVolume, error) {
 	req := requestOf(op)
-	req.Abandoned = op.Action == store.MoveVolumes && op.Phase == store.OpFailed && node == op.To && node != op.From
+	req.Abandoned = op.Action == store.MoveVolumes && op.Phase == store.OpFailed && !op.Switched && node == op.To && node != op.From
 	aside, err := c.keep(ctx, orderDiscard, node, req)
 	return aside.Kept, err
 }
