@@ -25,7 +25,9 @@ func moveCommands(dockerCLI command.Cli) []*cobra.Command {
 		Use: "cancel OPERATION|VOLUME", Short: "Give up a move, backup, restore or import", Args: cli.ExactArgs(1),
 		Long: "Give up a move, backup, restore or import. Tasks that it has stopped start again with the data that they had.\n" +
 			"In the phase \"starting\", the new data stays the valid one, and only the wait for the tasks ends.",
-		RunE: func(cmd *cobra.Command, args []string) error { return volumes.Cancel(cmd.Context(), dockerCLI, args[0]) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return volumes.Cancel(cmd.Context(), dockerCLI, args[0])
+		},
 	}}
 }
 
@@ -36,7 +38,9 @@ func moveCommand(dockerCLI command.Cli) *cobra.Command {
 		Use: "move [OPTIONS] VOLUME --to NODE", Short: "Move a volume and its task to another node", Args: cli.ExactArgs(1),
 		Long: "Move a volume and its task to another node. The data is copied while the task runs. Then the task stops, the rest is\n" +
 			"copied, and the task starts there. Its other volumes move too. The move goes on if this command is interrupted.",
-		RunE: func(cmd *cobra.Command, args []string) error { return volumes.Move(cmd.Context(), dockerCLI, args[0], req, detach) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return volumes.Move(cmd.Context(), dockerCLI, args[0], req, detach)
+		},
 	}
 	cmd.Flags().StringVar(&req.To, "to", "", "`Node` that gets the volume")
 	cmd.Flags().StringVar(&req.From, "from", "", "`Node` that has the volume, if several have one of this name")

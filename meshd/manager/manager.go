@@ -17,8 +17,6 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/orchestrator/volumes/operations"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/web/secrets"
@@ -37,6 +35,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tunnel"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
+	"github.com/meshd/meshd/orchestrator/volumes/operations"
 )
 
 // Manager is one manager's part of the control plane. It implements api.Control.

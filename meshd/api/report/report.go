@@ -5,6 +5,8 @@
 package report
 
 import (
+	"time"
+
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/scheduler"
@@ -37,7 +39,7 @@ type Volume struct {
 	// are in Stale instead.
 	Others, Stale []string
 	// Invalid is set if no task may start on this copy. Operation is the action of the operation that works on it, if there is one.
-	Invalid bool `json:",omitempty"`
+	Invalid   bool   `json:",omitempty"`
 	Operation string `json:",omitempty"`
 	// Expires is when this old copy of a moved volume is removed.
 	Expires time.Time `json:",omitzero"`

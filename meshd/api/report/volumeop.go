@@ -57,9 +57,18 @@ type Remains struct {
 	Items   []Remnant
 }
 
+// The kinds of remnants.
+const (
+	RemnantTask      = "task"
+	RemnantContainer = "container"
+	RemnantVolume    = "volume"
+	// RemnantUnknown stands for those that could not be listed.
+	RemnantUnknown = "unknown"
+)
+
 // Remnant is a task, a container or a volume on a node.
 type Remnant struct {
 	Kind, Name, Reason string
-	// Leaving is set if it goes without the user's help. Spare is set for a volume that no service needs.
+	// Leaving is set if it goes without the user's help. Spare is set if no replica of a service needs it.
 	Leaving, Spare bool
 }

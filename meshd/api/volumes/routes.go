@@ -14,16 +14,13 @@ import (
 
 // Handlers handles the requests about the data in volumes.
 type Handlers struct {
-	Node member.Node
+	Node   member.Node
 	Engine *engine.Engine
 }
 
 // Routes returns the routes of all handlers.
 func (h Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/move", member.OnManager(h.Node, moveVolume)),
-		wire.NewRoute(http.MethodGet, report.RemainsPath+"*", member.OnManager(h.Node, listRemains)),
-		wire.NewRoute(http.MethodGet, ContainersPath, h.ownContainers),
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath, member.OnManager(h.Node, listOperations)),
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath+"/*", member.OnManager(h.Node, inspectOperation)),
 		wire.NewRoute(http.MethodPost, report.VolumeOpsPath+"/*/cancel", member.OnManager(h.Node, cancelOperation)),

@@ -58,10 +58,24 @@ func (r *Run) cleanUp(ctx context.Context, tidy map[string]bool) (failed error) 
 	return errors.Join(failed, r.expire(ctx))
 }
 
+// cleanNode ends an operation on a node. If it has failed, the target first drops its empty volumes, which are not worth keeping.
 func (r *Run) cleanNode(ctx context.Context, node string) error {
-	if err := r.setAside(ctx, node, false); err != nil {
-		return err
+	op := r.Op()
+	abandoned := !op.Switched && node != op.From
+	if abandoned {
+		if err := r.discard(ctx, node); err != nil {
+			return err
+		}
 	}
+	if abandoned || op.Switched && node != op.To {
+		if err := r.setAside(ctx, node, false); err != nil {
+			return err
+		}
+	}
+	return r.discard(ctx, node)
+}
+
+func (r *Run) discard(ctx context.Context, node string) error {
 	kept, err := r.cfg.Disks.Discard(ctx, r.Op(), node)
 	if err != nil || len(kept) == 0 {
 		return err
@@ -89,7 +103,7 @@ func (r *Run) setAside(ctx context.Context, node string, expires bool) error {
 			part.Volumes = append(part.Volumes, c.Name)
 		}
 	})
-	if len(part.Volumes) == 0 || !part.Installing { // only an installation makes copies stale
+	if len(part.Volumes) == 0 {
 		return nil
 	}
 	aside, err := r.cfg.Disks.SetAside(ctx, &part, node)

@@ -5,14 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/overlay/tick"
 )
 
@@ -66,18 +67,26 @@ func (r *Run) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.Update(ctx, func(tx *store.Tx, op *store.VolumeOp) (err error) {
+	return r.Update(ctx, func(tx *store.Tx, op *store.VolumeOp) error {
 		op.Installing, op.Bytes = true, cmp.Or(r.size, op.Bytes)
-		if err = obstacle(tx.View, op); err == nil && op.To != op.From {
-			r.barred, err = bar(tx, op)
+		if !inPlace(tx.View, op) {
+			r.barred = bar(tx, op)
 		}
-		return err
+		return cmp.Or(obstacle(tx.View, op), volumes.CheckTarget(tx.View, op))
+	})
+}
+
+// inPlace reports whether an operation replaces valid copies, so that there is no way back once it installs.
+func inPlace(v *store.View, op *store.VolumeOp) bool {
+	return op.From == op.To || slices.ContainsFunc(op.Volumes, func(name string) bool {
+		c := v.Volume(name, op.To)
+		return c != nil && len(c.Services) > 0
 	})
 }
 
 // bar makes the copies on the node To stale, so that no task starts on what a failed operation has installed. It returns those that
 // were not, as they were before. Their version is zero if they had no record.
-func bar(tx *store.Tx, op *store.VolumeOp) (before []store.Volume, err error) {
+func bar(tx *store.Tx, op *store.VolumeOp) (before []store.Volume) {
 	for _, name := range op.Volumes {
 		c, save := store.Volume{Name: name, NodeID: op.To, Hostname: Hostname(tx.View, op.To)}, tx.Create
 		if old := tx.Volume(name, op.To); old != nil {
@@ -86,14 +95,11 @@ func bar(tx *store.Tx, op *store.VolumeOp) (before []store.Volume, err error) {
 		if c.Stale {
 			continue
 		}
-		if len(c.Services) > 0 {
-			return nil, fmt.Errorf("volume %s on node %s has the data of service %s", name, c.Hostname, c.Services[0])
-		}
 		before = append(before, c)
 		c.Stale = true
 		save(&c)
 	}
-	return before, nil
+	return before
 }
 
 // unbar undoes bar after the node has refused to install.
@@ -113,14 +119,14 @@ func (r *Run) unbar(tx *store.Tx, op *store.VolumeOp) error {
 // install puts the staging copies in place, and makes them the valid ones.
 func (r *Run) install(ctx context.Context) (err error) {
 	var kept []store.KeptVolume
-	var refused bool
+	var refused, final bool
 	order := func(ctx context.Context) (err error) {
 		r.Report(Progress{Step: "installing the copy"})
 		kept, err = r.cfg.Disks.Install(ctx, r.Op(), r.specs())
 		refused = errdefs.IsConflict(err)
 		return err
 	}
-	if r.first.From == r.first.To {
+	if r.cfg.Store.View(func(v *store.View) { final = inPlace(v, r.in(v)) }); final {
 		err = r.insist(ctx, order)
 	} else {
 		err = r.while(ctx, obstacle, func(ctx context.Context) error { return r.hurry(ctx, order) })
@@ -132,7 +138,7 @@ func (r *Run) install(ctx context.Context) (err error) {
 		return err
 	}
 	return r.Update(ctx, func(tx *store.Tx, op *store.VolumeOp) error {
-		if err := obstacle(tx.View, op); err != nil && op.From != op.To {
+		if err := obstacle(tx.View, op); err != nil && !final {
 			return err
 		}
 		if op.Held > 0 {
@@ -140,7 +146,7 @@ func (r *Run) install(ctx context.Context) (err error) {
 		}
 		addKept(op, op.To, kept, time.Time{})
 		enter(op, store.OpStarting)
-		op.Cancel = "" // it came too late
+		op.Switched, op.Cancel = true, "" // a cancellation came too late
 		return volumes.Switch(tx, op)
 	})
 }
@@ -180,6 +186,11 @@ func (r *Run) hurry(ctx context.Context, step func(context.Context) error) error
 func (r *Run) specs() map[string]disk.Spec {
 	out := map[string]disk.Spec{}
 	r.cfg.Store.View(func(v *store.View) {
+		if op := r.in(v); op.Action != store.MoveVolumes {
+			for name, m := range volumes.MountsOf(v, op) {
+				out[name] = disk.SpecOf(m)
+			}
+		}
 	})
 	return out
 }

@@ -23,7 +23,7 @@ type queue struct {
 	*Server
 	proposer store.Proposer
 	actions  Actions
-	holds *semaphore.Weighted
+	holds    *semaphore.Weighted
 	workers  sync.WaitGroup
 	results  chan result
 	// jobs has the operations that this term has worked on, by ID.

@@ -45,7 +45,7 @@ type Run struct {
 	// holds lets one operation at a time enter its hold, so that each sees those of the others.
 	holds *semaphore.Weighted
 	// size is that of the last pass of a move, and startup the time that the tasks took on the new data. Later transactions store them.
-	size int64
+	size    int64
 	startup time.Duration
 	// barred is the result of bar.
 	barred []store.Volume
@@ -99,13 +99,13 @@ func (r *Run) reported() Progress {
 	return r.progress
 }
 
-// Await waits until cond returns "" or an error. Meanwhile it reports the text of cond as the progress.
+// Await waits until cond returns "" or an error. The progress is "waiting for", followed by the text of cond.
 func (r *Run) Await(ctx context.Context, cond func(*store.View, *store.VolumeOp) (waitsFor string, err error)) error {
 	var failure error
 	err := r.cfg.Store.Await(ctx, func(v *store.View) bool {
 		var text string
 		if text, failure = cond(v, r.in(v)); text != "" {
-			r.Report(Progress{Step: text})
+			r.Report(Progress{Step: "waiting for " + text})
 		}
 		return text == "" || failure != nil
 	})

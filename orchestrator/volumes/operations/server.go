@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 
 // pathProgress returns the progress of the leader's operations to another manager.
