@@ -47,6 +47,8 @@ type Service struct {
 	Created  time.Time
 	Tasks    []Task
 	Stack    string `json:",omitempty"`
+	// Held is set while tasks are stopped for an operation on their volumes. Requests then wait longer for one.
+	Held bool `json:",omitempty"`
 	// Addresses holds the addresses of this node that each value of a label mesh.http.publish selects.
 	Addresses map[string][]netip.Addr `json:",omitempty"`
 }

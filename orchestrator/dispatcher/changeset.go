@@ -205,7 +205,7 @@ func (c *changeSet) addService(old, next *store.Service) {
 // sameService compares what networks and assignments show of a service.
 func sameService(a, b *store.Service) bool {
 	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) &&
-		reflect.DeepEqual(a.Endpoint, b.Endpoint) &&
+		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
 		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) &&
 		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
 }

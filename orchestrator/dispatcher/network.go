@@ -138,7 +138,7 @@ func buildService(v *store.View, s *store.Service, n *store.Network) protocol.Se
 	if n.Spec.Ingress {
 		out.Ports = publishedPorts(s)
 		if label.AsksHTTP(s.Active().Labels) {
-			out.Created, out.Labels = s.CreatedAt, label.GuardHTTP(out.Labels)
+			out.Created, out.Labels, out.Held = s.CreatedAt, label.GuardHTTP(out.Labels), heldByVolumes(v, s)
 		}
 	} else {
 		out.Exposed = s.Endpoint.Ports

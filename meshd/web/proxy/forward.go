@@ -23,6 +23,8 @@ const (
 	// waitTime is how long requests wait for a new task after the last one is gone. A service with one replica briefly has none
 	// during an update.
 	waitTime = 10 * time.Second
+	// holdTime is how long each request waits while the tasks are stopped for an operation on their volumes.
+	holdTime = 2 * time.Minute
 	// stickyCookie is the name of the cookie that pins a browser to a task.
 	stickyCookie = "mesh-task"
 )
@@ -220,7 +222,11 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 			since = first
 		}
 	}
-	if time.Since(since) > waitTime || t.stats.waiting.Load() >= maxWaiting {
+	limit := waitTime
+	if t.held {
+		since, limit = x.start, holdTime
+	}
+	if time.Since(since) > limit || t.stats.waiting.Load() >= maxWaiting {
 		return false
 	}
 	t.stats.waiting.Add(1)

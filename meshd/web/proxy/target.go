@@ -23,6 +23,7 @@ type target struct {
 	problem  string // why the route cannot be served, or empty
 	// emptySince is when the route lost its last available task, or zero if it has one.
 	emptySince time.Time
+	held       bool // see web.Service
 
 	addresses []netip.Addr      // of this node, which Publish selects
 	auth      *authServer       // nil without forward authentication

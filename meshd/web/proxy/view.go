@@ -70,7 +70,7 @@ func (v *view) target(of route.Target, before *view) *target {
 	if earlier == nil {
 		earlier = &target{Route: &route.Route{}, stats: &stats{}}
 	}
-	t := &target{Route: of.Route, key: key, stats: earlier.stats, addresses: of.Service.Addresses[of.Route.Publish]}
+	t := &target{Route: of.Route, key: key, stats: earlier.stats, addresses: of.Service.Addresses[of.Route.Publish], held: of.Service.Held}
 	t.service.ID, t.service.Name = of.Service.ID, of.Service.Name
 	v.targets[key] = t
 	if t.Rate != (route.Rate{}) {
@@ -101,7 +101,7 @@ func (v *view) target(of route.Target, before *view) *target {
 		}
 	}
 	if !t.available() {
-		if t.emptySince = earlier.emptySince; t.emptySince.IsZero() {
+		if t.emptySince = earlier.emptySince; t.emptySince.IsZero() || earlier.held { // after a failed move, the task has yet to start
 			t.emptySince = time.Now()
 		}
 	}
