@@ -124,3 +124,34 @@ groups:
         annotations:
           summary: Regular backups fail
           description: '"meshctl swarm backups ls" shows the error of schedule {{ $labels.schedule }}.'
+
+      - alert: MeshdVolumeBackupFails
+        expr: max by (service) (meshd_volume_problems{kind=~"backup_failed|backup_overdue"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A backup of the volumes of service {{ $labels.service }} has failed or is overdue
+          description: '"meshctl doctor" names the volume and the cause.'
+
+      - alert: MeshdVolumeBackupDamaged
+        expr: max by (service) (meshd_volume_problems{kind="backup_damaged"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A check has found damaged backups of volumes
+          description: '"meshctl doctor" names the volume. Save its data with "meshctl volume export", and examine the storage of the target.'
+
+      - alert: MeshdVolumeBackupMaintenanceFails
+        expr: max(meshd_volume_problems{kind=~"check_failed|check_overdue|prune_failed"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Backups of volumes are not checked, or old ones are not removed
+          description: '"meshctl doctor" names the volume and the cause.'
+
+      - alert: MeshdVolumeOperationStuck
+        expr: max by (service) (meshd_volume_problems{kind=~"move_failed|operation_stuck"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A move or another operation on volumes does not finish
+          description: '"meshctl volume operations" shows what it waits for, or why it fails.'

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/trouble"
 )
 
 const (
@@ -41,6 +42,8 @@ type feed struct {
 	stop  func() // stops the feed's goroutine and waits for it
 	// expiring holds the problems of certificates, by the key of their service. Only the feed's goroutine uses it.
 	expiring map[string]*Problem
+	// trouble does the same for volumes.
+	trouble map[string][]trouble.Trouble
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}
@@ -68,6 +71,7 @@ func (f *feed) follow(ctx context.Context) {
 	now, later := keySet{}, keySet{}
 	leader, _ := f.from.Leader()
 	f.readExpiring(ctx, later)
+	f.readTrouble(later)
 	began := time.Now()
 	f.replace(f.read(f.topic.keys(f.from.Store()), later))
 	next := time.NewTimer(pauseAfter(began))
@@ -91,6 +95,7 @@ func (f *feed) follow(ctx context.Context) {
 			resting = false
 		case <-expiry.C:
 			f.readExpiring(ctx, now)
+			f.readTrouble(now)
 		case <-slow.C:
 			maps.Copy(now, later)
 			clear(later)
@@ -126,7 +131,7 @@ func (f *feed) read(keys []string, later keySet) map[string]json.RawMessage {
 	for part := range slices.Chunk(keys, chunk) {
 		entries := make([]entry, len(part))
 		f.from.Store().View(func(v *store.View) {
-			r := Reader{View: v, Leader: leader, Version: f.live.Version, Now: time.Now(), expiring: f.expiring}
+			r := Reader{View: v, Leader: leader, Version: f.live.Version, Now: time.Now(), expiring: f.expiring, trouble: f.trouble}
 			for i, k := range part {
 				entries[i].object, entries[i].problem = r.Object(k)
 			}

@@ -9,14 +9,18 @@ import (
 // misspelled label can leave a port open.
 func withLabels(p *Problem, o store.Object) *Problem {
 	for _, m := range labelcheck.Object(o) {
-		says, advice := sentence(m.Says), sentence(m.Advice)
-		if p == nil {
-			p = &Problem{Level: LevelWarning, Message: says, Advice: advice}
-			continue
-		}
-		more := *p // the feed keeps the problems of certificates
-		more.Also = append(more.Also, says+" "+advice)
-		p = &more
+		p = withWarning(p, m.Says, m.Advice)
 	}
 	return p
+}
+
+// withWarning adds a warning to a problem, which may be nil.
+func withWarning(p *Problem, says, advice string) *Problem {
+	says, advice = sentence(says), sentence(advice)
+	if p == nil {
+		return &Problem{Level: LevelWarning, Message: says, Advice: advice}
+	}
+	more := *p // the feed keeps the problems of certificates
+	more.Also = append(more.Also, says+" "+advice)
+	return &more
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/trouble"
 )
 
 // Reader reads objects from a view of the store.
@@ -22,6 +23,7 @@ type Reader struct {
 	Now     time.Time
 
 	expiring map[string]*Problem // see feed
+	trouble  map[string][]trouble.Trouble
 }
 
 // Object returns the object for key, or nil if it does not exist. problem is nil if the object has none.
@@ -57,6 +59,11 @@ func (r Reader) Object(key string) (object any, problem *Problem) {
 	case kindTask:
 		if t := r.View.Task(id); t != nil {
 			object = r.task(t)
+		}
+	}
+	for _, t := range r.trouble[key] {
+		if object != nil {
+			problem = withWarning(problem, t.Says, t.Advice)
 		}
 	}
 	if problem != nil {

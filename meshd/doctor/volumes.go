@@ -21,3 +21,11 @@ func FullDisk(hostname, why string) Finding {
 func IgnoredVolumeOptions(service, reason, advice string) Finding {
 	return problem("volumes", advice, "service %s: %s", service, reason)
 }
+
+// VolumeTrouble reports a problem with the backups of a volume, or with an operation on it.
+func VolumeTrouble(says, advice string) Finding { return problem("volumes", advice, "%s", says) }
+
+// MoreVolumeTrouble stands for problems that are too many to list.
+func MoreVolumeTrouble(n int) Finding {
+	return problem("volumes", "the dashboard shows them for each service", "there are %d more problems of these kinds", n)
+}

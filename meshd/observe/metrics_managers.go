@@ -20,6 +20,7 @@ type managerDescs struct {
 	tasks, pending, pendingAge, scheduling, start *prometheus.Desc
 	wanted, running, failures, update             *prometheus.Desc
 	backupWritten, backupInterval                 *prometheus.Desc
+	volumeBackup, volumeProblems, volumeOps       *prometheus.Desc
 }
 
 func newManagerDescs() managerDescs {
@@ -52,6 +53,10 @@ func newManagerDescs() managerDescs {
 
 		backupWritten:  d("backup_last_success_timestamp_seconds", "When the last regular backup was written; 0 if there is none yet.", "schedule"),
 		backupInterval: d("backup_interval_seconds", "Time between two regular backups.", "schedule"),
+
+		volumeBackup:   d("volume_backup_last_success_timestamp_seconds", "The oldest among the newest backups of the service's volumes; 0 if one has none yet.", "service"),
+		volumeProblems: d("volume_problems", "Backups and operations of the service's volumes that need attention; absent if none does.", "service", "kind"),
+		volumeOps:      d("volume_operations", "Moves, backups, restores and imports that have not ended.", "action", "phase"),
 	}
 }
 
@@ -104,6 +109,19 @@ func (d *managerDescs) cluster(s sink, v View, c *stats.Stats, now time.Time) {
 		}
 		s.gauge(d.backupWritten, written, b.ID)
 		s.gauge(d.backupInterval, b.Every.Seconds(), b.ID)
+	}
+	d.volumes(s, c.Volumes)
+}
+
+func (d *managerDescs) volumes(s sink, v stats.Volumes) {
+	for service, at := range v.BackedUp {
+		s.gauge(d.volumeBackup, float64(max(at.Unix(), 0)), service)
+	}
+	for labels, n := range v.Problems {
+		s.gauge(d.volumeProblems, float64(n), labels[:]...)
+	}
+	for labels, n := range v.Operations {
+		s.gauge(d.volumeOps, float64(n), labels[:]...)
 	}
 }
 

@@ -40,6 +40,10 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		Tasks:    map[swarm.TaskState]int{swarm.TaskStateRunning: 2, swarm.TaskStatePending: 1},
 		Pending:  1, PendingSince: time.Unix(940, 0),
 		Scheduling: someDurations(time.Second), Start: someDurations(2*time.Second, time.Minute),
+		Volumes: stats.Volumes{
+			BackedUp: map[string]time.Time{"db": time.Unix(800, 0), "web": {}},
+			Problems: map[[2]string]int{{"web", "backup_failed"}: 2}, Operations: map[[2]string]int{{"move", "copying"}: 1},
+		},
 		Backups: []store.BackupSchedule{{ID: "new", Every: time.Hour}, {ID: "old", Every: time.Minute, Last: store.BackupResult{Written: time.Unix(900, 0)}}},
 	}
 	got := scrape(t, f.observer(t).Metrics())
@@ -53,6 +57,8 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		`meshd_service_update{service="web",state="paused"} 1`, `meshd_service_tasks_wanted{service="db"} 0`,
 		`meshd_backup_last_success_timestamp_seconds{schedule="new"} 0`, `meshd_backup_last_success_timestamp_seconds{schedule="old"} 900`,
 		`meshd_backup_interval_seconds{schedule="new"} 3600`, `meshd_raft_commit_duration_seconds_sum 0.02`,
+		`meshd_volume_backup_last_success_timestamp_seconds{service="db"} 800`, `meshd_volume_backup_last_success_timestamp_seconds{service="web"} 0`,
+		`meshd_volume_problems{kind="backup_failed",service="web"} 2`, `meshd_volume_operations{action="move",phase="copying"} 1`,
 	} {
 		if !strings.Contains(got, line+"\n") {
 			t.Errorf("missing: %s", line)

@@ -98,6 +98,7 @@ func (j *Journal) UpTo(ctx context.Context, index uint64) error {
 func (j *Journal) record(c store.Commit) {
 	var entries []Entry
 	for _, e := range c.Events {
+		entries = append(entries, volumeEntries(e, c.Index, c.Time)...)
 		o := e.Object()
 		m, ok := newMessage(e, c.Time)
 		if !ok {

@@ -30,6 +30,7 @@ type Stats struct {
 	// Scheduling and Start measure the time from the creation of a task until it has a node, and until it runs.
 	Scheduling, Start histogram.Snapshot
 	Backups           []store.BackupSchedule
+	Volumes           Volumes
 }
 
 // Service describes the tasks of a service.
@@ -48,7 +49,7 @@ func (r *Recorder) Stats() Stats {
 	out := Stats{Scheduling: r.scheduling.Snapshot(), Start: r.start.Snapshot()}
 	var services []*store.Service
 	r.store.View(func(v *store.View) {
-		out.Nodes, services = v.Nodes(), v.Services()
+		out.Nodes, services, out.Volumes = v.Nodes(), v.Services(), volumesOf(v, time.Now())
 		if c := v.Cluster(); c != nil {
 			out.Backups = c.Backups
 		}

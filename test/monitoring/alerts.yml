@@ -162,3 +162,42 @@ tests:
             exp_annotations:
               summary: The certificate for shop.example has expired
               description: If it comes from a secret, name a secret with a new one in the label mesh.http.certificate. Otherwise renewals fail, and "meshctl http ls" shows why.
+
+  - name: volumes have trouble, and one backup succeeds at its next attempt
+    interval: 1m
+    input_series:
+      - {series: 'meshd_volume_problems{service="db", kind="backup_failed"}', values: 1x70}
+      - {series: 'meshd_volume_problems{service="blog", kind="backup_failed"}', values: 1x5 stale}
+      - {series: 'meshd_volume_problems{service="wiki", kind="backup_damaged"}', values: 1x70}
+      - {series: 'meshd_volume_problems{service="mail", kind="check_overdue"}', values: 1x70}
+      - {series: 'meshd_volume_problems{service="git", kind="move_failed"}', values: 1x70}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: MeshdVolumeBackupFails, exp_alerts: []}
+      - eval_time: 16m
+        alertname: MeshdVolumeBackupFails
+        exp_alerts:
+          - exp_labels: {severity: warning, service: db}
+            exp_annotations:
+              summary: A backup of the volumes of service db has failed or is overdue
+              description: '"meshctl doctor" names the volume and the cause.'
+      - eval_time: 1m
+        alertname: MeshdVolumeBackupDamaged
+        exp_alerts:
+          - exp_labels: {severity: critical, service: wiki}
+            exp_annotations:
+              summary: A check has found damaged backups of volumes
+              description: '"meshctl doctor" names the volume. Save its data with "meshctl volume export", and examine the storage of the target.'
+      - eval_time: 61m
+        alertname: MeshdVolumeBackupMaintenanceFails
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Backups of volumes are not checked, or old ones are not removed
+              description: '"meshctl doctor" names the volume and the cause.'
+      - eval_time: 16m
+        alertname: MeshdVolumeOperationStuck
+        exp_alerts:
+          - exp_labels: {severity: warning, service: git}
+            exp_annotations:
+              summary: A move or another operation on volumes does not finish
+              description: '"meshctl volume operations" shows what it waits for, or why it fails.'

@@ -97,6 +97,7 @@ func (h *Handlers) listVolumes(w http.ResponseWriter, r *http.Request, c member.
 				out = append(out, shown)
 			}
 		}
+		addBackups(v, out)
 		return v.Require("listing the volumes of all nodes", store.Need{Level: store.LevelKinds})
 	})
 	if err != nil {

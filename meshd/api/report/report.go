@@ -45,6 +45,9 @@ type Volume struct {
 	Expires time.Time `json:",omitzero"`
 	// Size is in bytes, or nil if it is not known.
 	Size *uint64 `json:",omitempty"`
+	// BackedUp is the time of the newest backup. BackupProblem is a kind of the metric meshd_volume_problems.
+	BackedUp      time.Time `json:",omitzero"`
+	BackupProblem string    `json:",omitempty"`
 }
 
 // Restored describes the restored swarm.

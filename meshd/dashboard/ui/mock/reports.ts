@@ -30,6 +30,15 @@ export const volumesOf = (state: State): Volume[] =>
     .flatMap(s => [
       { Name: `${s.name}-data`, NodeID: "1", Hostname: "node1", NodeState: "ready", Services: [s.name], Size: 42e8 },
       { Name: `${s.name}-old`, NodeID: "5", Hostname: "node5", NodeState: "down", Services: ["legacy"] },
+      {
+        Name: `${s.name}-wal`,
+        NodeID: "1",
+        Hostname: "node1",
+        NodeState: "ready",
+        Services: [s.name],
+        BackedUp: ago(3_000),
+        BackupProblem: "backup_failed",
+      },
     ])
 
 export function usageOf(state: State, service: string | null): UsageReport {

@@ -53,6 +53,7 @@ function describe(e: SwarmEvent): Change {
     name: attributes.name || e.Actor.ID,
     time: e.timeNano / 1e6,
     ...(e.Action === "update" ? update(e.Type, attributes) : { says: verbs[e.Action] ?? e.Action }),
+    ...(e.Type === "volume" && operation(e.Action, attributes)),
   }
 }
 
@@ -65,6 +66,19 @@ type Description = Pick<Change, "says" | "level">
 function update(type: string, a: Record<string, string>): Description {
   const known = type === "node" ? nodeUpdate(a) : serviceUpdate(a)
   return known ?? { says: unspecific }
+}
+
+const participles: Record<string, string> = {
+  move: "moved",
+  backup: "backed up",
+  restore: "restored",
+  import: "imported",
+}
+
+function operation(action: string, { phase }: Record<string, string>): Description {
+  const done = participles[action] ?? "changed"
+  if (phase === "failed") return { says: `could not be ${done}`, level: "error" }
+  return phase === "done" ? { says: `was ${done}`, level: "ok" } : { says: `is being ${done}` }
 }
 
 function nodeUpdate(a: Record<string, string>): Description | undefined {

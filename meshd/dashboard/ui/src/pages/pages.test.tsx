@@ -91,7 +91,7 @@ test("routes and volumes name their services", () => {
   )
   assert.match(
     render(<VolumeList all={volumesOf(small())} />).text,
-    /node1 available shop_db 4\.2 GB .* node down legacy \(removed\) –/,
+    /node1 available shop_db 4\.2 GB .* node down legacy \(removed\) – none .* backup failed shop_db – \d.* ago/,
   )
 })
 

@@ -8,6 +8,7 @@ import { useLoaded, usePolled } from "../parts/load"
 import { Page } from "../parts/page"
 import { Empty, Failed, Loading } from "../parts/states"
 import { type Column, Table } from "../parts/table"
+import { Ago } from "../parts/time"
 import { link } from "../route"
 import { Filters, useFilter } from "./filters"
 
@@ -23,6 +24,9 @@ export interface Volume {
   /** Others are nodes with a separate volume of the same name. */
   Others?: string[] | null
   Size?: number
+  BackedUp?: string
+  /** BackupProblem is a word such as backup_failed. */
+  BackupProblem?: string
 }
 
 const keyOf = (v: Volume) => `${v.NodeID} ${v.Name}`
@@ -30,7 +34,9 @@ const keyOf = (v: Volume) => `${v.NodeID} ${v.Name}`
 function healthOf(v: Volume): Health {
   if (v.Released) return { level: "idle", says: "released" }
   if (v.Remote) return { level: "ok", says: "remote storage" }
-  return v.NodeState === "ready" ? { level: "ok", says: "available" } : { level: "error", says: `node ${v.NodeState}` }
+  if (v.NodeState !== "ready") return { level: "error", says: `node ${v.NodeState}` }
+  if (v.BackupProblem) return { level: "warning", says: v.BackupProblem.replace("_", " ") }
+  return { level: "ok", says: "available" }
 }
 
 const Users = ({ volume }: { volume: Volume }) =>
@@ -63,6 +69,12 @@ const columns: Column<Volume>[] = [
     kind: "number",
     sort: (a, b) => (a.Size ?? -1) - (b.Size ?? -1),
   },
+  {
+    head: "Newest backup",
+    cell: v => (v.BackedUp ? <Ago time={v.BackedUp} /> : "none"),
+    kind: "extra",
+    sort: (a, b) => new Date(a.BackedUp ?? 0).getTime() - new Date(b.BackedUp ?? 0).getTime(),
+  },
   { head: "Same name on", cell: v => <span title={v.Others?.join(", ")}>{v.Others?.join(", ")}</span>, kind: "extra" },
 ]
 
@@ -80,7 +92,7 @@ export function Volumes() {
   return (
     <Page
       title="Volumes"
-      facts="The named volumes of all nodes. meshd does not copy their data between nodes."
+      facts="The named volumes of all nodes. Their data is not replicated."
       actions={mayChange() && measure}
     >
       {measured.error !== undefined && <Failed error={measured.error} />}
