@@ -70,7 +70,10 @@ func (p *problems) add(line []byte) {
 	}
 	text, _, _ = strings.Cut(text, "\ngithub.com/") // a stack trace
 	text = strings.Join(strings.Fields(strings.TrimPrefix(text, "Fatal: ")), " ")
-	if text = protocol.Truncate(protocol.Printable(text), maxProblem); text != "" && !slices.Contains(*p, text) {
+	if text = protocol.Printable(text); len(text) > maxProblem { // the reason follows the path
+		text = strings.ToValidUTF8(text[:maxProblem/2]+"..."+text[len(text)-maxProblem/2:], "")
+	}
+	if text != "" && !slices.Contains(*p, text) {
 		*p = append((*p)[:min(len(*p), maxProblems-1)], text)
 	}
 }
