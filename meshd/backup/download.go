@@ -4,29 +4,40 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/meshd/meshd/orchestrator/filestore"
 )
 
 // Download returns a backup in an object store, and its name. If name is empty, it returns the newest regular backup in the folder.
 func Download(ctx context.Context, from ObjectStore, name string) (data []byte, found string, err error) {
-	if err := checkBucket(from); err != nil {
+	if err := filestore.Check("", &from); err != nil {
 		return nil, "", err
 	}
-	b := newBucket(from)
+	b := filestore.Bucket(from)
 	if name == "" {
 		if name, err = newest(ctx, b); err != nil {
 			return nil, "", err
 		}
 	}
-	data, err = b.get(ctx, name)
+	body, _, err := b.Get(ctx, name, 0, 0)
+	if err != nil {
+		return nil, "", err
+	}
+	defer body.Close()
+	_, file, err := Peek(body) // stops early at other files, which may be huge
+	if err == nil {
+		data, err = io.ReadAll(file)
+	}
 	return data, name, err
 }
 
 // newest returns the name of the newest backup. It does not choose between schedules, since they may belong to different clusters.
-func newest(ctx context.Context, in target) (string, error) {
-	names, err := in.list(ctx, namePrefix)
+func newest(ctx context.Context, in filestore.Store) (string, error) {
+	names, err := list(ctx, in, namePrefix)
 	if err != nil {
 		return "", err
 	}

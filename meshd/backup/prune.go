@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/meshd/meshd/orchestrator/filestore"
 )
 
 // Limits of one attempt to remove old backups. The attempt after the next backup continues.
@@ -15,16 +17,16 @@ const (
 
 // prune removes the backups that a schedule no longer needs after the one of the time now. It continues after a file that cannot be
 // removed, which may be locked, and returns the first error.
-func prune(ctx context.Context, to target, b Schedule, now time.Time) error {
+func prune(ctx context.Context, to filestore.Store, b Schedule, now time.Time) error {
 	if b.Keep == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, pruneTimeout)
 	defer cancel()
-	names, first := to.list(ctx, namePrefix+b.ID+"-") // a listing that is too long shrinks only if its beginning is pruned
+	names, first := list(ctx, to, namePrefix+b.ID+"-") // a listing that is too long shrinks only if its beginning is pruned
 	failed := 0
 	for _, name := range surplus(names, b, now) {
-		if err := to.remove(ctx, name); err != nil {
+		if err := to.Remove(ctx, name); err != nil {
 			first = cmp.Or(first, err)
 			if failed++; failed == maxFailedRemovals {
 				break

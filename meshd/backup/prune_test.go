@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/orchestrator/filestore"
 )
 
 // Two days with a backup every five minutes do not displace the week's history, at once or later.
@@ -35,28 +37,28 @@ func TestFloodedHistory(t *testing.T) {
 
 // heldFolder is a folder with a file that cannot be removed.
 type heldFolder struct {
-	folder
+	filestore.Folder
 	held string
 }
 
-func (f heldFolder) remove(ctx context.Context, name string) error {
+func (f heldFolder) Remove(ctx context.Context, name string) error {
 	if name == f.held {
 		return fs.ErrPermission
 	}
-	return f.folder.remove(ctx, name)
+	return f.Folder.Remove(ctx, name)
 }
 
 // A locked file, a long outage and a file from the future do not change which other files stay.
 func TestPrune(t *testing.T) {
-	dir, now := folder(t.TempDir()), time.Now()
+	dir, now := filestore.Folder(t.TempDir()), time.Now()
 	var names []string
 	for year := -3; year <= 1; year++ {
 		name := fileName("a", now.AddDate(year, 0, 0))
 		names = append(names, name)
-		must(t, dir.put(t.Context(), name, nil))
+		must(t, dir.Put(t.Context(), name, nil))
 	}
 	err := prune(t.Context(), heldFolder{dir, names[0]}, Schedule{ID: "a", Every: time.Hour, Keep: 2}, now)
-	left, _ := dir.list(t.Context(), "")
+	left, _ := list(t.Context(), dir, "")
 	if want := slices.Delete(names, 1, 2); !errors.Is(err, fs.ErrPermission) || !slices.Equal(left, want) {
 		t.Errorf("left are %q (%v), want %q and an error", left, err, want)
 	}

@@ -6,22 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
+	"github.com/meshd/meshd/orchestrator/filestore"
+	"github.com/meshd/meshd/orchestrator/filestore/filestoretest"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -30,50 +27,6 @@ func must(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-// objectStore starts an S3 server and returns a folder in one of its buckets. `make object-store` builds the server.
-func objectStore(t *testing.T) ObjectStore {
-	t.Helper()
-	program, err := filepath.Abs("../../build/s3/versitygw")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := os.Stat(program); err != nil {
-		t.Skip("no S3 server: make object-store")
-	}
-	addr := rpctest.FreeAddr(t)
-	data, side, users := t.TempDir(), t.TempDir(), t.TempDir()
-	must(t, os.WriteFile(filepath.Join(users, "users.json"), []byte(`{"accessAccounts":{"writer":{"access":"writer","secret":"sec/ret+","role":"user"}}}`), 0o600))
-	if err := os.Mkdir(filepath.Join(data, "backups"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	var log bytes.Buffer
-	server := exec.Command(program, "--access", "reader", "--secret", "sec/ret+", "--port", addr, "--region", "eu-test-1", "--iam-dir", users,
-		"posix", "--sidecar", side, "--versioning-dir", t.TempDir(), data)
-	server.Stdout, server.Stderr = &log, &log
-	if err := server.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = server.Process.Kill()
-		_ = server.Wait()
-		if t.Failed() {
-			t.Log(log.String())
-		}
-	})
-	for range 3000 {
-		resp, err := http.Get("http://" + addr)
-		if err == nil {
-			resp.Body.Close()
-			return ObjectStore{
-				Endpoint: "http://" + addr, Region: "eu-test-1", Bucket: "backups", Folder: "odd +&=%?ü'()*$,;:@!~ name/of a folder", AccessKey: "reader", SecretKey: "sec/ret+",
-			}
-		}
-		time.Sleep(20 * time.Millisecond) //nolint:forbidigo // another process starts
-	}
-	t.Fatalf("the S3 server does not answer: %s", log.String())
-	return ObjectStore{}
 }
 
 // relay puts a proxy before an object store. It forwards the nth request if pass returns true.
@@ -98,7 +51,7 @@ func hang(r *http.Request) {
 }
 
 func TestObjectStoreErrors(t *testing.T) {
-	good := objectStore(t)
+	good := filestoretest.Bucket(t)
 	for want, change := range map[string]func(*ObjectStore){
 		"eu-test-1":             func(o *ObjectStore) { o.Region = "elsewhere" },
 		"NoSuchBucket":          func(o *ObjectStore) { o.Bucket = "none" },
@@ -106,7 +59,7 @@ func TestObjectStoreErrors(t *testing.T) {
 	} {
 		o := good
 		change(&o)
-		err := newBucket(o).put(t.Context(), "x", nil)
+		err := filestore.Bucket(o).Put(t.Context(), "x", nil)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), good.SecretKey) {
 			t.Errorf("%v, want %s", err, want)
 		}
@@ -115,13 +68,13 @@ func TestObjectStoreErrors(t *testing.T) {
 
 // A key that cannot list or remove writes to a bucket with Object Lock at the usual interval.
 func TestLockedBucket(t *testing.T) {
-	o, ctx := objectStore(t), t.Context()
+	o, ctx := filestoretest.Bucket(t), t.Context()
 	o.Bucket, o.Folder = "locked", "swarm"
-	admin := newBucket(o)
-	must(t, admin.call(nil, func(c minio.Core) error {
-		return errors.Join(c.MakeBucket(ctx, o.Bucket, minio.MakeBucketOptions{ObjectLocking: true}),
-			c.SetObjectLockConfig(ctx, o.Bucket, new(minio.Compliance), new(uint(1)), new(minio.Days)))
-	}))
+	admin := filestore.Bucket(o)
+	client, err := minio.New(strings.TrimPrefix(o.Endpoint, "http://"), &minio.Options{Creds: credentials.NewStaticV4(o.AccessKey, o.SecretKey, ""), Region: o.Region})
+	must(t, err)
+	must(t, errors.Join(client.MakeBucket(ctx, o.Bucket, minio.MakeBucketOptions{ObjectLocking: true}),
+		client.SetObjectLockConfig(ctx, o.Bucket, new(minio.Compliance), new(uint(1)), new(minio.Days))))
 	o.AccessKey = "writer"
 	for _, c := range []struct {
 		actions     string
@@ -134,16 +87,16 @@ func TestLockedBucket(t *testing.T) {
 		{`"s3:PutObject","s3:ListBucket","s3:DeleteObject"`, 1, 1, false},
 	} {
 		policy := `{"Statement":[{"Effect":"Allow","Principal":"writer","Action":[` + c.actions + `],"Resource":["arn:aws:s3:::locked","arn:aws:s3:::locked/*"]}]}`
-		must(t, admin.call(nil, func(c minio.Core) error { return c.SetBucketPolicy(ctx, o.Bucket, policy) }))
+		must(t, client.SetBucketPolicy(ctx, o.Bucket, policy))
 		s, id := state(t), store.NewID()
-		must(t, admin.put(ctx, fileName(id, time.Now().AddDate(0, 0, -1)), []byte("old")))
+		must(t, admin.Put(ctx, fileName(id, time.Now().AddDate(0, 0, -1)), []byte("old")))
 		setSchedules(t, s, Schedule{ID: id, Every: 6 * time.Hour, Keep: c.keep, S3: &o})
 		lead(t, s, "node1")
 		b := tried(t, s, 0)
 		if b.Last.Failed() || strings.Contains(b.Last.Error, "AccessDenied") != c.denied || untilDue(b) < 5*time.Hour {
 			t.Errorf("%+v: result %+v, next backup in %v", c, b.Last, untilDue(b))
 		}
-		if names, err := admin.list(ctx, namePrefix+id); err != nil || len(names) != c.files {
+		if names, err := list(ctx, admin, namePrefix+id); err != nil || len(names) != c.files {
 			t.Errorf("%+v: files %q, %v", c, names, err)
 		}
 	}
@@ -152,7 +105,7 @@ func TestLockedBucket(t *testing.T) {
 // An upload has the sum that Amazon's Object Lock requires and nothing that older servers reject. It survives a busy server.
 func TestUpload(t *testing.T) {
 	data := write(t)
-	o := relay(t, objectStore(t), func(n int32, w http.ResponseWriter, r *http.Request) bool {
+	o := relay(t, filestoretest.Bucket(t), func(n int32, w http.ResponseWriter, r *http.Request) bool {
 		header := strings.ToLower(fmt.Sprint(r.Header))
 		if r.Header.Get("Content-Md5") == "" || r.ContentLength != int64(len(data)) || len(r.Header.Get("X-Amz-Content-Sha256")) != 64 ||
 			strings.Contains(header, "checksum") || strings.Contains(header, "trailer") || strings.Contains(header, "chunked") {
@@ -163,37 +116,7 @@ func TestUpload(t *testing.T) {
 		}
 		return n > 1
 	})
-	must(t, newBucket(o).put(t.Context(), "x", data))
-}
-
-func TestStalledUpload(t *testing.T) {
-	o := relay(t, ObjectStore{Bucket: "backups", Region: "r", AccessKey: "k", SecretKey: "s"},
-		func(_ int32, _ http.ResponseWriter, r *http.Request) bool { hang(r); return false })
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := (bucket{o, 20 * time.Millisecond}).put(ctx, "x", []byte("x")); err == nil || ctx.Err() != nil {
-		t.Errorf("%v, want a timeout of the connection", err)
-	}
-}
-
-// The wait for the response does not time out while the upload makes progress.
-func TestSlowUpload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		client, server := net.Pipe()
-		defer client.Close()
-		conn := progressConn{client, stallTimeout}
-		go io.Copy(io.Discard, server)
-		go func() {
-			for range 60 {
-				time.Sleep(time.Minute)
-				conn.Write([]byte("x"))
-			}
-		}()
-		began := time.Now()
-		if _, err := conn.Read(make([]byte, 1)); time.Since(began) != time.Hour+stallTimeout {
-			t.Errorf("%v after %v, want a timeout after the last write", err, time.Since(began))
-		}
-	})
+	must(t, filestore.Bucket(o).Put(t.Context(), "x", data))
 }
 
 // The server is a mock, since versitygw issues tokens only with an identity provider.
@@ -207,14 +130,14 @@ func TestSessionToken(t *testing.T) {
 			http.Error(w, "<Error><Code>ExpiredToken</Code><Message>Expired.</Message><Token-0>"+token+"</Token-0></Error>", http.StatusBadRequest)
 			return false
 		})
-	got := fmt.Sprint(newBucket(o).put(t.Context(), "x", nil))
+	got := fmt.Sprint(filestore.Bucket(o).Put(t.Context(), "x", nil))
 	if !strings.Contains(got, "ExpiredToken: Expired.") || !strings.Contains(got, "new keys") || strings.Contains(got, token) {
 		t.Errorf("%s, want the reason and advice without the token", got)
 	}
 }
 
 func TestDownload(t *testing.T) {
-	o, ctx, now := objectStore(t), t.Context(), time.Now()
+	o, ctx, now := filestoretest.Bucket(t), t.Context(), time.Now()
 	refused := func(name, want string) {
 		t.Helper()
 		if _, _, err := Download(ctx, o, name); err == nil || !strings.Contains(err.Error(), want) {
@@ -224,11 +147,11 @@ func TestDownload(t *testing.T) {
 	refused("", "no regular backups")
 	refused("none", "NoSuchKey")
 	older, newer := fileName("a", now.Add(-time.Hour)), fileName("a", now)
-	must(t, errors.Join(newBucket(o).put(ctx, older, []byte("x")), newBucket(o).put(ctx, newer, write(t))))
+	must(t, errors.Join(filestore.Bucket(o).Put(ctx, older, []byte("x")), filestore.Bucket(o).Put(ctx, newer, write(t))))
 	refused(older, ErrForeign.Error())
 	withPath := o // the same URLs, split differently
 	withPath.Endpoint, withPath.Bucket = o.Endpoint+"/backups/", "below"
-	must(t, newBucket(withPath).put(ctx, "file", write(t)))
+	must(t, filestore.Bucket(withPath).Put(ctx, "file", write(t)))
 	below := o
 	below.Folder = "below/" + o.Folder
 	for name, from := range map[string]ObjectStore{"": o, newer: o, "file": below} {
@@ -236,7 +159,7 @@ func TestDownload(t *testing.T) {
 		must(t, err)
 		check(t, bytes.NewReader(data))
 	}
-	must(t, newBucket(o).put(ctx, fileName("b", now), write(t)))
+	must(t, filestore.Bucket(o).Put(ctx, fileName("b", now), write(t)))
 	refused("", newer+", "+fileName("b", now))
 }
 
@@ -251,8 +174,8 @@ func TestEndlessList(t *testing.T) {
 	defer server.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	b := newBucket(store.ObjectStore{Endpoint: server.URL, Bucket: "backups", Region: "r", AccessKey: "k", SecretKey: "s"})
-	if names, err := b.list(ctx, "meshd-"); err == nil || !strings.Contains(err.Error(), "lists more than 100000 files") {
+	b := filestore.Bucket(store.ObjectStore{Endpoint: server.URL, Bucket: "backups", Region: "r", AccessKey: "k", SecretKey: "s"})
+	if names, err := list(ctx, b, "meshd-"); err == nil || !strings.Contains(err.Error(), "lists more than 100000 files") {
 		t.Errorf("%d names, %v", len(names), err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/filestore"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/tick"
 )
@@ -122,7 +123,7 @@ func (l *Schedules) write(ctx context.Context, b Schedule) store.BackupResult {
 	now := time.Now().UTC()
 	limited, cancel := context.WithTimeout(ctx, max(writeTimeout, b.Every))
 	defer cancel()
-	name, size, err := writeTo(limited, targetOf(b), b, l.Store, l.Version, now)
+	name, size, err := writeTo(limited, filestore.Open(b.Folder, b.S3), b, l.Store, l.Version, now)
 	result := b.Last
 	if ctx.Err() != nil {
 		return result // lost leadership, or the schedule was removed

@@ -15,6 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/filestore"
+	"github.com/meshd/meshd/orchestrator/filestore/filestoretest"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -27,7 +29,7 @@ func TestTargets(t *testing.T) {
 	s := state(t)
 	for name, open := range map[string]func(*testing.T) Schedule{
 		"folder": func(t *testing.T) Schedule { return Schedule{Folder: t.TempDir()} },
-		"bucket": func(t *testing.T) Schedule { o := objectStore(t); return Schedule{S3: &o} },
+		"bucket": func(t *testing.T) Schedule { o := filestoretest.Bucket(t); return Schedule{S3: &o} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := open(t)
@@ -35,13 +37,13 @@ func TestTargets(t *testing.T) {
 			if err := Check(b); err != nil {
 				t.Fatal(err)
 			}
-			to := targetOf(b)
+			to := filestore.Open(b.Folder, b.S3)
 			now := time.Now()
 			others := []string{
 				fileName(store.NewID(), now.Add(-time.Hour)), fileName(b.ID, now.Add(-time.Hour)) + ".mine", "meshd-" + b.ID + "-notes.backup",
 			}
 			for _, other := range others {
-				if err := to.put(t.Context(), other, []byte("x")); err != nil {
+				if err := to.Put(t.Context(), other, []byte("x")); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -53,13 +55,13 @@ func TestTargets(t *testing.T) {
 				}
 				written = append(written, file)
 			}
-			left, err := to.list(t.Context(), "meshd-")
+			left, err := list(t.Context(), to, "meshd-")
 			want := append(slices.Clone(others), written[2:]...)
 			slices.Sort(left)
 			if slices.Sort(want); err != nil || !slices.Equal(left, want) {
 				t.Errorf("left are %q, want %q (%v)", left, want, err)
 			}
-			if err := to.remove(t.Context(), "none"); err != nil {
+			if err := to.Remove(t.Context(), "none"); err != nil {
 				t.Errorf("a file that does not exist: %v", err)
 			}
 		})
@@ -149,7 +151,7 @@ func TestSchedules(t *testing.T) {
 // An upload that hangs delays no other schedule, and the next leader repeats it.
 func TestHangingUpload(t *testing.T) {
 	hanging := make(chan struct{})
-	o := relay(t, objectStore(t), func(n int32, _ http.ResponseWriter, r *http.Request) bool {
+	o := relay(t, filestoretest.Bucket(t), func(n int32, _ http.ResponseWriter, r *http.Request) bool {
 		if n == 1 {
 			close(hanging)
 			hang(r)
@@ -202,7 +204,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("schedule %d is accepted: %s", i, fmt.Sprintf("%+v", b))
 		}
 	}
-	if err := errors.Join(checkBucket(good)); err != nil {
+	if err := errors.Join(filestore.Check("", &good)); err != nil {
 		t.Error(err)
 	}
 }

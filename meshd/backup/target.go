@@ -3,33 +3,21 @@ package backup
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/orchestrator/filestore"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// target is where a schedule keeps its backups.
-type target interface {
-	// put writes a file atomically, replacing any file with the same name.
-	put(ctx context.Context, name string, data []byte) error
-	// list returns the names of files that begin with prefix. With an error, it may return some of them.
-	list(ctx context.Context, prefix string) ([]string, error)
-	// remove removes a file. It returns nil if there is none.
-	remove(ctx context.Context, name string) error
-}
+// maxListed limits a listing to ten times maxKeep files.
+const maxListed = 100_000
 
-func targetOf(b store.BackupSchedule) target {
-	if b.S3 != nil {
-		return newBucket(*b.S3)
-	}
-	return folder(b.Folder)
+// list returns the names of the files that begin with prefix. With an error, it may return some of them.
+func list(ctx context.Context, in filestore.Store, prefix string) (names []string, err error) {
+	err = in.List(ctx, prefix, maxListed, func(name string, _ int64) { names = append(names, name) })
+	return names, err
 }
 
 // Files are named meshd-ID-TIME.backup, where ID is the schedule's ID. Sorting a schedule's files by name sorts them by time.
@@ -51,7 +39,7 @@ func parseName(name string) (schedule string, at time.Time, ok bool) {
 }
 
 // writeTo writes a backup for a schedule and prunes old ones. It returns the name and size of the new file, even if pruning fails.
-func writeTo(ctx context.Context, to target, b store.BackupSchedule, s *store.Store, meshd string, now time.Time) (name string, size int64, err error) {
+func writeTo(ctx context.Context, to filestore.Store, b store.BackupSchedule, s *store.Store, meshd string, now time.Time) (name string, size int64, err error) {
 	keys, err := ParseRecipients(b.Recipients)
 	if err != nil {
 		return "", 0, err
@@ -68,39 +56,11 @@ func writeTo(ctx context.Context, to target, b store.BackupSchedule, s *store.St
 		return "", 0, err
 	}
 	name = fileName(b.ID, now)
-	if err := to.put(ctx, name, data.Bytes()); err != nil {
+	if err := to.Put(ctx, name, data.Bytes()); err != nil {
 		return "", 0, err
 	}
 	if err = prune(ctx, to, b, now); err != nil {
 		err = fmt.Errorf("the backup is written, but old ones are not removed: %w", err)
 	}
 	return name, int64(data.Len()), err
-}
-
-// folder is a local directory. It is never created, since a missing directory may mean that a file system is not mounted.
-type folder string
-
-func (f folder) put(_ context.Context, name string, data []byte) error {
-	if _, err := os.Stat(string(f)); err != nil {
-		return err
-	}
-	return durable.WriteFile(filepath.Join(string(f), name), data)
-}
-
-func (f folder) list(_ context.Context, prefix string) ([]string, error) {
-	entries, err := os.ReadDir(string(f))
-	var names []string
-	for _, e := range entries {
-		if e.Type().IsRegular() && strings.HasPrefix(e.Name(), prefix) {
-			names = append(names, e.Name())
-		}
-	}
-	return names, err
-}
-
-func (f folder) remove(_ context.Context, name string) error {
-	if err := os.Remove(filepath.Join(string(f), name)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }

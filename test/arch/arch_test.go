@@ -79,7 +79,7 @@ func libraryRules() []libraryRule {
 		{"github.com/compose-spec/compose-go", []string{"cmd/meshctl/compose"}, "one package knows the formats of stack files"},
 		{"github.com/moby/buildkit", []string{"cmd/meshctl/builder"}, "the engine builds; one package is its client"},
 		{"filippo.io/age", []string{"meshd/backup", "cmd/meshctl/importer"}, "one package knows the format of backups; the other encrypts what it keeps nowhere"},
-		{"github.com/minio", []string{"meshd/backup"}, "one package knows object stores"},
+		{"github.com/minio", []string{"orchestrator/filestore"}, "one package knows object stores"},
 		{"github.com/docker/cli", []string{"cmd/meshctl"}, "the daemon must not depend on a command-line program"},
 	}
 }

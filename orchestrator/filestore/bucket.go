@@ -1,4 +1,4 @@
-package backup
+package filestore
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/url"
 	"strings"
@@ -17,6 +18,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 const (
@@ -24,20 +27,18 @@ const (
 	stallTimeout = 2 * time.Minute
 	// maxTries limits how often a request is sent if it fails for a temporary reason.
 	maxTries = 3
-	// maxListed limits a listing to ten times maxKeep files. Without a limit, a server that keeps returning the same page could
-	// exhaust the memory of each successive leader.
-	maxListed = 100_000
 	// maxKey is the maximum length of a key in bytes.
 	maxKey = 1 << 10
 )
 
 // bucket is a folder in a bucket of an object store.
 type bucket struct {
-	ObjectStore
+	store.ObjectStore
 	stallTimeout time.Duration
 }
 
-func newBucket(s ObjectStore) bucket { return bucket{s, stallTimeout} }
+// Bucket returns a folder in an object store.
+func Bucket(s store.ObjectStore) Store { return bucket{s, stallTimeout} }
 
 // call calls f with a client, and explains its error. The client uses only the bucket's own endpoint, region and keys.
 func (b bucket) call(upload []byte, f func(minio.Core) error) error {
@@ -56,6 +57,9 @@ func (b bucket) call(upload []byte, f func(minio.Core) error) error {
 	}
 	if refusal := minio.ToErrorResponse(err); refusal.Code != "" {
 		err = fmt.Errorf("%.100s: %.500w", refusal.Code, err)
+		if refusal.Code == minio.NoSuchKey {
+			err = fmt.Errorf("%s: %w", refusal.Code, fs.ErrNotExist)
+		}
 		if refusal.Region != "" && refusal.Region != b.Region {
 			err = fmt.Errorf("%w (its region is %.100q)", err, refusal.Region)
 		}
@@ -63,8 +67,8 @@ func (b bucket) call(upload []byte, f func(minio.Core) error) error {
 	return fmt.Errorf("bucket %s at %s: %w", b.Bucket, b.Endpoint, err)
 }
 
-// put sends one plain request, since many servers reject chunked uploads and checksums in trailers. Object Lock requires the MD5 sum.
-func (b bucket) put(ctx context.Context, name string, data []byte) error {
+// Put sends one plain request, since many servers reject chunked uploads and checksums in trailers. Object Lock requires the MD5 sum.
+func (b bucket) Put(ctx context.Context, name string, data []byte) error {
 	md5Sum, sha256Sum := md5.Sum(data), sha256.Sum256(data)
 	err := b.call(data, func(c minio.Core) error {
 		_, err := c.PutObject(ctx, b.Bucket, b.key(name), bytes.NewReader(data), int64(len(data)),
@@ -73,29 +77,13 @@ func (b bucket) put(ctx context.Context, name string, data []byte) error {
 		return err
 	})
 	if refusal, ok := errors.AsType[minio.ErrorResponse](err); ok && refusal.StatusCode/100 == 4 && b.SessionToken != "" {
-		return fmt.Errorf("%w (if the session token has expired, create a schedule with new keys)", err)
+		return fmt.Errorf("%w (if the session token has expired, set up the backups with new keys)", err)
 	}
 	return err
 }
 
-// get returns a backup. It stops early at other files, which may be huge.
-func (b bucket) get(ctx context.Context, name string) (data []byte, err error) {
-	err = b.call(nil, func(c minio.Core) error {
-		body, _, _, err := c.GetObject(ctx, b.Bucket, b.key(name), minio.GetObjectOptions{})
-		if err != nil {
-			return err
-		}
-		defer body.Close()
-		_, file, err := Peek(body)
-		if err == nil {
-			data, err = io.ReadAll(file)
-		}
-		return err
-	})
-	return data, err
-}
-
-func (b bucket) remove(ctx context.Context, name string) error {
+// Remove implements Store.
+func (b bucket) Remove(ctx context.Context, name string) error {
 	return b.call(nil, func(c minio.Core) error {
 		err := c.RemoveObject(ctx, b.Bucket, b.key(name), minio.RemoveObjectOptions{})
 		if reply := minio.ToErrorResponse(err); reply.StatusCode == http.StatusOK || reply.Code == minio.NoSuchKey {
@@ -105,21 +93,39 @@ func (b bucket) remove(ctx context.Context, name string) error {
 	})
 }
 
-func (b bucket) list(ctx context.Context, prefix string) (names []string, err error) {
+// Get implements Store.
+func (b bucket) Get(ctx context.Context, name string, offset, length int64) (body io.ReadCloser, size int64, err error) {
+	var options minio.GetObjectOptions
+	if length > 0 {
+		options.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
+	}
 	err = b.call(nil, func(c minio.Core) error {
-		for o := range c.ListObjectsIter(ctx, b.Bucket, minio.ListObjectsOptions{Prefix: b.key(prefix), FetchOwner: new(false)}) {
-			switch {
+		got, info, _, err := c.GetObject(ctx, b.Bucket, b.key(name), options)
+		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+			got, err = http.NoBody, nil
+		}
+		body, size = got, info.Size
+		return err
+	})
+	return body, size, err
+}
+
+// List implements Store.
+func (b bucket) List(ctx context.Context, prefix string, limit int, found func(name string, size int64)) error {
+	return b.call(nil, func(c minio.Core) error {
+		n := 0
+		for o := range c.ListObjectsIter(ctx, b.Bucket, minio.ListObjectsOptions{Prefix: b.key(prefix), Recursive: isTree(prefix), FetchOwner: new(false)}) {
+			switch n++; {
 			case o.Err != nil:
 				return o.Err
-			case len(names) == maxListed:
-				return fmt.Errorf("it lists more than %d files", maxListed)
-			case len(o.Key) <= maxKey:
-				names = append(names, strings.TrimPrefix(o.Key, b.key("")))
+			case n > limit:
+				return tooMany(limit)
+			case len(o.Key) <= maxKey && !strings.HasSuffix(o.Key, "/"):
+				found(strings.TrimPrefix(o.Key, b.key("")), o.Size)
 			}
 		}
 		return ctx.Err()
 	})
-	return names, err
 }
 
 func (b bucket) key(name string) string {
