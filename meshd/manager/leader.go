@@ -35,6 +35,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "encryption keys", Run: admission.NewEncryption(m.store, m.Node, m.log).Run},
 		{Name: "roots", Run: admission.NewRoots(m.store, m.Node, m.log).Run},
 		{Name: "backups", Run: backup.NewSchedules(backup.SchedulesConfig{Store: m.store, Proposer: term, NodeID: m.nodeID, Version: m.version, Log: m.log}).Run},
+		{Name: "backup target", Run: m.vault.Lead},
 		{Name: "certificate locks", Run: m.web.Lead},
 		{Name: "labels for Traefik", Run: stored.NewLoop(m.store, term, m.log).Run},
 		{Name: "recall", Run: m.recall},

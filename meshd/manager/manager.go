@@ -37,6 +37,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
+	"github.com/meshd/meshd/orchestrator/volumes/restic"
+	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
 // Manager is one manager's part of the control plane. It implements api.Control.
@@ -60,6 +62,7 @@ type Manager struct {
 	dispatcher *dispatcher.Dispatcher
 	fence      *fence.Server
 	catalog    *catalog.Server
+	vault      *vault.Vault
 	hub        *tunnel.Hub
 	operations *operations.Server
 	journal    *journal.Journal
@@ -88,6 +91,8 @@ type Config struct {
 	Client *rpc.Client
 	// Credentials has the credential helpers for registries. It may be nil.
 	Credentials *credentials.Helpers
+	// Restic checks and prunes the backups of volumes.
+	Restic restic.Program
 	// Version is the version of meshd. Backups contain it.
 	Version string
 	Logger  *slog.Logger
@@ -150,6 +155,10 @@ func Open(cfg Config) (*Manager, error) {
 	})
 	mgr.operations.Register(mgr.server)
 	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
+	mgr.vault = vault.New(vault.Config{
+		NodeID: cfg.NodeID, Store: mgr.store, Proposer: raft, Confirm: raft.ConfirmLeader, Call: cfg.Client.Call, Restic: cfg.Restic, Log: cfg.Logger,
+	})
+	vault.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)
@@ -166,6 +175,9 @@ func Open(cfg Config) (*Manager, error) {
 
 // Store implements api.Control.
 func (m *Manager) Store() *store.Store { return m.store }
+
+// Vault implements api.Control.
+func (m *Manager) Vault() *vault.Vault { return m.vault }
 
 // Journal implements api.Control.
 func (m *Manager) Journal() *journal.Journal { return m.journal }

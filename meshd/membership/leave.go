@@ -70,7 +70,7 @@ func (m *Membership) forget() error {
 	if m.cfg.Erase != nil {
 		errs = append(errs, m.cfg.Erase())
 	}
-	for _, path := range []string{m.cfg.Dir.Record(), m.cfg.Dir.Certificates(), m.cfg.Dir.Raft(), m.cfg.Dir.Agent()} {
+	for _, path := range []string{m.cfg.Dir.Record(), m.cfg.Dir.Certificates(), m.cfg.Dir.Raft(), m.cfg.Dir.Agent(), m.cfg.Dir.Restic()} {
 		errs = append(errs, os.RemoveAll(path))
 	}
 	return errors.Join(errs...)

@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/bulk"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes/vault"
 	"github.com/meshd/meshd/overlay/tick"
 )
 
@@ -30,6 +31,9 @@ func (n *Node) openBulk(usualPort uint16) {
 		cfg.Manager = func(ctx context.Context) string { return n.Agent.Manager(ctx) }
 	}
 	n.Bulk = bulk.New(cfg)
+	if n.Manager != nil {
+		n.Bulk.Handle(vault.Path, n.Manager.Vault())
+	}
 }
 
 // controlAddrs returns where another node's control port may be. Workers do not report theirs, so it assumes the usual one or this node's.

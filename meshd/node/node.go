@@ -33,6 +33,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/volumes/restic"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -190,6 +191,7 @@ func (n *Node) openManager(vault *certs.Vault) (err error) {
 		NodeID: n.record.NodeID, ListenAddr: n.record.ListenAddr, Addr: n.record.AdvertiseAddr.String(), Managers: n.record.Managers,
 		RaftDir: n.cfg.Dir.Raft(), Keeper: n.Keeper, Vault: n.Vault, Client: n.Client, Version: n.cfg.Version, Logger: n.log,
 		HostResponds: liveness.HostProbe(n.cfg.Ports.Gossip), Credentials: n.cfg.Credentials,
+		Restic: restic.Program{Dir: n.cfg.Dir.Restic()},
 	})
 	return err
 }

@@ -84,3 +84,6 @@ func (rec *Record) Save(d Dir) error {
 	}
 	return durable.WriteFile(d.Record(), data)
 }
+
+// Restic returns the directory for the cache of checks of backups.
+func (d Dir) Restic() string { return filepath.Join(string(d), "restic") }

@@ -21,8 +21,8 @@ const S3Scheme = "s3://"
 // S3Options contains the flags for object stores.
 type S3Options struct{ Endpoint, Region string }
 
-// folder returns the folder BUCKET/FOLDER. The keys come from the environment, since other users can see the arguments of a program.
-func (o S3Options) folder(place string) (*backup.ObjectStore, error) {
+// Folder returns the folder BUCKET/FOLDER. The keys come from the environment, since other users can see the arguments of a program.
+func (o S3Options) Folder(place string) (*backup.ObjectStore, error) {
 	region := cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
 	s := &backup.ObjectStore{
 		Endpoint: cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3."+region+".amazonaws.com"), Region: region,
@@ -39,7 +39,7 @@ func (o S3Options) folder(place string) (*backup.ObjectStore, error) {
 func (o S3Options) download(ctx context.Context, stderr io.Writer, place string) (io.Reader, error) {
 	bucket, key, _ := strings.Cut(place, "/")
 	dir, name := path.Split(key)
-	from, err := o.folder(bucket + "/" + dir)
+	from, err := o.Folder(bucket + "/" + dir)
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ type ScheduleOptions struct {
 // target sets where a schedule writes to.
 func (o ScheduleOptions) target(to string, b *backup.Schedule) (err error) {
 	if place, ok := strings.CutPrefix(to, S3Scheme); ok {
-		b.S3, err = o.S3.folder(place)
+		b.S3, err = o.S3.Folder(place)
 	} else {
 		b.Folder = to
 	}

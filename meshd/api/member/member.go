@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
 // ErrRestoreInSwarm refuses to restore a backup on a node that is in a swarm, unless the request has Leave or Force.
@@ -63,6 +64,8 @@ type Control interface {
 	Store() *store.Store
 	// Journal returns recent changes of Store as events.
 	Journal() *journal.Journal
+	// Vault returns the access to the backups of volumes.
+	Vault() *vault.Vault
 	// Barrier waits until Store has every write that was acknowledged before the call.
 	Barrier(ctx context.Context) error
 	// Leader returns the raft leader, or empty strings if there is none.

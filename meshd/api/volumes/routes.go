@@ -21,6 +21,13 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h Handlers) Routes() []wire.Route {
 	return []wire.Route{
+		wire.NewRoute(http.MethodGet, report.BackupTargetPath, member.OnManager(h.Node, showTarget)),
+		wire.NewRoute(http.MethodPost, report.BackupTargetPath, member.Streaming(h.Node, setTarget)),
+		wire.NewRoute(http.MethodDelete, report.BackupTargetPath, member.Streaming(h.Node, removeTarget)),
+		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/password", member.OnManager(h.Node, targetPassword)),
+		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/check", member.OnManager(h.Node, checkBackups)),
+		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/check/*", member.OnManager(h.Node, checkBackups)),
+		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/forget/*", member.Streaming(h.Node, forgetBackups)),
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath, member.OnManager(h.Node, listOperations)),
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath+"/*", member.OnManager(h.Node, inspectOperation)),
 		wire.NewRoute(http.MethodPost, report.VolumeOpsPath+"/*/cancel", member.OnManager(h.Node, cancelOperation)),

@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
 // New returns a manager and its control plane, with a swarm of two nodes that has only the ingress network.
@@ -137,11 +138,21 @@ type Control struct {
 	*storetest.Proposer
 	store      *store.Store
 	journal    *journal.Journal
+	opening    sync.Once
+	vault      *vault.Vault
 	BarrierErr error
 	Tunnels    Tunnels
 	Silent     []string // managers that do not answer, see Without
 	WithoutErr error
 	Enforced   protocol.Enforcement
+}
+
+// Vault implements member.Control. Other managers accept every target.
+func (c *Control) Vault() *vault.Vault {
+	c.opening.Do(func() {
+		c.vault = vault.New(vault.Config{Store: c.store, Proposer: c, Confirm: c.Barrier, Call: func(context.Context, string, string, any, any) error { return nil }})
+	})
+	return c.vault
 }
 
 // Probe implements member.Control.
