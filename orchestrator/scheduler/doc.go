@@ -10,7 +10,8 @@
 // repeatedly, then nodes with fewer tasks of the service, then nodes with fewer tasks.
 //
 // A task with volumes of its own goes to the node that has them (volumes.go). One that replaces a
-// running task may take its place (successor.go).
+// running task may take its place (successor.go). If a drain or a constraint excludes the node with the volumes,
+// the scheduler chooses another (destination.go) and creates the operation that moves them (moves.go).
 //
 // If no node qualifies, the task stays pending, and its status lists how many nodes
 // failed which filter. The scheduler retries it when a node changes or a resource is

@@ -30,7 +30,7 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 	l.forget(t.ID)
 	l.notePolicies(v, t)
 	req := l.requirements(versionOf(t))
-	home := volumes.NewLocator(v).HomeOf(t)
+	home := homeOf(v, volumes.NewLocator(v), t)
 	var out []Verdict
 	for _, n := range slices.SortedFunc(maps.Values(l.nodes), func(a, b *node) int {
 		return cmp.Or(cmp.Compare(a.Hostname(), b.Hostname()), cmp.Compare(a.ID, b.ID))
@@ -41,6 +41,9 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 		}
 		if c := home.Missing(n.ID); c != nil && home.Pinned {
 			reasons = append(reasons, fmt.Sprintf("volume %s is on node %s", c.Name, c.Hostname))
+		}
+		if why := home.barred[n.ID]; why != "" || home.blocked {
+			reasons = append(reasons, cmp.Or(why, home.awaits))
 		}
 		out = append(out, Verdict{NodeID: n.ID, Hostname: n.Hostname(), Reasons: reasons})
 	}

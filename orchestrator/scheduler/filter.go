@@ -34,6 +34,10 @@ type requirements struct {
 	// underPolicy is set if the tasks need a node that enforces network policy.
 	underPolicy bool
 	plugins     []placement.Plugin
+	// barred holds why the volumes of a task keep it from nodes, by their IDs.
+	barred map[string]string
+	// resumes lets a task continue the work of another, whatever the node's availability, labels and free space.
+	resumes bool
 }
 
 func (req *requirements) serviceName(service string) string { return req.services[service].name }
@@ -66,18 +70,21 @@ type filter struct {
 
 // filters are checked in this order. A node is reported under the first one that it fails.
 var filters = []filter{
-	{func(n *node, _ *requirements) bool { return placement.Open(n.Node) }, func(failed []*node, _ *requirements) string {
+	{func(n *node, req *requirements) bool { return placement.Open(n.Node) || req.resumes && up(n.Node) }, func(failed []*node, _ *requirements) string {
 		return fmt.Sprintf("%s not available for new tasks", nodes(len(failed)))
 	}},
 	{hasResources, explainResources},
-	{func(n *node, req *requirements) bool { return req.constraintErr == nil && req.matches(n) }, explainConstraints},
+	{func(n *node, req *requirements) bool {
+		return req.constraintErr == nil && (req.resumes || req.matches(n))
+	}, explainConstraints},
 	{func(n *node, req *requirements) bool { return req.rules.Permitted(n.Node) }, reasonOn("privileges and devices not allowed on ")},
 	{func(n *node, req *requirements) bool { return placement.OnPlatform(req.rules.Platforms, n.Node) }, reasonOn(OtherPlatform)},
 	{supportsLocalNetworks, reasonOn("node-local networks not supported by the meshd version on ")},
 	{supportsFence, reasonOn(label.Fence + " not supported by the meshd version on ")},
 	{supportsPolicy, reasonOn("network policy not supported by the meshd version or the kernel on ")},
 	{hasPlugins, explainPlugins},
-	{func(n *node, _ *requirements) bool { return placement.FullDisk(n.Node) == "" }, reasonOn(DiskFull)},
+	{func(n *node, req *requirements) bool { return req.resumes || placement.FullDisk(n.Node) == "" }, reasonOn(DiskFull)},
+	{func(n *node, req *requirements) bool { return req.barred[n.ID] == "" }, explainBarred},
 	{hasPorts, explainPorts},
 	{func(n *node, req *requirements) bool {
 		return req.maxReplicas == 0 || uint64(n.byService[req.version.service]+n.replaced[req.version.service]) < req.maxReplicas

@@ -49,6 +49,9 @@ type Loop struct {
 	unschedulable map[string]*store.Task
 	// homes holds where the data of the tasks in the current batch is, by task ID.
 	homes map[string]home
+	mover *mover
+	// agesAt is when the age of a backup in the error of a task is no longer true, or zero.
+	agesAt time.Time
 	// batchSize is the maximum number of tasks in the next batch.
 	batchSize int
 	// retryUnschedulable is set when a change may help unschedulable tasks.
@@ -113,19 +116,20 @@ func (l *Loop) Reset(v *store.View) {
 	for _, n := range l.nodes {
 		l.indexes.all.update(n, false) // not before, because each task would move its node
 	}
-	l.retryUnschedulable = true
+	l.retryUnschedulable, l.mover = true, newMover(l, v)
 	slices.SortFunc(l.queue, func(a, b string) int { return byVersion(l.pending[a], l.pending[b]) })
 }
 
 // Observe implements control.Loop.
 func (l *Loop) Observe(e store.Event) {
 	gone := e.New == nil
+	l.mover.observe(e)
 	switch o := e.Object().(type) {
 	case *store.Node:
 		l.observeNode(o, gone)
 	case *store.Cluster:
 		l.defaultLog, l.retryUnschedulable = o.Spec.TaskDefaults.LogDriver, true
-	case *store.Volume:
+	case *store.Volume, *store.VolumeOp, *store.Repository:
 		l.retryUnschedulable = true
 	case *store.Network:
 		l.retryUnderPolicy()

@@ -72,6 +72,11 @@ func (l *Loop) placeOne(t *store.Task, g *group) result {
 	if h, hasData := l.homes[t.ID]; hasData {
 		return l.placeAtHome(t, g, h)
 	}
+	return l.placeAnywhere(t, g)
+}
+
+// placeAnywhere places a task that no data draws to a node.
+func (l *Loop) placeAnywhere(t *store.Task, g *group) result {
 	if n := l.nodes[t.PreparedOn]; n != nil && g.fits(n) {
 		g.ranking = nil // it is valid only as long as it makes all picks
 		return l.assign(t, n, g)
@@ -79,7 +84,7 @@ func (l *Loop) placeOne(t *store.Task, g *group) result {
 	if t.NodeID == "" {
 		return l.chooseNode(t, g)
 	}
-	n, reason := l.boundNode(t.NodeID, g.requirements) // a task of a global service
+	n, reason := l.boundNode(t.NodeID, g.requirements) // a task of a global service, or one that is ahead of its data
 	if n == nil {
 		return result{task: t, reason: reason}
 	}

@@ -11,9 +11,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/control"
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Any change of a node may help the tasks that wait for one, and a node can cause changes all the time. With thousands
@@ -23,7 +23,11 @@ const retryPause, shortRetry = 2, 50 * time.Millisecond
 
 // Round implements control.Loop.
 func (l *Loop) Round(ctx context.Context) (time.Time, error) {
+	nextMove, moveErr := l.mover.round(ctx, time.Now().UTC()) // first, because waiting tasks show its results
 	began, waiting := time.Now(), 0
+	if !l.agesAt.IsZero() && !began.Before(l.agesAt) {
+		l.agesAt, l.retryUnschedulable = time.Time{}, true
+	}
 	if l.retryUnschedulable && !began.Before(l.retryAt) {
 		waiting = len(l.unschedulable)
 		for _, t := range slices.SortedFunc(maps.Values(l.unschedulable), byVersion) {
@@ -45,7 +49,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 	if l.retryUnschedulable {
 		again = control.Earlier(again, l.retryAt)
 	}
-	return again, err
+	return control.Earlier(again, control.Earlier(nextMove, l.agesAt)), cmp.Or(err, moveErr)
 }
 
 // byVersion sorts tasks by version and slot.
@@ -124,12 +128,13 @@ func (l *Loop) confirm(results []result) {
 // propose stores the results, except for those that are outdated.
 func (l *Loop) propose(ctx context.Context, results []result, at time.Time) error {
 	return store.Transact(ctx, l.cfg.Store, l.cfg.Proposer, func(tx *store.Tx) error {
+		locator := volumes.NewLocator(tx.View)
 		for _, r := range results {
 			now := tx.Task(r.task.ID)
 			if now == nil || !isPending(now) {
 				continue
 			}
-			if next := r.apply(now, at); next != nil && (r.reason != "" || placement.Open(tx.Node(r.node))) {
+			if next := r.apply(now, at); next != nil && (r.reason != "" || l.stillOpen(tx.View, locator, now, r.node)) {
 				tx.Update(next)
 			}
 		}

@@ -1,9 +1,9 @@
 package scheduler
 
 import (
-	"fmt"
+	"cmp"
+	"maps"
 	"slices"
-	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -13,23 +13,86 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
-// home is where the data of a task is.
+// home is where the data of a task is, and where it must not be placed.
 type home struct {
 	volumes.Home
 	// clearing is set if the node with the data has tasks that are being stopped, so that it may have room soon.
 	clearing bool
+	// barred holds reasons by node ID.
+	barred map[string]string
+	// resumesOn is the ID of a node on which the task may run although that takes no new tasks, or "".
+	resumesOn string
+	// awaits names an operation that brings the data, if there is one. The task is placed nowhere before if blocked is set.
+	awaits  string
+	blocked bool
+	// backup is the newest one of the first volume, if it has any.
+	backup store.VolumeBackup
 }
 
-// homesOf returns the homes of those tasks that have data, by task ID.
+// homesOf returns the homes of those tasks whose volumes matter, by task ID.
 func homesOf(v *store.View, tasks []*store.Task) map[string]home {
 	out, locator := map[string]home{}, volumes.NewLocator(v)
 	for _, t := range tasks {
-		if h := locator.HomeOf(t); len(h.Volumes) > 0 {
-			out[t.ID] = home{h, !h.Pinned && len(h.Nodes) == 1 && stopsTasks(v, h.Nodes[0])}
+		if h := homeOf(v, locator, t); len(h.Volumes) > 0 || len(h.barred) > 0 || h.resumesOn != "" || h.awaits != "" {
+			out[t.ID] = h
 		}
 	}
 	return out
 }
+
+func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
+	h := home{barred: locator.BarredNodes(t)}
+	if t.AheadOf != "" {
+		if stopsTasks(v, t.NodeID) { // a lack of room would end the operation
+			h.awaits = volumes.Barred(v, t)
+		}
+		return h
+	}
+	h.Home, h.awaits = locator.HomeOf(t), locator.Incoming(t)
+	h.blocked = h.awaits != ""
+	h.clearing = !h.Pinned && len(h.Nodes) == 1 && stopsTasks(v, h.Nodes[0])
+	id := t.Resumes
+	if len(h.Nodes) == 1 {
+		id = h.Nodes[0]
+	}
+	if id != "" && h.Missing(id) == nil && mayResume(v, locator, volumes.On(t, id)) {
+		h.resumesOn = id
+	}
+	if len(h.Volumes) > 0 {
+		c := h.first()
+		if op := volumes.OpOn(v, c.Name, c.NodeID); volumes.Relocates(op) {
+			h.awaits = volumes.Awaiting(v, op, c.Name)
+		}
+		h.backup = newestBackup(v, c)
+	}
+	return h
+}
+
+// first returns the copy that is most certainly the task's own.
+func (h home) first() *store.Volume {
+	copies := h.Volumes[0]
+	return copies[max(0, slices.IndexFunc(copies, func(c *store.Volume) bool { return slices.Contains(h.Nodes, c.NodeID) }))]
+}
+
+// mayResume reports whether a task only continues the work of another on its node: an operation has stopped that one, or the volumes have
+// yet to leave. The service orchestrator keeps such a task there.
+func mayResume(v *store.View, locator volumes.Locator, t *store.Task) bool {
+	s, n, spec := v.Service(t.ServiceID), v.Node(t.NodeID), v.Spec(t.ServiceID, t.SpecVersion)
+	if old := v.Task(t.Replaces); s == nil || n == nil || spec == nil || old != nil && tasklife.Wanted(old) {
+		return false
+	}
+	allowed := func(template *swarm.TaskSpec) bool {
+		rules, err := placement.RulesOf(template)
+		return err == nil && rules.Allow(n)
+	}
+	if t.Hook() { // the constraints of a new version move the volumes only after its hooks
+		return placement.Open(n) && placement.HandlesVolumes(n) && !allowed(&spec.Template) && allowed(&s.Active().TaskTemplate) && volumes.SettingsOf(v, s.Spec.Name).Move
+	}
+	return t.Resumes == n.ID && placement.Usable(n) && allowed(&spec.Template) || volumes.Stays(v, t) && locator.RanOn(t, n.ID)
+}
+
+// up reports whether a node can start tasks, whatever its availability. n may be nil.
+func up(n *store.Node) bool { return n != nil && n.Status.State == swarm.NodeStateReady && !n.Stopping }
 
 // stopsTasks reports whether a node takes new tasks, and is stopping some.
 func stopsTasks(v *store.View, id string) bool {
@@ -43,58 +106,51 @@ func stopsTasks(v *store.View, id string) bool {
 
 // placeAtHome assigns a task to a node with its data, or returns why it waits. A task that is not pinned may have to run elsewhere.
 func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
-	for _, id := range h.Nodes {
-		if n := l.nodes[id]; n != nil && g.fits(n) {
-			g.ranking = nil // it is valid only as long as it makes all picks
+	if h.blocked {
+		return result{task: t, reason: h.awaits}
+	}
+	g.ranking = nil // it is valid only as long as it makes all picks
+	req, barred := *g.requirements, h.barred[t.NodeID]
+	req.barred = h.barred
+	for _, id := range append([]string{h.resumesOn}, h.Nodes...) {
+		req.resumes, barred = id == h.resumesOn, cmp.Or(barred, h.barred[id])
+		if n := l.nodes[id]; n != nil && req.fits(n) {
 			return l.assign(t, n, g)
 		}
 	}
-	if h.Pinned || h.clearing {
-		return result{task: t, reason: NoNode + " (" + l.explainHome(h.Home, g.requirements) + ")"}
+	switch req.resumes = false; {
+	case barred != "" && (t.NodeID != "" || len(h.Nodes) > 0):
+		return result{task: t, reason: barred}
+	case (h.Pinned || h.clearing) && h.awaits != "":
+		return result{task: t, reason: h.awaits}
+	case h.Pinned || h.clearing:
+		return result{task: t, reason: l.explainHome(h, &req, g.now)}
 	}
-	r := l.chooseNode(t, g)
-	if r.reason == "" {
-		l.cfg.Log.Warn("task placed without its volume", "task", t.ID, "volume", h.Volumes[0][0].Name, "on", h.Volumes[0][0].Hostname)
+	r := l.placeAnywhere(t, &group{requirements: &req, index: g.index, now: g.now})
+	if r.reason != "" {
+		r.reason = cmp.Or(h.awaits, r.reason)
+	} else if len(h.Volumes) > 0 {
+		l.cfg.Log.Warn("task placed without its volume", "task", t.ID, "volume", h.first().Name, "on", h.first().Hostname)
 	}
 	return r
 }
 
-// explainHome returns why a task cannot run where its data is, and the ways out.
-func (l *Loop) explainHome(h volumes.Home, req *requirements) string {
-	c := h.Volumes[0][0]
-	if len(h.Nodes) > 0 {
-		c = h.Volumes[0][slices.IndexFunc(h.Volumes[0], func(c *store.Volume) bool { return c.NodeID == h.Nodes[0] })]
+// stillOpen reports whether the node of an assignment takes the task, after changes that the scheduler has not seen yet.
+func (l *Loop) stillOpen(v *store.View, locator volumes.Locator, t *store.Task, nodeID string) bool {
+	n := v.Node(nodeID)
+	if !placement.Open(n) && !(up(n) && l.homes[t.ID].resumesOn == nodeID) {
+		return false
 	}
-	release := c.Name
-	var why, remedy string
-	switch n, other := l.nodes[c.NodeID], h.Missing(c.NodeID); {
-	case other != nil:
-		why, remedy, release = fmt.Sprintf("but volume %s is on node %s", other.Name, other.Hostname), "mount only one of them", other.Name
-	case n == nil:
-		why, remedy = "which was removed from the swarm", "let the machine join again"
-	case n.Stopping || n.Status.State != swarm.NodeStateReady:
-		why, remedy = "which "+unavailable(n.Node), "bring the node back"
-	case !placement.Open(n.Node):
-		why, remedy = "whose availability is "+string(n.Spec.Availability), "set it to active"
-	case !req.rules.Allow(n.Node):
-		why, remedy = "which the constraints or the platform of the service exclude", "change them"
-	case !hasPlugins(n, req):
-		why, remedy = "which cannot run the task: "+explainPlugins([]*node{n}, req), "install or enable it there"
-	default:
-		why, remedy = "which has no room: "+filters[req.firstFailed(n)].explain([]*node{n}, req), "make room there"
-	}
-	return fmt.Sprintf("%s%s is on node %s, %s; %s, or start with an empty volume: meshctl volume release %s", VolumeAway, c.Name, c.Hostname, why, remedy, release)
+	spec := l.specs[versionOf(t)]
+	return spec == nil || !volumes.HasAny(&spec.Template) || locator.BarredNodes(volumes.On(t, nodeID))[nodeID] == ""
 }
 
-// WaitsForVolume splits the error of a task that waits for the node with its volume into the reason and the ways out. Both are empty for
-// other errors.
-func WaitsForVolume(taskErr string) (reason, advice string) {
-	text, waits := strings.CutPrefix(taskErr, NoNode+" ("+VolumeAway)
-	i := strings.LastIndex(text, "; ")
-	if !waits || i < 0 {
-		return "", ""
+func explainBarred(failed []*node, req *requirements) string {
+	reasons := map[string]bool{}
+	for _, n := range failed {
+		reasons[req.barred[n.ID]] = true
 	}
-	return VolumeAway + text[:i], strings.TrimSuffix(text[i+2:], ")")
+	return shortList(slices.Collect(maps.Keys(reasons)))
 }
 
 // hasVolumes reports whether the tasks of a service have volumes of their own.

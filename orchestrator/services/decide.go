@@ -113,6 +113,9 @@ func (c *cycle) reconcileTasks(d *decision) []*slot {
 		return nil
 	}
 	c.promoteReady(slots, d)
+	if c.data.staying {
+		d.wake(c.now.Add(stayPoll))
+	}
 	return slots
 }
 
@@ -146,6 +149,7 @@ type cycle struct {
 	anyStopping func() bool
 	// handingOver returns the nodes with a task whose successor is about to run. takeTurn adds to the set.
 	handingOver func() map[string]bool
+	data        data
 }
 
 func newCycle(snap snapshot) *cycle {
@@ -154,6 +158,7 @@ func newCycle(snap snapshot) *cycle {
 		allowCache: map[allowKey]bool{},
 	}
 	c.tasks, c.hooks = splitHooks(snap.tasks)
+	c.data = newData(c)
 	c.handingOver = sync.OnceValue(c.nodesHandingOver)
 	c.anyStopping = sync.OnceValue(func() bool {
 		return slices.ContainsFunc(c.tasks, func(t *store.Task) bool { return !tasklife.Wanted(t) && c.mayStillRun(t) })
@@ -253,7 +258,7 @@ func (c *cycle) reconcileGlobal(slots []*slot, skip func(*slot) bool, d *decisio
 				d.steps = append(d.steps, stepTo(swarm.TaskStateShutdown, t)...)
 			}
 		default:
-			c.reconcileSlot(s, placement.Open(n), d)
+			c.reconcileSlot(s, placement.Open(n) || c.data.resumes(s), d)
 			kept = append(kept, s)
 		}
 	}

@@ -18,6 +18,7 @@
 //     no longer satisfies the constraints.
 //   - If it runs and is outdated, or its node is drained, its successor is prepared
 //     or started first (handover.go).
+//   - If its volumes move or are replaced, their operation decides when it stops (volumes.go).
 //   - If its node is down, it is shut down only when a successor starts (stranded.go).
 //   - A slot without a wanted task gets a new one if the restart policy allows it.
 //     If the new task has to wait, for the delay of the policy or for its predecessor

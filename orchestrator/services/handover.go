@@ -69,6 +69,7 @@ func (c *cycle) handOver(s *slot, t *store.Task, d *decision) step {
 		}
 	case !tasklife.Placed(t):
 		return c.makeRoom(s, t)
+	case t.DesiredState == swarm.TaskStateReady && c.data.bars(t, d):
 	case due.After(c.now):
 		d.wake(due)
 	case c.overlaps(s, t):
@@ -90,7 +91,7 @@ func (c *cycle) makeRoom(s *slot, t *store.Task) step {
 	switch {
 	case !stuck(t):
 		return step{}
-	case s.moving && !c.startsFirst(): // the node has to be emptied all the same
+	case s.moving && !s.withData && !c.startsFirst(): // the node has to be emptied all the same
 		return c.stopIncumbent(s, t)
 	case !unschedulable(t) && !t.Standby && !c.startsFirst():
 		next.Standby = true

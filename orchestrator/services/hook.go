@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // A hook is a task of its service with a template of its own and without a slot. It is prepared in the desired state ready. Until it is
@@ -62,8 +63,8 @@ func (g gate) followHook(t *store.Task, name string) {
 		g.fail(name + " " + failureOf(t))
 	case lost:
 		g.change().Hold.Task = ""
-	case t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady:
-		g.d.add(step{update: []*store.Task{withDesiredState(t, swarm.TaskStateComplete)}})
+	case t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady && !g.data.bars(t, g.d):
+		g.d.add(step{update: []*store.Task{toldToStart(t, swarm.TaskStateComplete)}})
 	case tasklife.Placed(t) && !placement.Reached(g.nodes[t.NodeID]):
 		g.wait(order.Waiting + "the node of " + name + " to return (task " + t.ID + ")")
 	default:
@@ -85,6 +86,8 @@ func (g gate) hookLost(t *store.Task) bool {
 	switch {
 	case t.NodeID == "":
 		return false
+	case g.data.used && volumes.OnStale(g.view, t):
+		return true
 	case n == nil, t.DesiredState == swarm.TaskStateReady:
 		return !placement.Usable(n)
 	case placement.Reached(n):

@@ -97,6 +97,8 @@ func (l *Loop) Observe(e store.Event) {
 		}
 	case *store.Node:
 		l.nodes[o.ID] = true
+	case *store.Volume, *store.VolumeOp:
+		l.observeVolumes(e)
 	case *store.Spec:
 		if old, _ := e.Old.(*store.Spec); old != nil {
 			delete(l.rules, old)

@@ -11,7 +11,7 @@ import (
 // emptier one.
 func (c *cycle) moves(t *store.Task) bool {
 	mustLeave := placement.Draining(c.nodes[t.NodeID]) || c.rebalanced(t)
-	return mustLeave && c.service.Spec.Mode.Replicated != nil && !c.runsOnce() && c.mayRestart(t) && c.handsOver()
+	return mustLeave && c.service.Spec.Mode.Replicated != nil && !c.runsOnce() && c.mayRestart(t) && c.handsOver() && !c.data.stays(t)
 }
 
 // rebalanced reports whether a task has to move only because the scheduler found an emptier

@@ -24,7 +24,7 @@ const (
 func (c *cycle) promoteReady(slots []*slot, d *decision) {
 	for _, s := range slots {
 		for _, t := range s.wanted {
-			if t.DesiredState != swarm.TaskStateReady || t.Standby || s.incumbent != nil || s.changing {
+			if t.DesiredState != swarm.TaskStateReady || t.Standby || s.incumbent != nil || s.changing || c.data.bars(t, d) {
 				continue
 			}
 			if c.runsOnce() && tasklife.Before(t.Status.State, swarm.TaskStateReady) {
@@ -38,7 +38,7 @@ func (c *cycle) promoteReady(slots []*slot, d *decision) {
 				c.explainWait(s, t, d)
 				continue
 			}
-			d.steps = append(d.steps, step{update: []*store.Task{withDesiredState(t, c.targetState())}})
+			d.steps = append(d.steps, step{update: []*store.Task{toldToStart(t, c.targetState())}})
 		}
 	}
 }

@@ -59,9 +59,13 @@ func (c *cycle) finished(s *slot) bool {
 }
 
 // lastAttempt returns the task to which the restart policy applies, or nil if the slot had none. That is the newest one, unless its update
-// was rolled back and the task that it was to replace has outlived it.
+// was rolled back and the task that it was to replace has outlived it. A task that was ahead of its data does not count.
 func (c *cycle) lastAttempt(s *slot) *store.Task {
-	last := s.newest()
+	i := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return t.AheadOf == "" })
+	if i < 0 {
+		return nil
+	}
+	last := s.tasks[i]
 	for _, t := range s.tasks {
 		if t.ID == last.Replaces && !c.isCurrent(last) && c.isCurrent(t) && endedByItself(t) && t.UpdatedAt.After(last.UpdatedAt) {
 			return t
@@ -76,6 +80,8 @@ func (c *cycle) mayRestart(t *store.Task) bool {
 	switch {
 	case tasklife.IsJob(c.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
 		return false
+	case c.data.heldBy(t) != "" && !c.runsOnce():
+		return true
 	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
 		return tasklife.IsJob(c.service.Spec.Mode) // a lost node does not count as a failure of the job
 	case p.condition == swarm.RestartPolicyConditionNone:

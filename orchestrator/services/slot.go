@@ -28,6 +28,8 @@ type slot struct {
 	// node; it is not in wanted then. reconcileSlot sets both.
 	incumbent *store.Task
 	moving    bool
+	// withData is set if the incumbent is moving, and its volumes decide when.
+	withData bool
 	// changing is set if this cycle stops a task that still looks wanted in tasks.
 	changing bool
 	// stranded is set if the slot has a task on a node that is down, which may continue.
@@ -112,6 +114,8 @@ func (s *slot) olderThan(t *store.Task) []*store.Task { return s.tasks[slices.In
 //	is a successor that is no longer needed                   withdrawTask
 //	runs once, and loses its node before it is told to start  withdrawTask
 //	runs, and has to leave its node                           moveTask
+//
+// An operation on its volumes takes precedence (volumes.go).
 type action int
 
 const (
@@ -124,6 +128,9 @@ const (
 
 // actionFor returns the action for the wanted task t. kept holds the newer tasks of the slot that are kept.
 func (c *cycle) actionFor(t *store.Task, s *slot, kept []*store.Task) action {
+	if a := c.data.actionFor(t, s); a != keepTask {
+		return a
+	}
 	sameVersion := func(o *store.Task) bool { return o.SpecVersion == t.SpecVersion && !tasklife.Ended(o) }
 	switch {
 	case slices.ContainsFunc(kept, func(o *store.Task) bool { return waitsForDataOf(o, t) }):
@@ -146,11 +153,12 @@ func (c *cycle) actionFor(t *store.Task, s *slot, kept []*store.Task) action {
 // a new task.
 func (c *cycle) reconcileSlot(s *slot, fill bool, d *decision) {
 	for _, t := range s.wanted {
-		if t.Status.State != swarm.TaskStateRunning {
+		if t.Status.State != swarm.TaskStateRunning || c.data.heldBy(t) != "" {
 			continue
 		}
-		if moving := c.moves(t); moving || !c.mustReplace(t) {
-			s.incumbent, s.moving = t, moving
+		withData := c.data.moves(t)
+		if moving := withData || c.moves(t); moving || !c.mustReplace(t) {
+			s.incumbent, s.moving, s.withData = t, moving, withData
 		}
 	}
 	st := step{update: c.sortOut(s)}
@@ -160,6 +168,8 @@ func (c *cycle) reconcileSlot(s *slot, fill bool, d *decision) {
 		if t := s.wanted[0]; s.incumbent != nil && t != s.incumbent && (c.isCurrent(t) || !c.isCurrent(s.incumbent)) {
 			d.add(c.handOver(s, t, d))
 		}
+	case s.withData:
+		st.create = c.data.successor(s)
 	case s.moving:
 		if c.takeTurn(s.incumbent) {
 			st.create = c.newSuccessor(s)
@@ -207,6 +217,7 @@ func starting(t *store.Task) bool { return tasklife.Before(t.Status.State, swarm
 // shutDown returns t with the desired state shutdown.
 func (c *cycle) shutDown(t *store.Task) *store.Task {
 	next := withDesiredState(t, swarm.TaskStateShutdown)
+	next.HeldBy = c.data.heldBy(t)
 	if t.NodeID != "" && c.nodes[t.NodeID] == nil && !tasklife.Ended(t) {
 		// A removed node cannot report the end of the task, and the addresses of the task
 		// must be released.
@@ -229,6 +240,9 @@ func (c *cycle) mustReplace(t *store.Task) bool {
 	n := c.nodes[t.NodeID]
 	if c.runsOnce() && t.DesiredState == swarm.TaskStateRunning && placement.Reached(n) {
 		return false // it may finish there
+	}
+	if c.data.stays(t) {
+		return false
 	}
 	if !placement.Usable(n) || c.rebalanced(t) {
 		return true
@@ -254,6 +268,7 @@ func (c *cycle) nextTask(s *slot) *store.Task {
 	if c.restartDelay(t, last) > 0 || slices.ContainsFunc(s.tasks, c.mayStillRun) {
 		t.DesiredState = swarm.TaskStateReady
 	}
+	c.data.resume(t, last)
 	return t
 }
 

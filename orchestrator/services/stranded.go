@@ -32,7 +32,7 @@ func (c *cycle) mayContinue(t *store.Task) bool {
 	if n == nil || n.Stopping || n.Spec.Availability == swarm.NodeAvailabilityDrain {
 		return false
 	}
-	if !c.standbys && c.stableIP() {
+	if !c.standbys && c.stableIP() || c.data.heldBy(t) != "" {
 		return false
 	}
 	return tasklife.Started(t) && !tasklife.Ended(t) && t.MovesTo == "" && c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !tasklife.IsJob(c.service.Spec.Mode))

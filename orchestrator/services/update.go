@@ -116,7 +116,7 @@ func (c *cycle) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *decisi
 		}
 		i, outdated := slices.IndexFunc(s.wanted, c.hasNewVersion), c.outdated(s)
 		switch {
-		case i >= 0 && unschedulable(s.wanted[i]) && len(s.wanted) == 1 && c.handsOver():
+		case i >= 0 && unschedulable(s.wanted[i]) && len(s.wanted) == 1 && c.handsOver() && !s.withData:
 			r.unplaced = append(r.unplaced, s)
 			continue
 		case i >= 0:
@@ -129,7 +129,7 @@ func (c *cycle) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *decisi
 		case len(s.wanted) > 0 && c.retriesExhausted(s):
 			r.givenUp = s.newest()
 		}
-		r.waiting = r.waiting || outdated || c.movesToNewVersion(s)
+		r.waiting = r.waiting || outdated || c.movesToNewVersion(s) || s.withData && !c.allows(c.service.SpecVersion, c.nodes[s.incumbent.NodeID])
 	}
 	return r
 }

@@ -35,7 +35,25 @@ func Ready(v *store.View, op *store.VolumeOp) (waitsFor string, err error) {
 			}
 		}
 	}
-	return "", nil
+	return Restarting(v, op), nil
+}
+
+// Restarting says whether a move that nobody has asked for would stop one member of a service while another one is starting.
+func Restarting(v *store.View, op *store.VolumeOp) (waitsFor string) {
+	if op.Cause != store.ByDrain && op.Cause != store.ByConstraint {
+		return ""
+	}
+	for _, t := range Users(v, op.From, op.Volumes) {
+		if t.Status.State != swarm.TaskStateRunning || !follows(v, t) {
+			continue
+		}
+		for _, o := range v.TasksOfService(t.ServiceID) {
+			if o.Slot != t.Slot && follows(v, o) && tasklife.Placed(o) && o.AheadOf == "" && o.Status.State != swarm.TaskStateRunning {
+				return taskName(v, o) + " to become healthy"
+			}
+		}
+	}
+	return ""
 }
 
 // affected returns the tasks that use the copies of an operation.

@@ -1,0 +1,192 @@
+package services
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// The phase of an operation on its volumes decides when a task is replaced:
+//
+//	phase              the task                        its successor
+//	none yet, queued   runs, also on a drained node    has no node, and shows why the volumes are still there
+//	copying            runs                            is prepared ahead of the data, if that goes to another node
+//	holding            is stopped                      is prepared
+//	starting                                           starts
+//	failed                                             is withdrawn if it was ahead; the next one resumes on the old node
+
+const (
+	// stayPoll is how often a task is checked that stays only for its volumes. That depends on other services and on the swarm's labels.
+	stayPoll = 5 * time.Second
+	// pastOperation stands for the ID of an operation that has made a copy stale and has ended.
+	pastOperation = "past"
+)
+
+// data answers what the volumes of a service mean for its tasks in a cycle.
+type data struct {
+	c *cycle
+	// used is set if a version of the service has volumes, and the cluster can have operations on them.
+	used bool
+	// staying is set once stays has returned true.
+	staying bool
+}
+
+func newData(c *cycle) data {
+	return data{c: c, used: c.standbys && slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) })}
+}
+
+// stays reports whether a task would have to leave its node, but waits there until its volumes move.
+func (x *data) stays(t *store.Task) bool {
+	n := x.c.nodes[t.NodeID]
+	stays := x.used && n != nil && (!placement.Usable(n) || !x.c.allows(t.SpecVersion, n)) && volumes.Stays(x.c.view, t)
+	x.staying = x.staying || stays
+	return stays
+}
+
+// heldBy returns the ID of the operation for which a task was stopped or has to be, or "".
+func (x *data) heldBy(t *store.Task) string {
+	if !x.used || t.HeldBy != "" || !tasklife.Placed(t) || tasklife.Ended(t) || t.AheadOf != "" {
+		return t.HeldBy
+	}
+	switch op, stale := volumes.OpOf(x.c.view, t), volumes.OnStale(x.c.view, t); {
+	case op != nil && (stale || op.Phase == store.OpHolding && !x.c.runsOnce()):
+		return op.ID
+	case stale:
+		return pastOperation
+	}
+	return ""
+}
+
+// relocation returns the operation that is copying the volumes of a task to a node where its successor may run, or nil.
+func (x *data) relocation(t *store.Task) *store.VolumeOp {
+	c := x.c
+	if !x.used || c.service.Spec.Mode.Replicated == nil || c.runsOnce() || !placement.Reached(c.nodes[t.NodeID]) || c.nodes[t.NodeID].Stopping {
+		return nil
+	}
+	if op := volumes.OpOf(c.view, t); volumes.Relocates(op) && op.From == t.NodeID && op.Phase != store.OpQueued && x.suits(op.To) {
+		return op
+	}
+	return nil
+}
+
+func (x *data) suits(nodeID string) bool {
+	n := x.c.nodes[nodeID]
+	return placement.Usable(n) && x.c.allows(x.c.service.SpecVersion, n)
+}
+
+// moves reports whether a running task gets a successor because of its volumes.
+func (x *data) moves(t *store.Task) bool {
+	return x.relocation(t) != nil || x.stays(t) && x.c.mayRestart(t) && len(volumes.Owned(x.c.service.Spec.Mode, x.c.template)) > 0
+}
+
+// actionFor returns the action that the volumes demand for a wanted task. keepTask demands none.
+func (x *data) actionFor(t *store.Task, s *slot) action {
+	waits := t.DesiredState == swarm.TaskStateReady
+	switch {
+	case !x.used, t.AheadOf != "" && x.stillAhead(t, s):
+	case t.AheadOf != "" && tasklife.Ended(t), !waits && x.heldBy(t) != "":
+		return stopTask
+	case tasklife.Ended(t), !waits:
+	case t.AheadOf != "", tasklife.Placed(t) && volumes.OnStale(x.c.view, t), s.withData && x.relocation(s.incumbent) != nil:
+		return withdrawTask
+	}
+	return keepTask
+}
+
+// stillAhead reports whether a task that was created ahead of its data is going to get it, or has it.
+func (x *data) stillAhead(t *store.Task, s *slot) bool {
+	switch op := x.c.view.VolumeOp(t.AheadOf); {
+	case op == nil, op.Phase == store.OpFailed, !x.suits(t.NodeID):
+		return false
+	case op.Phase == store.OpCopying, op.Phase == store.OpQueued:
+		return s.withData
+	case t.Standby:
+		return false
+	case op.Phase == store.OpHolding:
+		return true
+	}
+	return volumes.NewLocator(x.c.view).HomeOf(t).Missing(t.NodeID) == nil
+}
+
+// successor returns the task that will replace the incumbent of a slot that moves with its data, or nil if it is too early.
+func (x *data) successor(s *slot) *store.Task {
+	t := x.c.newSuccessor(s)
+	if op := x.relocation(s.incumbent); op != nil {
+		if !placement.Open(x.c.nodes[op.To]) {
+			return nil
+		}
+		t.NodeID, t.AheadOf = op.To, op.ID
+	}
+	return t
+}
+
+// resume directs a new task to the data of its predecessor, if an operation has stopped that.
+func (x *data) resume(t, last *store.Task) {
+	id := x.heldBy(last)
+	if id == "" {
+		return
+	}
+	t.DesiredState, t.Replaces, t.InPlace, t.Resumes = swarm.TaskStateReady, last.ID, true, last.NodeID
+	switch op := x.c.view.VolumeOp(id); {
+	case op == nil, op.Phase == store.OpFailed, op.To == "", t.NodeID != "":
+	case op.Phase != store.OpHolding:
+		t.Resumes = op.To
+	case volumes.Relocates(op) && x.suits(op.To):
+		t.NodeID, t.AheadOf, t.Resumes = op.To, op.ID, ""
+	}
+}
+
+// resumes reports whether the slot of a global service gets a new task although its node may be paused.
+func (x *data) resumes(s *slot) bool {
+	return x.used && s.newest() != nil && placement.Usable(x.c.nodes[s.node]) && x.heldBy(s.newest()) != ""
+}
+
+// bars reports whether a task in the desired state ready must not start yet. It shows the reason in the task's status.
+func (x *data) bars(t *store.Task, d *decision) bool {
+	if !x.used {
+		return false
+	}
+	if tasklife.Ended(t) {
+		return false // it only keeps its slot for the restart delay
+	}
+	why := volumes.Barred(x.c.view, t)
+	if why != "" && why != t.Status.Err && t.Status.State == swarm.TaskStateReady {
+		next := *t
+		next.Status.Err = why
+		d.add(step{update: []*store.Task{&next}})
+	}
+	return why != "" || volumes.Relocates(x.c.view.VolumeOp(t.AheadOf))
+}
+
+// toldToStart returns a prepared task with the desired state in which it does its work.
+func toldToStart(t *store.Task, state swarm.TaskState) *store.Task {
+	next := withDesiredState(t, state)
+	if next.AheadOf = ""; tasklife.Placed(t) && strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume) {
+		next.Status.Err = ""
+	}
+	return next
+}
+
+// observeVolumes marks the nodes whose tasks a change of a volume or of an operation concerns.
+func (l *Loop) observeVolumes(e store.Event) {
+	for _, o := range []store.Object{e.Old, e.New} {
+		switch o := o.(type) {
+		case *store.Volume:
+			if o.Stale {
+				l.nodes[o.NodeID] = true
+			}
+		case *store.VolumeOp:
+			if o.Phase == store.OpHolding || volumes.Relocates(o) {
+				l.nodes[o.From], l.nodes[o.To] = true, true
+				delete(l.nodes, "")
+			}
+		}
+	}
+}
