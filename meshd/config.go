@@ -159,6 +159,7 @@ func (c Config) taskFilesDir() string { return filepath.Join(c.StateDir, "tasks"
 func (c Config) nodesFile() string    { return filepath.Join(c.StateDir, "nodes.json") }
 func (c Config) recordFile() string   { return filepath.Join(c.StateDir, "connections.json") }
 func (c Config) imagesDir() string    { return filepath.Join(c.StateDir, "images") }
+func (c Config) volumesFile() string  { return filepath.Join(c.StateDir, "volumes.json") }
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use

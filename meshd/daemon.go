@@ -49,6 +49,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/runner"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach"
 )
@@ -68,6 +69,7 @@ type Daemon struct {
 	data     *dataplane.Dataplane
 	images   *images.Server
 	runner   *runner.Runner
+	disk     *disk.Node
 	firewall *firewall.Firewall
 	proxy    *launch.Proxy
 	observer *observe.Observer
@@ -119,6 +121,7 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.record.Run(ctx) })
 	g.Go(func() error { return survey.Copy(ctx, d.record, func() (survey.Cluster, bool) { return d.Manager() }) })
 	g.Go(func() error { return d.runner.CleanImages(ctx) })
+	g.Go(func() error { return d.disk.Run(ctx) })
 	g.Go(func() error {
 		return machine.Watch(ctx, d.machineChanged, d.log, machine.ResolvConf, machine.EnginePID)
 	})
@@ -166,12 +169,18 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.firewall = firewall.New(firewall.Config{File: cfg.nodesFile(), Open: d.overlay.SetNodePorts, Logger: cfg.Logger})
 	d.images = images.NewServer(engine.Images(), clusterLink{d}.permit)
 	d.runner = engine
-	calls := http.NewServeMux()
+	d.disk, err = disk.New(disk.Config{Engine: engine, Journal: cfg.volumesFile(), Peers: clusterLink{d}, Pin: d.pinVolumes, Logger: cfg.Logger})
+	if err != nil {
+		return nil, err
+	}
+	calls, peers := http.NewServeMux(), http.NewServeMux()
+	peers.Handle("/", d.images)
+	peers.HandleFunc("GET "+disk.PeerPath, d.disk.ServePeer)
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
 			Credentials: d.credentials, PolicyError: d.policy.Err,
-			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: d.images, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
+			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet, Erase: d.record.Erase,
 	})
@@ -252,7 +261,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 		trusts = cfg.TLS.Trusts
 	}
 	return api.New(api.Config{
-		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(engine), View: d.data.View, Images: engine.Images(),
+		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(), View: d.data.View, Images: engine.Images(),
 		Credentials: d.credentials,
 		Node:        d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
@@ -267,6 +276,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
 	survey.Register(calls, d.record, d.policy.Flush)
+	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(catalog.PathKeep, catalog.KeepHandler(engine.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
 		calls.Handle("GET "+api.NetPath+path, d.api)

@@ -15,34 +15,42 @@ import (
 // HoldCommand is the first argument that makes a program call Hold.
 const HoldCommand = "hold-network"
 
-// Hold is the process of a container that holds the network namespace for a build. It returns when its input ends.
+// Hold is the process of a container that holds the network namespace for a build, or volumes that move. It returns when its input ends.
 func Hold([]string) error {
 	_, err := io.Copy(io.Discard, os.Stdin)
 	return err
 }
 
-// holderStarter returns the function that starts such a container.
-func (d *Daemon) holderStarter(engine *runner.Runner) containers.HolderFunc {
+// holderStarter returns the function that starts such a container for a build.
+func (d *Daemon) holderStarter() containers.HolderFunc {
 	return func(ctx context.Context, plan agent.AttachmentPlan, hosts []string) (string, func(), error) {
-		program, err := os.Executable()
-		if err != nil {
-			return "", nil, err
-		}
-		if err := engine.RemoveHelpers(ctx); err != nil { // left over if the daemon was killed
-			return "", nil, err
-		}
-		name := runner.BuildHelperPrefix + strings.ToLower(rand.Text()[:12])
-		helper, err := engine.StartHelper(ctx, runner.HelperSpec{
-			Name: name, Program: program, Args: []string{HoldCommand},
+		return d.startHolder(ctx, runner.BuildHelperPrefix, runner.HelperSpec{
 			TaskID: plan.TaskID, Network: plan.Networks[0], Others: plan.Networks[1:], DNS: plan.Resolvers, Hosts: hosts,
 		})
-		if err != nil {
-			return "", nil, err
-		}
-		return helper.ID(), func() {
-			if err := helper.Close(); err != nil {
-				d.log.Warn("cannot remove the container that held the network of a build", "container", name, "error", err)
-			}
-		}, nil
 	}
+}
+
+// pinVolumes keeps volumes in use while their tasks are stopped. Only a running container protects them from "docker system prune".
+func (d *Daemon) pinVolumes(ctx context.Context, volumes []string) (release func(), err error) {
+	_, release, err = d.startHolder(ctx, runner.MoveHelperPrefix, runner.HelperSpec{Volumes: volumes})
+	return release, err
+}
+
+func (d *Daemon) startHolder(ctx context.Context, prefix string, spec runner.HelperSpec) (id string, remove func(), err error) {
+	if spec.Program, err = os.Executable(); err != nil {
+		return "", nil, err
+	}
+	if err := d.runner.RemoveHelpers(ctx); err != nil { // left over if the daemon was killed
+		return "", nil, err
+	}
+	spec.Name, spec.Args = prefix+strings.ToLower(rand.Text()[:12]), []string{HoldCommand}
+	helper, err := d.runner.StartHelper(ctx, spec)
+	if err != nil {
+		return "", nil, err
+	}
+	return helper.ID(), func() {
+		if err := helper.Close(); err != nil {
+			d.log.Warn("cannot remove a container of meshd", "container", spec.Name, "error", err)
+		}
+	}, nil
 }

@@ -75,6 +75,7 @@ type Config struct {
 	Dataplane Dataplane
 	Firewall  Firewall
 	Guard     agent.Guard
+	Volumes   agent.Volumes
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
 	// Direct reports whether this node accepts overlay packets without encapsulation.
@@ -174,7 +175,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	n.Agent = agent.New(agent.Config{
 		NodeID: rec.NodeID, DataAddr: rec.DataAddr, Direct: cfg.Direct, Keys: n.encryptionKeys, StateDir: cfg.Dir.Agent(),
 		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError,
-		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Views: n.learn,
+		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Volumes: cfg.Volumes, Views: n.learn,
 		Tunnels: n.tunnel.Accept, Trust: func(t protocol.Trust) { replace(n.trust, t) }, Logger: n.log,
 	})
 	return n, nil

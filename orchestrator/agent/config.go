@@ -35,6 +35,8 @@ type Config struct {
 	Dataplane Dataplane
 	// Guard may be nil if no task is fenced.
 	Guard Guard
+	// Volumes may be nil if no volume moves to or from this node.
+	Volumes Volumes
 	// Views, if set, is called with each new view before Dataplane. It must not block.
 	Views func(View)
 	// Tunnels, if set, is called when managers ask the node to open tunnels to them. It must

@@ -46,6 +46,9 @@ func (w *worker) prepare(ctx context.Context) error {
 		if err := w.checkExclusive(); err != nil {
 			return err
 		}
+		if err := w.admit(ctx, false); err != nil {
+			return err
+		}
 		task, err := w.agent.complete(ctx, w.assignment())
 		if err != nil {
 			return err
@@ -109,6 +112,9 @@ func (w *worker) start(ctx context.Context) error {
 		if err := w.agent.cfg.Dataplane.Free(HostPorts(w.assignment().Endpoint)); err != nil {
 			return err
 		}
+	}
+	if err := w.admit(ctx, true); err != nil {
+		return err
 	}
 	if err := w.awaitLease(ctx); err != nil {
 		return err

@@ -49,6 +49,7 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 	}
 	out.Secrets, out.Configs = filesOf(v, spec.Template)
 	out.Reload = pendingReload(t)
+	out.Volumes = volumes.Assigned(v, t)
 	return out
 }
 

@@ -189,6 +189,8 @@ type Assignment struct {
 	Configs      []swarm.Config      `json:",omitempty"`
 	// Exclusive says that only one task of the slot may write to the task's volumes and directories at a time.
 	Exclusive bool `json:",omitempty"`
+	// Volumes are the named volumes of a task that should run.
+	Volumes []TaskVolume `json:",omitempty"`
 	// Fenced says that the task must not run without a lease, whatever the labels of its service are now.
 	Fenced bool `json:",omitempty"`
 	// Early says that the task is prepared while the one that it replaces may still run. A Standby has no addresses, and never starts.

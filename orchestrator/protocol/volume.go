@@ -11,6 +11,18 @@ const MaxVolumes = 5000
 // VolumeReport lists the named volumes of the sender. A node sends it in each session, and after each change.
 type VolumeReport struct {
 	Volumes []Volume
+	// MovedAway names the volumes that the node has set aside because another one has the valid copy, sorted.
+	MovedAway []string `json:",omitempty"`
+}
+
+// TaskVolume says what the managers know of a named volume of a task.
+type TaskVolume struct {
+	Name   string
+	Writes bool `json:",omitempty"`
+	// Expected says that the node has the task's data, so that the task must not start with a new volume.
+	Expected bool `json:",omitempty"`
+	// Incoming says that the data arrives between the creation of the container and its start.
+	Incoming bool `json:",omitempty"`
 }
 
 // Volume is a named volume of a node.
@@ -30,8 +42,8 @@ func (v Volume) Valid() bool { return len(v.Name) <= MaxName && volumeName.Match
 
 // Validate implements rpc.Validator.
 func (r VolumeReport) Validate() error {
-	if len(r.Volumes) > MaxVolumes {
-		return invalid("the node has %d named volumes, at most %d can be recorded", len(r.Volumes), MaxVolumes)
+	if n := max(len(r.Volumes), len(r.MovedAway)); n > MaxVolumes {
+		return invalid("the node has %d named volumes, at most %d can be recorded", n, MaxVolumes)
 	}
 	if i := slices.IndexFunc(r.Volumes, func(v Volume) bool { return !v.Valid() }); i >= 0 {
 		return invalid("invalid name of a volume: %.100q", r.Volumes[i].Name)

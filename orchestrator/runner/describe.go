@@ -3,6 +3,8 @@ package runner
 import (
 	"cmp"
 	"context"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -41,6 +43,9 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	}
 	if r.cfg.CanEnforce != nil && r.cfg.CanEnforce() == nil {
 		d.Engine.Plugins = append(d.Engine.Plugins, placement.NetworkPolicy)
+	}
+	if _, err := os.Stat(filepath.Join(res.Info.DockerRootDir, "volumes")); err == nil { // meshd may run in a container without them
+		d.Engine.Plugins = append(d.Engine.Plugins, placement.VolumeOps)
 	}
 	delete(d.Engine.Labels, placement.LabelAllowed) // only meshd may set this label
 	if r.cfg.AllowPrivileged {

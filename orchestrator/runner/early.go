@@ -26,14 +26,14 @@ const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 // its start.
 //
 // The engine mounts volumes to fill them from the image, and a plugin might take a disk from the predecessor for that. A container with
-// such volumes is only created for a trial, without filling them.
+// such volumes is only created for a trial, without filling them. Volumes whose data is yet to arrive are not filled either.
 func (r *Runner) createEarly(ctx context.Context, p plan, t agent.Task) (string, error) {
 	h, trial := p.Create.HostConfig, false
 	h.Mounts = slices.Clone(h.Mounts)
 	for i, m := range h.Mounts {
-		if r.ofPlugin(ctx, m) {
+		if plugin := r.ofPlugin(ctx, m); plugin || m.Type == mount.TypeVolume && slices.Contains(incoming(t), m.Source) {
 			options := *cmp.Or(m.VolumeOptions, &mount.VolumeOptions{})
-			options.NoCopy, trial = true, true
+			options.NoCopy, trial = true, trial || plugin
 			h.Mounts[i].VolumeOptions = &options
 		}
 	}
@@ -47,10 +47,22 @@ func (r *Runner) createEarly(ctx context.Context, p plan, t agent.Task) (string,
 			return id, convertError(err)
 		}
 		return "", nil
+	case len(incoming(t)) > 0:
+		return id, nil // the program may be among the data
 	case slices.ContainsFunc(t.Task.Spec.ContainerSpec.Mounts, func(m mount.Mount) bool { return m.Type == mount.TypeBind }):
 		return id, nil // to read a file, the engine mounts these, and older ones then leak mounts of directories such as /
 	}
 	return id, r.checkProcess(ctx, id)
+}
+
+// incoming returns the volumes of a task whose data is yet to arrive.
+func incoming(t agent.Task) (names []string) {
+	for _, v := range t.Volumes {
+		if v.Incoming {
+			names = append(names, v.Name)
+		}
+	}
+	return names
 }
 
 // ofPlugin reports whether a mount may be a named volume of a plugin.

@@ -31,12 +31,14 @@ import (
 
 // HelperSpec describes a helper.
 type HelperSpec struct {
-	// Name is the name of the container and of its image, which is empty. It begins with HelperPrefix
-	// or BuildHelperPrefix.
+	// Name is the name of the container and of its image, which is empty. It begins with one of the
+	// prefixes below.
 	Name string
 	// Program is the path of a static binary on the host.
 	Program string
 	Args    []string
+	// Volumes are mounted read-only. A helper with volumes has no network.
+	Volumes []string
 	// TaskID is the ID of the attachment, Network the mesh network, and Others the container's other networks.
 	TaskID  string
 	Network protocol.AttachedTo
@@ -63,6 +65,7 @@ type Helper struct {
 const (
 	HelperPrefix      = "meshd-doctor-"
 	BuildHelperPrefix = "meshd-build-"
+	MoveHelperPrefix  = "meshd-move-"
 )
 
 const (
@@ -161,6 +164,11 @@ func (r *Runner) helperOptions(s HelperSpec) (o client.ContainerCreateOptions) {
 	}
 	const program = "/program"
 	mounts := []mount.Mount{{Type: mount.TypeBind, Source: s.Program, Target: program, ReadOnly: true}}
+	for _, name := range s.Volumes {
+		mounts = append(mounts, mount.Mount{
+			Type: mount.TypeVolume, Source: name, Target: "/volumes/" + name, ReadOnly: true, VolumeOptions: &mount.VolumeOptions{NoCopy: true},
+		})
+	}
 	o.Name = s.Name
 	o.Config = &container.Config{
 		Image: s.Name, Entrypoint: append([]string{program}, s.Args...), Labels: map[string]string{labelHelper: s.Name},
@@ -173,6 +181,10 @@ func (r *Runner) helperOptions(s HelperSpec) (o client.ContainerCreateOptions) {
 		// The program has the SELinux label of a file on the host, which containers may not
 		// access.
 		SecurityOpt: []string{"no-new-privileges", "label=disable"},
+	}
+	if len(s.Volumes) > 0 {
+		o.HostConfig.NetworkMode, o.Config.NetworkDisabled = network.NetworkNone, true
+		return o
 	}
 	o.NetworkingConfig = &network.NetworkingConfig{EndpointsConfig: map[string]*network.EndpointSettings{on: settings}}
 	if s.Port != 0 {
@@ -221,7 +233,7 @@ func (r *Runner) isForeignHelper(labels map[string]string, names []string) bool 
 	name := labels[labelHelper]
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return !r.helpers[name] && (strings.HasPrefix(name, HelperPrefix) || strings.HasPrefix(name, BuildHelperPrefix)) &&
+	return !r.helpers[name] && (strings.HasPrefix(name, HelperPrefix) || strings.HasPrefix(name, BuildHelperPrefix) || strings.HasPrefix(name, MoveHelperPrefix)) &&
 		(slices.Contains(names, "/"+name) || slices.Contains(names, name+":latest"))
 }
 

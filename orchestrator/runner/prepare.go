@@ -66,7 +66,7 @@ func (r *Runner) prepare(ctx context.Context, t agent.Task) (string, error) {
 			p.rename(n.Name, name)
 		}
 	}
-	if t.Early {
+	if t.Early || len(incoming(t)) > 0 {
 		return r.createEarly(ctx, p, t)
 	}
 	return r.createWithImage(ctx, p, t)

@@ -27,7 +27,7 @@ func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 		}
 		for more := true; more; {
 			err := store.Transact(ctx, s, p, func(tx *store.Tx) error {
-				err := applyReport(tx, node, report.Volumes)
+				err := applyReport(tx, node, report)
 				more = tx.Len() >= control.MaxBatch
 				return err
 			})
@@ -47,13 +47,13 @@ func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 }
 
 // applyReport makes the stored volumes of a node match those that it has, until the batch is full.
-func applyReport(tx *store.Tx, nodeID string, volumes []protocol.Volume) error {
+func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) error {
 	n := tx.Node(nodeID)
 	if err := tx.Require("recording volumes", store.Need{Level: store.LevelKinds}); err != nil || n == nil {
 		return err
 	}
-	exists := make(map[string]bool, len(volumes))
-	for _, v := range volumes {
+	exists := make(map[string]bool, len(report.Volumes))
+	for _, v := range report.Volumes {
 		if !exists[v.Name] && tx.Len() < control.MaxBatch {
 			save(tx, n, v)
 		}
@@ -61,7 +61,7 @@ func applyReport(tx *store.Tx, nodeID string, volumes []protocol.Volume) error {
 	}
 	for _, c := range tx.VolumesOnNode(nodeID) {
 		// A task may have created the volume after the node listed them.
-		if !exists[c.Name] && tx.Len() < control.MaxBatch && !inUse(tx.View, c) && !reserved(tx.View, c) {
+		if !exists[c.Name] && tx.Len() < control.MaxBatch && !inUse(tx.View, c) && !reserved(tx.View, c) && !misplaced(c, report) {
 			tx.Remove(c)
 		}
 	}

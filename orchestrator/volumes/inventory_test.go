@@ -24,7 +24,7 @@ func TestHomeFollowsReports(t *testing.T) {
 	}
 	report := func(node string, volumes ...protocol.Volume) {
 		do(func(tx *store.Tx) {
-			if err := applyReport(tx, node, volumes); err != nil {
+			if err := applyReport(tx, node, protocol.VolumeReport{Volumes: volumes}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -45,7 +45,7 @@ type request struct {
 	Pass     Pass              `json:",omitzero"`
 	Sources  map[string]source `json:",omitempty"`
 	Specs    map[string]Spec   `json:",omitempty"`
-	// Abandoned says that the data for this node will not become the valid copy.
+	// Abandoned says that the tasks will not come to this node.
 	Abandoned bool `json:",omitempty"`
 }
 
@@ -124,6 +124,7 @@ func (c Client) Copy(ctx context.Context, op *store.VolumeOp, pass Pass, progres
 
 // Install replaces the data of all volumes on op.To by their staging copies, and returns where their former data is. specs describes
 // volumes that may not exist there, and is nil for a move. Once the node has begun, it completes the install even without a manager.
+// Any other error than errdefs.ErrUnavailable means that it has not begun.
 func (c Client) Install(ctx context.Context, op *store.VolumeOp, specs map[string]Spec) ([]store.KeptVolume, error) {
 	req := requestOf(op)
 	req.Specs = specs
@@ -143,11 +144,11 @@ func (c Client) SetAside(ctx context.Context, op *store.VolumeOp, node string) (
 	return c.keep(ctx, orderSetAside, node, requestOf(op))
 }
 
-// Discard ends an operation on a node, and returns all that it has set aside there. If a move has failed before the switch of owners,
-// that includes what it has installed.
+// Discard ends an operation on a node, and returns all that it has set aside there. It removes the staging copies, and after a
+// failure the empty volumes of containers that were prepared on op.To. It never touches installed data.
 func (c Client) Discard(ctx context.Context, op *store.VolumeOp, node string) ([]store.KeptVolume, error) {
 	req := requestOf(op)
-	req.Abandoned = op.Action == store.MoveVolumes && op.Phase == store.OpFailed && !op.Switched && node == op.To && node != op.From
+	req.Abandoned = op.Phase == store.OpFailed && !op.Switched && node == op.To && op.From != "" && node != op.From
 	aside, err := c.keep(ctx, orderDiscard, node, req)
 	return aside.Kept, err
 }

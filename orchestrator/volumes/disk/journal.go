@@ -36,6 +36,8 @@ type record struct {
 	// Replaced has the new names of the data that an install replaces, and Retired those of stale copies.
 	Replaced map[string]string `json:",omitempty"`
 	Retired  map[string]string `json:",omitempty"`
+	// Left has the stale copies that are completely set aside.
+	Left map[string]bool `json:",omitempty"`
 	// Changed is as in Aside.
 	Changed bool `json:",omitempty"`
 }
@@ -52,8 +54,8 @@ type ready struct {
 // state is the content of the journal.
 type state struct {
 	Operations map[string]record
-	// Away has the volumes that were set aside because another node has the valid copy, with the ID of that node.
-	Away map[string]string
+	// Away has the volumes that were set aside because another node has the valid copy.
+	Away map[string]bool
 }
 
 // journal keeps the state in a file. A change takes effect only if it is on the disk.
@@ -115,10 +117,7 @@ func (s *state) change(op string, change func(*record)) {
 	s.Operations = with(s.Operations, op, r)
 }
 
-func (j *journal) movedAway(name string) bool {
-	_, is := j.read().Away[name]
-	return is
-}
+func (j *journal) movedAway(name string) bool { return j.read().Away[name] }
 
 // checkWhole returns an error while a volume is being installed.
 func (j *journal) checkWhole(name string) error {

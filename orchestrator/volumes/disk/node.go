@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net/http"
@@ -52,8 +53,35 @@ func New(cfg Config) (*Node, error) {
 	}
 	n := &Node{cfg: cfg, journal: j, orders: http.NewServeMux(), wake: make(chan struct{}, 1), jobs: map[string]*job{}}
 	n.orders.HandleFunc("POST "+renewPath, n.renew)
-	//HANDLERS
+	handle(n, orderSurvey, n.survey)
+	handle(n, orderSend, n.send)
+	handle(n, orderReceive, n.receive)
+	handle(n, orderInstall, n.install)
+	handle(n, orderSetAside, n.setAside)
+	handle(n, orderDiscard, n.discard)
+	orderRemove.Handle(n, n.remove)
 	return n, nil
+}
+
+// call is a running order for an operation.
+type call struct {
+	request
+	*job
+	report func(Progress)
+}
+
+// handle registers an order that holds the job of its operation.
+func handle[Out any](n *Node, o Order[request, Out], do func(context.Context, call) (Out, error)) {
+	o.Handle(n, func(ctx context.Context, req request, report func(Progress)) (out Out, err error) {
+		if err := cmp.Or(checkNames(req.ID), checkNames(req.Volumes...)); err != nil {
+			return out, err
+		}
+		err = n.hold(ctx, req.ID, func(ctx context.Context, j *job) error {
+			out, err = do(ctx, call{req, j, report})
+			return err
+		})
+		return out, err
+	})
 }
 
 // hold calls do as the only one that works for an operation. It interrupts an earlier caller, whose leader may be gone, and waits for it.
@@ -100,5 +128,3 @@ func (n *Node) release(j *job) {
 	default:
 	}
 }
-
-type transfer struct{}

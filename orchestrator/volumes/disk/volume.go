@@ -25,7 +25,7 @@ type Engine interface {
 	InspectVolume(ctx context.Context, name string) (volume.Volume, error)
 	// CreateVolume creates a volume of the engine's own driver.
 	CreateVolume(ctx context.Context, name string, spec Spec) error
-	// RemoveVolume removes a volume, and the exited containers of tasks that have it. It returns a conflict if other containers have it.
+	// RemoveVolume removes a volume, and the containers of tasks that have it and do not run. It returns a conflict if other containers have it.
 	RemoveVolume(ctx context.Context, name string) error
 	// VolumeUsers returns the containers that mount a volume, or its directory or a part of that.
 	VolumeUsers(ctx context.Context, name, dir string) ([]User, error)
@@ -80,6 +80,8 @@ type Volume struct {
 type User struct {
 	ID, Name, TaskID        string
 	Running, Paused, Writes bool
+	// Bound says that it mounts only the directory, and not the volume by its name.
+	Bound bool
 }
 
 // Open returns a volume for reading.
@@ -94,7 +96,7 @@ func (n *Node) Open(ctx context.Context, name string) (Volume, error) {
 	if _, err := os.Stat(v.Dir); err != nil {
 		return v, rpc.Errorf(errdefs.ErrFailedPrecondition, "meshd cannot see the data of volume %s: %v", name, err)
 	}
-	if n.journal.movedAway(name) && empty(v.Dir) {
+	if v.receipt() == staleReceipt && empty(v.Dir) {
 		return v, rpc.Errorf(errdefs.ErrNotFound, "the data of volume %s has moved to another node", name)
 	}
 	return v, nil
@@ -116,11 +118,12 @@ func (n *Node) locate(ctx context.Context, name string) (Volume, error) {
 	if err := v.check(name); err != nil {
 		return Volume{}, err
 	}
+	if volumes, err := filepath.EvalSymlinks(filepath.Dir(v.home)); err == nil {
+		v.home = filepath.Join(volumes, name)
+		v.Dir = filepath.Join(v.home, filepath.Base(v.Dir))
+	}
 	if v.bound() {
 		v.Dir = filepath.Clean(v.Options["device"])
-	}
-	if resolved, err := filepath.EvalSymlinks(v.home); err == nil && !v.bound() {
-		v.home, v.Dir = resolved, filepath.Join(resolved, filepath.Base(v.Dir))
 	}
 	if resolved, err := filepath.EvalSymlinks(v.Dir); err == nil {
 		v.Dir = resolved

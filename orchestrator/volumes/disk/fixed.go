@@ -1,0 +1,87 @@
+package disk
+
+import (
+	"context"
+	"path/filepath"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/sys/mountinfo"
+
+	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes/mirror"
+)
+
+// fixed reports whether the directory of a volume has to stay where it is: it is bound, has a quota, or the administrator has linked or
+// mounted another disk there. Data is then copied out of and into it, instead of renamed.
+func (v Volume) fixed() bool {
+	return len(v.Options) > 0 || filepath.Dir(v.Dir) != v.home || inode(v.Dir) != 0 && !sameMount(v.Dir, filepath.Dir(v.home))
+}
+
+// former returns the directory for a copy of the former data.
+func (x exchange) former() string { return filepath.Join(x.staged.home, "former") }
+
+// spent returns the name of the staging copy after it was copied into the volume.
+func (x exchange) spent() string { return filepath.Join(x.staged.home, "spent") }
+
+// prepareOverwrite copies the former data, and checks that the new data fits.
+func (x exchange) prepareOverwrite(ctx context.Context, report func(Progress)) error {
+	if inode(x.live.Dir) == 0 {
+		return rpc.Errorf(errdefs.ErrFailedPrecondition, "volume %s is bound to the directory %s, which does not exist on the node; create it", x.live.Name, x.live.Dir)
+	}
+	report(Progress{Step: "keeping the former data"})
+	has, err := x.copyFormer(ctx)
+	if err != nil {
+		return err
+	}
+	need, _, err := Measure(ctx, x.staged.Dir)
+	if err != nil {
+		return err
+	}
+	return checkRoom(x.live.Dir, Size{need.Bytes - has.Bytes, need.Files - has.Files})
+}
+
+// copyFormer copies the data of the volume to the directory former, and returns its size.
+func (x exchange) copyFormer(ctx context.Context) (Size, error) {
+	if err := x.checkContained(); err != nil {
+		return Size{}, err
+	}
+	size, _, err := Measure(ctx, x.live.Dir)
+	if err != nil {
+		return size, err
+	}
+	if err := (Volume{Dir: x.former()}).create(); err != nil {
+		return size, err
+	}
+	has, _, _ := Measure(ctx, x.former()) // of an earlier attempt
+	return size, withRoom(ctx, x.former(), Size{size.Bytes - has.Bytes, size.Files - has.Files}, func(ctx context.Context) error {
+		return x.copy(ctx, x.live.Dir, x.former())
+	})
+}
+
+// checkContained returns an error if the directory of the volume leads to other file systems, or to the engine's own data.
+func (x exchange) checkContained() error {
+	mounts, err := mountinfo.GetMounts(nil)
+	if err != nil {
+		return err
+	}
+	for _, m := range append(mounts, &mountinfo.Info{Mountpoint: x.staged.home}) {
+		if strings.HasPrefix(m.Mountpoint, strings.TrimSuffix(x.live.Dir, "/")+"/") {
+			return rpc.Errorf(errdefs.ErrFailedPrecondition, "the data of volume %s cannot be replaced, because its directory contains %s", x.live.Name, m.Mountpoint)
+		}
+	}
+	return nil
+}
+
+// overwrite makes the directory of the volume equal to the staging copy.
+func (x exchange) overwrite(ctx context.Context) error {
+	if err := x.copy(ctx, x.staged.Dir, x.live.Dir); err != nil {
+		return err
+	}
+	return rename(x.staged.Dir, x.spent())
+}
+
+func (x exchange) copy(ctx context.Context, from, to string) error {
+	_, err := mirror.Copy(ctx, mirror.NewSender(from, mirror.Shift{}), mirror.NewReceiver(to, mirror.Shift{}), mirror.Pass{Last: true})
+	return copyError(x.live.Name, err)
+}

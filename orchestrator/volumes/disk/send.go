@@ -1,0 +1,200 @@
+package disk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/bulk"
+	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes/mirror"
+)
+
+// PeerPath is where the target of a move connects to its source, once for each volume and pass.
+const PeerPath = "/mesh/volume-copy"
+
+// upgrade names the protocol of these connections.
+const upgrade = "mesh-mirror/1"
+
+// transfer is the state between the passes of a move. Losing it costs only time.
+type transfer struct {
+	senders   map[string]*mirror.Sender
+	receivers map[string]*mirror.Receiver
+	unpin     func()
+}
+
+func (t *transfer) reset() {
+	if t.unpin != nil {
+		t.unpin()
+	}
+	*t = transfer{}
+}
+
+// grant lets one node read the volumes of an operation while the order to send them runs.
+type grant struct {
+	node  string
+	conns map[string]chan net.Conn
+	ended <-chan struct{}
+}
+
+// survey describes the volumes before a pass.
+func (n *Node) survey(ctx context.Context, c call) (map[string]source, error) {
+	if n.journal.record(c.ID).Phase == ended {
+		return nil, errEnded
+	}
+	out, stamps := map[string]source{}, map[string]string{}
+	for _, name := range c.Volumes {
+		s, err := n.describe(ctx, name, c.Pass.Last)
+		if err != nil {
+			return nil, err
+		}
+		out[name], stamps[name] = s, s.Stamp
+	}
+	// The rest needs room on the disk, but volumes must be able to leave a full one.
+	var err error
+	if c.Pass.Last {
+		err = n.journal.save(c.ID, func(r *record) { r.Sent = stamps })
+	}
+	if err != nil {
+		n.cfg.Logger.Warn("cannot record the last pass, the old copy will not expire", "volumes", c.Volumes, "error", err)
+	}
+	if c.unpin == nil && (!c.Pass.Last || c.senders == nil) {
+		if c.unpin, err = n.cfg.Pin(ctx, c.Volumes); err != nil {
+			n.cfg.Logger.Warn("cannot protect volumes from pruning while they move", "volumes", c.Volumes, "error", err)
+		}
+	}
+	return out, nil
+}
+
+// describe measures a volume that is to move. With idle, no container may run with it.
+func (n *Node) describe(ctx context.Context, name string, idle bool) (s source, err error) {
+	v, err := n.Open(ctx, name)
+	if err == nil {
+		err = v.checkMovable(name)
+	}
+	if err == nil && idle {
+		err = n.checkIdle(ctx, v)
+	}
+	if err != nil {
+		return s, err
+	}
+	s.Spec = v.Spec
+	s.Size, s.Stamp, err = Measure(ctx, v.Dir)
+	return s, err
+}
+
+// checkMovable returns an error for volumes that name a path. It may hold something else on another node, and a worker must not choose it.
+func (s Spec) checkMovable(name string) error {
+	if s.mounted() {
+		return rpc.Errorf(errdefs.ErrNotImplemented, "volume %s is bound to %.200q on its node and cannot move; use \"meshctl volume export\" and \"import\"", name, s.Options["device"])
+	}
+	return nil
+}
+
+// send serves one pass to the target. Its first progress says that the target may connect.
+func (n *Node) send(ctx context.Context, c call) (none struct{}, err error) {
+	g := &grant{node: c.To, conns: map[string]chan net.Conn{}, ended: ctx.Done()}
+	for _, name := range c.Volumes {
+		g.conns[name] = make(chan net.Conn)
+	}
+	n.grants.Store(c.ID, g)
+	defer n.grants.Delete(c.ID)
+	c.report(Progress{Step: "sending"})
+	for _, name := range c.Volumes {
+		select {
+		case conn := <-g.conns[name]:
+			if err := n.sendVolume(ctx, c, name, conn); err != nil {
+				return none, err
+			}
+		case <-ctx.Done():
+			return none, ctx.Err()
+		}
+	}
+	if c.Pass.Last {
+		err = n.checkUnchanged(ctx, c)
+	}
+	return none, err
+}
+
+func (n *Node) sendVolume(ctx context.Context, c call, name string, conn net.Conn) error {
+	defer conn.Close()
+	v, err := n.Open(ctx, name)
+	if err != nil {
+		return err
+	}
+	if c.senders[v.Dir] == nil {
+		c.senders = with(c.senders, v.Dir, mirror.NewSender(v.Dir, v.Shift()))
+	}
+	_, err = c.senders[v.Dir].Send(ctx, link{conn}, mirror.Pass{Rate: c.Pass.Rate, Last: c.Pass.Last})
+	return copyError(name, err)
+}
+
+// checkUnchanged returns a conflict if the volumes were written to since the survey, even by a container that is gone again.
+func (n *Node) checkUnchanged(ctx context.Context, c call) error {
+	for _, name := range c.Volumes {
+		now, err := n.describe(ctx, name, true)
+		if err != nil {
+			return err
+		}
+		if now.Stamp != c.Sources[name].Stamp {
+			return copyError(name, mirror.ErrChanged)
+		}
+	}
+	return nil
+}
+
+// ServePeer serves PeerPath for other nodes.
+func (n *Node) ServePeer(w http.ResponseWriter, r *http.Request) {
+	found, _ := n.grants.Load(r.URL.Query().Get("operation"))
+	g, _ := found.(*grant)
+	name := r.URL.Query().Get("volume")
+	if g == nil || g.node != bulk.Caller(r) || g.conns[name] == nil {
+		http.Error(w, "no manager has ordered this copy", http.StatusForbidden)
+		return
+	}
+	conn, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", upgrade) // the pass detects errors
+	select {
+	case g.conns[name] <- conn:
+	case <-g.ended:
+		conn.Close()
+	}
+}
+
+// Shift returns the IDs of the containers' root.
+func (v Volume) Shift() mirror.Shift { return mirror.Shift{UID: uint32(v.UID), GID: uint32(v.GID)} }
+
+// link marks the errors of a connection as temporary, unlike those of the disk.
+type link struct{ io.ReadWriteCloser }
+
+func (l link) Read(p []byte) (int, error)  { return linkError(l.ReadWriteCloser.Read(p)) }
+func (l link) Write(p []byte) (int, error) { return linkError(l.ReadWriteCloser.Write(p)) }
+
+func linkError(n int, err error) (int, error) {
+	if err != nil {
+		err = unavailable("lost the connection between the nodes: %v", err)
+	}
+	return n, err
+}
+
+// copyError gives an error of a pass its class.
+func copyError(name string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, mirror.ErrChanged):
+		return rpc.Errorf(errdefs.ErrConflict, "volume %s was changed while its tasks were stopped; stop whatever else writes to it", name)
+	case errors.Is(err, mirror.ErrNoSpace):
+		return rpc.Errorf(errdefs.ErrResourceExhausted, "copy volume %s: %v", name, err)
+	}
+	return fmt.Errorf("copy volume %s: %w", name, err)
+}
