@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -15,6 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/contents"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // simulationTime limits the work for one plan.
@@ -66,12 +68,15 @@ func (s states) tasks(p *report.ObjectPlan, id string) {
 		wanted = wanted || tasklife.Wanted(t)
 		switch old := s.before.Task(t.ID); {
 		case !tasklife.Wanted(t) && t.Status.State != swarm.TaskStateComplete:
+		case strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume):
+			started[slot(t)] = true
 		case !tasklife.Placed(t):
 			p.Unplaced[cmp.Or(t.Status.Err, "it waits for an address or a port")]++
 		case old == nil || !tasklife.Placed(old):
 			started[slot(t)] = true
 		}
 	}
+	p.Notes = append(p.Notes, s.volumeNotes(p.Name)...)
 	if next := s.after.Service(id); next != nil && next.Spec.Mode.Global != nil && next.Hold == nil && !wanted {
 		p.Notes = append(p.Notes, "cannot be placed: no node qualifies")
 	}
@@ -91,6 +96,25 @@ func (s states) tasks(p *report.ObjectPlan, id string) {
 		}
 	}
 	p.Started = len(started)
+}
+
+// volumeNotes names the volumes that the tasks of a service have to wait for. The simulation copies none.
+func (s states) volumeNotes(service string) (notes []string) {
+	if next := s.after.ServiceByName(service); next == nil || !volumes.HasAny(&next.Spec.TaskTemplate) {
+		return nil
+	}
+	for _, c := range s.after.Volumes() {
+		if !slices.Contains(c.Services, service) {
+			continue
+		}
+		switch op := volumes.OpOn(s.before, c.Name, c.NodeID); {
+		case volumes.Relocates(op) && s.after.VolumeOp(op.ID).Cancel == "":
+			notes = append(notes, fmt.Sprintf("waits for the %s of volume %s", op.Action, c.Name))
+		case volumes.Leaving(s.after, c) != "":
+			notes = append(notes, fmt.Sprintf("waits until volume %s has moved away from node %s", c.Name, c.Hostname))
+		}
+	}
+	return notes
 }
 
 // where returns what follows the service in the name of a task, such as ".2 on node1".

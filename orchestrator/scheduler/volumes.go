@@ -78,7 +78,7 @@ func (h home) first() *store.Volume {
 // yet to leave. The service orchestrator keeps such a task there.
 func mayResume(v *store.View, locator volumes.Locator, t *store.Task) bool {
 	s, n, spec := v.Service(t.ServiceID), v.Node(t.NodeID), v.Spec(t.ServiceID, t.SpecVersion)
-	if old := v.Task(t.Replaces); s == nil || n == nil || spec == nil || old != nil && tasklife.Wanted(old) {
+	if old := v.Task(t.Replaces); s == nil || n == nil || spec == nil || old != nil && tasklife.Wanted(old) && !tasklife.Ended(old) {
 		return false
 	}
 	allowed := func(template *swarm.TaskSpec) bool {

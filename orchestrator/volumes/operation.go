@@ -146,7 +146,7 @@ func barred(v *store.View, name, nodeID string, starts bool) string {
 	case Relocates(op) && op.To == nodeID, op != nil && op.Phase == store.OpHolding && (starts || Relocates(op)):
 		return Awaiting(v, op, name)
 	case c != nil && c.Stale:
-		return fmt.Sprintf("%s%s: the outdated copy on node %s has to be removed first", tasklife.AwaitsVolume, name, c.Hostname)
+		return fmt.Sprintf("the outdated copy of volume %s on node %s has to be removed first", name, c.Hostname)
 	}
 	return ""
 }

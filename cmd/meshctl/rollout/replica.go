@@ -2,6 +2,7 @@ package rollout
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -35,7 +36,7 @@ type replica struct {
 func (r replica) next(s slot, o observation) replica {
 	t := s.tasks[0]
 	if r.task.ID != "" && t.ID != r.task.ID {
-		if old := find(s.tasks, func(t swarm.Task) bool { return t.ID == r.task.ID }); old == nil || endedByItself(*old) {
+		if old := find(s.tasks, func(t swarm.Task) bool { return t.ID == r.task.ID }); old == nil && !awaitsVolume(r.task) || old != nil && endedByItself(*old) {
 			if r.failures == 0 || o.othersStart {
 				r.failures, r.firstFailure = 0, o.now
 			}
@@ -57,7 +58,7 @@ const (
 	completed  phase = iota
 	stable           // has run for the monitor time
 	monitored        // runs, but not for long enough
-	working          // is a task of a job, and runs
+	working          // is a task of a job and runs, or waits for a copy of its volume
 	starting         // has a node
 	blocked          // has no node, or no task that could start
 	restarting       // starts again after a failure
@@ -74,7 +75,7 @@ func (r replica) phase(o observation) phase {
 		return exhausted
 	case r.failures >= loopFailures && r.failures > orZero(o.policy().MaxAttempts) && r.lastFailure.Sub(r.firstFailure) >= loopTime:
 		return looping
-	case runs(t) && o.completes():
+	case runs(t) && o.completes(), wanted(t) && awaitsVolume(t):
 		return working
 	case runs(t) && max(o.now.Sub(r.since), o.service.UpdatedAt.Sub(t.UpdatedAt)) >= o.config().Monitor: // by either clock
 		return stable
@@ -87,6 +88,9 @@ func (r replica) phase(o observation) phase {
 	}
 	return starting
 }
+
+// awaitsVolume reports whether a task waits for an operation on its volume. That can take hours, and may replace the task.
+func awaitsVolume(t swarm.Task) bool { return strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume) }
 
 // completed reports whether the replica has done its work.
 func (r replica) completed(o observation) bool {
