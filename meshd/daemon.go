@@ -49,6 +49,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/runner"
+	"github.com/meshd/meshd/orchestrator/volumes/archive"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach"
@@ -70,6 +71,7 @@ type Daemon struct {
 	images   *images.Server
 	runner   *runner.Runner
 	disk     *disk.Node
+	archives archive.Streams
 	firewall *firewall.Firewall
 	proxy    *launch.Proxy
 	observer *observe.Observer
@@ -176,6 +178,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	calls, peers := http.NewServeMux(), http.NewServeMux()
 	peers.Handle("/", d.images)
 	peers.HandleFunc("GET "+disk.PeerPath, d.disk.ServePeer)
+	peers.Handle(archive.StreamsPath, &d.archives)
+	archive.Register(d.disk, clusterLink{d})
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
@@ -262,8 +266,8 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 	}
 	return api.New(api.Config{
 		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(), View: d.data.View, Images: engine.Images(),
-		Credentials: d.credentials,
-		Node:        d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
+		Credentials: d.credentials, Archives: &d.archives,
+		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)
 		},

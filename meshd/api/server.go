@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"io"
@@ -30,6 +31,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/credentials"
+	"github.com/meshd/meshd/orchestrator/volumes/archive"
 	"github.com/meshd/meshd/overlay"
 )
 
@@ -78,6 +80,8 @@ type Config struct {
 	StartHolder containers.HolderFunc
 	// Images receives the images that clients push. It may be nil.
 	Images images.Store
+	// Archives passes exports and imports of volumes on to nodes. If it is nil, they fail.
+	Archives *archive.Streams
 	// View returns what this node knows of the swarm, also as a worker. It may be nil.
 	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
@@ -142,7 +146,7 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		pins.Routes(),
-		volumes.Handlers{Node: c.Node, Engine: e}.Routes(),
+		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		mesh.New(mesh.Config{
 			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,

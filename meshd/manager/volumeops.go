@@ -4,13 +4,16 @@ import (
 	"context"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/archive"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
 )
 
 // volumeActions returns what the leader does for each kind of operation on volumes.
 func (m *Manager) volumeActions() operations.Actions {
 	return operations.Actions{
-		store.MoveVolumes: operations.Move(),
+		store.MoveVolumes:   operations.Move(),
+		store.ImportVolumes: archive.Import(disk.Client{Nodes: m.Nodes()}),
 	}
 }
 

@@ -21,6 +21,7 @@ func TestVolumes(t *testing.T) {
 	c.wrap(lab.Engine)("node3", "--data-root "+disk)
 	c.up("--nodes", "3", "--managers", "1")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
+	t.Run("export and import", func(t *testing.T) { testArchives(c.sub(t)) })
 	t.Run("one writer in a directory", func(t *testing.T) { testOneWriter(c.sub(t)) })
 	t.Run("tasks stay with their volume", func(t *testing.T) { testPinnedVolume(c.sub(t)) })
 	c.mustDocker("node1", "node", "update", "--availability", "active", "node2")

@@ -31,7 +31,7 @@ func TestWriteBackup(t *testing.T) {
 		write func(io.Writer) error
 		want  string
 	}{{fails, "old"}, {text, "new"}} {
-		err := writeBackup(nil, link, c.write)
+		err := WriteFile(nil, link, c.write)
 		if (err == nil) != (c.want == "new") {
 			t.Error(err)
 		}
@@ -46,16 +46,16 @@ func TestWriteBackup(t *testing.T) {
 		t.Errorf("files: %v, %v", left, err)
 	}
 	var out bytes.Buffer
-	if err := writeBackup(&out, "-", text); err != nil || out.String() != "new" {
+	if err := WriteFile(&out, "-", text); err != nil || out.String() != "new" {
 		t.Errorf("%q, %v", out.String(), err)
 	}
-	if err := writeBackup(nil, os.DevNull, text); err != nil {
+	if err := WriteFile(nil, os.DevNull, text); err != nil {
 		t.Error(err)
 	}
 	if info, err := os.Stat(os.DevNull); err != nil || info.Mode().IsRegular() {
 		t.Fatal("a device was replaced by a file")
 	}
-	if err := writeBackup(nil, dir, text); err == nil || !strings.Contains(err.Error(), "is a directory") {
+	if err := WriteFile(nil, dir, text); err == nil || !strings.Contains(err.Error(), "is a directory") {
 		t.Error(err)
 	}
 }
@@ -83,7 +83,7 @@ func TestWriteBackupInSharedDirectory(t *testing.T) {
 	}
 	defer reader.Close()
 	for _, name := range []string{link, pipe} {
-		err := writeBackup(nil, name, func(w io.Writer) error {
+		err := WriteFile(nil, name, func(w io.Writer) error {
 			_, err := io.WriteString(w, "secret")
 			return err
 		})

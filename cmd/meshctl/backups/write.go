@@ -43,7 +43,7 @@ func Write(ctx context.Context, dockerCLI command.Cli, name string, o Options) e
 		return err
 	}
 	defer answer.Close()
-	return writeBackup(dockerCLI.Out(), name, func(w io.Writer) error {
+	return WriteFile(dockerCLI.Out(), name, func(w io.Writer) error {
 		if len(to) == 0 {
 			_, err := io.Copy(w, answer)
 			return err
@@ -98,8 +98,8 @@ func readRecipients(values []string) (string, error) {
 	return text.String(), nil
 }
 
-// writeBackup writes a file that only its owner can read, and replaces an existing one when the new one is complete. "-" is standard output.
-func writeBackup(stdout io.Writer, name string, write func(io.Writer) error) error {
+// WriteFile writes a file that only its owner can read, and replaces an existing one when the new one is complete. "-" is standard output.
+func WriteFile(stdout io.Writer, name string, write func(io.Writer) error) error {
 	if name == "-" {
 		return write(stdout)
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"path"
+	"strings"
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -41,6 +42,9 @@ func (s *Server) servePage(w http.ResponseWriter, r *http.Request) error {
 // serveAPI forwards a request of a logged-in user to a path of the API.
 func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target string) error {
 	to := &url.URL{Path: target, RawQuery: r.URL.RawQuery}
+	if _, rest, _ := wire.SplitVersion(target); strings.HasPrefix(rest, "/mesh/") && path.Base(rest) == "export" {
+		return fault.New(http.StatusForbidden, "the dashboard does not export volumes: use meshctl volume export")
+	}
 	if u.Role != Admin {
 		if err := limitViewer(r, to); err != nil {
 			return err

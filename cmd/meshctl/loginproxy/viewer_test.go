@@ -36,6 +36,9 @@ func TestRoles(t *testing.T) {
 			t.Errorf("viewer: %s: %d %s", request, status, text)
 		}
 	}
+	if status, _ := ann.call("POST", "/api/v1.52/mesh/volumes/data/export/", ""); status != 403 {
+		t.Errorf("an admin exports a volume: %d", status)
+	}
 	if status, _ := vic.call("GET", "/shell?task=web.1", ""); status != 403 {
 		t.Errorf("a viewer gets a shell: %d", status)
 	}

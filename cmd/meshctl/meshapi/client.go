@@ -88,6 +88,15 @@ func (c Client) Do(ctx context.Context, method, path string, query url.Values) (
 
 // Send sends a request with a body, which may be nil, and returns the body of the answer. The caller closes it.
 func (c Client) Send(ctx context.Context, method, path string, query url.Values, body io.Reader) (io.ReadCloser, error) {
+	resp, err := c.Open(ctx, method, path, query, body)
+	if err != nil {
+		return nil, err
+	}
+	return resp.Body, nil
+}
+
+// Open is like Send, but returns the whole response.
+func (c Client) Open(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
 	u := url.URL{Scheme: "http", Host: "meshd", Path: path, RawQuery: query.Encode()}
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), body)
 	if err != nil {
@@ -98,7 +107,7 @@ func (c Client) Send(ctx context.Context, method, path string, query url.Values,
 		return nil, fmt.Errorf("cannot connect to meshd: %w", err)
 	}
 	if resp.StatusCode/100 == 2 {
-		return resp.Body, nil
+		return resp, nil
 	}
 	defer resp.Body.Close()
 	text, err := input.ReadAtMost(resp.Body, "the response from meshd", maxResponse)

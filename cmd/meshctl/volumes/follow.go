@@ -33,14 +33,18 @@ func Follow(ctx context.Context, dockerCLI command.Cli, id string) (report.Volum
 	api := meshapi.NewLasting(dockerCLI.Client())
 	defer api.Close()
 	status := statusLine{out: dockerCLI.Err()}
-	for {
+	for uploading := false; ; {
 		var op report.VolumeOp
 		if err := poll(ctx, api, report.VolumeOpsPath+"/"+id, url.Values{"wait": {"1"}}, &op); err != nil {
 			status.end()
+			if uploading { // an import needs its client
+				return op, fmt.Errorf(`%w; "meshctl volume wait %s" tells whether the whole archive has arrived`, err, id)
+			}
 			fmt.Fprintf(dockerCLI.Err(), "The operation goes on without this command. Use \"meshctl volume wait %[1]s\" or \"meshctl volume cancel %[1]s\".\n", id)
 			return op, err
 		}
 		if terminal.MakePrintable(&op); !op.Ended() {
+			uploading = op.Action == "import" && op.Bytes == 0
 			status.show(strings.Join(op.Volumes, ", ")+": "+cmp.Or(op.Step, op.Error, op.Phase), amountDone(op))
 			continue
 		}

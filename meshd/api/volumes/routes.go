@@ -10,17 +10,21 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/volumes/archive"
 )
 
 // Handlers handles the requests about the data in volumes.
 type Handlers struct {
-	Node   member.Node
-	Engine *engine.Engine
+	Node     member.Node
+	Engine   *engine.Engine
+	Archives *archive.Streams
 }
 
 // Routes returns the routes of all handlers.
 func (h Handlers) Routes() []wire.Route {
 	return []wire.Route{
+		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/export", member.Streaming(h.Node, h.exportVolume)),
+		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/import", member.Streaming(h.Node, h.importVolume)),
 		wire.NewRoute(http.MethodGet, report.BackupTargetPath, member.OnManager(h.Node, showTarget)),
 		wire.NewRoute(http.MethodPost, report.BackupTargetPath, member.Streaming(h.Node, setTarget)),
 		wire.NewRoute(http.MethodDelete, report.BackupTargetPath, member.Streaming(h.Node, removeTarget)),

@@ -1,0 +1,102 @@
+package volumes
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/archive"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
+)
+
+// exportVolume streams a volume as a tar file. An error after the first byte breaks the connection, unless the client promises with the
+// parameter trailers to read the result there.
+func (h Handlers) exportVolume(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var vol *store.Volume
+	err := lookup.View(c.Store(), func(v *store.View) (err error) {
+		vol, err = exportSource(v, r.PathValue("id"), r.URL.Query().Get("node"))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	out := &tarResponse{w: w}
+	from := archive.Source{Manager: h.Node.Status().NodeID, Node: vol.NodeID, Volume: vol.Name}
+	exported, err := h.Archives.Export(r.Context(), disk.Client{Nodes: c.Nodes()}, from, out)
+	switch {
+	case err == nil:
+		out.trailer(report.ExportResult, report.ExportComplete)
+		out.trailer(report.ExportWarning, exportWarning(vol, exported))
+	case !out.begun:
+		return fmt.Errorf("node %s: %w", vol.Hostname, err)
+	case wire.IsSet(r, "trailers"):
+		out.trailer(report.ExportResult, fmt.Sprintf("node %s: %v", vol.Hostname, err))
+	default:
+		panic(http.ErrAbortHandler)
+	}
+	return nil
+}
+
+// exportSource returns the copy to export. If the user names a node, the volume need not be recorded: it may be new, or anonymous.
+func exportSource(v *store.View, name, node string) (*store.Volume, error) {
+	if err := checkArchiveRequest(v, name); err != nil {
+		return nil, err
+	}
+	vol, err := volumes.Resolve(v, name, node)
+	if node != "" && errdefs.IsNotFound(err) {
+		var n *store.Node
+		if n, err = lookup.Node(v, node); err == nil {
+			vol = &store.Volume{Name: name, NodeID: n.ID, Hostname: n.Hostname()}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !placement.Reached(v.Node(vol.NodeID)) {
+		return nil, fault.New(http.StatusServiceUnavailable, "cannot export volume %s: node %s is down or was removed", name, vol.Hostname)
+	}
+	return vol, nil
+}
+
+func exportWarning(vol *store.Volume, e archive.Exported) string {
+	switch {
+	case vol.Stale || vol.Released:
+		return fmt.Sprintf("the copy on node %s is not the one that tasks use", vol.Hostname)
+	case e.Writer != "":
+		return fmt.Sprintf("the archive may be inconsistent, because container %.200s was using the volume. For a database, stop it and export again", e.Writer)
+	case e.Changed:
+		return "the archive may be inconsistent, because files changed during the export"
+	}
+	return ""
+}
+
+// tarResponse sends the header with the first byte, so that earlier errors get an ordinary response.
+type tarResponse struct {
+	w     http.ResponseWriter
+	begun bool
+}
+
+// Write implements io.Writer.
+func (t *tarResponse) Write(p []byte) (int, error) {
+	if !t.begun {
+		t.begun = true
+		t.w.Header().Set("Content-Type", "application/x-tar")
+		t.w.Header().Set("Trailer", report.ExportResult+", "+report.ExportWarning)
+	}
+	return t.w.Write(p)
+}
+
+func (t *tarResponse) trailer(name, text string) {
+	const maxText = 1000 // Go's client accepts 4 KiB of trailers
+	t.w.Header().Set(name, url.QueryEscape(text[:min(len(text), maxText)]))
+}

@@ -1,0 +1,12 @@
+// Package archive exports and imports volumes as tar files.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// It writes the PAX format, with GNU tar's records for extended attributes and sparse files. It leaves all access to files to package
+// mirror, so that neither a container nor an archive can lead it out of the volume.
+//
+// The client's manager offers its stream to one node for one request. That node gets an order, and calls the manager:
+//
+//	export   client ◄── manager ◄── PUT over bulk ── node ◄── order of that manager
+//	import   client ──► manager ◄── GET over bulk ── node ◄── order of the leader
+package archive
