@@ -51,6 +51,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/runner"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
+	"github.com/meshd/meshd/orchestrator/volumes/pause"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach"
 )
@@ -72,6 +73,7 @@ type Daemon struct {
 	runner   *runner.Runner
 	disk     *disk.Node
 	archives archive.Streams
+	pauser   *pause.Pauser
 	firewall *firewall.Firewall
 	proxy    *launch.Proxy
 	observer *observe.Observer
@@ -124,6 +126,7 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return survey.Copy(ctx, d.record, func() (survey.Cluster, bool) { return d.Manager() }) })
 	g.Go(func() error { return d.runner.CleanImages(ctx) })
 	g.Go(func() error { return d.disk.Run(ctx) })
+	g.Go(func() error { d.resumePaused(ctx); return nil })
 	g.Go(func() error {
 		return machine.Watch(ctx, d.machineChanged, d.log, machine.ResolvConf, machine.EnginePID)
 	})
@@ -211,6 +214,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	d.registerHandlers(calls, engine)
+	d.registerSnapshots(cfg)
 	return d, nil
 }
 

@@ -18,6 +18,8 @@ const (
 	maxRepeats, quickPass = 2, 2 * time.Second
 	// A local copy is worth its cost if the volume needs at most smallVolume bytes, or copyFactor times the size of its changing files.
 	smallVolume, copyFactor = 128 << 20, 8
+	// fewFiles can be checked for changes in no time.
+	fewFiles = 20_000
 )
 
 // backup is an order in progress.
@@ -64,7 +66,12 @@ func (n Node) backUp(ctx context.Context, order Backup, report func(disk.Progres
 
 func (b *backup) run(ctx context.Context) error {
 	b.moment = time.Now()
-	if err := livePass(ctx, b.sources...); err != nil {
+	read := (*source).readUnlessBusy
+	if b.Mode == Live {
+		read = (*source).readLive
+	}
+	// All are marked before the first is read, and checked after the last. So if none has changed, they are from one moment.
+	if err := each(ctx, b.sources, (*source).mark, read, (*source).noteChanges); err != nil {
 		return err
 	}
 	switch {
@@ -76,15 +83,11 @@ func (b *backup) run(ctx context.Context) error {
 	return b.prepare(ctx, b.sources)
 }
 
-// livePass backs up volumes while their containers run, and finds out what has changed meanwhile.
-func livePass(ctx context.Context, sources ...*source) error {
-	return each(ctx, sources, (*source).mark, (*source).readLive, (*source).noteChanges)
-}
-
+// repeatWhile takes further passes while the containers run.
 func repeatWhile(ctx context.Context, needed func(*source) bool, sources ...*source) error {
 	for _, s := range sources {
 		for i := 0; i < maxRepeats && needed(s); i++ {
-			if err := livePass(ctx, s); err != nil {
+			if err := each(ctx, []*source{s}, (*source).mark, (*source).readLive, (*source).noteChanges); err != nil {
 				return err
 			}
 		}
@@ -111,13 +114,13 @@ func (b *backup) prepare(ctx context.Context, sources []*source) error {
 		return b.finish(ctx)
 	}
 	s, next := sources[0], func(ctx context.Context) error { return b.prepare(ctx, sources[1:]) }
-	cheap := s.size.Bytes <= max(smallVolume, copyFactor*s.changedBytes)
+	cheap := s.worthCopying()
 	if cheap {
 		if err := b.withCopy(ctx, s, next); !errors.Is(err, errNoRoom) {
 			return err
 		}
 	}
-	if err := repeatWhile(ctx, func(s *source) bool { return s.outdated() && s.took > quickPass }, s); err != nil {
+	if err := repeatWhile(ctx, func(s *source) bool { return errors.Is(s.incomplete, errUnread) || s.outdated() && s.took > quickPass }, s); err != nil {
 		return err
 	}
 	if !cheap && s.outdated() && s.took > b.MaxPause/4 { // the last pass would take as long

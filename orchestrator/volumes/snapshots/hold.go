@@ -69,7 +69,7 @@ func (b *backup) writers(ctx context.Context) (ids []string, tasks int, err erro
 			if !u.Writes || !u.Running && !u.Paused || slices.Contains(ids, u.ID) {
 				continue
 			}
-			if ids = append(ids, u.ID); u.TaskID != "" {
+			if ids = append(ids, u.ID); u.TaskID != "" && !u.Bound {
 				tasks++
 			}
 		}

@@ -34,8 +34,6 @@ func parseOrigin(tags []string) origin {
 	return origin{}
 }
 
-func shiftOf(v disk.Volume) mirror.Shift { return mirror.Shift{UID: uint32(v.UID), GID: uint32(v.GID)} }
-
 func (n Node) restore(ctx context.Context, order restoration, report func(disk.Progress)) (none struct{}, err error) {
 	v := order.Volume
 	repo, err := n.connect(v.Repository)
@@ -48,7 +46,7 @@ func (n Node) restore(ctx context.Context, order restoration, report func(disk.P
 	}
 	from := parseOrigin(tags)
 	return none, n.Disk.Fill(ctx, order.Op, v.Name, from.size, func(ctx context.Context, to disk.Volume) error {
-		if from.shift == shiftOf(to) {
+		if from.shift == to.Shift() {
 			return n.download(ctx, repo, v, to.Dir, report)
 		}
 		// The two engines have different settings for userns-remap, so the files need other owners.
@@ -56,7 +54,7 @@ func (n Node) restore(ctx context.Context, order restoration, report func(disk.P
 			if err := n.download(ctx, repo, v, dir, report); err != nil {
 				return err
 			}
-			_, err := mirror.Copy(ctx, mirror.NewSender(dir, from.shift), mirror.NewReceiver(to.Dir, shiftOf(to)), mirror.Pass{Last: true})
+			_, err := mirror.Copy(ctx, mirror.NewSender(dir, from.shift), mirror.NewReceiver(to.Dir, to.Shift()), mirror.Pass{Last: true})
 			return err
 		})
 	})

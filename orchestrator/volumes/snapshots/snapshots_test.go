@@ -115,7 +115,7 @@ func TestWriterThatIsNotPaused(t *testing.T) {
 
 func TestStop(t *testing.T) {
 	r := newRig(t)
-	bound := disk.User{ID: "bound", Running: true, Writes: true}
+	bound := disk.User{ID: "bound", TaskID: "2", Running: true, Writes: true, Bound: true}
 	r.Engine.SetUsers("a", disk.User{ID: "db", TaskID: "1", Running: true, Writes: true}, bound)
 	var steps []string
 	r.onStep = func(step string) {

@@ -11,6 +11,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/restic"
 )
 
+var errUnread = errors.New("it was not read")
+
 // source is one volume of a backup in progress.
 type source struct {
 	disk.Volume
@@ -43,7 +45,7 @@ type localCopy struct {
 }
 
 func (n Node) open(ctx context.Context, v Volume, report func(disk.Progress)) (s *source, err error) {
-	s = &source{restic: n.Restic, report: report, snapshot: Snapshot{ID: v.Snapshot}}
+	s = &source{restic: n.Restic, report: report, incomplete: errUnread, snapshot: Snapshot{ID: v.Snapshot}}
 	if s.Volume, err = n.Disk.Open(ctx, v.Name); err != nil {
 		return nil, err
 	}
@@ -72,6 +74,20 @@ func (s *source) noteChanges(ctx context.Context) error {
 	return err
 }
 
+func (s *source) worthCopying() bool {
+	return s.size.Bytes <= max(smallVolume, copyFactor*s.changedBytes)
+}
+
+// readUnlessBusy skips a volume that will get a local copy anyway. For a busy database, restic would upload most of the data twice.
+func (s *source) readUnlessBusy(ctx context.Context) error {
+	if s.size.Files <= fewFiles {
+		if err := s.noteChanges(ctx); err != nil || s.changed && s.worthCopying() {
+			return err
+		}
+	}
+	return s.readLive(ctx)
+}
+
 func (s *source) readLive(ctx context.Context) error {
 	parent := s.snapshot.ID
 	err := s.read(ctx, StepRead, restic.Source{Dir: s.Dir, Parent: parent})
@@ -84,7 +100,7 @@ func (s *source) readLive(ctx context.Context) error {
 // read makes a snapshot.
 func (s *source) read(ctx context.Context, step string, from restic.Source) error {
 	began := time.Now()
-	from.Tags = []string{origin{s.size, shiftOf(s.Volume)}.tag()}
+	from.Tags = []string{origin{s.size, s.Shift()}.tag()}
 	s.progress(step, 0)
 	made, err := s.restic.Backup(ctx, s.repo, from, func(done, _ int64) { s.progress(step, done) })
 	if err != nil && !errors.Is(err, restic.ErrIncomplete) {

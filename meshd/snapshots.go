@@ -1,0 +1,27 @@
+package meshd
+
+import (
+	"context"
+	"path/filepath"
+
+	"github.com/meshd/meshd/meshd/node"
+	"github.com/meshd/meshd/orchestrator/volumes/pause"
+	"github.com/meshd/meshd/orchestrator/volumes/restic"
+	"github.com/meshd/meshd/orchestrator/volumes/snapshots"
+)
+
+// registerSnapshots lets the node back up and restore volumes.
+func (d *Daemon) registerSnapshots(cfg Config) {
+	d.pauser = pause.New(cfg.Engine, filepath.Join(cfg.RunDir, "paused"))
+	snapshots.Register(snapshots.Node{
+		Disk: d.disk, Restic: restic.Program{Dir: node.Dir(cfg.StateDir).Restic()}, Cluster: clusterLink{d},
+		Exec: d.runner.BeforeBackup, Pause: d.pauser.While, Logger: cfg.Logger,
+	})
+}
+
+// resumePaused resumes the containers that an earlier daemon has left paused.
+func (d *Daemon) resumePaused(ctx context.Context) {
+	if err := d.pauser.Recover(ctx); err != nil && ctx.Err() == nil {
+		d.log.Error("cannot resume containers after a backup", "error", err)
+	}
+}
