@@ -1,9 +1,12 @@
 package agent_test
 
 import (
+	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
@@ -83,4 +86,33 @@ func TestEndedTaskIsStopped(t *testing.T) {
 	r.start()
 	r.send(full(task("old", swarm.TaskStateOrphaned, swarm.TaskStateShutdown)))
 	r.waitFor("the container has stopped", func() bool { return r.engine.State("old") == agent.ContainerExited })
+}
+
+// gate is an agent.Volumes that admits nothing at 0, containers at 1, and their start at 2.
+type gate struct{ atomic.Int32 }
+
+func (g *gate) Admit(_ context.Context, volumes []protocol.TaskVolume, starting bool) error {
+	if level := g.Load(); level == 0 || level == 1 && starting {
+		return errdefs.ErrUnavailable.WithMessage(volumes[0].Name + " is away")
+	}
+	return nil
+}
+
+func (*gate) Report(context.Context, []protocol.Volume) (protocol.VolumeReport, error) {
+	return protocol.VolumeReport{}, nil
+}
+
+func TestTaskWaitsForItsData(t *testing.T) {
+	r, g, db := newRig(t), &gate{}, writer("db", "db", 1, true)
+	r.cfg.Volumes, db.Volumes = g, []protocol.TaskVolume{{Name: "data"}}
+	r.start()
+	r.send(full(db))
+	for _, state := range []swarm.TaskState{swarm.TaskStatePreparing, swarm.TaskStateReady} {
+		r.waitFor("the task says why it stays "+string(state), func() bool {
+			s := r.managers.Status("db")
+			return s.State == state && s.Err == "data is away"
+		})
+		g.Add(1)
+	}
+	r.waitForState("db", swarm.TaskStateRunning)
 }

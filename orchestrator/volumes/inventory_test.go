@@ -75,6 +75,8 @@ func TestHomeFollowsReports(t *testing.T) {
 	report("n3", data)
 	expect("after the machine has joined again with its disk", "n3")
 
+	do(func(tx *store.Tx) { applyReport(tx, "n3", protocol.VolumeReport{MovedAway: []string{"data"}}) })
+	expect("after a move that a restored state does not know", "n3")
 	report("n3")
 	expect("after the volume was removed", "n1")
 	do(func(tx *store.Tx) { tx.Remove(tx.Node("n1")) })

@@ -1,14 +1,17 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/orchestrator/rpc"
 )
 
@@ -72,7 +75,7 @@ func (n *Node) removeName(ctx context.Context, v Volume) error {
 	}
 	err := n.cfg.Engine.RemoveVolume(ctx, v.Name)
 	if !errdefs.IsConflict(err) {
-		return ignoreNotFound(err)
+		return cmp.Or(ignoreNotFound(err), durable.SyncDir(filepath.Dir(v.home)))
 	}
 	users, failure := n.cfg.Engine.VolumeUsers(ctx, v.Name, v.Dir)
 	if failure != nil || !slices.ContainsFunc(users, func(u User) bool { return u.TaskID == "" }) {

@@ -43,26 +43,17 @@ type grant struct {
 }
 
 // survey describes the volumes before a pass.
-func (n *Node) survey(ctx context.Context, c call) (map[string]source, error) {
+func (n *Node) survey(ctx context.Context, c call) (_ map[string]source, err error) {
 	if n.journal.record(c.ID).Phase == ended {
 		return nil, errEnded
 	}
-	out, stamps := map[string]source{}, map[string]string{}
+	out := map[string]source{}
 	for _, name := range c.Volumes {
-		s, err := n.describe(ctx, name, c.Pass.Last)
-		if err != nil {
+		if out[name], err = n.describe(ctx, name, c.Pass.Last); err != nil {
 			return nil, err
 		}
-		out[name], stamps[name] = s, s.Stamp
 	}
-	// The rest needs room on the disk, but volumes must be able to leave a full one.
-	var err error
-	if c.Pass.Last {
-		err = n.journal.save(c.ID, func(r *record) { r.Sent = stamps })
-	}
-	if err != nil {
-		n.cfg.Logger.Warn("cannot record the last pass, the old copy will not expire", "volumes", c.Volumes, "error", err)
-	}
+	// A pin needs room on the disk, but volumes must be able to leave a full one. It is not retried while the tasks are stopped.
 	if c.unpin == nil && (!c.Pass.Last || c.senders == nil) {
 		if c.unpin, err = n.cfg.Pin(ctx, c.Volumes); err != nil {
 			n.cfg.Logger.Warn("cannot protect volumes from pruning while they move", "volumes", c.Volumes, "error", err)
@@ -116,7 +107,7 @@ func (n *Node) send(ctx context.Context, c call) (none struct{}, err error) {
 		}
 	}
 	if c.Pass.Last {
-		err = n.checkUnchanged(ctx, c)
+		err = n.confirm(ctx, c)
 	}
 	return none, err
 }
@@ -134,8 +125,9 @@ func (n *Node) sendVolume(ctx context.Context, c call, name string, conn net.Con
 	return copyError(name, err)
 }
 
-// checkUnchanged returns a conflict if the volumes were written to since the survey, even by a container that is gone again.
-func (n *Node) checkUnchanged(ctx context.Context, c call) error {
+// confirm records the last pass. It returns a conflict if the volumes have changed since the survey, even by a container that is gone again.
+func (n *Node) confirm(ctx context.Context, c call) error {
+	stamps := map[string]string{}
 	for _, name := range c.Volumes {
 		now, err := n.describe(ctx, name, true)
 		if err != nil {
@@ -144,6 +136,10 @@ func (n *Node) checkUnchanged(ctx context.Context, c call) error {
 		if now.Stamp != c.Sources[name].Stamp {
 			return copyError(name, mirror.ErrChanged)
 		}
+		stamps[name] = now.Stamp
+	}
+	if err := n.journal.save(c.ID, func(r *record) { r.Sent = stamps }); err != nil {
+		n.cfg.Logger.Warn("cannot record the last pass, the old copy will not expire", "volumes", c.Volumes, "error", err)
 	}
 	return nil
 }

@@ -75,6 +75,11 @@ type Engine struct {
 // Dir returns the directory of a volume.
 func (e *Engine) Dir(name string) string { return filepath.Join(e.Root, "volumes", name, "_data") }
 
+func (e *Engine) exists(name string) bool {
+	_, err := os.Stat(filepath.Dir(e.Dir(name)))
+	return err == nil
+}
+
 // SetUsers replaces the containers that have a volume.
 func (e *Engine) SetUsers(name string, users ...disk.User) {
 	e.mu.Lock()
@@ -91,8 +96,8 @@ func (e *Engine) DataRoot(context.Context) (dir string, uid, gid int, err error)
 func (e *Engine) InspectVolume(_ context.Context, name string) (volume.Volume, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	s, ok := e.specs[name]
-	if !ok {
+	s := e.specs[name]
+	if !e.exists(name) {
 		return volume.Volume{}, errdefs.ErrNotFound.WithMessage("get " + name + ": no such volume")
 	}
 	return volume.Volume{Name: name, Driver: "local", Mountpoint: e.Dir(name), Labels: s.Labels, Options: s.Options}, nil
@@ -102,7 +107,7 @@ func (e *Engine) InspectVolume(_ context.Context, name string) (volume.Volume, e
 func (e *Engine) CreateVolume(_ context.Context, name string, spec disk.Spec) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if _, exists := e.specs[name]; exists {
+	if e.exists(name) {
 		return nil
 	}
 	e.specs[name] = spec
