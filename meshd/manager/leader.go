@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/scheduler"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups"
 )
 
 // loops returns the control loops of one term as leader, in the order in which a task passes through them.
@@ -28,6 +29,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "reaper", Run: reaper.New(reaper.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "volumes", Run: volumes.NewLoop(m.store, term, m.log).Run},
 		{Name: "volume operations", Run: func(ctx context.Context) error { return m.operations.Lead(ctx, term, m.volumeActions()) }},
+		{Name: "volume backups", Run: backups.NewLoop(m.store, term, m.log).Run},
 		{Name: "images", Run: func(ctx context.Context) error { return m.catalog.Lead(ctx, term) }},
 		{Name: "contents", Run: contents.NewLoop(m.store, term, m.log).Run},
 		{Name: "history", Run: history.NewLoop(m.store, term, m.log).Run},

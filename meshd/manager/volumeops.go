@@ -5,15 +5,19 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
+	"github.com/meshd/meshd/orchestrator/volumes/backups"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
 )
 
 // volumeActions returns what the leader does for each kind of operation on volumes.
 func (m *Manager) volumeActions() operations.Actions {
+	target := backups.Actions{Vault: m.vault, Disks: disk.Client{Nodes: m.hub}}
 	return operations.Actions{
-		store.MoveVolumes:   operations.Move(),
-		store.ImportVolumes: archive.Import(disk.Client{Nodes: m.Nodes()}),
+		store.MoveVolumes:    operations.Move(),
+		store.ImportVolumes:  archive.Import(disk.Client{Nodes: m.Nodes()}),
+		store.BackUpVolumes:  target.BackUp(),
+		store.RestoreVolumes: target.Restore(),
 	}
 }
 

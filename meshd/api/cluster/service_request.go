@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -36,6 +37,7 @@ func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
 			out = append(out, spec.ServiceWarnings(&stored.Spec)...)
 			out = append(out, access.Spec(&stored.Spec).Warnings(v)...)
 			out = append(out, order.Warnings(v, stored)...)
+			out = append(out, schedule.Warnings(v, stored)...)
 			out = append(out, volumes.Warnings(v, stored, services.Tasks(s.Mode, 0))...)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/reaper"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 )
 
 // validateLabels checks the mesh.* labels of a service, each with the parser of the package that reads it. Those for HTTP are in http.go.
@@ -23,6 +24,9 @@ func validateLabels(s *swarm.ServiceSpec) error {
 		return fault.Invalid("%v", err)
 	}
 	if err := fence.Check(s); err != nil {
+		return fault.Invalid("%v", err)
+	}
+	if err := schedule.Check(s); err != nil {
 		return fault.Invalid("%v", err)
 	}
 	if err := order.Check(s); err != nil {

@@ -35,5 +35,8 @@ func (h Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath, member.OnManager(h.Node, listOperations)),
 		wire.NewRoute(http.MethodGet, report.VolumeOpsPath+"/*", member.OnManager(h.Node, inspectOperation)),
 		wire.NewRoute(http.MethodPost, report.VolumeOpsPath+"/*/cancel", member.OnManager(h.Node, cancelOperation)),
+		wire.NewRoute(http.MethodGet, report.VolumeBackupsPath, member.Streaming(h.Node, listBackups)),
+		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/backup", member.Streaming(h.Node, backUp)),
+		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/restore", member.Streaming(h.Node, restore)),
 	}
 }

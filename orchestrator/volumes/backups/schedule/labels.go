@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
 )
 
 // Values of label.BackupMode.
@@ -36,6 +37,8 @@ type Settings struct {
 	Next         func(time.Time) time.Time
 	Before, Mode string
 	MaxPause     time.Duration
+	// Keep keeps all backups if the service has neither a schedule nor a label for that.
+	Keep retention.Policy
 }
 
 // SettingsOf parses the labels of a service. Errors name the label.
@@ -48,6 +51,11 @@ func SettingsOf(labels map[string]string) (s Settings, err error) {
 	}
 	if !slices.Contains([]string{Pause, Stop, Live}, s.Mode) {
 		return Settings{}, fmt.Errorf("label %s: invalid value %q, must be %s, %s or %s", label.BackupMode, s.Mode, Pause, Stop, Live)
+	}
+	if keep := labels[label.BackupKeep]; keep != "" || s.Next != nil {
+		if s.Keep, err = retention.Parse(keep); err != nil {
+			return Settings{}, fmt.Errorf("label %s: %w", label.BackupKeep, err)
+		}
 	}
 	text := cmp.Or(labels[label.BackupMaxPause], "1m")
 	if s.MaxPause, err = time.ParseDuration(text); err != nil || s.MaxPause < time.Second || s.MaxPause > 24*time.Hour {

@@ -1,0 +1,153 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/vault"
+)
+
+// backupPatience is how long a request waits for a regular backup of its volume to end.
+const backupPatience = time.Minute
+
+// awaitRegularBackup waits for a while until no regular backup is in the way of an operation.
+func awaitRegularBackup(ctx context.Context, c member.Control, op *store.VolumeOp) {
+	ctx, cancel := context.WithTimeout(ctx, backupPatience)
+	defer cancel()
+	_ = c.Store().Await(ctx, func(v *store.View) bool { return backups.InTheWay(v, op) == nil }) // volumes.Create reports the conflict
+}
+
+// backUp starts a backup, and returns the operation.
+func backUp(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var op *store.VolumeOp
+	var out report.VolumeOp
+	plan := func(v *store.View) (err error) {
+		if op, err = backups.PlanBackup(v, r.PathValue("id"), r.URL.Query().Get("node")); err == nil {
+			out = describe(v, op)
+		}
+		return err
+	}
+	if err := lookup.View(c.Store(), plan); err != nil {
+		return err
+	}
+	awaitRegularBackup(r.Context(), c, op)
+	if err := createPlanned(r.Context(), c, func(v *store.View) (*store.VolumeOp, error) { err := plan(v); return op, err }); err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusCreated, out)
+	return nil
+}
+
+// createPlanned stores the operation that plan returns.
+func createPlanned(ctx context.Context, c member.Control, plan func(*store.View) (*store.VolumeOp, error)) error {
+	ctx, cancel := context.WithTimeout(ctx, member.ManagerTimeout)
+	defer cancel()
+	return store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
+		op, err := plan(tx.View)
+		if err != nil {
+			return err
+		}
+		return volumes.Create(tx, op)
+	})
+}
+
+// knownRepositories returns the repositories of a volume. If it finds none, it reads the target, since a restored cluster may not know all.
+func knownRepositories(ctx context.Context, c member.Control, name string) (out []*store.Repository, err error) {
+	read := func(v *store.View) error {
+		if out = v.RepositoriesOf(name); !schedule.HasTarget(v) {
+			return fault.New(http.StatusConflict, "%s", schedule.NoTarget)
+		}
+		return nil
+	}
+	if err := lookup.View(c.Store(), read); err != nil || len(out) > 0 {
+		return out, err
+	}
+	if err := c.Vault().Refresh(ctx); err != nil {
+		return nil, err
+	}
+	err = lookup.View(c.Store(), read)
+	return out, err
+}
+
+func describeBackup(b vault.Backup) report.VolumeBackup {
+	return report.VolumeBackup{ID: b.ID, Repository: b.Repository, Volume: b.Volume, Service: b.Service, Hostname: b.Hostname, Time: b.Time, Size: b.Size, Added: b.Added}
+}
+
+// listBackups returns the backups of the volume in the parameter volume, the newest first, or else the newest backup of each volume.
+func listBackups(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var out []report.VolumeBackup
+	name := r.URL.Query().Get("volume")
+	if name == "" {
+		c.Store().View(func(v *store.View) { out = newestBackups(v) })
+		wire.ReplyList(w, out)
+		return nil
+	}
+	repositories, err := knownRepositories(r.Context(), c, name)
+	if err != nil {
+		return err
+	}
+	for _, repository := range repositories {
+		all, err := c.Vault().List(r.Context(), repository.Path)
+		if err != nil {
+			return err
+		}
+		for i, b := range slices.Backward(all) {
+			row := describeBackup(b)
+			if i > 0 && b.Lineage != all[i-1].Lineage {
+				row.Notes = append(row.Notes, "first after the volume was replaced")
+			}
+			if b.Foreign {
+				row.Notes = append(row.Notes, "of an earlier or another cluster")
+			}
+			out = append(out, row)
+		}
+	}
+	wire.ReplyList(w, out)
+	return nil
+}
+
+// newestBackups returns a row for each repository, and for each volume that should have one.
+func newestBackups(v *store.View) (out []report.VolumeBackup) {
+	statuses := map[string]schedule.Status{}
+	for _, s := range schedule.Statuses(v, time.Now()) {
+		if statuses[s.Repository] = s; v.Repository(s.Repository) == nil {
+			out = append(out, report.VolumeBackup{Volume: s.Volume, Service: s.Service, Notes: backupNotes(&store.Repository{}, s)})
+		}
+	}
+	for _, r := range v.Repositories() {
+		row := describeBackup(vault.Backup{VolumeBackup: r.Newest, Volume: r.Volume, Service: r.Service, Hostname: r.Hostname})
+		row.Repository, row.Notes = r.Path, backupNotes(r, statuses[r.Path])
+		out = append(out, row)
+	}
+	slices.SortStableFunc(out, func(a, b report.VolumeBackup) int { return strings.Compare(a.Volume, b.Volume) })
+	return out
+}
+
+func backupNotes(r *store.Repository, s schedule.Status) (notes []string) {
+	note := func(applies bool, text string) {
+		if applies {
+			notes = append(notes, text)
+		}
+	}
+	failed := cmp.Or(s.Failed, r.Backup.Error)
+	note(r.Newest.ID == "", "no backup yet")
+	note(s.Volume == "", "no schedule")
+	note(s.Overdue, "overdue")
+	note(s.Waits != "" && s.Waits != failed, s.Waits)
+	note(failed != "", "last attempt failed: "+failed)
+	note(r.Check.Error != "", "last check failed: "+r.Check.Error)
+	return notes
+}

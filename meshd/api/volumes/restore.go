@@ -1,0 +1,106 @@
+package volumes
+
+import (
+	"context"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups"
+	"github.com/meshd/meshd/orchestrator/volumes/operations"
+	"github.com/meshd/meshd/orchestrator/volumes/vault"
+)
+
+var restoredName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}$`)
+
+// restoration is a request to restore a volume, with the backups that it means and the response.
+type restoration struct {
+	body    report.VolumeRestoreRequest
+	request backups.Request
+	group   []vault.Backup
+	out     report.VolumeRestore
+}
+
+// restore describes a restore, and starts it unless this is a dry run.
+func restore(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var x restoration
+	if err := wire.DecodeBody(w, r, &x.body); err != nil {
+		return err
+	}
+	err := x.choose(r.Context(), c, r.PathValue("id"))
+	if err != nil {
+		return err
+	}
+	var op *store.VolumeOp
+	if c.Store().View(func(v *store.View) { op, err = x.plan(v) }); err == nil && !x.body.DryRun {
+		if err = cancelRegularBackup(r.Context(), c, op); err == nil {
+			err = createPlanned(r.Context(), c, x.plan)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusOK, x.out)
+	return nil
+}
+
+func (x *restoration) choose(ctx context.Context, c member.Control, name string) error {
+	if as := x.body.As; as != "" && (!restoredName.MatchString(as) || volumes.Anonymous(as)) {
+		return fault.Invalid("invalid volume name %q: use 2 to 200 letters, digits and _.-, beginning with a letter or digit", as)
+	}
+	x.request = backups.Request{Volume: name, At: x.body.At, ID: x.body.ID, From: x.body.From, As: x.body.As}
+	repositories, err := knownRepositories(ctx, c, name)
+	if err == nil {
+		x.group, err = backups.Choose(ctx, c.Vault().List, repositories, x.request)
+	}
+	return err
+}
+
+// plan returns the operation, and fills in the response.
+func (x *restoration) plan(v *store.View) (*store.VolumeOp, error) {
+	if x.body.To != "" {
+		n, err := lookup.Node(v, x.body.To)
+		if err != nil {
+			return nil, err
+		}
+		x.request.To = n.ID
+	}
+	op, err := backups.PlanRestore(v, x.request, x.group)
+	if err != nil {
+		return nil, err
+	}
+	x.out = report.VolumeRestore{NodeID: op.To, Hostname: operations.Hostname(v, op.To), Effects: backups.Effects(v, op), Warnings: backups.Warnings(v, op)}
+	for _, b := range x.group {
+		x.out.Backups = append(x.out.Backups, describeBackup(b))
+	}
+	if x.body.DryRun {
+		return op, nil
+	}
+	if x.out.Operation = op.ID; len(x.out.Effects) > 0 && !x.body.Replace {
+		return nil, fault.New(http.StatusConflict, "the restore needs a confirmation: %s", strings.Join(x.out.Effects, " "))
+	}
+	return op, nil
+}
+
+// cancelRegularBackup ends a scheduled backup of the data that a restore replaces. It might take hours, or push out the wanted backup.
+func cancelRegularBackup(ctx context.Context, c member.Control, op *store.VolumeOp) error {
+	err := store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
+		if other := backups.InTheWay(tx.View, op); other != nil {
+			next := *other
+			next.Cancel = "canceled for a restore"
+			tx.Update(&next)
+		}
+		return nil
+	})
+	if err == nil {
+		awaitRegularBackup(ctx, c, op)
+	}
+	return err
+}
