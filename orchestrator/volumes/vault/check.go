@@ -37,6 +37,9 @@ func (v *Vault) check(ctx context.Context, r store.Repository) error {
 	if err := cmp.Or(g.checkKey(ctx), g.loadSnapshots(ctx)); err != nil {
 		return err
 	}
+	if len(g.snapshots) == 0 {
+		return errors.New("the target no longer lists any of the backups")
+	}
 	if r.Checks == 0 || r.CheckAsked > 0 || r.Damaged {
 		return g.readData(ctx, 0, 1)
 	}
@@ -107,7 +110,9 @@ func (g *Grant) readData(ctx context.Context, turn, n int) error {
 // prune removes the data that no snapshot needs.
 func (v *Vault) prune(ctx context.Context, r store.Repository) error {
 	g, err := v.Grant(ctx, r.Path, "", pruning)
-	if err != nil {
+	if errors.Is(err, errNoRepository) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	defer g.Close()

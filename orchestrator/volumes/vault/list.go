@@ -36,6 +36,8 @@ type Backup struct {
 	Node string `json:",omitempty"`
 	// Foreign is set by List if another cluster has made the backup, or this one before it was restored.
 	Foreign bool `json:"-"`
+	// unrelated is set if that cluster has another ID.
+	unrelated bool
 }
 
 // entry is a file of a list. Its name has a number that orders the backups whatever the clocks said.
@@ -85,24 +87,32 @@ func (v *Vault) List(ctx context.Context, path string) ([]Backup, error) {
 func (t target) backups(entries []entry) (list []Backup) {
 	for _, e := range entries {
 		if !e.damaged { // checks report the others
-			e.Foreign = e.Writer != t.writer
+			e.Foreign, e.unrelated = e.Writer != t.writer, !strings.HasPrefix(e.Writer, t.cluster)
 			list = append(list, e.Backup)
 		}
 	}
 	return list
 }
 
-// Newest returns the last backup of this cluster in a list, or else the last of any. It reports false for an empty list.
-func Newest(list []Backup) (Backup, bool) {
-	for _, b := range slices.Backward(list) {
-		if !b.Foreign {
-			return b, true
+// Newest returns the last backup of this cluster in a list, or else the last from before its restore, or else the last of any. It
+// reports false for an empty list.
+func Newest(list []Backup) (newest Backup, ok bool) {
+	for _, b := range list {
+		if !ok || b.distance() <= newest.distance() {
+			newest, ok = b, true
 		}
 	}
-	if len(list) == 0 {
-		return Backup{}, false
+	return newest, ok
+}
+
+func (b Backup) distance() int {
+	switch {
+	case b.unrelated:
+		return 2
+	case b.Foreign:
+		return 1
 	}
-	return list[len(list)-1], true
+	return 0
 }
 
 // entries returns the list of a repository.

@@ -17,6 +17,8 @@ import (
 // manager's own state may be on the same disk.
 const reserve = 1 << 30
 
+var errNoRepository = errors.New("the target does not have it")
+
 // repository is a repository in a target.
 type repository struct {
 	target
@@ -44,6 +46,9 @@ func (r repository) name(kind, id string) string {
 // config returns the configuration file.
 func (r repository) config(ctx context.Context) ([]byte, error) {
 	file, err := filestore.Read(ctx, r.files, r.path+"/config", maxSmall)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errNoRepository
+	}
 	if _, ok := r.master.open(file); err == nil && !ok {
 		err = errors.New("its configuration is damaged, or belongs to another target or path")
 	}
@@ -53,7 +58,7 @@ func (r repository) config(ctx context.Context) ([]byte, error) {
 // ensure returns the configuration file, and creates the repository if there is none.
 func (r repository) ensure(ctx context.Context, password passwordKey) ([]byte, error) {
 	config, err := r.config(ctx)
-	if !errors.Is(err, fs.ErrNotExist) {
+	if !errors.Is(err, errNoRepository) {
 		return config, err
 	}
 	if config, err = r.master.config(); err != nil {

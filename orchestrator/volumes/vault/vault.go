@@ -61,6 +61,8 @@ type target struct {
 	files filestore.Store
 	// writer identifies this cluster. It changes with a restore, because the original may still be running.
 	writer string
+	// cluster is its ID, with which writer begins.
+	cluster string
 }
 
 // current returns the target of the cluster without touching it.
@@ -69,7 +71,7 @@ func (v *Vault) current() (t target, err error) {
 	v.cfg.Store.View(func(view *store.View) {
 		if c := view.Cluster(); c != nil && c.BackupTarget != nil {
 			t, err = newTarget(*c.BackupTarget), nil
-			if t.writer = c.ID; !c.Restored.IsZero() {
+			if t.cluster, t.writer = c.ID, c.ID; !c.Restored.IsZero() {
 				t.writer += fmt.Sprint("-", c.Restored.UnixMicro())
 			}
 		}

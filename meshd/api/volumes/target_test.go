@@ -1,0 +1,54 @@
+package volumes_test
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/orchestrator/filestore"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+func TestTarget(t *testing.T) {
+	const path, post = report.BackupTargetPath, http.MethodPost
+	r, set := apitest.New(t), report.SetBackupTarget{Folder: t.TempDir(), Password: "open sesame, please"}
+	r.Do(post, path, set).Want(http.StatusBadRequest, "level 2")
+	r.Change(func(tx *store.Tx) error {
+		next := *tx.Cluster()
+		next.Level = store.LevelKinds
+		tx.Update(&next)
+		return nil
+	})
+	r.Do(post, path, set).Want(http.StatusOK, "")
+	r.Do(post, path+"/check", nil).Want(http.StatusNotFound, "no volume")
+	for _, read := range []string{path, path + "/password", "/swarm", "/info"} {
+		if strings.Contains(string(r.Do(http.MethodGet, read, nil).Body), "sesame") {
+			t.Errorf("%s shows the password", read)
+		}
+	}
+
+	for day := 1; day <= 3; day++ {
+		entry := fmt.Appendf(nil, `{"Volume":"data","Time":"2026-12-%02dT12:00:00Z"}`, day)
+		if err := filestore.Folder(set.Folder).Put(t.Context(), fmt.Sprintf("_meshd/backups/data+db/%010d-a%d%062d", day, day, 0), entry); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.Do(post, path, set).Want(http.StatusOK, "")
+	forget := func(req report.ForgetBackups) apitest.Response { return r.Do(post, path+"/forget/data", req) }
+	forget(report.ForgetBackups{}).Want(http.StatusBadRequest, "one way")
+	forget(report.ForgetBackups{IDs: []string{"a1"}, All: true}).Want(http.StatusBadRequest, "one way")
+	forget(report.ForgetBackups{IDs: []string{"a"}}).Want(http.StatusBadRequest, "several")
+	forget(report.ForgetBackups{IDs: []string{"a2", ""}}).Want(http.StatusNotFound, "")
+	forget(report.ForgetBackups{All: true, DryRun: true}).Want(http.StatusOK, "")
+	forget(report.ForgetBackups{IDs: []string{"a3"}}).Want(http.StatusOK, "")
+	forget(report.ForgetBackups{Before: time.Date(2026, 12, 2, 0, 0, 0, 0, time.UTC)}).Want(http.StatusOK, "")
+	if left := apitest.Decode[[]report.ForgottenBackup](forget(report.ForgetBackups{All: true, DryRun: true})); len(left) != 1 || left[0].Time.Day() != 2 {
+		t.Errorf("%+v are left, want the second", left)
+	}
+	r.Do(http.MethodDelete, path+"?force=false", nil).Want(http.StatusConflict, "--force")
+	r.Do(http.MethodDelete, path+"?force=true", nil).Want(http.StatusNoContent, "")
+}

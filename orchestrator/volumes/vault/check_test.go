@@ -1,0 +1,134 @@
+package vault
+
+import (
+	"bytes"
+	"crypto/rand"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/filestore/filestoretest"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/eventually"
+)
+
+func TestLifeInFolder(t *testing.T) {
+	t.Parallel()
+	testLife(t, inFolder(t))
+}
+
+func TestLifeInBucket(t *testing.T) {
+	t.Parallel()
+	bucket := filestoretest.Bucket(t)
+	bucket.Folder = "a/b"
+	testLife(t, newRig(t, store.BackupTarget{S3: &bucket}))
+}
+
+// testLife follows backups from the first one until the last is forgotten.
+func testLife(t *testing.T, r rig) {
+	r.backUp()
+	id, content := r.backUp()
+	r.keepOne()
+	r.wantList(id)
+	if s := r.do(true); s.Prune.Error != "" || len(r.stored("data")) != 2 || len(r.stored("locks")) != 0 {
+		t.Fatalf("%+v with %q, want the two packs of one backup and no lock", s, r.stored("data"))
+	}
+	must(t, newTarget(r.target).files.Put(t.Context(), r.stored("keys")[0], []byte("rotten")))
+	if s := r.do(false); s.Checks != 1 {
+		t.Fatalf("the check has not passed: %+v", s)
+	}
+	r.wantContent(id, content)
+	if out, err := r.alone("dump", "latest", "/").CombinedOutput(); !bytes.Contains(out, []byte(content)) {
+		t.Fatalf("restic alone: %v, %s", err, out)
+	}
+	var leading sync.WaitGroup
+	leading.Go(func() { r.Lead(t.Context()) })
+	t.Cleanup(leading.Wait)
+	must(t, r.Forget(t.Context(), repo, []string{id}))
+	eventually.Within(time.Minute).True(t, "the summary is gone", func() bool { return r.summary(repo).Path == "" })
+	if left := r.stored("data"); len(left) > 0 {
+		t.Errorf("data is left: %q", left)
+	}
+}
+
+func TestDamage(t *testing.T) {
+	t.Parallel()
+	r := inFolder(t)
+	first, _ := r.backUp()
+	second, _ := r.backUp()
+	for _, name := range []string{r.stored("data")[0], r.stored("index")[0], r.stored("snapshots")[0], entryName(repo, 1, first)} {
+		file := filepath.Join(r.target.Folder, name)
+		good, _ := os.ReadFile(file)
+		must(t, os.WriteFile(file, append([]byte{^good[0]}, good[1:]...), 0o600))
+		if s := r.do(false); !s.Damaged || !strings.HasPrefix(s.Check.Error, errDamaged.Error()) {
+			t.Errorf("damage of %s: %+v", name, s.Check)
+		}
+		must(t, os.WriteFile(file, good, 0o600))
+	}
+	r.keepOne()
+	r.wantList(first, second)
+	if s := r.do(false); s.Damaged || s.Check.Error != "" {
+		t.Errorf("after the repair: %+v", s)
+	}
+	must(t, os.Remove(filepath.Join(r.target.Folder, r.stored("snapshots")[0])))
+	if s := r.do(true); s.Prune.Error == "" || len(r.stored("data")) != 4 {
+		t.Errorf("pruned although a snapshot is missing: %+v", s)
+	}
+}
+
+// A node claims that a file of garbage has the data of an earlier backup.
+func TestFalseDuplicate(t *testing.T) {
+	t.Parallel()
+	r := inFolder(t)
+	id, content := r.backUp()
+	g := r.give(Append)
+	garbage := make([]byte, 100+37+36) // a blob, its entry, and the rest of the header
+	rand.Read(garbage)
+	blob := map[string]any{"id": hash([]byte(content)), "type": "data", "offset": 0, "length": 100}
+	r.upload(g, "index", g.master.seal(map[string]any{"packs": []any{map[string]any{"id": r.upload(g, "data", garbage), "blobs": []any{blob}}}}))
+	r.upload(g, "data", []byte("in no index"))
+	g.Close()
+	if s := r.do(true); !s.Damaged || len(r.stored("data")) != 4 {
+		t.Errorf("want damage and no pruning, got %+v with %q", s, r.stored("data"))
+	}
+	r.wantContent(id, content)
+
+	g = r.give(Append)
+	r.upload(g, "index", []byte("garbage"))
+	g.Close()
+	if out, err := r.alone("repair", "index", "--read-all-packs").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	if s := r.do(false); s.Damaged {
+		t.Errorf("after the repair: %+v", s.Check)
+	}
+}
+
+func TestRegularWork(t *testing.T) {
+	now := time.Now()
+	ago := func(hours time.Duration, err string) store.Attempt {
+		return store.Attempt{At: now.Add(-hours * time.Hour), Error: err}
+	}
+	for name, c := range map[string]struct {
+		r     store.Repository
+		hours time.Duration
+		prune bool
+	}{
+		"new":             {store.Repository{Backup: ago(0, "")}, 1, false},
+		"unchanged":       {store.Repository{Backup: ago(50, ""), Prune: ago(40, ""), Check: ago(4, "")}, 20, false},
+		"changed":         {store.Repository{Backup: ago(1, ""), Prune: ago(20, ""), Check: ago(4, "")}, 4, true},
+		"busy for long":   {store.Repository{Backup: ago(1, ""), Prune: ago(90, ""), Check: ago(25, "")}, -1, false},
+		"damaged":         {store.Repository{Backup: ago(1, ""), Prune: ago(40, ""), Check: ago(4, "x"), Damaged: true}, 20, false},
+		"unreachable":     {store.Repository{Check: ago(0, "x")}, 1, false},
+		"not pruned":      {store.Repository{Prune: ago(0, "x"), Check: ago(4, "")}, 1, true},
+		"clock was ahead": {store.Repository{Check: ago(-9000, "")}, 0, false},
+	} {
+		c.r.CreatedAt, c.r.Newest.ID = now, "id"
+		if j := regular(&c.r, now); j.due.Sub(now) != c.hours*time.Hour || j.prune != c.prune {
+			t.Errorf("%s: prune=%v in %v", name, j.prune, j.due.Sub(now))
+		}
+	}
+}
