@@ -33,7 +33,7 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 	case leaving:
 		why, otherwise = why+", and cannot move because "+wait.reason, "choose a node: meshctl volume move "+c.Name+" --to NODE"
 	case placement.HandlesVolumes(n.Node):
-		otherwise = "move the volume: meshctl volume move " + c.Name + " --to NODE"
+		remedy += ", use meshctl volume move"
 	}
 	return fmt.Sprintf("%s (%s%s is on node %s, %s; %s, or %s)", NoNode, VolumeAway, c.Name, c.Hostname, why, remedy, otherwise)
 }

@@ -101,7 +101,7 @@ func testPinnedVolume(c *cluster) {
 	})
 	c.mustDocker("node2", "volume", "rm", "export")
 	volumes("data node2 0B [] ;")
-	c.createWriter("db", "source=data", "--constraint", "node.role==worker")
+	c.createWriter("db", "source=data", "--constraint", "node.role==worker", "--label", "mesh.volume.move=false")
 	c.running("node1", "db", 1)
 	volumes("data node2 6B [db] ;")
 	c.refused(c.meshctl("node1", "volume", "release", "--yes", "data"), "in use by db on node node2")
