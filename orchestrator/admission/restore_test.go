@@ -128,3 +128,19 @@ func TestNextIndex(t *testing.T) {
 		t.Errorf("with a clock that is wrong: %d after %d", late, first)
 	}
 }
+
+func TestRestoreAbandonsOperationsOnVolumes(t *testing.T) {
+	s, _ := backedUp(t)
+	noError(t, store.Transact(ctx(t), s, s.Local(), func(tx *store.Tx) error {
+		tx.Create(&store.VolumeOp{ID: "running", Phase: store.OpHolding})
+		tx.Create(&store.VolumeOp{ID: "done", Phase: store.OpDone, Kept: []store.KeptVolume{{Name: "old", Until: time.Now()}}})
+		return nil
+	}))
+	_, err := Restore(ctx(t), RestoreConfig{Store: s, Addr: "192.0.2.9:2377", DataAddr: netip.MustParseAddr("192.0.2.9")})
+	noError(t, err)
+	s.View(func(v *store.View) {
+		if running, done := v.VolumeOp("running"), v.VolumeOp("done"); running.Phase != store.OpFailed || !running.Cleaned || !done.Kept[0].Until.IsZero() {
+			t.Errorf("want nothing left to do, got %+v and %+v", running, done)
+		}
+	})
+}

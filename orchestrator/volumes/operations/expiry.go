@@ -94,7 +94,7 @@ func (r *Run) expireOne(ctx context.Context, k store.KeptVolume) error {
 		return nil
 	}
 	if f == removed {
-		if err := r.cfg.Disks.Remove(ctx, k); errdefs.IsConflict(err) { // the user has given it to a container
+		if err := r.cfg.Disks.Remove(ctx, k); errdefs.IsConflict(err) || errdefs.IsFailedPrecondition(err) { // the user has a use for it
 			f = leftToUser
 		} else if err != nil {
 			return err

@@ -10,7 +10,6 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
@@ -152,21 +151,18 @@ func (r *Run) install(ctx context.Context) (err error) {
 }
 
 // insist repeats an installation in place until its node answers. Before that, nobody knows which data a task would get. The user can give
-// up while the node is down, so that the volume can be restored on another.
+// up on a node that keeps failing, so that the volume can be restored on another.
 func (r *Run) insist(ctx context.Context, order func(context.Context) error) error {
-	lost := func(v *store.View, op *store.VolumeOp) error {
-		if n := v.Node(op.To); n == nil || op.Cancel != "" && !placement.Reached(n) {
-			return fmt.Errorf("node %s was lost during the installation, and may have the former or the new data", Hostname(v, op.To))
+	for {
+		err := r.retry(ctx, holdPatience, order)
+		if !errdefs.IsUnavailable(err) || ctx.Err() != nil {
+			return err
 		}
-		return nil
+		var lost bool
+		if r.cfg.Store.View(func(v *store.View) { lost = v.Node(r.first.To) == nil || r.in(v).Cancel != "" }); lost {
+			return fmt.Errorf("given up during the installation, so the node may have the former or the new data: %w", err)
+		}
 	}
-	return r.while(ctx, lost, func(ctx context.Context) error {
-		for {
-			if err := r.retry(ctx, holdPatience, order); !errdefs.IsUnavailable(err) || ctx.Err() != nil {
-				return err
-			}
-		}
-	})
 }
 
 // hurry runs a step while the tasks are stopped. It gives up early, because they can start where they were.

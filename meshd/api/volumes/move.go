@@ -1,0 +1,72 @@
+package volumes
+
+import (
+	"cmp"
+	"net/http"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/scheduler"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// moveVolume creates a move, and returns it.
+func moveVolume(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var req report.MoveRequest
+	if err := wire.DecodeBody(w, r, &req); err != nil {
+		return err
+	}
+	var out report.VolumeOp
+	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		op, err := planMove(tx.View, r.PathValue("id"), req)
+		if err != nil {
+			return err
+		}
+		out = describe(tx.View, op)
+		return volumes.Create(tx, op)
+	})
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusCreated, out)
+	return nil
+}
+
+// planMove returns the operation for a request, or an error if it cannot succeed.
+func planMove(v *store.View, name string, req report.MoveRequest) (*store.VolumeOp, error) {
+	op := &store.VolumeOp{ID: store.NewID(), Action: store.MoveVolumes, Cause: store.ByRequest, Phase: store.OpQueued, Since: time.Now().UTC()}
+	if req.Rate != "" {
+		rate, err := volumes.ParseRate(req.Rate)
+		if err != nil {
+			return nil, fault.Invalid("rate: %v", err)
+		}
+		op.Rate = cmp.Or(rate, -1)
+	}
+	if req.To == "" {
+		return nil, fault.Invalid("name the node that gets the volume, with --to")
+	}
+	source, err := volumes.Resolve(v, name, req.From)
+	if err != nil {
+		return nil, err
+	}
+	if !placement.Reached(v.Node(source.NodeID)) {
+		return nil, fault.New(http.StatusConflict, `volume %s is on node %s, which is down or was removed: bring it back, or use "meshctl volume restore"`, name, source.Hostname)
+	}
+	target, err := lookup.Node(v, req.To)
+	if err != nil {
+		return nil, err
+	}
+	op.From, op.To = source.NodeID, target.ID
+	op.Volumes, op.Service = volumes.Group(v, source)
+	if err := cmp.Or(volumes.Conflict(v, op), volumes.CheckSource(v, op)); err != nil {
+		return nil, err
+	}
+	_, err = scheduler.Destination(v, op)
+	return op, err
+}

@@ -1,0 +1,197 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/scheduler"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/operations"
+	"github.com/meshd/meshd/overlay/attach/netopt"
+)
+
+// containersPath returns the running containers of a node.
+const containersPath = "/mesh/net/containers"
+
+// A manager waits containersTimeout for these, and shows maxContainers of them.
+const containersTimeout, maxContainers = 10 * time.Second, 100
+
+// settleTime is how long a node may take to clean up after an operation, and to report its volumes.
+const settleTime = 10 * time.Second
+
+// listRemains returns what is still on a node. With the parameter containers, it asks the node for these once nothing is leaving.
+func listRemains(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var out report.Remains
+	var n *store.Node
+	err := lookup.View(c.Store(), func(v *store.View) (err error) {
+		if n, err = lookup.Node(v, r.PathValue("id")); err == nil {
+			out = report.Remains{Hostname: n.Hostname(), Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain}
+			out.Items = slices.Concat(remainingTasks(v, n), remainingVolumes(v, n))
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if wire.IsSet(r, "containers") && !slices.ContainsFunc(out.Items, func(r report.Remnant) bool { return r.Leaving }) {
+		out.Items = append(out.Items, remainingContainers(r.Context(), c, n)...)
+	}
+	wire.Reply(w, http.StatusOK, out)
+	return nil
+}
+
+func remainingTasks(v *store.View, n *store.Node) (out []report.Remnant) {
+	for _, t := range v.TasksOnNode(n.ID) {
+		if t.ServiceID == "" || tasklife.Ended(t) || !tasklife.Placed(t) {
+			continue
+		}
+		item := report.Remnant{Kind: report.RemnantTask, Name: strings.TrimSuffix(lookup.TaskName(v, t), "."+t.ID)}
+		switch {
+		case !placement.Reached(n):
+			item.Reason = "the node is down, and has not confirmed its end"
+		case !tasklife.Wanted(t):
+			item.Reason, item.Leaving = "stopping", true
+		case volumes.Stays(v, t):
+			item.Reason = "it runs until its volumes have moved"
+		default:
+			item.Reason, item.Leaving = "being replaced"+replacementProblem(v, t), true
+		}
+		out = append(out, item)
+	}
+	return out
+}
+
+func replacementProblem(v *store.View, t *store.Task) string {
+	for next := range v.EachTaskOfService(t.ServiceID) {
+		if problem := tasklife.Problem(next.Status); next.Replaces == t.ID && problem != "" {
+			return ", but the new task says: " + problem
+		}
+	}
+	return ""
+}
+
+// remainingVolumes also lists those that have left, until their tasks have become healthy.
+func remainingVolumes(v *store.View, n *store.Node) (out []report.Remnant) {
+	if v.Level() < store.LevelKinds || n.Capability() < store.LevelKinds {
+		return []report.Remnant{{Kind: report.RemnantUnknown, Name: "volumes", Reason: "the cluster or the node is too old to list or move them"}}
+	}
+	var staying map[string]string
+	moving := slices.ContainsFunc(v.VolumeOps(), func(op *store.VolumeOp) bool { return op.From == n.ID && volumes.Relocates(op) })
+	if !moving && slices.ContainsFunc(v.VolumesOnNode(n.ID), func(c *store.Volume) bool { return volumes.Leaving(v, c) != "" }) {
+		staying = scheduler.Staying(v, n.ID) // it reads all tasks, which is too much for each request of a long drain
+	}
+	items := map[string]report.Remnant{}
+	for _, c := range v.VolumesOnNode(n.ID) {
+		if !c.Remote {
+			items[c.Name] = restingVolume(v, c, staying[c.Name])
+		}
+	}
+	for _, op := range v.VolumeOps() {
+		addOperation(items, v, op, n)
+	}
+	for _, name := range slices.Sorted(maps.Keys(items)) {
+		item := items[name]
+		item.Kind, item.Name = report.RemnantVolume, name
+		out = append(out, item)
+	}
+	return out
+}
+
+// restingVolume describes a copy that no operation works on. obstacle is why the scheduler does not move it.
+func restingVolume(v *store.View, c *store.Volume, obstacle string) report.Remnant {
+	switch {
+	case c.Stale:
+		return report.Remnant{Reason: "it is not the valid copy", Spare: true}
+	case c.Released:
+		return report.Remnant{Reason: "it was released", Spare: true}
+	case len(c.Services) == 0:
+		return report.Remnant{Reason: `it belongs to no replica; "meshctl volume move" moves it`, Spare: true}
+	case volumes.Leaving(v, c) != "":
+		return report.Remnant{Reason: cmp.Or(obstacle, "waiting for its turn"), Leaving: obstacle == ""}
+	}
+	return report.Remnant{Reason: cmp.Or(volumes.Unmoved(v, c), "it has the data of "+strings.Join(c.Services, ", "))}
+}
+
+// addOperation describes the volumes that an operation works on, or has kept on a node.
+func addOperation(items map[string]report.Remnant, v *store.View, op *store.VolumeOp, n *store.Node) {
+	for _, k := range op.Kept {
+		item, exists := items[k.Name]
+		justKept := !exists && time.Since(op.UpdatedAt) < settleTime // the node has not reported it yet
+		switch {
+		case k.NodeID != n.ID || !item.Spare && !justKept:
+		case op.Phase == store.OpFailed && op.Switched && volumes.Healthy(v, op) != "":
+			items[k.Name] = report.Remnant{Reason: op.Error}
+		default:
+			items[k.Name] = report.Remnant{Reason: "former data, kept by the " + string(op.Action), Spare: true}
+		}
+	}
+	if op.From != n.ID && op.To != n.ID {
+		return
+	}
+	if op.Ended() {
+		if _, listed := items[op.Volumes[0]]; !listed && !op.Cleaned && time.Since(op.Since) < settleTime {
+			items[op.Volumes[0]] = report.Remnant{Reason: "cleaning up", Leaving: true, Spare: true}
+		}
+		return
+	}
+	what := string(op.Action)
+	if op.To != "" {
+		what += " to " + operations.Hostname(v, op.To)
+	}
+	for _, name := range op.Volumes {
+		items[name] = report.Remnant{Reason: what + ", " + string(op.Phase), Leaving: true}
+	}
+}
+
+func remainingContainers(ctx context.Context, c member.Control, n *store.Node) (out []report.Remnant) {
+	ctx, cancel := context.WithTimeout(ctx, containersTimeout)
+	defer cancel()
+	var names []string
+	if err := tunnel.Get(ctx, c.Nodes(), n.ID, containersPath, &names); err != nil {
+		return []report.Remnant{{Kind: report.RemnantUnknown, Name: "containers", Reason: err.Error(), Spare: true}}
+	}
+	for _, name := range names[:min(len(names), maxContainers)] {
+		out = append(out, report.Remnant{Kind: report.RemnantContainer, Name: fmt.Sprintf("%.200s", name), Reason: "it belongs to no service", Spare: true})
+	}
+	return out
+}
+
+// ownContainers returns the names of the running containers of this node that are not tasks.
+func (h Handlers) ownContainers(w http.ResponseWriter, r *http.Request) error {
+	var all []struct {
+		Names  []string
+		Labels map[string]string
+	}
+	if err := h.Engine.Get(r.Context(), "/containers/json", &all); err != nil {
+		return err
+	}
+	var names []string
+	for _, c := range all {
+		if len(c.Names) == 0 {
+			continue
+		}
+		if name := path.Base(c.Names[0]); !strings.HasSuffix(name, "."+c.Labels[netopt.Task]) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	wire.ReplyList(w, names)
+	return nil
+}
