@@ -282,6 +282,15 @@ bench-swarm: setup build
 bench-deploy: setup build engine registry
 	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) deploy
 
+# Moves and backups of volumes beside rsync and restic. It needs 20 GB of disk.
+.PHONY: bench-volumes
+bench-volumes: setup build build/apps/databases.tar build/bench/rsync.tar
+	@test/setup.sh rsync
+	go run ./test/bench -rounds 3 volumes
+
+build/bench/rsync.tar: test/bench/rsync-image.sh test/images.sh test/unpack.sh | go-is-there
+	@test/bench/rsync-image.sh $@
+
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build
 	@test/bench/http/setup.sh

@@ -31,6 +31,7 @@ vm      virtiofsd            virtiofsd         shares this machine's files with 
 vm      modprobe             kmod              finds the modules of other kernels
 vm      xz                   xz-utils          unpacks the modules of other kernels
 hosts   systemd-nspawn       systemd-container boots test machines
+rsync   rsync                rsync             moves of volumes are compared with it
 debian  debootstrap          debootstrap       installs Debian in a directory
 "
 # In Debian 12 and some releases of Ubuntu, these packages are parts of others.

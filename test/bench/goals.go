@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// goals returns the ratios to Docker Swarm that meshd aims at, by the beginning of a row's name.
+// goals returns the ratios that meshd aims at, by the beginning of a row's name.
 func goals() map[string]float64 {
 	return map[string]float64{
 		created(one): 0.5, created(10): 0.6, created(many): 0.6,
@@ -13,6 +13,7 @@ func goals() map[string]float64 {
 		"idle manager: daemons' memory,": 1, "idle worker: daemons' memory,": 1,
 		"idle manager: daemons' CPU": 1, "idle worker: daemons' CPU": 1,
 		"name of a service": 5, deployed: 0.4,
+		"copy of": 0.9, "backup after": 1,
 	}
 }
 

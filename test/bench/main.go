@@ -21,6 +21,8 @@
 //	                same services on Docker Swarm and on meshd
 //	bench turnover  calls by host name that are lost while a service changes:
 //	                with Traefik on Docker Swarm and with meshd
+//	bench volumes   moves against rsync and against a restart in place, and
+//	                backups against restic alone
 //
 // With -base, swarm and net also measure another build of meshd, and fail if this
 // one is worse by more than the noise of the run.
@@ -77,7 +79,7 @@ func run(ctx context.Context) error {
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
 	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
-	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; all if empty")
+	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup; all if empty")
 	nodes := flag.Int("nodes", 3, "deploy, swarm, turnover: number of nodes of each cluster")
 	updates := flag.Int("updates", 50, "turnover: number of rolling updates")
 	scaleDowns := flag.Int("scaledowns", 20, "turnover: number of times that the service loses most of its tasks")
@@ -102,9 +104,10 @@ func run(ctx context.Context) error {
 		"turnover": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchTurnover(ctx, l, turnoverOptions{options, *updates, *scaleDowns, *traefik})
 		}},
+		"volumes": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: create, deploy, net, policy, encryption, failover, swarm or turnover")
+		return errors.New("name a benchmark: create, deploy, net, policy, encryption, failover, swarm, turnover or volumes")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
