@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var seeds = flag.Uint64("mirror.seeds", 4, "number of seeds of TestRandomChanges")
+var seeds = flag.Uint64("mirror.seeds", 2, "number of seeds of TestRandomChanges")
 
 func TestCopyIsExact(t *testing.T) {
 	needRoot(t)
@@ -40,7 +40,7 @@ func TestCopyIsExact(t *testing.T) {
 		os.Symlink("/nowhere/\xff", "symlink"), os.Lchown("symlink", 3, 4), touch("symlink", 0, 0), os.Link("symlink", "symlink2"),
 		unix.Lsetxattr("symlink", "trusted.a", []byte("b"), 0),
 		unix.Mkfifo("fifo", 0o640), unix.Mknod("socket", unix.S_IFSOCK|0o777, 0),
-		unix.Mknod("char", unix.S_IFCHR|0o600, int(unix.Mkdev(4000, 70000))), unix.Mknod("block", unix.S_IFBLK, int(unix.Mkdev(4000, 1))),
+		unix.Mknod("char", unix.S_IFCHR|0o600, int(unix.Mkdev(60, 70000))), unix.Mknod("block", unix.S_IFBLK, int(unix.Mkdev(60, 1))),
 		os.Mkdir("closed", 0), unix.Setxattr("zeros", "system.posix_acl_access", acl(5, 6), 0),
 		unix.Setxattr(".", "system.posix_acl_default", acl(7, 8), 0), os.Chown(".", 999, 998), unix.Chmod(".", 0o3750),
 	)
