@@ -32,9 +32,9 @@ func Export(ctx context.Context, dockerCLI command.Cli, name, node, file string)
 		return errors.New("an export is not compressed: name a .tar file, or pipe the output through gzip or zstd")
 	}
 	query := url.Values{"node": {node}, "trailers": {"1"}}
-	resp, err := meshapi.New(dockerCLI.Client()).Open(ctx, http.MethodPost, archivePath(name, "export"), query, nil)
+	resp, err := postArchive(ctx, dockerCLI, name, "export", query, nil)
 	if err != nil {
-		return meshapi.Explain(err)
+		return err
 	}
 	defer resp.Body.Close()
 	err = backups.WriteFile(dockerCLI.Out(), file, func(w io.Writer) error {
@@ -52,9 +52,16 @@ func Export(ctx context.Context, dockerCLI command.Cli, name, node, file string)
 	return err
 }
 
-// archivePath keeps a name from changing the route. The daemon refuses those that need escaping.
-func archivePath(name, action string) string {
-	return "/mesh/volumes/" + url.PathEscape(cmp.Or(name, " ")) + "/" + action
+// postArchive sends a request for an export or an import.
+func postArchive(ctx context.Context, dockerCLI command.Cli, name, action string, query url.Values, body io.Reader) (*http.Response, error) {
+	if strings.Trim(name, ".") == "" || strings.Contains(name, "/") { // it would change the route
+		return nil, fmt.Errorf("invalid volume name %q", name)
+	}
+	resp, err := meshapi.New(dockerCLI.Client()).Open(ctx, http.MethodPost, "/mesh/volumes/"+name+"/"+action, query, body)
+	if err != nil {
+		return nil, meshapi.Explain(err)
+	}
+	return resp, nil
 }
 
 func trailer(resp *http.Response, name string) string {
@@ -81,13 +88,13 @@ func Import(ctx context.Context, dockerCLI command.Cli, name, file string, o Imp
 		return err
 	}
 	query := url.Values{"node": {plan.NodeID}, "strip-components": {strconv.Itoa(int(o.Strip))}, "replace": {strconv.FormatBool(o.Yes || plan.Replaces != "")}}
-	upload, err := meshapi.New(dockerCLI.Client()).Send(ctx, http.MethodPost, archivePath(name, "import"), query, in)
+	upload, err := postArchive(ctx, dockerCLI, name, "import", query, in)
 	if err != nil {
 		return err
 	}
-	defer upload.Close() // the file is sent while the response is open
+	defer upload.Body.Close() // the file is sent while the response is open
 	var op report.VolumeOp
-	if err := json.NewDecoder(upload).Decode(&op); err != nil {
+	if err := json.NewDecoder(upload.Body).Decode(&op); err != nil {
 		return err
 	}
 	if op, err = Follow(ctx, dockerCLI, op.ID); err != nil {
@@ -112,11 +119,12 @@ func openArchive(dockerCLI command.Cli, file string) (io.ReadCloser, error) {
 
 // confirmImport returns the plan of an import. It asks the user if that replaces a volume.
 func confirmImport(ctx context.Context, dockerCLI command.Cli, name string, o ImportOptions) (plan report.ImportPlan, _ error) {
-	body, err := meshapi.New(dockerCLI.Client()).Do(ctx, http.MethodPost, archivePath(name, "import"), url.Values{"node": {o.Node}, "dry-run": {"1"}})
+	resp, err := postArchive(ctx, dockerCLI, name, "import", url.Values{"node": {o.Node}, "dry-run": {"1"}}, nil)
 	if err != nil {
-		return plan, meshapi.Explain(err)
+		return plan, err
 	}
-	if err := json.Unmarshal(body, &plan); err != nil || plan.Replaces == "" {
+	defer resp.Body.Close()
+	if err := json.NewDecoder(resp.Body).Decode(&plan); err != nil || plan.Replaces == "" {
 		return plan, err
 	}
 	text := fmt.Sprintf("This replaces volume %s on %s, and keeps its data under another name.", name, plan.Replaces)

@@ -136,8 +136,8 @@ func TestEveryTruncationFails(t *testing.T) {
 				t.Fatalf("sample %d, %d of %d bytes: %v", i, n, len(data), err)
 			}
 		}
+		check(t, extract(t.Context(), bytes.NewReader(append(data, make([]byte, 9000)...)), 0, ignore)) // as bsdtar pads it
 	}
-	check(t, extract(t.Context(), bytes.NewReader(append(samples()[1], make([]byte, 9000)...)), 0, ignore)) // bsdtar -cz
 }
 
 func TestBadArchives(t *testing.T) {

@@ -34,7 +34,8 @@ var errTruncated = errors.New("the archive is incomplete")
 // extract passes the entries of an archive to add, without the first strip folders of their paths. It returns nil only if the archive is
 // complete, and all of it was used.
 func extract(ctx context.Context, from io.Reader, strip int, add func(mirror.Entry, io.Reader) error) error {
-	plain, err := decompress(bufio.NewReaderSize(from, bufferSize))
+	raw := bufio.NewReaderSize(from, bufferSize)
+	plain, err := decompress(raw)
 	if err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func extract(ctx context.Context, from io.Reader, strip int, add func(mirror.Ent
 		case errors.Is(err, io.EOF) && last == "":
 			return errors.New("the archive has no files")
 		case errors.Is(err, io.EOF):
-			return readPadding(plain)
+			return readEnd(plain, raw)
 		case err != nil && last == "":
 			return fmt.Errorf("this is not a tar file, or it is damaged: %w", err)
 		case err != nil:
@@ -89,14 +90,24 @@ func withoutEOF(r io.Reader) io.Reader {
 	})
 }
 
-// readPadding reads what follows the last entry, which also verifies the checksum of a compressed archive.
+// readEnd reads what follows the last entry, which also verifies the checksum of a compressed archive. bsdtar pads its output to a pipe
+// with zeros, which zstd and bzip2 take for a further stream.
+func readEnd(plain, raw io.Reader) error {
+	err := readPadding(plain)
+	if errors.Is(err, zstd.ErrMagicMismatch) || errors.Is(err, bzip2.StructuralError("bad magic value in continuation file")) {
+		return readPadding(raw)
+	}
+	return err
+}
+
+// readPadding returns an error unless r has only zeros.
 func readPadding(r io.Reader) error {
 	rest, err := io.ReadAll(io.LimitReader(r, maxPadding))
-	if err != nil {
-		return fmt.Errorf("the archive is damaged or incomplete: %w", err)
-	}
 	if len(rest) == maxPadding || len(bytes.Trim(rest, "\x00")) > 0 {
 		return errors.New("data follows the end of the archive: it is damaged, or several archives were joined")
+	}
+	if err != nil {
+		return fmt.Errorf("the archive is damaged or incomplete: %w", err)
 	}
 	return nil
 }
@@ -130,7 +141,7 @@ func decompress(r *bufio.Reader) (io.ReadCloser, error) {
 	return io.NopCloser(r), nil
 }
 
-// newGzip reads all members of a gzip file. Unlike gzip.Reader alone, it accepts the zeros with which bsdtar pads its output to a pipe.
+// newGzip reads all members of a gzip file. Unlike gzip.Reader alone, it accepts zeros after them.
 func newGzip(r *bufio.Reader) (io.ReadCloser, error) {
 	z, err := gzip.NewReader(r)
 	if err != nil {
