@@ -151,9 +151,9 @@ GOALS ?= demo demo-down test
 test-fresh: go-is-there
 	@test/fresh.sh make $(GOALS)
 
-# PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults: about 40 minutes. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
+# PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults, and in power cuts during transfers of volumes: about an hour. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
 test-apps: setup build apps-images
-	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 $(ARGS)
+	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 -apps.every-cut $(ARGS)
 
 # Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10, in a quarter of an hour. make test runs a part of it. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
 test-vm: setup build

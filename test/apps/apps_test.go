@@ -1,6 +1,7 @@
 package apps
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -25,18 +26,20 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestDrills(t *testing.T) {
+// chooseSeed returns the seed of a drill, or skips it if it cannot run.
+func chooseSeed(t *testing.T) uint64 {
 	if os.Getuid() != 0 || testing.Short() {
 		t.Skip("SKIPPED: the drills need root, and are not short")
 	}
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
+	return cmp.Or(*seedFlag, rand.Uint64())
+}
+
+func TestDrills(t *testing.T) {
+	seed := chooseSeed(t)
 	repeat := fmt.Sprintf("to repeat these faults: -apps.seed=%d -apps.faults=%d", seed, *faultsFlag)
 	t.Log(repeat)
 
-	d := newDrill(t)
+	d := newDrill(t, services...)
 	var history []string
 	defer func() {
 		if err := d.checkVolumes(); err != nil {

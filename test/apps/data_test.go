@@ -29,7 +29,7 @@ func (d *drill) acknowledged() map[string][]string {
 func (d *drill) keysPresent(want map[string][]string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		var errs []error
-		for _, s := range services {
+		for _, s := range d.services {
 			if s.listKeys == nil {
 				continue
 			}

@@ -10,5 +10,9 @@
 //   - No two containers used a volume at the same time, and no task started on an empty volume after the first. The image's entrypoint, witness.sh,
 //     records both without relying on meshd.
 //
+// TestTransfers moves, drains and restores the volume of a single PostgreSQL, and cuts the power of the source, the target or the leader in the middle. The
+// database must keep every acknowledged key. After a restore, those that are newer than the backup must be in the copy that was set aside. At the end, all
+// machines are replaced with new ones, and the database comes back from its backup.
+//
 // A power cut in a lab ends all processes of a node, but keeps the page cache. So the drills do not test whether a database syncs its files.
 package apps

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -28,15 +29,16 @@ var patience = slowness.Stretch(150 * time.Second)
 
 // drill is a lab with the databases and their clients.
 type drill struct {
-	t       *testing.T
-	lab     *lab.Lab
-	nodes   map[string]node
-	ledgers string // directory in which the clients record acknowledged keys
+	t        *testing.T
+	lab      *lab.Lab
+	nodes    map[string]node
+	services []service
+	ledgers  string // directory in which the clients record acknowledged keys
 
 	shutdowns []shutdown     // the slow shutdowns of this round
 	resuming  sync.WaitGroup // goroutines that end them
 
-	// emptyStarts says for each volume when and where a task found it empty. It reveals a volume that is removed and created again.
+	// emptyStarts says for each volume when a task found it empty. It reveals a volume that is removed and created again.
 	emptyStarts map[string]string
 }
 
@@ -46,8 +48,8 @@ type node struct {
 }
 
 // newDrill starts a lab with the meshd in $MESHD or bin, and removes it at the end of the test.
-func newDrill(t *testing.T) *drill {
-	d := &drill{t: t, nodes: map[string]node{}, ledgers: t.TempDir(), emptyStarts: map[string]string{}}
+func newDrill(t *testing.T, services ...service) *drill {
+	d := &drill{t: t, services: services, nodes: map[string]node{}, ledgers: t.TempDir(), emptyStarts: map[string]string{}}
 	name := labname.Of("apps")
 	d.must(labname.Clear(t.Context(), name))
 	t.Cleanup(func() {
@@ -56,10 +58,17 @@ func newDrill(t *testing.T) *drill {
 			t.Error(err)
 		}
 	})
+	d.up(lab.Options{Name: name})
+	return d
+}
+
+// up starts the machines, and loads the images into their engines.
+func (d *drill) up(o lab.Options) {
+	o.Nodes, o.Meshd = len(nodes), cmp.Or(os.Getenv("MESHD"), root+"/bin/meshd")
 	var err error
-	d.lab, err = lab.Up(t.Context(), lab.Options{Name: name, Nodes: len(nodes), Meshd: cmp.Or(os.Getenv("MESHD"), root+"/bin/meshd")})
+	d.lab, err = lab.Up(d.t.Context(), o)
 	d.must(err)
-	infos, err := d.lab.Ls(t.Context())
+	infos, err := d.lab.Ls(d.t.Context())
 	d.must(err)
 	for _, info := range infos {
 		n := node{NodeInfo: info}
@@ -69,7 +78,11 @@ func newDrill(t *testing.T) *drill {
 		d.must(err)
 		d.nodes[n.Name] = n
 	}
-	return d
+	for _, image := range []string{"apps/databases.tar", "apps/client.tar", "sample.tar"} {
+		if err := d.lab.Load(d.t.Context(), filepath.Join(root, "build", image)); err != nil {
+			d.t.Fatalf("%v; run make build apps-images", err)
+		}
+	}
 }
 
 func (d *drill) must(err error) {
@@ -96,6 +109,26 @@ func (d *drill) eventually(what string, check func(context.Context) error) bool 
 	}
 }
 
+// require is like eventually, but ends the test if it fails.
+func (d *drill) require(what string, check func(context.Context) error) {
+	d.t.Helper()
+	if !d.eventually(what, check) {
+		d.t.FailNow()
+	}
+}
+
+// meshctl runs a command that has to succeed at the first attempt, and returns its output.
+func (d *drill) meshctl(args ...string) string {
+	d.t.Helper()
+	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, root+"/bin/meshctl", append([]string{"--host", "unix://" + d.nodes[nodes[0]].Socket}, args...)...).CombinedOutput()
+	if err != nil {
+		d.t.Fatalf("meshctl %s: %v:\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}
+
 // docker runs the official client against a socket and returns its output.
 func docker(ctx context.Context, socket string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "docker", args...)
@@ -114,16 +147,14 @@ func docker(ctx context.Context, socket string, args ...string) (string, error) 
 func (d *drill) operate(args ...string) {
 	d.t.Helper()
 	retried := false
-	if !d.eventually("the command succeeds", func(ctx context.Context) error {
+	d.require("the command succeeds", func(ctx context.Context) error {
 		_, err := docker(ctx, d.nodes[nodes[0]].Socket, args...)
 		if err != nil && !retried {
 			d.t.Log("retrying:", err)
 			retried = true
 		}
 		return err
-	}) {
-		d.t.FailNow()
-	}
+	})
 }
 
 // container is a running container of a service.
@@ -155,7 +186,7 @@ func (c container) exec(ctx context.Context, command ...string) (string, error) 
 func (d *drill) dump() {
 	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
 	defer cancel()
-	for _, s := range append(services, clients) {
+	for _, s := range append(d.services, clients) {
 		tasks, err := docker(ctx, d.nodes[nodes[0]].Socket, "service", "ps", "--no-trunc", s.name)
 		d.t.Logf("tasks of %s (error: %v):\n%s", s.name, err, tasks)
 		running, _ := d.containers(ctx, s.name)

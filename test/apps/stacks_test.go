@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 const databasesImage = "apps/databases"
@@ -44,30 +45,33 @@ func servicesOf(stack string) []service {
 	return slices.DeleteFunc(slices.Clone(services), func(s service) bool { return s.stack != stack })
 }
 
-// install deploys the stacks as their READMEs say, and starts the clients and an unrelated service.
-func (d *drill) install() {
-	for _, image := range []string{"apps/databases.tar", "apps/client.tar", "sample.tar"} {
-		if err := d.lab.Load(d.t.Context(), filepath.Join(root, "build", image)); err != nil {
-			d.t.Fatalf("%v; run make build apps-images", err)
-		}
-	}
+// stacks returns the stacks that take part in the drill.
+func (d *drill) stacks() []string {
+	return slices.DeleteFunc(slices.Clone(stacks), func(stack string) bool {
+		return !slices.ContainsFunc(d.services, func(s service) bool { return s.stack == stack })
+	})
+}
+
+// install deploys the stacks as their READMEs say, with further stack files, and starts the clients and an unrelated service.
+func (d *drill) install(overrides ...string) {
 	password := filepath.Join(d.t.TempDir(), "password")
 	d.must(os.WriteFile(password, []byte(rand.Text()), 0o600))
 	d.operate("secret", "create", "postgres-password", password)
 	create := []string{"service", "create", "--detach", "--no-resolve-image", "--restart-delay", "1s", "--name"}
 	createClients := append(create, clients.name, "--mode", "global", "--secret", "postgres-password", "--mount", "type=bind,target=/ledgers,source="+d.ledgers)
-	for _, stack := range stacks {
+	for _, stack := range d.stacks() {
 		d.operate("network", "create", "--driver", "overlay", stack)
-		d.deploy(stack)
+		d.deploy(stack, overrides...)
 		createClients = append(createClients, "--network", stack)
 	}
-	d.operate(append(createClients, "apps/client", "/ledgers")...)
+	d.operate(slices.Concat(createClients, []string{"apps/client", "/ledgers"}, d.stacks())...)
 	d.operate(append(create, "unrelated", "meshd/sample")...)
 	d.eventually("PostgreSQL has the table", d.createTable)
 }
 
-func (d *drill) deploy(stack string) {
-	d.operate("stack", "deploy", "--resolve-image", "never", "--compose-file", filepath.Join(root, "examples", stack, "stack.yaml"), stack)
+func (d *drill) deploy(stack string, overrides ...string) {
+	files := append([]string{filepath.Join(root, "examples", stack, "stack.yaml")}, overrides...)
+	d.operate("stack", "deploy", "--resolve-image", "never", "--compose-file", strings.Join(files, ","), stack)
 }
 
 func (d *drill) createTable(ctx context.Context) error {

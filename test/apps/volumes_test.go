@@ -20,11 +20,12 @@ func (d *drill) checkVolumes() error {
 		errs = append(errs, err)
 		for _, v := range list.Items {
 			starts, _ := os.ReadFile(filepath.Join(v.Mountpoint, "starts")) // missing if no container has started with the volume
-			errs = append(errs, d.checkStarts(n.Name, v.Name, string(starts)))
+			name, _, _ := strings.Cut(v.Name, ".")                          // a copy that was set aside has a suffix
+			errs = append(errs, d.checkStarts(n.Name, name, string(starts)))
 		}
 	}
 	want := 0
-	for _, s := range services {
+	for _, s := range d.services {
 		want += s.replicas
 	}
 	if len(d.emptyStarts) != want {
@@ -41,8 +42,8 @@ func (d *drill) checkStarts(node, volume, starts string) (err error) {
 		case state == "shared":
 			err = errors.Join(err, fmt.Errorf("two containers shared the volume %s at %s", volume, start))
 		case state == "empty" && earlier == "":
-			d.emptyStarts[volume] = start
-		case state == "empty" && earlier != start:
+			d.emptyStarts[volume] = at
+		case state == "empty" && earlier != at: // a moved volume has the same line on two nodes
 			err = errors.Join(err, fmt.Errorf("tasks started on an empty volume %s at %s and at %s", volume, earlier, start))
 		}
 	}

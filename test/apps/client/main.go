@@ -1,7 +1,7 @@
-// Client writes new keys to PostgreSQL, Redis and etcd until it is stopped. It appends each acknowledged key to the file with the name of the database in
+// Client writes new keys to the given databases until it is stopped. It appends each acknowledged key to the file with the name of the database in
 // the given directory.
 //
-//	client DIRECTORY
+//	client DIRECTORY [postgres] [redis] [etcd]
 package main
 
 import (
@@ -21,12 +21,13 @@ const (
 
 func main() {
 	failed := make(chan error)
-	for name, write := range map[string]func(key string) error{"postgres": new(postgres).write, "redis": writeRedis, "etcd": writeEtcd} {
+	writers := map[string]func(key string) error{"postgres": new(postgres).write, "redis": writeRedis, "etcd": writeEtcd}
+	for _, name := range os.Args[2:] {
 		ledger, err := os.OpenFile(filepath.Join(os.Args[1], name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 		if err != nil {
 			log.Fatal(err)
 		}
-		go func() { failed <- keepWriting(name, write, ledger) }()
+		go func() { failed <- keepWriting(name, writers[name], ledger) }()
 	}
 	log.Fatal(<-failed)
 }
