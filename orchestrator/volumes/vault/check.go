@@ -21,7 +21,7 @@ import (
 // parts is the number of regular checks that together read all data.
 const parts = 30
 
-var errDamaged = errors.New("the backups are damaged")
+var errDamaged = errors.New("found bad data")
 
 // check verifies the structure of all backups of a repository, and reads the next part of their data. It reads all data the first
 // time, on request, and after damage.

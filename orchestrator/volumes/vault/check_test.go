@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/filestore/filestoretest"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -104,6 +105,19 @@ func TestFalseDuplicate(t *testing.T) {
 	}
 	if s := r.do(false); s.Damaged {
 		t.Errorf("after the repair: %+v", s.Check)
+	}
+}
+
+func TestDataOfFailedFirstBackupIsPruned(t *testing.T) {
+	t.Parallel()
+	r := inFolder(t)
+	g := r.give(Append)
+	r.upload(g, "data", []byte("a part"))
+	g.Close()
+	must(t, g.files.Put(t.Context(), repo+"/data/00/."+hash(nil)+"123", []byte("temporary")))
+	storetest.Create(t, r.cfg.Store, r.cfg.Proposer, &store.Repository{Path: repo, Backup: attempt(os.ErrClosed)})
+	if s := r.do(regular(new(r.summary(repo)), time.Now()).prune); s.Backup.Error == "" || len(r.stored("data")) > 0 {
+		t.Errorf("%+v with %q, want the failure and no data", s, r.stored("data"))
 	}
 }
 

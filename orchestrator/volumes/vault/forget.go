@@ -78,6 +78,7 @@ func (v *Vault) Forget(ctx context.Context, path string, ids []string) error {
 	if err != nil {
 		return err
 	}
+	before := v.summary(path)
 	entries, err := v.entries(ctx, t, path)
 	for _, e := range entries {
 		if err == nil && slices.Contains(ids, e.ID) {
@@ -87,5 +88,19 @@ func (v *Vault) Forget(ctx context.Context, path string, ids []string) error {
 	if err != nil {
 		err = fmt.Errorf("remove backups: %w", err)
 	}
-	return errors.Join(err, v.update(ctx, t, path, func(r *store.Repository) { r.PruneAsked++ }), v.summarize(ctx, t, path))
+	return cmp.Or(err, v.askToPrune(ctx, t, before), v.summarize(ctx, t, path))
+}
+
+// askToPrune asks the leader to prune a repository. It brings back the summary if a refresh has just removed it for its empty list.
+func (v *Vault) askToPrune(ctx context.Context, t target, r store.Repository) error {
+	return v.transact(ctx, t, func(tx *store.Tx) error {
+		if old := tx.Repository(r.Path); old != nil {
+			next := *old
+			next.PruneAsked++
+			tx.Update(&next)
+		} else if r.Path != "" {
+			tx.Create(&store.Repository{Path: r.Path, Volume: r.Volume, Service: r.Service, Hostname: r.Hostname, PruneAsked: 1})
+		}
+		return nil
+	})
 }

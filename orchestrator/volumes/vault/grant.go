@@ -211,7 +211,7 @@ func (g *Grant) Accept(ctx context.Context, b Backup) error {
 	}
 	if err := g.confirm(ctx); err != nil { // without the lock, a part of its data may have been pruned
 		if !listed(entries, b.ID) {
-			err = errors.Join(err, g.cleanUp(ctx, g.name("snapshots", b.ID)))
+			_ = g.cleanUp(ctx, g.name("snapshots", b.ID)) // it is in no list
 		}
 		return err
 	}

@@ -127,7 +127,7 @@ func regular(r *store.Repository, now time.Time) job {
 	if r.Newest.ID != "" {
 		j.due = after(r.Check, soon)
 	}
-	changed := r.Newest.ID != "" && r.Backup.At.After(r.Prune.At) || r.Prune.Error != ""
+	changed := r.Backup.At.After(r.Prune.At) || r.Prune.Error != "" // a failed backup leaves data too
 	if due := after(r.Prune, interval); changed && !r.Damaged && (j.due.IsZero() || due.Before(j.due) && j.due.After(now)) {
 		j.due, j.prune = due, true
 	}
@@ -183,7 +183,8 @@ func (u *upkeep) try(ctx context.Context, j job) bool {
 	if v.update(ctx, t, r.Path, func(next *store.Repository) { j.record(next, err) }) != nil {
 		return false
 	}
-	return err != nil || v.summarize(ctx, t, r.Path) == nil
+	failedFirst := r.Newest.ID == "" && r.Backup.Error != "" && r.PruneAsked == 0 // only the summary tells of it
+	return err != nil || failedFirst || v.summarize(ctx, t, r.Path) == nil
 }
 
 // record notes the result of a job. Requests that have come since it began stay.

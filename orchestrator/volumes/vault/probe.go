@@ -1,6 +1,7 @@
 package vault
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -82,7 +83,7 @@ func (v *Vault) probe(ctx context.Context, t target, exists bool) (warnings []st
 		}
 	}
 	calls.Wait()
-	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), errors.Join(append(failures, t.cleanUp(ctx, p.file()))...)
+	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), cmp.Or(append(failures, t.cleanUp(ctx, p.file()))...)
 }
 
 func (v *Vault) probeFrom(ctx context.Context, n *store.Node, p probeRequest) (warning string, err error) {

@@ -82,8 +82,8 @@ func (t target) names(ctx context.Context, dir string, limit int) (names []strin
 	return slices.Compact(names), err
 }
 
-// checkSpace returns ENOSPC if a file of this size would use the reserve of a folder.
-func (t target) checkSpace(size int) error {
+// checkSpace returns ENOSPC if files of this size would use the reserve of a folder.
+func (t target) checkSpace(size int64) error {
 	var s unix.Statfs_t
 	if t.S3 != nil || unix.Statfs(t.Folder, &s) != nil || s.Blocks == 0 { // some network file systems do not tell
 		return nil

@@ -80,7 +80,7 @@ func (g *Grant) interruptAtEnd(w http.ResponseWriter, cancel func()) (stop func(
 func (g *Grant) failed(err error) refusal {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.failure = fmt.Errorf("backup target: %w", err)
+	g.failure = err
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return http.StatusInsufficientStorage
@@ -229,7 +229,8 @@ func (g *Grant) put(r *http.Request, kind, id string) error {
 		return err
 	}
 	if g.access == Append {
-		if err := g.checkSpace(len(data)); err != nil {
+		defer g.vault.writing.Add(-r.ContentLength)
+		if err := g.checkSpace(g.vault.writing.Add(r.ContentLength)); err != nil {
 			return err
 		}
 	}

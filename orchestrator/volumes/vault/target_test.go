@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
 )
 
 func TestSet(t *testing.T) {
@@ -69,8 +70,11 @@ func TestWhatExpires(t *testing.T) {
 	t.Parallel()
 	r := inFolder(t)
 	other := newRig(t, r.target)
-	former, restoring, _, newest, foreign := r.add("former"), r.add(""), r.add(""), r.add(""), other.add("")
+	former, restoring, older, newest, foreign := r.add("former"), r.add(""), r.add(""), r.add(""), other.add("")
 	storetest.Create(t, r.cfg.Store, r.cfg.Proposer, &store.VolumeOp{ID: "op", Action: store.RestoreVolumes, Backups: map[string]store.VolumeBackup{"data": {ID: restoring}}})
+	usual, _ := retention.Parse("")
+	must(t, r.Expire(t.Context(), repo, usual))
+	r.wantList(former, restoring, older, newest, foreign)
 	r.keepOne()
 	other.keepOne()
 	wantError(t, r.Forget(t.Context(), repo, []string{former, restoring}), "being restored")

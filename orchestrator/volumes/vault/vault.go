@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -38,6 +39,8 @@ type Config struct {
 // Vault is one manager's access to the target.
 type Vault struct {
 	cfg Config
+	// writing counts the bytes of the uploads that are being stored.
+	writing atomic.Int64
 
 	mu     sync.Mutex
 	grants map[string]*Grant // by token
