@@ -21,8 +21,9 @@ func heldByVolumes(v *store.View, s *store.Service) bool {
 	})
 }
 
+// stopsTasks reports whether the tasks of an operation may be stopped or starting. After a stop, a backup returns to copying.
 func stopsTasks(op *store.VolumeOp) bool {
-	return op != nil && (op.Phase == store.OpHolding || op.Phase == store.OpStarting)
+	return op != nil && (op.Phase == store.OpHolding || op.Phase == store.OpStarting || op.Phase == store.OpCopying && op.Action == store.BackUpVolumes)
 }
 
 func concerns(op *store.VolumeOp, s *store.Service) bool {
@@ -43,14 +44,18 @@ func volumeSources(s *store.Service) (names []string) {
 
 // addHeldServices adds the services for which a commit may have changed the result of heldByVolumes.
 func (c *changeSet) addHeldServices(v *store.View, commit store.Commit) {
+	var services []*store.Service
 	for _, e := range commit.Events {
 		old, _ := e.Old.(*store.VolumeOp)
 		next, _ := e.New.(*store.VolumeOp)
-		if !stopsTasks(old) && !stopsTasks(next) {
+		if stopsTasks(old) == stopsTasks(next) {
 			continue
 		}
-		for _, s := range v.Services() {
-			if len(volumeSources(s)) > 0 && concerns(e.Object().(*store.VolumeOp), s) {
+		if services == nil {
+			services = slices.DeleteFunc(v.Services(), func(s *store.Service) bool { return len(volumeSources(s)) == 0 })
+		}
+		for _, s := range services {
+			if concerns(e.Object().(*store.VolumeOp), s) {
 				c.services[s.ID] = true
 			}
 		}

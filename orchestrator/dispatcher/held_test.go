@@ -52,4 +52,8 @@ func TestAllNodesLearnOfHeldServices(t *testing.T) {
 		tx.Update(&op)
 	})
 	expect("the end of the hold", false)
+	w.change(func(tx *store.Tx) {
+		tx.Create(&store.VolumeOp{ID: "backup", Action: store.BackUpVolumes, Service: "web", Phase: store.OpCopying})
+	})
+	expect("the hold for a backup", true)
 }
