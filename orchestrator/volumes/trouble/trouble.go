@@ -81,7 +81,7 @@ func ofRepository(r *store.Repository, now time.Time) Trouble {
 	switch {
 	case r.Damaged:
 		t.Kind, t.Says = BackupDamaged, subject+" are damaged: "+r.Check.Error
-		t.Advice = "do not rely on them; save the data with meshctl volume export, and examine the target's storage"
+		t.Advice = "do not rely on them; save the data with meshctl volume export, examine the target's storage, and repair them with restic"
 	case r.Check.Error != "":
 		t.Kind, t.Says = CheckFailed, "the "+subject+" could not be checked: "+r.Check.Error
 	case r.Newest.ID != "" && min(now.Sub(r.Check.At), now.Sub(r.CreatedAt)) > maxUnchecked:

@@ -21,6 +21,8 @@ export interface Volume {
   Services?: string[] | null
   Remote?: boolean
   Released?: boolean
+  Invalid?: boolean
+  Operation?: string
   /** Others are nodes with a separate volume of the same name. */
   Others?: string[] | null
   Size?: number
@@ -33,10 +35,11 @@ const keyOf = (v: Volume) => `${v.NodeID} ${v.Name}`
 
 function healthOf(v: Volume): Health {
   if (v.Released) return { level: "idle", says: "released" }
+  if (v.Invalid) return { level: "idle", says: "not the valid copy" }
   if (v.Remote) return { level: "ok", says: "remote storage" }
   if (v.NodeState !== "ready") return { level: "error", says: `node ${v.NodeState}` }
   if (v.BackupProblem) return { level: "warning", says: v.BackupProblem.replace("_", " ") }
-  return { level: "ok", says: "available" }
+  return { level: "ok", says: v.Operation ? `${v.Operation} in progress` : "available" }
 }
 
 const Users = ({ volume }: { volume: Volume }) =>
