@@ -98,6 +98,11 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 	if n == nil {
 		return conflict("node %s was removed from the swarm", op.To)
 	}
+	// A start that was decided before the hold may have been stored after it.
+	started := func(t *store.Task) bool { return tasklife.Started(t) || mayRun(t) && tasklife.Wanted(t) }
+	if op.Action == store.MoveVolumes && slices.ContainsFunc(Users(tx.View, op.From, op.Volumes), started) {
+		return conflict("a task was started on node %s during the last pass", nodeName(tx.View, op.From))
+	}
 	for _, name := range op.Volumes {
 		from, to := tx.Volume(name, op.From), tx.Volume(name, op.To)
 		next := store.Volume{Name: name, NodeID: n.ID, Hostname: n.Hostname(), Services: newOwners(tx.View, op, name), Origin: op.ID}
