@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/orchestrator/agent"
@@ -32,6 +33,8 @@ func (d *Daemon) holderStarter() containers.HolderFunc {
 
 // pinVolumes keeps volumes in use while their tasks are stopped. Only a running container protects them from "docker system prune".
 func (d *Daemon) pinVolumes(ctx context.Context, volumes []string) (release func(), err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // nobody would remove an incomplete container
+	defer cancel()
 	_, release, err = d.startHolder(ctx, runner.MoveHelperPrefix, runner.HelperSpec{Volumes: volumes})
 	return release, err
 }

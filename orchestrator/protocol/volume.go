@@ -23,6 +23,8 @@ type TaskVolume struct {
 	Expected bool `json:",omitempty"`
 	// Incoming says that the data arrives between the creation of the container and its start.
 	Incoming bool `json:",omitempty"`
+	// Moving says that it comes from a volume of another node.
+	Moving bool `json:",omitempty"`
 }
 
 // Volume is a named volume of a node.

@@ -16,10 +16,11 @@ func Assigned(v *store.View, t *store.Task) (out []protocol.TaskVolume) {
 	}
 	for _, name := range Mounted(v, t) {
 		c, op := v.Volume(name, t.NodeID), v.VolumeOp(t.AheadOf)
+		incoming := op != nil && slices.Contains(op.Volumes, name)
 		out = append(out, protocol.TaskVolume{
 			Name: name, Writes: slices.Contains(Written(v, t), name),
 			Expected: c != nil && len(c.Services) > 0 && s.Spec.Labels[label.Volume] != Anywhere,
-			Incoming: op != nil && slices.Contains(op.Volumes, name),
+			Incoming: incoming, Moving: incoming && op.Action == store.MoveVolumes,
 		})
 	}
 	return out

@@ -98,7 +98,7 @@ func (n *Node) keepStale(ctx context.Context, op string, v Volume) error {
 		}
 	}
 	retired := func(r *record) *map[string]string { return &r.Retired }
-	if v.fixed() && v.Options["size"] == "" { // the directory is the administrator's, and stays as it is
+	if v.external() { // the directory stays as it is
 		_, err := n.keeper(ctx, op, v.Name, map[string]string{"type": "none", "o": "bind", "device": v.Dir}, retired)
 		return err
 	}

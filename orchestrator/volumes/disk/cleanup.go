@@ -37,6 +37,9 @@ func (n *Node) discard(ctx context.Context, c call) (outcome, error) {
 	if err := n.removeStaging(ctx, c.ID); err != nil { // first, because the journal may need the room
 		return outcome{}, err
 	}
+	if err := n.noteLost(ctx, n.journal.record(c.ID)); err != nil {
+		return outcome{}, err
+	}
 	if c.Abandoned && n.journal.record(c.ID).Phase == staging {
 		for _, name := range c.Volumes {
 			if err := n.removePlaceholder(ctx, name); err != nil {
@@ -63,13 +66,13 @@ func (n *Node) removeStaging(ctx context.Context, op string) error {
 	return os.RemoveAll(trash)
 }
 
-// removePlaceholder removes the empty volume that the engine has created for a task that never started.
+// removePlaceholder removes the empty volume that was created for data that never arrived.
 func (n *Node) removePlaceholder(ctx context.Context, name string) error {
 	v, err := n.locate(ctx, name)
 	if errdefs.IsUnavailable(err) {
 		return err
 	}
-	if err != nil || v.fixed() || !empty(v.Dir) || !v.installedAt().IsZero() {
+	if err != nil || v.external() || !empty(v.Dir) || !v.installedAt().IsZero() {
 		return nil
 	}
 	users, err := n.cfg.Engine.VolumeUsers(ctx, name, v.Dir)

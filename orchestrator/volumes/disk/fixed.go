@@ -18,6 +18,9 @@ func (v Volume) fixed() bool {
 	return len(v.Options) > 0 || filepath.Dir(v.Dir) != v.home || inode(v.Dir) != 0 && !sameMount(v.Dir, filepath.Dir(v.home))
 }
 
+// external reports whether the directory of a volume is the administrator's, and not the engine's.
+func (v Volume) external() bool { return v.bound() || v.fixed() && len(v.Options) == 0 }
+
 // former returns the directory for a copy of the former data.
 func (x exchange) former() string { return filepath.Join(x.staged.home, "former") }
 

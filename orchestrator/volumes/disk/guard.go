@@ -9,15 +9,20 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // The engine creates a missing volume without a word, and a database then initialises it and is healthy. So the node checks what the
 // managers cannot know.
 
+// A task waits at most nameTimeout for the first pass of a move, and looks after each namePoll.
+const nameTimeout, namePoll = 5 * time.Minute, 100 * time.Millisecond
+
 // Admit implements agent.Volumes.
 func (n *Node) Admit(ctx context.Context, volumes []protocol.TaskVolume, starting bool) error {
 	for _, v := range volumes {
 		if v.Incoming && !starting {
+			n.awaitName(ctx, v)
 			continue
 		}
 		if err := n.journal.checkWhole(v.Name); err != nil {
@@ -30,6 +35,37 @@ func (n *Node) Admit(ctx context.Context, volumes []protocol.TaskVolume, startin
 			return err
 		}
 	}
+	return ctx.Err()
+}
+
+// awaitName waits until a move has created a volume. The container of the task would create it without the labels of the source.
+func (n *Node) awaitName(ctx context.Context, v protocol.TaskVolume) {
+	ctx, cancel := context.WithTimeout(ctx, nameTimeout)
+	defer cancel()
+	for v.Moving {
+		if _, err := n.cfg.Engine.InspectVolume(ctx, v.Name); err == nil || !tick.Sleep(ctx, namePoll) {
+			return
+		}
+	}
+}
+
+// lost reports whether a volume that was installed is gone, or was created again.
+func (n *Node) lost(ctx context.Context, name string) (bool, error) {
+	v, err := n.locate(ctx, name)
+	return errdefs.IsNotFound(err) || err == nil && v.installedAt().IsZero(), ignoreNotFound(err)
+}
+
+// noteLost keeps tasks away from the lost volumes of an operation after it has ended.
+func (n *Node) noteLost(ctx context.Context, r record) error {
+	for name := range r.Ready {
+		lost, err := n.lost(ctx, name)
+		if lost && r.Phase == installed {
+			err = n.markAway(name)
+		}
+		if err != nil && !errdefs.IsNotImplemented(err) {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -39,8 +75,8 @@ func (n *Node) checkArrived(ctx context.Context, name string) error {
 		if _, has := r.Ready[name]; !has || r.Phase != installed || time.Since(r.Saved) > abandonAfter {
 			continue
 		}
-		v, err := n.locate(ctx, name)
-		if errdefs.IsNotFound(err) || err == nil && v.installedAt().IsZero() {
+		lost, err := n.lost(ctx, name)
+		if lost {
 			return unavailable("volume %s was removed from this node right after its data had arrived", name)
 		}
 		return err
@@ -55,7 +91,8 @@ func (n *Node) checkNotAway(ctx context.Context, v protocol.TaskVolume, starting
 	case err != nil || !n.journal.movedAway(v.Name):
 		return err
 	case v.Expected:
-		return unavailable("the data of volume %s has moved to another node: scale the service to 0, run \"meshctl volume release %[1]s\", and scale it up again", v.Name)
+		return unavailable("the data of volume %s is no longer on this node: if \"meshctl volume ls --all-nodes\" shows it on another, "+
+			"scale the service to 0, run \"meshctl volume release %[1]s\", and scale it up again; otherwise restore it", v.Name)
 	case remnant:
 		return unavailable("the data of volume %s has moved to another node: to start without it, remove the volume and its containers from this node", v.Name)
 	case v.Writes && starting:

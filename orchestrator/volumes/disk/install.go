@@ -40,7 +40,7 @@ func (n *Node) install(ctx context.Context, c call) (outcome, error) {
 		}
 	case installing, installed:
 	}
-	c.reset()
+	c.receivers = nil
 	err := n.finishInstall(ctx, c.ID)
 	return n.outcome(c.ID), err
 }
@@ -71,6 +71,7 @@ func (n *Node) beginInstall(ctx context.Context, c call) error {
 			return err
 		}
 	}
+	n.pin(ctx, c)
 	return n.journal.save(c.ID, func(r *record) { r.Phase, r.Created, r.Ready = installing, c.Created, copies })
 }
 

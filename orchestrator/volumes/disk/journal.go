@@ -54,7 +54,7 @@ type ready struct {
 // state is the content of the journal.
 type state struct {
 	Operations map[string]record
-	// Away has the volumes that were set aside because another node has the valid copy.
+	// Away has the volumes that were set aside because another node has the valid copy, or were lost right after their install.
 	Away map[string]bool
 }
 

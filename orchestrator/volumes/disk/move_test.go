@@ -21,7 +21,13 @@ func TestMove(t *testing.T) {
 	r.a.write("log", "log")
 	r.b.write("log", "unrelated")
 	r.a.Engine.SetUsers("data", disk.User{Name: "db", TaskID: "t1", Running: true})
+	successor := make(chan error)
+	go func() {
+		r.b.Node.Admit(r.ctx, []protocol.TaskVolume{{Name: "data", Incoming: true, Moving: true}}, false)
+		successor <- r.b.Engine.CreateVolume(r.ctx, "data", disk.Spec{})
+	}()
 	must(t, errorOf(r.Copy(r.ctx, op, disk.Pass{}, nil)))
+	must(t, <-successor)
 	refused(t, "last pass beside a container", errorOf(r.Copy(r.ctx, op, last, nil)), errdefs.ErrConflict)
 	refused(t, "install without a last pass", errorOf(r.Install(r.ctx, op, nil)), errdefs.ErrFailedPrecondition)
 	r.a.write("data", "second")
@@ -31,8 +37,8 @@ func TestMove(t *testing.T) {
 		r.b.has("data", "second")
 		r.b.restart()
 	}
-	if v, _ := r.b.Node.Open(r.ctx, "data"); v.Labels["team"] != "shop" || r.a.pins.Load() != 1 {
-		t.Errorf("want the labels on the target and one pin on the source, got %v and %d", v.Labels, r.a.pins.Load())
+	if v, _ := r.b.Node.Open(r.ctx, "data"); v.Labels["team"] != "shop" || r.a.pins.Load() != 1 || r.b.pins.Load() != 1 {
+		t.Errorf("want the labels on the target and a pin on each node, got %v, %d and %d", v.Labels, r.a.pins.Load(), r.b.pins.Load())
 	}
 	aside := r.setAside(op)
 	if aside.Changed || r.a.pins.Load() != 0 {
@@ -141,6 +147,8 @@ func TestNoTaskStartsWithoutItsData(t *testing.T) {
 	r.b.Engine.RemoveVolume(r.ctx, "data")
 	r.b.write("data", "of the image")
 	refused(t, "start after a prune", r.b.start("data", false), errdefs.ErrUnavailable)
+	must(t, errorOf(r.Discard(r.ctx, op, "b")))
+	refused(t, "start after a prune and the end of the move", r.b.start("data", true), errdefs.ErrUnavailable)
 
 	r.a.keeps(r.setAside(op).Kept, "data")
 	r.a.restart()

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"sync"
 
 	"github.com/containerd/errdefs"
 
@@ -26,6 +27,9 @@ func (n *Node) receive(ctx context.Context, c call) (out received, err error) {
 	if err != nil || len(copies) == 0 {
 		return out, err
 	}
+	var pinning sync.WaitGroup
+	defer pinning.Wait()
+	pinning.Go(func() { n.pin(ctx, c) })
 	complete, done := map[string]ready{}, int64(0)
 	err = withRoom(ctx, copies[0].home, need, func(ctx context.Context) error {
 		for _, v := range copies {
@@ -63,8 +67,7 @@ func checkCurrent(r record, c call) error {
 // stageAll returns the staging copies for a pass, and the room that those need which this process has not begun to receive.
 func (n *Node) stageAll(ctx context.Context, c call) (copies []Volume, need Size, err error) {
 	for _, name := range c.Volumes {
-		existing, err := n.locate(ctx, name)
-		if err = cmp.Or(ignoreNotFound(err), existing.checkMovable(name), c.Sources[name].Spec.checkMovable(name)); err != nil {
+		if err := n.reserveName(ctx, name, c.Sources[name].Spec); err != nil {
 			return nil, need, err
 		}
 		v, err := n.staged(ctx, c.ID, name)
@@ -86,6 +89,15 @@ func (n *Node) stageAll(ctx context.Context, c call) (copies []Volume, need Size
 		copies = append(copies, v)
 	}
 	return copies, need, nil
+}
+
+// reserveName creates the empty volume that will get the data, with the labels and options of the source.
+func (n *Node) reserveName(ctx context.Context, name string, spec Spec) error {
+	if err := spec.checkMovable(name); err != nil {
+		return err
+	}
+	v, err := n.ensure(ctx, name, spec)
+	return cmp.Or(err, v.checkMovable(name))
 }
 
 func (n *Node) receiveVolume(ctx context.Context, c call, v Volume, progress func(mirror.Stats)) (mirror.Stats, error) {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 
 	"github.com/containerd/errdefs"
 
@@ -53,13 +54,19 @@ func (n *Node) survey(ctx context.Context, c call) (_ map[string]source, err err
 			return nil, err
 		}
 	}
-	// A pin needs room on the disk, but volumes must be able to leave a full one. It is not retried while the tasks are stopped.
-	if c.unpin == nil && (!c.Pass.Last || c.senders == nil) {
-		if c.unpin, err = n.cfg.Pin(ctx, c.Volumes); err != nil {
-			n.cfg.Logger.Warn("cannot protect volumes from pruning while they move", "volumes", c.Volumes, "error", err)
-		}
-	}
 	return out, nil
+}
+
+// pin protects the volumes of an operation from pruning until it ends. That needs room on the disk, and volumes must be able to leave a
+// full one, so a failure is no error.
+func (n *Node) pin(ctx context.Context, c call) {
+	if c.unpin != nil {
+		return
+	}
+	var err error
+	if c.unpin, err = n.cfg.Pin(ctx, c.Volumes); err != nil && ctx.Err() == nil {
+		n.cfg.Logger.Warn("cannot protect volumes from pruning", "volumes", c.Volumes, "error", err)
+	}
 }
 
 // describe measures a volume that is to move. With idle, no container may run with it.
@@ -89,12 +96,18 @@ func (s Spec) checkMovable(name string) error {
 
 // send serves one pass to the target. Its first progress says that the target may connect.
 func (n *Node) send(ctx context.Context, c call) (none struct{}, err error) {
+	if n.journal.record(c.ID).Phase == ended {
+		return none, errEnded
+	}
 	g := &grant{node: c.To, conns: map[string]chan net.Conn{}, ended: ctx.Done()}
 	for _, name := range c.Volumes {
 		g.conns[name] = make(chan net.Conn)
 	}
 	n.grants.Store(c.ID, g)
 	defer n.grants.Delete(c.ID)
+	var pinning sync.WaitGroup
+	defer pinning.Wait()
+	pinning.Go(func() { n.pin(ctx, c) })
 	c.report(Progress{Step: "sending"})
 	for _, name := range c.Volumes {
 		select {
