@@ -57,7 +57,7 @@ func (n *Node) retire(ctx context.Context, c call, name string) error {
 	if err := n.keepStale(ctx, c.ID, v); err != nil {
 		return err
 	}
-	if err := n.removeName(ctx, v); err != nil {
+	if err := n.removeName(ctx, c.ID, v); err != nil {
 		return err
 	}
 	return n.journal.save(c.ID, func(r *record) { r.Left = with(r.Left, name, true) })
@@ -69,7 +69,10 @@ func (n *Node) markAway(name string) error {
 
 // removeName removes a volume whose data was set aside. It stays if a container that was created by hand has it, or if the engine would
 // have to delete a fixed directory. No task starts on it then, see Admit.
-func (n *Node) removeName(ctx context.Context, v Volume) error {
+func (n *Node) removeName(ctx context.Context, op string, v Volume) error {
+	if awaited, err := n.awaited(ctx, op, v.Name); awaited || err != nil {
+		return cmp.Or(err, v.create())
+	}
 	if v.fixed() && len(v.Options) == 0 {
 		return nil
 	}

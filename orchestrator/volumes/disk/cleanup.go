@@ -42,7 +42,7 @@ func (n *Node) discard(ctx context.Context, c call) (outcome, error) {
 	}
 	if c.Abandoned && n.journal.record(c.ID).Phase == staging {
 		for _, name := range c.Volumes {
-			if err := n.removePlaceholder(ctx, name); err != nil {
+			if err := n.removePlaceholder(ctx, c.ID, name); err != nil {
 				return outcome{}, err
 			}
 		}
@@ -67,7 +67,10 @@ func (n *Node) removeStaging(ctx context.Context, op string) error {
 }
 
 // removePlaceholder removes the empty volume that was created for data that never arrived.
-func (n *Node) removePlaceholder(ctx context.Context, name string) error {
+func (n *Node) removePlaceholder(ctx context.Context, op, name string) error {
+	if awaited, err := n.awaited(ctx, op, name); awaited || err != nil {
+		return err
+	}
 	v, err := n.locate(ctx, name)
 	if errdefs.IsUnavailable(err) {
 		return err

@@ -181,3 +181,19 @@ func TestVolumesThatCannotMove(t *testing.T) {
 		}
 	}
 }
+
+func TestCleanUpBesideTheNextMove(t *testing.T) {
+	r, failed, next := newRig(t), operation("op1", "a", "b", "data"), operation("op2", "a", "b", "data")
+	r.a.write("data", "data")
+	must(t, errorOf(r.Copy(r.ctx, failed, disk.Pass{}, nil)))
+	must(t, errorOf(r.Copy(r.ctx, next, disk.Pass{}, nil)))
+	r.b.Engine.SetUsers("data", disk.User{TaskID: "successor"})
+	failed.Phase = store.OpFailed
+	must(t, errorOf(r.Discard(r.ctx, failed, "b")))
+	must(t, errorOf(r.SetAside(r.ctx, failed, "b")))
+	if users, _ := r.b.Node.Users(r.ctx, "data"); len(users) != 1 || r.a.pins.Load() != 1 || r.b.pins.Load() != 1 {
+		t.Errorf("want the successor and one pin on each node, got %v, %d and %d", users, r.a.pins.Load(), r.b.pins.Load())
+	}
+	r.b.keeps(r.deliver(next))
+	must(t, r.b.start("data", true))
+}

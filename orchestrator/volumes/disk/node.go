@@ -28,6 +28,7 @@ type Node struct {
 	orders  *http.ServeMux
 	leases  sync.Map // the timers of running orders
 	grants  sync.Map // the *grant of each operation that is sending
+	pins    sync.Map // the *func() that releases the newest pin of each group of volumes
 	// wake gets a value when there may be something to clean up later.
 	wake chan struct{}
 

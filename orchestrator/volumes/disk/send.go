@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 
 	"github.com/containerd/errdefs"
@@ -63,9 +64,18 @@ func (n *Node) pin(ctx context.Context, c call) {
 	if c.unpin != nil {
 		return
 	}
-	var err error
-	if c.unpin, err = n.cfg.Pin(ctx, c.Volumes); err != nil && ctx.Err() == nil {
+	release, err := n.cfg.Pin(ctx, c.Volumes)
+	if err != nil {
 		n.cfg.Logger.Warn("cannot protect volumes from pruning", "volumes", c.Volumes, "error", err)
+		return
+	}
+	key, unpin := strings.Join(c.Volumes, " "), sync.OnceFunc(release)
+	c.unpin = func() {
+		n.pins.CompareAndDelete(key, &unpin)
+		unpin()
+	}
+	if earlier, exists := n.pins.Swap(key, &unpin); exists { // of an operation that the managers may have forgotten
+		(*earlier.(*func()))()
 	}
 }
 

@@ -55,6 +55,19 @@ func (n *Node) staged(ctx context.Context, op, name string) (Volume, error) {
 	return v, nil
 }
 
+// awaited reports whether another operation than op has a staging copy for a volume. Its name then has to stay in the engine.
+func (n *Node) awaited(ctx context.Context, op, name string) (bool, error) {
+	for other, r := range n.journal.read().Operations {
+		if other == op || r.Phase != staging {
+			continue
+		}
+		if v, err := n.staged(ctx, other, name); err != nil || inode(v.Dir) != 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
 // create makes the directory of a volume as the engine does, unless it exists.
 func (v Volume) create() error {
 	if inode(v.Dir) != 0 {
