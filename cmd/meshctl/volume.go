@@ -20,7 +20,6 @@ func extendVolume(dockerCLI command.Cli, commands []*cobra.Command) {
 	volume := dockercmd.Find(commands, "volume")
 	volume.AddCommand(targetCommand(dockerCLI), volumeCheckCommand(dockerCLI), volumeForgetCommand(dockerCLI))
 	volume.AddCommand(releaseCommand(dockerCLI), volumeExportCommand(dockerCLI), volumeImportCommand(dockerCLI))
-	volume.AddCommand(releaseCommand(dockerCLI))
 	volume.AddCommand(volumeBackupCommand(dockerCLI), volumeBackupsCommand(dockerCLI), volumeRestoreCommand(dockerCLI))
 	volume.AddCommand(moveCommands(dockerCLI)...)
 	ls := dockercmd.Find(volume.Commands(), "ls")

@@ -12,7 +12,7 @@ import (
 
 // volumeActions returns what the leader does for each kind of operation on volumes.
 func (m *Manager) volumeActions() operations.Actions {
-	target := backups.Actions{Vault: m.vault, Disks: disk.Client{Nodes: m.hub}}
+	target := backups.Actions{Store: m.store, Vault: m.vault, Disks: disk.Client{Nodes: m.hub}}
 	return operations.Actions{
 		store.MoveVolumes:    operations.Move(),
 		store.ImportVolumes:  archive.Import(disk.Client{Nodes: m.Nodes()}),

@@ -49,6 +49,7 @@ func PlanBackup(v *store.View, name, node string) (*store.VolumeOp, error) {
 
 // Actions carries out backups and restores on the leader.
 type Actions struct {
+	Store *store.Store
 	Vault *vault.Vault
 	Disks disk.Client
 }
@@ -91,9 +92,6 @@ func (a Actions) backUp(ctx context.Context, r *operations.Run) error {
 	}
 	for _, e := range j.entries {
 		_ = a.Vault.Expire(ctx, e.Repository, j.keep) // it stores its failure, and the backup is good
-	}
-	if j.order.Mode == snapshots.Stop && result.Held > 0 { // the next replica must not stop before this one is back
-		_ = await(ctx, r, func(v *store.View, op *store.VolumeOp) (string, error) { return volumes.Healthy(v, op), nil })
 	}
 	return nil
 }
@@ -175,18 +173,20 @@ func containerOf(v *store.View, s *store.Service, op *store.VolumeOp) (id, waits
 	return "", waitsFor
 }
 
-// give lets the node make the backup, and stops and starts the tasks when it asks for that.
+// give lets the node make the backup, and stops and starts the tasks when it asks for that. It waits until they are healthy again, so that
+// the next replica does not stop too early.
 func (a Actions) give(ctx context.Context, r *operations.Run, order snapshots.Backup) (snapshots.Result, error) {
 	working, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var failure error
-	mayStop := order.Mode == snapshots.Stop
+	var outage chan time.Duration
 	result, err := snapshots.BackUp(working, a.Disks, r.Op().From, order, func(p disk.Progress) {
 		r.Report(operations.Progress(p))
 		switch {
 		case failure != nil:
-		case p.Step == snapshots.StepHold && mayStop:
-			mayStop, failure = false, setPhase(ctx, r, store.OpHolding)
+		case p.Step == snapshots.StepHold && order.Mode == snapshots.Stop && outage == nil:
+			failure, outage = setPhase(ctx, r, store.OpHolding), make(chan time.Duration)
+			go func() { outage <- a.awaitRestart(working, r.Op().ID, order.MaxPause+taskPatience) }()
 		case p.Step == snapshots.StepUpload:
 			failure = setPhase(ctx, r, store.OpCopying)
 		}
@@ -194,7 +194,28 @@ func (a Actions) give(ctx context.Context, r *operations.Run, order snapshots.Ba
 			cancel()
 		}
 	})
-	return result, cmp.Or(failure, setPhase(ctx, r, store.OpCopying), err)
+	if failure = cmp.Or(failure, setPhase(ctx, r, store.OpCopying)); failure != nil || errdefs.IsUnavailable(err) {
+		cancel()
+	}
+	if outage != nil {
+		r.Report(operations.Progress{Step: "waiting for the tasks to become healthy"})
+		finished := time.Now()
+		result.Held = <-outage
+		result.Age += time.Since(finished)
+	}
+	return result, cmp.Or(failure, err)
+}
+
+// awaitRestart returns how long it took until the tasks that an operation stops were healthy again, up to a limit.
+func (a Actions) awaitRestart(ctx context.Context, id string, limit time.Duration) time.Duration {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	_ = a.Store.Await(ctx, func(v *store.View) bool { // the backup is good in any case
+		op := v.VolumeOp(id)
+		return op == nil || op.Phase != store.OpHolding && volumes.Healthy(v, op) == ""
+	})
+	return time.Since(began)
 }
 
 // setPhase stops the tasks of a backup with store.OpHolding, and lets them start with store.OpCopying.

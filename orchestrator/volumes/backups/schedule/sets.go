@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/placeholder"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -50,34 +51,36 @@ func SetsOf(v *store.View, s *store.Service) (out []Set) {
 			sets[key] = set
 		}
 	}
-	slots, served := 1, map[int]bool{}
+	slots, served, pending := 1, map[int]bool{}, map[int]*store.Task{}
 	for _, t := range v.TasksOfService(s.ID) {
 		slots = max(slots, t.Slot)
-		spec := v.Spec(s.ID, t.SpecVersion)
-		if spec == nil || t.NodeID == "" || t.Hook() || t.Standby {
-			continue
-		}
-		active := tasklife.Wanted(t) && !tasklife.Ended(t) || t.Stranded
-		if !active && t.Status.State != swarm.TaskStateComplete {
-			continue
-		}
-		names := expand(covered(&spec.Template), s, t.Slot, v.Node(t.NodeID))
-		if active {
-			add(t.NodeID, names, t)
+		switch spec := v.Spec(s.ID, t.SpecVersion); {
+		case spec == nil || t.Hook() || t.Standby:
+		case t.NodeID == "" && tasklife.Wanted(t):
+			pending[t.Slot] = t
+		case volumes.Finite(s) && tasklife.Ended(t):
+			if len(volumes.Owned(s.Spec.Mode, &spec.Template)) == 0 {
+				add(t.NodeID, expand(covered(&spec.Template), s, t.Slot, v.Node(t.NodeID)), nil)
+			}
+		case tasklife.Wanted(t) || t.Stranded:
+			add(t.NodeID, expand(covered(&spec.Template), s, t.Slot, v.Node(t.NodeID)), t)
 			served[t.Slot] = served[t.Slot] || tasklife.Started(t)
-		} else if tasklife.IsJob(s.Spec.Mode) && len(volumes.Owned(s.Spec.Mode, &spec.Template)) == 0 {
-			add(t.NodeID, names, nil)
 		}
 	}
 	template := &s.Active().TaskTemplate
 	owned := volumes.Owned(s.Active().Mode, template)
-	for slot := 1; slot <= slots && len(owned) > 0; slot++ {
-		if slot == slots && homeOf(v, s, expand(perSlot(owned), s, slot+1, nil)) != "" && slots < maxSlots {
-			slots++ // the service was scaled down
+	for slots < maxSlots && homeOf(v, s, expand(perSlot(owned), s, slots+1, nil)) != "" {
+		slots++ // the service was scaled down
+	}
+	for slot := 1; slot <= slots; slot++ {
+		if served[slot] {
+			continue
 		}
-		if home := homeOf(v, s, expand(owned, s, slot, nil)); home != "" && !served[slot] {
-			add(home, expand(covered(template), s, slot, v.Node(home)), nil)
+		home := homeOf(v, s, expand(owned, s, slot, nil))
+		if !placement.Usable(v.Node(home)) { // the task will not start there soon
+			delete(pending, slot)
 		}
+		add(home, expand(covered(template), s, slot, v.Node(home)), pending[slot])
 	}
 	for _, key := range slices.Sorted(maps.Keys(sets)) {
 		out = append(out, sets[key])

@@ -1,0 +1,18 @@
+# shellcheck shell=bash disable=SC2154 # lab.sh sets repo
+PATH=$repo/build/restic:$PATH
+backed_up() { meshctl volume backups --format '{{.ID}}' shop_pgdata | grep .; }
+
+mkdir /mnt/volumes
+follow turn-backups-on
+follow turn-backups-on-2
+check "the label is enough" within backed_up
+follow turn-backups-on-3
+follow back-up-now
+follow restore
+typing y restore-2
+check "the table is back" meshctl service exec shop_db psql -U postgres -c 'TABLE products'
+follow consistency
+follow restore-without-meshd
+check "the backup has the dump" grep teapot pgdata/dump.sql
+meshctl volume target rm --force >/dev/null
+rm -r /mnt/volumes
