@@ -28,7 +28,7 @@ func testVolumeBackup(c *cluster) {
 	c.refused(c.meshctl("node1", "volume", "restore", "saved"), "no backup target")
 	meshctl("volume", "target", "set", c.t.TempDir())
 	c.createWriter("saved", "source=saved", "--stop-signal", "SIGKILL", "--constraint", "node.hostname==node2", "--label", "mesh.backup=@every 24h", "--label", "mesh.backup.mode=stop")
-	has("backup done", "volume", "operations", "--format", "{{.Action}} {{.State}}")
+	has("backup done", "volume", "operations", "--format", "{{.Action}} {{.Phase}}")
 	has("6B", "volume", "backups", "--format", "{{.Size}}", "saved")
 	has("saved node2 12B", copies...)
 
