@@ -119,7 +119,10 @@ func (w *worker) start(ctx context.Context) error {
 	if err := w.awaitLease(ctx); err != nil {
 		return err
 	}
-	if err := w.awaitStorage(ctx); err != nil {
+	if err := w.awaitStorage(ctx); errdefs.IsNotFound(err) {
+		w.container = Container{} // it was pruned while it waited, maybe for hours for its data; the next step creates it again
+		return nil
+	} else if err != nil {
 		return err
 	}
 	if w.container.State != ContainerRunning {

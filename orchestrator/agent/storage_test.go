@@ -116,3 +116,14 @@ func TestTaskWaitsForItsData(t *testing.T) {
 	}
 	r.waitForState("db", swarm.TaskStateRunning)
 }
+
+func TestPrunedSuccessorIsCreatedAgain(t *testing.T) {
+	r, db := newRig(t), writer("db", "db", 1, true)
+	db.Task.DesiredState = swarm.TaskStateReady
+	r.start()
+	r.send(full(db))
+	r.engine.Remove(t.Context(), r.waitForState("db", swarm.TaskStateReady).ContainerStatus.ContainerID)
+	db.Task.DesiredState = swarm.TaskStateRunning
+	r.send(full(db))
+	r.waitForState("db", swarm.TaskStateRunning)
+}

@@ -202,6 +202,9 @@ func (e *Engine) Sharers(_ context.Context, id string) (out []agent.Sharer, err 
 	if e.down {
 		return nil, errDown
 	}
+	if e.containers[id] == nil {
+		return nil, errdefs.ErrNotFound
+	}
 	for _, c := range e.containers {
 		i := slices.IndexFunc(c.writable, func(name string) bool { return slices.Contains(e.containers[id].writable, name) })
 		if i >= 0 && c.ID != id && c.State != agent.ContainerExited {

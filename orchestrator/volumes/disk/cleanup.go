@@ -132,7 +132,20 @@ func (n *Node) sweep(ctx context.Context, started time.Time) error {
 			err = errors.Join(err, failure)
 		}
 	}
+	n.removeArea(area.Dir)
 	return err
+}
+
+// removeArea removes the directory for staging copies if it is empty and no order runs, since the engine may list it as a volume.
+func (n *Node) removeArea(dir string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, j := range n.jobs {
+		if j.interrupt != nil {
+			return
+		}
+	}
+	os.Remove(dir)
 }
 
 // tidy does what is due for an operation, unless an order works for it.
