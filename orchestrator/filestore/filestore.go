@@ -40,10 +40,8 @@ func Read(ctx context.Context, s Store, name string, limit int64) ([]byte, error
 	if err != nil {
 		return nil, err
 	}
-	return patiently(ctx, func() ([]byte, error) {
-		defer body.Close()
-		return io.ReadAll(io.LimitReader(body, limit))
-	})
+	defer body.Close()
+	return io.ReadAll(io.LimitReader(body, limit))
 }
 
 func isTree(prefix string) bool { return strings.HasSuffix(prefix, "/") }

@@ -3,52 +3,24 @@ package filestore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/meshd/meshd/certs/durable"
 )
-
-// hangTimeout limits one operation on a folder.
-const hangTimeout = 30 * time.Minute
 
 // Folder is a local directory. It is never created, since a missing directory may mean that a file system is not mounted.
 type Folder string
 
 func (f Folder) path(name string) string { return filepath.Join(string(f), name) }
 
-// patiently returns the result of call, but gives up when ctx ends. System calls on a network file system hang while its server is
-// down, which must not keep a leader from stepping down.
-func patiently[T any](ctx context.Context, call func() (T, error)) (none T, _ error) {
-	if err := context.Cause(ctx); err != nil {
-		return none, err
-	}
-	var result T
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		result, err = call()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return result, err
-	case <-ctx.Done():
-		return none, context.Cause(ctx)
-	case <-time.After(hangTimeout):
-		return none, fmt.Errorf("the folder has not responded for %v", hangTimeout)
-	}
-}
-
 // Put implements Store.
 func (f Folder) Put(ctx context.Context, name string, data []byte) error {
-	_, err := patiently(ctx, func() (any, error) {
+	_, err := patiently(ctx, f, hangTimeout, func() (any, error) {
 		if err := f.makeDir(path.Dir(name)); err != nil {
 			return nil, err
 		}
@@ -73,13 +45,20 @@ func (f Folder) makeDir(name string) error {
 
 // section is a part of an open file.
 type section struct {
-	*io.SectionReader
-	io.Closer
+	io.Reader
+	file *os.File
+	size int64
+}
+
+// Close does not wait, because it may need the file server too.
+func (s section) Close() error {
+	go s.file.Close()
+	return nil
 }
 
 // Get implements Store.
 func (f Folder) Get(ctx context.Context, name string, offset, length int64) (io.ReadCloser, int64, error) {
-	part, err := patiently(ctx, func() (section, error) {
+	part, err := patiently(ctx, f, stallTimeout, func() (section, error) {
 		file, err := os.Open(f.path(name))
 		if err != nil {
 			return section{}, err
@@ -92,12 +71,12 @@ func (f Folder) Get(ctx context.Context, name string, offset, length int64) (io.
 		if length > 0 {
 			size = min(size, length)
 		}
-		return section{io.NewSectionReader(file, offset, size), file}, nil
+		return section{f.reader(ctx, io.NewSectionReader(file, offset, size), size), file, size}, nil
 	})
 	if err != nil {
 		return nil, 0, err
 	}
-	return part, part.Size(), nil
+	return part, part.size, nil
 }
 
 // List implements Store.
@@ -105,7 +84,7 @@ func (f Folder) List(ctx context.Context, prefix string, limit int, found func(n
 	top, begin := path.Split(prefix)
 	for dirs, n := []string{top}, 0; len(dirs) > 0; dirs = dirs[1:] {
 		dir := dirs[0]
-		infos, err := patiently(ctx, func() ([]fs.FileInfo, error) { return f.readDir(dir) })
+		infos, err := patiently(ctx, f, hangTimeout, func() ([]fs.FileInfo, error) { return f.readDir(dir) })
 		if err != nil {
 			return err
 		}
@@ -142,7 +121,7 @@ func (f Folder) readDir(name string) (infos []fs.FileInfo, err error) {
 
 // Remove implements Store. It is durable, so that a power cut cannot bring back an index without the data that was removed after it.
 func (f Folder) Remove(ctx context.Context, name string) error {
-	_, err := patiently(ctx, func() (any, error) {
+	_, err := patiently(ctx, f, hangTimeout, func() (any, error) {
 		if err := os.Remove(f.path(name)); err != nil {
 			return nil, err
 		}
