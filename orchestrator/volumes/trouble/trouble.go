@@ -81,7 +81,7 @@ func ofRepository(r *store.Repository, now time.Time) Trouble {
 	switch {
 	case r.Damaged:
 		t.Kind, t.Says = BackupDamaged, subject+" are damaged: "+r.Check.Error
-		t.Advice = "do not rely on them; save the data with meshctl volume export, examine the target's storage, and repair them with restic"
+		t.Advice = fmt.Sprintf("examine the target's storage; a new backup repairs what it can: meshctl volume backup %s, then meshctl volume check %[1]s", r.Volume)
 	case r.Check.Error != "":
 		t.Kind, t.Says = CheckFailed, "the "+subject+" could not be checked: "+r.Check.Error
 	case r.Newest.ID != "" && min(now.Sub(r.Check.At), now.Sub(r.CreatedAt)) > maxUnchecked:

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -40,10 +41,12 @@ func (v *Vault) check(ctx context.Context, r store.Repository) error {
 	if len(g.snapshots) == 0 {
 		return errors.New("the target no longer lists any of the backups")
 	}
+	n := parts
 	if r.Checks == 0 || r.CheckAsked > 0 || r.Damaged {
-		return g.readData(ctx, 0, 1)
+		n = 1
 	}
-	return g.readData(ctx, r.Checks, parts)
+	_, err = g.readData(ctx, r.Checks, n)
+	return err
 }
 
 // checkKey writes the key file again if it is damaged. Only users of restic need it, so nothing else would notice.
@@ -83,7 +86,7 @@ func (g *Grant) loadSnapshots(ctx context.Context) error {
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return err
 		case e.damaged:
-			return fmt.Errorf("%w: the file %s is not readable", errDamaged, e.file)
+			return fmt.Errorf("%w: the file %s is not readable; remove it to give up that backup", errDamaged, e.file)
 		case hash(data) != e.ID:
 			bad = append(bad, e.ID)
 		default:
@@ -97,14 +100,19 @@ func (g *Grant) loadSnapshots(ctx context.Context) error {
 	return err
 }
 
+// findings is the summary of restic's check.
+type findings struct {
+	Errors int      `json:"num_errors"`
+	Packs  []string `json:"broken_packs"`
+}
+
 // readData runs restic's check, with one of n parts of the data.
-func (g *Grant) readData(ctx context.Context, turn, n int) error {
+func (g *Grant) readData(ctx context.Context, turn, n int) (found findings, err error) {
 	out, err := g.run(ctx, "check", "--no-lock", fmt.Sprintf("--read-data-subset=%d/%d", turn%n+1, n))
-	found := bytes.Contains(out, []byte(`"num_errors":`)) && !bytes.Contains(out, []byte(`"num_errors":0`))
-	if err != nil && found && g.Err() == nil && g.cause() == nil {
-		return fmt.Errorf("%w: %w", errDamaged, err)
+	if err != nil && json.Unmarshal(out, &found) == nil && found.Errors > 0 && g.Err() == nil && g.cause() == nil {
+		err = fmt.Errorf("%w: %w", errDamaged, err)
 	}
-	return err
+	return found, err
 }
 
 // prune removes the data that no snapshot needs.
@@ -122,7 +130,7 @@ func (v *Vault) prune(ctx context.Context, r store.Repository) error {
 	// Of data that it has twice, restic keeps either copy without reading it. A node could thus replace old backups with garbage.
 	plan, err := g.run(ctx, "prune", "--dry-run", "--no-lock", "--verbose", "--json=false")
 	if err == nil && (!bytes.Contains(plan, []byte("\nused:")) || !bytes.Contains(plan, []byte("\nunused:")) || bytes.Contains(plan, []byte("\nduplicates:"))) {
-		err = g.readData(ctx, 0, 1)
+		_, err = g.readData(ctx, 0, 1)
 	}
 	if err != nil {
 		return err

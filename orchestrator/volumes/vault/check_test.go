@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -80,6 +81,45 @@ func TestDamage(t *testing.T) {
 	}
 }
 
+func TestBackupAfterDamageIsWhole(t *testing.T) {
+	t.Parallel()
+	rot := func(file string) error {
+		good, _ := os.ReadFile(file)
+		return os.WriteFile(file, append([]byte{^good[0]}, good[1:]...), 0o600)
+	}
+	for name, damage := range map[string]map[string]func(string) error{
+		"rotten":    {"data": rot, "index": rot},
+		"truncated": {"data": func(file string) error { return os.Truncate(file, 20) }},
+		"missing":   {"data": os.Remove},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := inFolder(t)
+			old, content := r.backUp()
+			for kind, spoil := range damage {
+				for _, file := range r.stored(kind) {
+					must(t, spoil(filepath.Join(r.target.Folder, file)))
+				}
+			}
+			packs, early := r.stored("data"), r.give(Append)
+			r.do(false)
+			wantError(t, early.Accept(t.Context(), backupOf(r.upload(early, "snapshots", early.master.seal("x")), "")), "bad data")
+			early.Close()
+
+			r.wantContent(r.save(content), content)
+			for _, pack := range packs {
+				if !slices.Contains(r.stored("data"), pack) {
+					t.Errorf("the repair has removed %s", pack)
+				}
+			}
+			must(t, r.Forget(t.Context(), repo, []string{old}))
+			if s := r.do(false); s.Damaged {
+				t.Errorf("without the old backup: %+v", s.Check)
+			}
+		})
+	}
+}
+
 // A node claims that a file of garbage has the data of an earlier backup.
 func TestFalseDuplicate(t *testing.T) {
 	t.Parallel()
@@ -96,13 +136,7 @@ func TestFalseDuplicate(t *testing.T) {
 		t.Errorf("want damage and no pruning, got %+v with %q", s, r.stored("data"))
 	}
 	r.wantContent(id, content)
-
-	g = r.give(Append)
-	r.upload(g, "index", []byte("garbage"))
-	g.Close()
-	if out, err := r.alone("repair", "index", "--read-all-packs").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	r.give(Append).Close()
 	if s := r.do(false); s.Damaged {
 		t.Errorf("after the repair: %+v", s.Check)
 	}

@@ -8,7 +8,7 @@
 //
 // Nodes never reach the target. The leader gives a node a Grant for one repository, and serves restic's REST protocol for it. The node
 // can read, and add files that are named by their hash. Its snapshots stay in the leader's memory until one is accepted, and its key
-// and its locks are never stored. The leader runs restic under such grants too, to check and to prune.
+// and its locks are never stored. The leader runs restic under such grants too, to check, prune and repair.
 //
 // Several clusters may share a target, such as one and its restored copy. Each expires only its own backups, and locks in restic's
 // format keep one from pruning while another writes.

@@ -23,7 +23,7 @@ const holderPrefix = "meshd-"
 // Access is what a grant allows.
 type Access int
 
-// The kinds of access. Only the leader itself checks and prunes.
+// The kinds of access. Only the leader itself checks, prunes and repairs.
 const (
 	// Read changes nothing in the target, so it also works if that is full or read-only.
 	Read Access = iota
@@ -31,9 +31,13 @@ const (
 	Append
 	checking
 	pruning
+	repairing
 )
 
-// errBusy means that pruning has to wait for other work.
+// exclusive reports whether the access takes data out of the index, on which all others rely.
+func (a Access) exclusive() bool { return a == pruning || a == repairing }
+
+// errBusy means that an exclusive grant has to wait for other work.
 var errBusy = errors.New("the repository is in use")
 
 // Grant is one node's access to one repository.
@@ -46,6 +50,8 @@ type Grant struct {
 	node, token string
 	access      Access
 	lock        lock
+	// mended is set if the repository was damaged, and has been repaired for this grant.
+	mended bool
 	// configFile and keyFile are served from memory.
 	configFile, keyFile []byte
 	// memory limits the bytes of the requests in progress.
@@ -65,13 +71,17 @@ type Grant struct {
 	failure   error
 }
 
-// Grant lets a node use a repository until Close is called or ctx ends. Append creates the repository, and waits while it is pruned.
-// Read interrupts the pruning. Only the leader gives grants.
+// Grant lets a node use a repository until Close is called or ctx ends. Append creates or repairs the repository, and waits while it is
+// pruned. Read interrupts a pruning or a repair. Only the leader gives grants.
 func (v *Vault) Grant(ctx context.Context, path, node string, access Access) (*Grant, error) {
 	if !validPath(path) {
 		return nil, fmt.Errorf("%.100q is not the path of a repository", path)
 	}
 	t, err := v.open(ctx)
+	var mended bool
+	if err == nil && access == Append {
+		mended, err = v.mend(ctx, path)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -80,11 +90,11 @@ func (v *Vault) Grant(ctx context.Context, path, node string, access Access) (*G
 		Password: rand.Text(), repository: repository{t, path, v.keyOf(t).derive("repository " + path)},
 		vault: v, node: node, token: rand.Text(), access: access, memory: semaphore.NewWeighted(maxFile),
 		end: end, cause: func() error { return context.Cause(ctx) }, onEnd: func(f func()) func() bool { return context.AfterFunc(ctx, f) },
-		closed: make(chan struct{}), snapshots: map[string][]byte{},
+		closed: make(chan struct{}), snapshots: map[string][]byte{}, mended: mended,
 	}
 	g.URL = "http://" + v.cfg.NodeID + Path + g.token + "/"
 	g.keyFile = stretch(g.Password, g.token, randomCost).file(g.master)
-	g.lock = lock{repository: g.repository, holder: holder{Exclusive: access == pruning, Hostname: holderPrefix + g.token, Username: t.writer}}
+	g.lock = lock{repository: g.repository, holder: holder{Exclusive: access.exclusive(), Hostname: holderPrefix + g.token, Username: t.writer}}
 	if err := g.begin(ctx); err != nil {
 		g.Close()
 		return nil, fmt.Errorf("open the repository %s: %w", path, err)
@@ -100,7 +110,7 @@ func (g *Grant) begin(ctx context.Context) (err error) {
 	if err := v.cfg.Confirm(ctx); err != nil {
 		return err
 	}
-	if g.access == Append {
+	if g.access == Append || g.access == repairing {
 		g.configFile, err = g.ensure(ctx, v.keyOf(g.target))
 	} else {
 		g.configFile, err = g.config(ctx)
@@ -115,23 +125,23 @@ func (g *Grant) begin(ctx context.Context) (err error) {
 	return nil
 }
 
-// admit registers a grant, and waits until its repository is not being pruned.
+// admit registers a grant, and waits until no exclusive one is in its way.
 func (v *Vault) admit(ctx context.Context, g *Grant) error {
 	var rival *Grant
 	v.mu.Lock()
 	for _, other := range v.grants {
-		if other.path == g.path && (g.access == pruning || other.access == pruning) {
+		if other.path == g.path && (g.access.exclusive() || other.access.exclusive()) {
 			rival = other
 		}
 	}
-	if rival == nil || g.access != pruning {
+	if rival == nil || !g.access.exclusive() {
 		v.grants[g.token] = g
 	}
 	v.mu.Unlock()
 	switch {
 	case rival == nil:
 		return nil
-	case g.access == pruning:
+	case g.access.exclusive():
 		return errBusy
 	case g.access == Read:
 		rival.end(errBusy)
@@ -201,6 +211,12 @@ func (g *Grant) Accept(ctx context.Context, b Backup) error {
 	snapshot := g.snapshot(b.ID)
 	if _, ok := g.master.open(snapshot); !ok || g.access != Append {
 		return fmt.Errorf("the node has not sent the snapshot %.64q", b.ID)
+	}
+	if now, _ := g.vault.current(); now.place() != g.place() {
+		return errTargetChanged
+	}
+	if !g.mended && g.vault.summary(g.path).Damaged {
+		return errors.New("a check has meanwhile found bad data, which this backup may share; the next backup repairs that")
 	}
 	entries, err := g.vault.entries(ctx, g.target, g.path)
 	if err == nil {

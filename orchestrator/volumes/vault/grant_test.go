@@ -121,6 +121,27 @@ func TestAcceptNeedsLockAndLeadership(t *testing.T) {
 	r.wantList()
 }
 
+func TestTargetMovesDuringBackup(t *testing.T) {
+	t.Parallel()
+	r, moved := inFolder(t), t.TempDir()
+	must(t, os.CopyFS(moved, os.DirFS(r.target.Folder)))
+	g := r.give(Append)
+	_, err := r.Set(t.Context(), store.BackupTarget{Folder: moved}, false)
+	must(t, err)
+	wantError(t, g.Accept(t.Context(), backupOf(r.upload(g, "snapshots", g.master.seal("x")), "")), "has changed")
+}
+
+func TestLockIsRenewedWhileItIsRemoved(t *testing.T) {
+	t.Parallel()
+	g := inFolder(t).give(Append)
+	pruner, renewed := lock{repository: g.repository, holder: holder{Exclusive: true}}, false
+	wantError(t, pruner.acquire(t.Context(), func(holder) (alive bool) {
+		must(t, g.lock.renew(t.Context()))
+		alive, renewed = renewed, true
+		return alive
+	}), "has locked it")
+}
+
 func TestLocks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

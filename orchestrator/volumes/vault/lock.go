@@ -59,8 +59,8 @@ func (l *lock) acquire(ctx context.Context, alive func(holder) bool) error {
 	return err
 }
 
-// scan returns an error if another lock conflicts with this one.
-func (l *lock) scan(ctx context.Context, alive func(holder) bool) error {
+// scan returns an error if another lock conflicts with this one, and fs.ErrNotExist if one has vanished or was removed.
+func (l *lock) scan(ctx context.Context, alive func(holder) bool) (removed error) {
 	names, err := l.names(ctx, l.path+"/locks/", maxLocks)
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (l *lock) scan(ctx context.Context, alive func(holder) bool) error {
 		switch own := other.Username == l.writer; {
 		case err != nil:
 		case time.Since(other.Time) > staleLock || own && !alive(other):
-			err = l.files.Remove(ctx, name)
+			err, removed = l.files.Remove(ctx, name), fs.ErrNotExist
 		case other.Exclusive || l.holder.Exclusive:
 			err = fmt.Errorf("%.80q on %.80q has locked it, and the lock expires %v after that program has ended", other.Username, other.Hostname, staleLock)
 		}
@@ -81,7 +81,7 @@ func (l *lock) scan(ctx context.Context, alive func(holder) bool) error {
 			return err
 		}
 	}
-	return nil
+	return removed
 }
 
 // read returns the holder of a lock.

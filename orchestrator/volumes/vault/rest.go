@@ -113,15 +113,26 @@ func (g *Grant) route(w http.ResponseWriter, r *http.Request, file string) error
 		return g.get(w, r, kind, id)
 	case kind == "locks": // the grant has its own
 		return nil
-	case r.Method == http.MethodPost && kind != "keys" && (g.access == Append || g.access == pruning):
+	case r.Method == http.MethodPost && kind != "keys" && (g.access == Append || g.access.exclusive()):
 		return g.put(r, kind, id)
-	case r.Method == http.MethodDelete && (kind == "data" || kind == "index") && g.access == pruning:
-		if err := g.confirm(r.Context()); err != nil {
-			return err
-		}
-		return g.files.Remove(r.Context(), g.name(kind, id))
+	case r.Method == http.MethodDelete && (kind == "data" || kind == "index") && g.access.exclusive():
+		return g.remove(r.Context(), kind, id)
 	}
 	return errForbidden
+}
+
+func (g *Grant) remove(ctx context.Context, kind, id string) error {
+	switch {
+	case g.access != repairing:
+	case kind == "data": // it is pruned when no backup lacks data any more
+		return nil
+	case g.Err() != nil: // restic takes what it could not download for lost
+		return errForbidden
+	}
+	if err := g.confirm(ctx); err != nil {
+		return err
+	}
+	return g.files.Remove(ctx, g.name(kind, id))
 }
 
 func serveBytes(w http.ResponseWriter, r *http.Request, data []byte) error {
@@ -140,7 +151,7 @@ func (g *Grant) inMemory(kind string) (files map[string][]byte, only bool) {
 	case "snapshots":
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		return maps.Clone(g.snapshots), g.access == checking
+		return maps.Clone(g.snapshots), g.access == checking || g.access == repairing
 	}
 	return nil, kind == "locks"
 }
@@ -228,14 +239,14 @@ func (g *Grant) put(r *http.Request, kind, id string) error {
 	if err := g.note(kind, id, data); err != nil || kind == "snapshots" {
 		return err
 	}
-	if g.access == Append {
-		defer g.vault.writing.Add(-r.ContentLength)
-		if err := g.checkSpace(g.vault.writing.Add(r.ContentLength)); err != nil {
+	if g.S3 == nil { // a file below an empty mount point would be missing later
+		if err := g.lock.held(r.Context()); err != nil {
 			return err
 		}
 	}
-	if g.S3 == nil { // a file below an empty mount point would be missing later
-		if err := g.lock.held(r.Context()); err != nil {
+	if g.access != pruning {
+		defer g.vault.writing.Add(-r.ContentLength)
+		if err := g.checkSpace(g.vault.writing.Add(r.ContentLength)); err != nil {
 			return err
 		}
 	}

@@ -107,9 +107,13 @@ func (r rig) add(lineage string) (id string) {
 
 // backUp lets restic back up a file with random content.
 func (r rig) backUp() (id, content string) {
+	content = rand.Text()
+	return r.save(content), content
+}
+
+func (r rig) save(content string) (id string) {
 	g := r.give(Append)
 	defer g.Close()
-	content = rand.Text()
 	file := filepath.Join(r.t.TempDir(), "file")
 	must(r.t, os.WriteFile(file, []byte(content), 0o600))
 	out, err := g.run(r.t.Context(), "backup", "--quiet", file)
@@ -119,7 +123,7 @@ func (r rig) backUp() (id, content string) {
 	}
 	must(r.t, json.Unmarshal(out[bytes.LastIndexByte(out, '{'):], &summary))
 	must(r.t, g.Accept(r.t.Context(), backupOf(summary.ID, "")))
-	return summary.ID, content
+	return summary.ID
 }
 
 func (r rig) wantContent(id, content string) {

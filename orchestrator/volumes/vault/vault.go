@@ -20,6 +20,8 @@ import (
 // ErrNoTarget is the error while the cluster has no target.
 var ErrNoTarget = rpc.Errorf(errdefs.ErrFailedPrecondition, `the swarm has no target for backups of volumes: set one with "meshctl volume target set"`)
 
+var errTargetChanged = rpc.Errorf(errdefs.ErrConflict, "the backup target has changed meanwhile")
+
 // maxError limits the length of a stored error in characters.
 const maxError = 1 << 10
 
@@ -41,6 +43,8 @@ type Vault struct {
 	cfg Config
 	// writing counts the bytes of the uploads that are being stored.
 	writing atomic.Int64
+	// repaired has the time of the last check whose findings are repaired, by path.
+	repaired sync.Map
 
 	mu     sync.Mutex
 	grants map[string]*Grant // by token
@@ -86,6 +90,14 @@ func newTarget(t store.BackupTarget) target {
 	return target{BackupTarget: t, files: filestore.Open(t.Folder, t.S3)}
 }
 
+// place returns where the files are. A copy of a target has the same ID, but another place.
+func (t target) place() [3]string {
+	if t.S3 != nil {
+		return [3]string{t.S3.Endpoint, t.S3.Bucket, t.S3.Folder}
+	}
+	return [3]string{t.Folder}
+}
+
 // open returns the target of the cluster, if this manager reaches it.
 func (v *Vault) open(ctx context.Context) (target, error) {
 	t, err := v.current()
@@ -109,7 +121,7 @@ func (v *Vault) keyOf(t target) passwordKey {
 func (v *Vault) transact(ctx context.Context, t target, change func(*store.Tx) error) error {
 	return store.Transact(ctx, v.cfg.Store, v.cfg.Proposer, func(tx *store.Tx) error {
 		if targetID(tx.View) != t.ID {
-			return rpc.Errorf(errdefs.ErrConflict, "the backup target has changed meanwhile")
+			return errTargetChanged
 		}
 		return change(tx)
 	})
