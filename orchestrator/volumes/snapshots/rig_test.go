@@ -27,6 +27,8 @@ type rig struct {
 	*disktest.Machine
 	t      *testing.T
 	folder string
+	// root is the ID that the root of containers has on the host.
+	root atomic.Int32
 	// onRun is called when restic starts, and onSnapshot when it has read all files.
 	onRun, onSnapshot, onPause, onResume func()
 	onStep                               func(string)
@@ -35,6 +37,15 @@ type rig struct {
 	runs, pausedRuns atomic.Int32
 	pauses           [][]string
 	last             Result
+}
+
+type remapped struct {
+	*disktest.Engine
+	root *atomic.Int32
+}
+
+func (e remapped) DataRoot(context.Context) (dir string, uid, gid int, err error) {
+	return e.Root, int(e.root.Load()), int(e.root.Load()), nil
 }
 
 func newRig(t *testing.T) *rig {
@@ -48,6 +59,10 @@ func newRig(t *testing.T) *rig {
 	for _, name := range []string{"a", "b"} {
 		r.must(r.Engine.CreateVolume(t.Context(), name, disk.Spec{}))
 	}
+	r.Config.Engine = remapped{r.Engine, &r.root}
+	node, err := disk.New(r.Config)
+	r.must(err)
+	r.Node, r.Client.Nodes = node, disktest.Serve(t, node)
 	Register(Node{
 		Disk: r.Node, Restic: restictest.Program(t), Cluster: disktest.Serve(t, r), Pause: r.pause, Logger: r.Config.Logger,
 		Exec: func(_ context.Context, _, file string) error {

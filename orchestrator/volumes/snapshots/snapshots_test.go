@@ -136,6 +136,36 @@ func TestStop(t *testing.T) {
 	}
 }
 
+func TestFullDisk(t *testing.T) {
+	r := newRig(t)
+	r.must(unix.Mount("test", r.Engine.Root, "tmpfs", 0, "size=1m"))
+	defer unix.Unmount(r.Engine.Root, unix.MNT_DETACH)
+	r.must(errors.Join(os.MkdirAll(r.Engine.Dir("a"), 0o700), os.WriteFile(r.path("a", "large"), make([]byte, 600<<10), 0o600)))
+	r.onPause, r.onResume = func() { r.write("a", "1") }, func() { r.write("a", "2") }
+	r.must(r.backUp(Backup{Mode: Pause}, "a"))
+	if r.runs.Load() < 2 || r.pausedRuns.Load() != 1 {
+		t.Errorf("%d runs, %d in the pause; want one before it and one in it", r.runs.Load(), r.pausedRuns.Load())
+	}
+	if _, err := r.restore("a"); err == nil || !strings.Contains(err.Error(), "not enough disk space") {
+		t.Errorf("restore: %v", err)
+	}
+	r.must(os.Remove(r.path("a", "large")))
+	r.expect("a", "1")
+}
+
+func TestOtherUserNamespace(t *testing.T) {
+	r := newRig(t)
+	r.root.Store(100000)
+	r.must(os.Chown(r.Engine.Dir("a"), 100007, 100008))
+	r.must(r.backUp(Backup{Mode: Live}, "a"))
+	r.root.Store(200000)
+	dir, err := r.restore("a")
+	var s unix.Stat_t
+	if r.must(errors.Join(err, unix.Stat(dir, &s))); s.Uid != 200007 || s.Gid != 200008 {
+		t.Errorf("the owner is %d:%d", s.Uid, s.Gid)
+	}
+}
+
 func TestBefore(t *testing.T) {
 	r := newRig(t)
 	if err := r.backUp(Backup{Mode: Live, Before: "missing/f"}, "a"); err == nil || r.runs.Load() != 0 {
