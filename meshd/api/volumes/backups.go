@@ -20,11 +20,11 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
-// backupPatience is how long a request waits for a regular backup of its volume to end.
+// backupPatience is how long a request waits for the end of what backups.InTheWay returns.
 const backupPatience = time.Minute
 
-// awaitRegularBackup waits for a while until no regular backup is in the way of an operation.
-func awaitRegularBackup(ctx context.Context, c member.Control, op *store.VolumeOp) {
+// awaitWay waits for a while until backups.InTheWay finds nothing.
+func awaitWay(ctx context.Context, c member.Control, op *store.VolumeOp) {
 	ctx, cancel := context.WithTimeout(ctx, backupPatience)
 	defer cancel()
 	_ = c.Store().Await(ctx, func(v *store.View) bool { return backups.InTheWay(v, op) == nil }) // volumes.Create reports the conflict
@@ -43,7 +43,7 @@ func backUp(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	if err := lookup.View(c.Store(), plan); err != nil {
 		return err
 	}
-	awaitRegularBackup(r.Context(), c, op)
+	awaitWay(r.Context(), c, op)
 	if err := createPlanned(r.Context(), c, func(v *store.View) (*store.VolumeOp, error) { err := plan(v); return op, err }); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func restore(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	}
 	var op *store.VolumeOp
 	if c.Store().View(func(v *store.View) { op, err = x.plan(v) }); err == nil && !x.body.DryRun {
-		if err = cancelRegularBackup(r.Context(), c, op); err == nil {
+		if err = clearWay(r.Context(), c, op); err == nil {
 			err = createPlanned(r.Context(), c, x.plan)
 		}
 	}
@@ -89,8 +89,9 @@ func (x *restoration) plan(v *store.View) (*store.VolumeOp, error) {
 	return op, nil
 }
 
-// cancelRegularBackup ends a scheduled backup of the data that a restore replaces. It might take hours, or push out the wanted backup.
-func cancelRegularBackup(ctx context.Context, c member.Control, op *store.VolumeOp) error {
+// clearWay ends a scheduled backup of the data that a restore replaces. It might take hours, or push out the wanted backup.
+// It also ends an operation that waits for the dead node with that data.
+func clearWay(ctx context.Context, c member.Control, op *store.VolumeOp) error {
 	err := store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
 		if other := backups.InTheWay(tx.View, op); other != nil {
 			next := *other
@@ -100,7 +101,7 @@ func cancelRegularBackup(ctx context.Context, c member.Control, op *store.Volume
 		return nil
 	})
 	if err == nil {
-		awaitRegularBackup(ctx, c, op)
+		awaitWay(ctx, c, op)
 	}
 	return err
 }

@@ -76,6 +76,7 @@ func (a Actions) backUp(ctx context.Context, r *operations.Run) error {
 		return err
 	}
 	for i, e := range j.entries {
+		r.Report(operations.Progress{Step: "preparing the repository"})
 		g, err := a.Vault.Grant(ctx, e.Repository, r.Op().From, vault.Append)
 		if err != nil {
 			return err

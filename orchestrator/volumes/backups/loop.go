@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
@@ -178,12 +179,19 @@ func backupOf(set schedule.Set, cause store.VolumeCause) *store.VolumeOp {
 	}
 }
 
-// InTheWay returns a regular backup that works on a copy which an operation needs, or nil if there is none.
+// InTheWay returns an operation that works on a copy which op needs and gives way to a restore, or nil if there is none.
 func InTheWay(v *store.View, op *store.VolumeOp) *store.VolumeOp {
 	for _, name := range op.Volumes {
-		if other := volumes.OpOn(v, name, cmp.Or(op.From, op.To)); other != nil && other.Cause == store.BySchedule {
+		node := cmp.Or(op.From, op.To)
+		if other := volumes.OpOn(v, name, node); other != nil && (other.Cause == store.BySchedule || stuckOn(v, other, node)) {
 			return other
 		}
 	}
 	return nil
+}
+
+// stuckOn reports whether one of an operation's nodes is down, and the operation cannot succeed without it.
+func stuckOn(v *store.View, op *store.VolumeOp, node string) bool {
+	reads := op.Action == store.BackUpVolumes || op.Action == store.MoveVolumes && !op.Installing
+	return !placement.Reached(v.Node(node)) && (node == op.To || reads)
 }

@@ -92,7 +92,7 @@ func destination(v *store.View, op store.VolumeOp, b vault.Backup) (string, erro
 	return place(v, op)
 }
 
-// place is like scheduler.Destination, but ignores a regular backup, which gives way to a restore.
+// place is like scheduler.Destination, but ignores an operation that gives way to a restore.
 func place(v *store.View, op store.VolumeOp) (string, error) {
 	if other := InTheWay(v, &op); other != nil {
 		op.ID = other.ID
@@ -122,7 +122,7 @@ func leftOut(v *store.View, op *store.VolumeOp) (names []string) {
 	})
 }
 
-// Effects returns a sentence for each service that a restore stops, and for each copy that it replaces.
+// Effects returns a sentence for each service that a restore stops, for each copy that it replaces, and for what it cancels.
 func Effects(v *store.View, op *store.VolumeOp) (out []string) {
 	for _, id := range slices.Compact([]string{op.From, op.To}) {
 		n, host := v.Node(id), operations.Hostname(v, id)
@@ -144,6 +144,9 @@ func Effects(v *store.View, op *store.VolumeOp) (out []string) {
 				out = append(out, fmt.Sprintf("Volume %s on node %s is kept under a new name.", name, host))
 			}
 		}
+	}
+	if other := InTheWay(v, op); other != nil && other.Cause != store.BySchedule {
+		out = append(out, fmt.Sprintf("The %s %s is canceled.", other.Action, other.ID))
 	}
 	return out
 }

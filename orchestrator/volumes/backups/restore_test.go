@@ -74,24 +74,33 @@ func TestPlanRestore(t *testing.T) {
 		}
 	}
 	db, everywhere := deploy("db", "data"), func(w world) { w.service("db", global, "data"); w.volume("data", "a"); w.volume("data", "c") }
+	moving := func(from, to string, phase store.VolumePhase) func(world) {
+		return func(w world) {
+			db(w)
+			w.create(&store.VolumeOp{ID: "m", Action: store.MoveVolumes, Volumes: []string{"data"}, From: from, To: to, Phase: phase, Installing: phase != store.OpQueued})
+		}
+	}
 	for name, c := range map[string]struct {
 		setup                func(world)
 		down, hostname, want string
 		request              Request
 	}{
-		"in place":          {setup: db, want: "b>b db [Volume data on node b is kept under a new name.] []"},
-		"during a backup":   {setup: func(w world) { db(w); time.Sleep(time.Minute) }, want: "b>b db"},
-		"dead node":         {setup: db, down: "b", want: "b>c db [Node b is down."},
-		"onto a dead node":  {setup: db, down: "b", request: Request{To: "b"}, want: "node b is down"},
-		"new name":          {setup: db, request: Request{As: "copy"}, want: ">c  [] []"},
-		"taken name":        {setup: deploy("db", "log"), request: Request{As: "log"}, want: "volume log already exists"},
-		"not deployed":      {setup: func(world) {}, want: ">c db [] []"},
-		"renamed":           {setup: deploy("renamed", "data"), want: "b>b renamed"},
-		"another's volume":  {setup: func(w world) { deploy("replica", "data")(w); w.service("db", replicas(1), "data") }, want: ">c db [] [service replica keeps"},
-		"volume added":      {setup: deploy("db", "data", "log"), down: "b", want: "service db also needs volume log"},
-		"global":            {setup: everywhere, hostname: "c", want: "c>c db"},
-		"global, dead node": {setup: everywhere, hostname: "c", down: "c", want: "this is the data of node c"},
-		"global, elsewhere": {setup: everywhere, hostname: "c", request: Request{To: "a"}, want: "a>a db"},
+		"in place":           {setup: db, want: "b>b db [Volume data on node b is kept under a new name.] []"},
+		"during a backup":    {setup: func(w world) { db(w); time.Sleep(time.Minute) }, want: "b>b db"},
+		"dead node":          {setup: db, down: "b", want: "b>c db [Node b is down."},
+		"died before a move": {setup: moving("b", "c", store.OpQueued), down: "b", want: "b>c db"},
+		"died after a move":  {setup: moving("a", "b", store.OpStarting), down: "b", want: "b>c db"},
+		"the move can end":   {setup: moving("b", "a", store.OpHolding), down: "b", request: Request{To: "c"}, want: "the move of volume data has not ended"},
+		"onto a dead node":   {setup: db, down: "b", request: Request{To: "b"}, want: "node b is down"},
+		"new name":           {setup: db, request: Request{As: "copy"}, want: ">c  [] []"},
+		"taken name":         {setup: deploy("db", "log"), request: Request{As: "log"}, want: "volume log already exists"},
+		"not deployed":       {setup: func(world) {}, want: ">c db [] []"},
+		"renamed":            {setup: deploy("renamed", "data"), want: "b>b renamed"},
+		"another's volume":   {setup: func(w world) { deploy("replica", "data")(w); w.service("db", replicas(1), "data") }, want: ">c db [] [service replica keeps"},
+		"volume added":       {setup: deploy("db", "data", "log"), down: "b", want: "service db also needs volume log"},
+		"global":             {setup: everywhere, hostname: "c", want: "c>c db"},
+		"global, dead node":  {setup: everywhere, hostname: "c", down: "c", want: "this is the data of node c"},
+		"global, elsewhere":  {setup: everywhere, hostname: "c", request: Request{To: "a"}, want: "a>a db"},
 	} {
 		inWorld(t, func(w world) {
 			if c.setup(w); c.down != "" {
