@@ -104,6 +104,27 @@ func (n *Node) unready(op string, names ...string) error {
 // Fill calls write with an empty staging copy of a volume, whose parent directory is private, too. If that returns nil, the copy is
 // synced and ready for Client.Install. need may be zero if it is unknown. Fill does nothing if the operation has installed its volumes.
 func (n *Node) Fill(ctx context.Context, op, name string, need Size, write func(context.Context, Volume) error) error {
+	return n.fill(ctx, op, name, false, func(ctx context.Context, v Volume) error {
+		err := withRoom(ctx, v.home, need, func(ctx context.Context) error { return write(ctx, v) })
+		if err != nil {
+			return errors.Join(err, os.RemoveAll(v.home))
+		}
+		return nil
+	})
+}
+
+// Resume is like Fill, but write gets what earlier attempts have left, and must verify that. It does nothing if one of them has succeeded.
+func (n *Node) Resume(ctx context.Context, op, name string, need Size, write func(context.Context, Volume) error) error {
+	return n.fill(ctx, op, name, true, func(ctx context.Context, v Volume) error {
+		has, _, err := Measure(ctx, v.Dir)
+		if err != nil {
+			return err
+		}
+		return withRoom(ctx, v.home, Size{need.Bytes - has.Bytes, need.Files - has.Files}, func(ctx context.Context) error { return write(ctx, v) })
+	})
+}
+
+func (n *Node) fill(ctx context.Context, op, name string, resume bool, write func(context.Context, Volume) error) error {
 	if err := checkNames(op, name); err != nil {
 		return err
 	}
@@ -115,12 +136,15 @@ func (n *Node) Fill(ctx context.Context, op, name string, need Size, write func(
 			return nil
 		case staging:
 		}
-		v, err := n.restage(ctx, op, name)
-		if err != nil {
+		v, err := n.staged(ctx, op, name)
+		if err == nil && (!resume || inode(v.Dir) == 0) {
+			v, err = n.restage(ctx, op, name)
+		}
+		if _, done := n.journal.record(op).Ready[name]; done || err != nil {
 			return err
 		}
-		if err := withRoom(ctx, v.home, need, func(ctx context.Context) error { return write(ctx, v) }); err != nil {
-			return errors.Join(err, os.RemoveAll(v.home))
+		if err := write(ctx, v); err != nil {
+			return err
 		}
 		if err := syncDisk(v.Dir); err != nil {
 			return err

@@ -35,12 +35,19 @@ type message struct {
 	Total    int64 `json:"total_bytes"`
 	Read     int64 `json:"bytes_done"`
 	Restored int64 `json:"bytes_restored"`
+	Skipped  int64 `json:"bytes_skipped"`
 	Entries  int64 `json:"total_files"`
 
 	Snapshot string `json:"snapshot_id"`
 	Size     int64  `json:"total_bytes_processed"`
 	Files    int64  `json:"total_files_processed"`
 	Added    int64  `json:"data_added_packed"`
+}
+
+// isError reports whether a line says that restic has given up on a file.
+func isError(line []byte) bool {
+	var m message
+	return json.Unmarshal(line, &m) == nil && m.Type == "error"
 }
 
 // lines is a writer that calls each for every line, cut to maxLine.

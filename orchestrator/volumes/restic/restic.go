@@ -75,8 +75,18 @@ func (p Program) run(ctx context.Context, repo Repository, c command) error {
 	defer work.close()
 
 	var problems problems
-	cmd := exec.CommandContext(ctx, path, append([]string{"--json", "--cleanup-cache"}, c.args...)...)
-	cmd.Stdout, cmd.Stderr = c.out, &lines{each: problems.add}
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	cmd := exec.CommandContext(running, path, append([]string{"--json", "--cleanup-cache"}, c.args...)...)
+	cmd.Stdout, cmd.Stderr = c.out, &lines{each: func(line []byte) {
+		if running.Err() != nil {
+			return
+		}
+		// restic would go on to fail at the end, after a quarter of an hour for each pack if the target is down.
+		if problems.add(line); c.restore && isError(line) {
+			stop()
+		}
+	}}
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(os.Interrupt) }, grace
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	err = onOwnThread(func() error {

@@ -16,6 +16,11 @@ import (
 
 // TestMain also plays a restic that follows links, and complains about what it can reach.
 func TestMain(m *testing.M) {
+	if os.Getenv("RESTIC_PASSWORD") == "stubborn" {
+		fmt.Fprintln(os.Stderr, `{"message_type":"error","error":{"message":"no pack"}}`)
+		<-time.After(time.Minute)
+		return
+	}
 	if os.Getenv("RESTIC_PASSWORD") != "probe" {
 		m.Run()
 		return
@@ -50,6 +55,10 @@ func TestJail(t *testing.T) {
 	}
 	if err := p.Restore(t.Context(), repo, strings.Repeat("0", 64), dir, nil); fmt.Sprint(err) != "restic: [write /data/file]" {
 		t.Errorf("restore: %v", err)
+	}
+	repo.Password = "stubborn"
+	if err := p.Restore(t.Context(), repo, strings.Repeat("0", 64), dir, nil); !strings.Contains(fmt.Sprint(err), "no pack") {
+		t.Errorf("a restore does not end at its first error: %v", err)
 	}
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
 	if left, _ := filepath.Glob(p.Dir + "/" + runPrefix + "*"); len(left) > 0 || strings.Contains(string(mounts), p.Dir) {

@@ -5,8 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"regexp"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // maxStall ends a backup that makes no progress.
@@ -72,9 +77,12 @@ func (p Program) Backup(ctx context.Context, repo Repository, from Source, progr
 	return Snapshot{ID: m.Snapshot, Size: m.Size, Added: m.Added, Files: m.Files}, err
 }
 
-// Restore writes a snapshot into an empty directory, and reads the files again to verify them. It does not sync.
+// Restore writes a snapshot into a directory that is empty or has a part of it, and reads the files again to verify them. It does not sync.
 func (p Program) Restore(ctx context.Context, repo Repository, id, dir string, progress Progress) error {
 	if err := CheckID(id); err != nil {
+		return err
+	}
+	if err := prepareLeftovers(ctx, dir); err != nil {
 		return err
 	}
 	// restic does not restore the attributes of the target itself, so the volume is below it.
@@ -86,6 +94,23 @@ func (p Program) Restore(ctx context.Context, repo Repository, id, dir string, p
 	return err
 }
 
+// prepareLeftovers lets restic complete the files of an interrupted restore. It fills the holes of an existing file unless it has to
+// shorten that, and it loses the intact parts of a file with several names.
+func prepareLeftovers(ctx context.Context, dir string) error {
+	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, _ error) error {
+		var s unix.Stat_t
+		switch {
+		case ctx.Err() != nil || unix.Lstat(path, &s) != nil || !e.Type().IsRegular():
+			return context.Cause(ctx) // restic verifies all files in any case
+		case s.Nlink > 1:
+			return os.Remove(path)
+		case s.Blocks*512 < s.Size:
+			return os.Truncate(path, s.Size+1)
+		}
+		return nil
+	})
+}
+
 // follow runs a command that reports progress, and returns its summary.
 func (p Program) follow(ctx context.Context, repo Repository, c command, progress Progress) (summary message, err error) {
 	c.out = &lines{each: func(line []byte) {
@@ -93,7 +118,7 @@ func (p Program) follow(ctx context.Context, repo Repository, c command, progres
 		switch err := json.Unmarshal(line, &m); {
 		case err != nil:
 		case m.Type == "status":
-			progress(m.Read+m.Restored, m.Total)
+			progress(m.Read+m.Restored+m.Skipped, m.Total)
 		case m.Type == "summary":
 			summary = m
 		}

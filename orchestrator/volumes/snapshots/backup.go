@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 )
 
 const (
+	// maxBefore limits mesh.backup.before. A few commands that hang would otherwise hold up all backups of the cluster.
+	maxBefore = 6 * time.Hour
 	// maxRepeats limits further passes while the containers run. None follows a pass that took less than quickPass.
 	maxRepeats, quickPass = 2, 2 * time.Second
 	// A local copy is worth its cost if the volume needs at most smallVolume bytes, or copyFactor times the size of its changing files.
@@ -39,8 +42,10 @@ func (n Node) backUp(ctx context.Context, order Backup, report func(disk.Progres
 	}
 	if order.Before != "" {
 		report(disk.Progress{Step: StepBefore})
+		ctx, cancel := context.WithTimeoutCause(ctx, maxBefore, fmt.Errorf("it has not ended within %v", maxBefore))
+		defer cancel()
 		if err := n.Exec(ctx, order.Container, order.Before); err != nil {
-			return Result{}, fmt.Errorf("mesh.backup.before: %w", err)
+			return Result{}, fmt.Errorf("mesh.backup.before: %w", cmp.Or(context.Cause(ctx), err))
 		}
 	}
 	b := &backup{Backup: order, node: n, report: report}

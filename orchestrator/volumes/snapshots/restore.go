@@ -45,7 +45,7 @@ func (n Node) restore(ctx context.Context, order restoration, report func(disk.P
 		return none, err
 	}
 	from := parseOrigin(tags)
-	return none, n.Disk.Fill(ctx, order.Op, v.Name, from.size, func(ctx context.Context, to disk.Volume) error {
+	return none, n.Disk.Resume(ctx, order.Op, v.Name, from.size, func(ctx context.Context, to disk.Volume) error {
 		if from.shift == to.Shift() {
 			return n.download(ctx, repo, v, to.Dir, report)
 		}

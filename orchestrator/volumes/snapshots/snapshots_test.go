@@ -1,6 +1,7 @@
 package snapshots
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -175,6 +177,15 @@ func TestBefore(t *testing.T) {
 	r.expect("a", "dump")
 }
 
+func TestBeforeHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := Node{Exec: func(ctx context.Context, _, _ string) error { <-ctx.Done(); return ctx.Err() }}
+		if _, err := n.backUp(t.Context(), Backup{Mode: Live, Before: "x"}, func(disk.Progress) {}); !strings.Contains(fmt.Sprint(err), "has not ended") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestUnreadableFile(t *testing.T) {
 	r := newRig(t)
 	root, err := os.OpenRoot(r.Engine.Dir("a"))
@@ -200,6 +211,47 @@ func TestDamagedRepository(t *testing.T) {
 	}
 	if _, err := r.restore("a"); err == nil {
 		t.Error("damaged data was restored")
+	}
+}
+
+func TestRestoreContinues(t *testing.T) {
+	r := newRig(t)
+	r.write("a", "first")
+	r.must(os.Link(r.path("a", "f"), r.path("a", "hard")))
+	r.must(r.backUp(Backup{Mode: Live}, "a"))
+	first, _ := filepath.Glob(r.folder + "/data/*")
+	r.must(errors.Join(os.WriteFile(r.path("a", "sparse"), []byte("second"), 0o600), os.Truncate(r.path("a", "sparse"), 8<<20)))
+	r.must(r.backUp(Backup{Mode: Live}, "a"))
+
+	var dir string
+	r.Node.Resume(t.Context(), "op", "a", disk.Size{}, func(_ context.Context, v disk.Volume) error {
+		dir = v.Dir
+		r.must(errors.Join(
+			os.WriteFile(dir+"/f", []byte("first"), 0o600), os.WriteFile(dir+"/sparse", []byte("wrong"), 0o600), os.Truncate(dir+"/sparse", 8<<20),
+		))
+		return context.Canceled
+	})
+	for _, pack := range first { // the node has their data
+		r.must(os.Remove(pack))
+	}
+	r.must(Restore(t.Context(), r.Client, "node", "op", r.volume("a"), nil))
+	r.must(os.RemoveAll(r.folder + "/data")) // a complete copy needs nothing
+	r.must(Restore(t.Context(), r.Client, "node", "op", r.volume("a"), nil))
+	size, _, _ := disk.Measure(t.Context(), dir)
+	if got, want := r.describe(dir), r.describe(r.Engine.Dir("a")); got != want || size.Bytes > 4<<20 {
+		t.Errorf("got %d bytes with\n%swant holes, and\n%s", size.Bytes, got, want)
+	}
+}
+
+// After a repair, the index lacks data of the previous backup.
+func TestParentLacksData(t *testing.T) {
+	r := newRig(t)
+	r.write("a", "1")
+	r.settle()
+	for _, mode := range []Mode{Live, Live, Pause} {
+		r.must(os.RemoveAll(r.folder + "/index"))
+		r.must(r.backUp(Backup{Mode: mode}, "a"))
+		r.expect("a", "1")
 	}
 }
 
