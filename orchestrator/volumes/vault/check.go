@@ -110,7 +110,8 @@ type findings struct {
 func (g *Grant) readData(ctx context.Context, turn, n int) (found findings, err error) {
 	out, err := g.run(ctx, "check", "--no-lock", fmt.Sprintf("--read-data-subset=%d/%d", turn%n+1, n))
 	if err != nil && json.Unmarshal(out, &found) == nil && found.Errors > 0 && g.Err() == nil && g.cause() == nil {
-		err = fmt.Errorf("%w: %w", errDamaged, err)
+		text, _, _ := strings.Cut(err.Error(), "; The repository ") // restic's advice to remove files does not apply
+		err = fmt.Errorf("%w: %s", errDamaged, text)
 	}
 	return found, err
 }

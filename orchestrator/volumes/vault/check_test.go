@@ -65,7 +65,7 @@ func TestDamage(t *testing.T) {
 		file := filepath.Join(r.target.Folder, name)
 		good, _ := os.ReadFile(file)
 		must(t, os.WriteFile(file, append([]byte{^good[0]}, good[1:]...), 0o600))
-		if s := r.do(false); !s.Damaged || !strings.HasPrefix(s.Check.Error, errDamaged.Error()) {
+		if s := r.do(false); !s.Damaged || !strings.HasPrefix(s.Check.Error, errDamaged.Error()) || strings.Contains(s.Check.Error, "must be") {
 			t.Errorf("damage of %s: %+v", name, s.Check)
 		}
 		must(t, os.WriteFile(file, good, 0o600))
