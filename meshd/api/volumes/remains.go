@@ -103,8 +103,13 @@ func remainingVolumes(v *store.View, n *store.Node) (out []report.Remnant) {
 			items[c.Name] = restingVolume(v, c, staying[c.Name])
 		}
 	}
-	for _, op := range v.VolumeOps() {
-		addOperation(items, v, op, n)
+	for _, op := range slices.Backward(slices.SortedFunc(slices.Values(v.VolumeOps()), newestOpFirst)) {
+		addKept(items, op, n)
+		for _, name := range op.Volumes {
+			if item, ok := underWay(v, op, name, n); ok {
+				items[name] = item
+			}
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(items)) {
 		item := items[name]
@@ -129,35 +134,32 @@ func restingVolume(v *store.View, c *store.Volume, obstacle string) report.Remna
 	return report.Remnant{Reason: cmp.Or(volumes.Unmoved(v, c), "it has the data of "+strings.Join(c.Services, ", "))}
 }
 
-// addOperation describes the volumes that an operation works on, or has kept on a node.
-func addOperation(items map[string]report.Remnant, v *store.View, op *store.VolumeOp, n *store.Node) {
+// addKept describes the volumes that an operation has kept on a node.
+func addKept(items map[string]report.Remnant, op *store.VolumeOp, n *store.Node) {
 	for _, k := range op.Kept {
-		item, exists := items[k.Name]
-		justKept := !exists && time.Since(op.UpdatedAt) < settleTime // the node has not reported it yet
-		switch {
-		case k.NodeID != n.ID || !item.Spare && !justKept:
-		case op.Phase == store.OpFailed && op.Switched && volumes.Healthy(v, op) != "":
-			items[k.Name] = report.Remnant{Reason: op.Error}
-		default:
+		item, reported := items[k.Name]
+		if k.NodeID == n.ID && (item.Spare || !reported && time.Since(op.UpdatedAt) < settleTime) {
 			items[k.Name] = report.Remnant{Reason: "former data, kept by the " + string(op.Action), Spare: true}
 		}
 	}
-	if op.From != n.ID && op.To != n.ID {
-		return
+}
+
+// underWay describes a volume of an operation on a node. It returns false if there is nothing to say.
+func underWay(v *store.View, op *store.VolumeOp, name string, n *store.Node) (report.Remnant, bool) {
+	there := v.Volume(name, op.To)
+	switch {
+	case op.From != n.ID && op.To != n.ID:
+	case !op.Ended() && op.To == "":
+		return report.Remnant{Reason: fmt.Sprintf("%s, %s", op.Action, op.Phase), Leaving: true}, true
+	case !op.Ended():
+		return report.Remnant{Reason: fmt.Sprintf("%s to %s, %s", op.Action, operations.Hostname(v, op.To), op.Phase), Leaving: true}, true
+	case v.Volume(name, n.ID) != nil:
+	case op.Phase == store.OpFailed && op.Switched && there != nil && volumes.Healthy(v, op) != "":
+		return report.Remnant{Reason: op.Error}, true
+	case !op.Cleaned && time.Since(op.Since) < settleTime:
+		return report.Remnant{Reason: "cleaning up", Leaving: true, Spare: true}, true
 	}
-	if op.Ended() {
-		if _, listed := items[op.Volumes[0]]; !listed && !op.Cleaned && time.Since(op.Since) < settleTime {
-			items[op.Volumes[0]] = report.Remnant{Reason: "cleaning up", Leaving: true, Spare: true}
-		}
-		return
-	}
-	what := string(op.Action)
-	if op.To != "" {
-		what += " to " + operations.Hostname(v, op.To)
-	}
-	for _, name := range op.Volumes {
-		items[name] = report.Remnant{Reason: what + ", " + string(op.Phase), Leaving: true}
-	}
+	return report.Remnant{}, false
 }
 
 func remainingContainers(ctx context.Context, c member.Control, n *store.Node) (out []report.Remnant) {
