@@ -76,18 +76,19 @@ func (f *File) flush(ctx context.Context) error {
 }
 
 // Mark returns a Moment for a tree that is about to be read.
-func Mark(ctx context.Context, dir string) (m Moment, err error) {
-	err = walk(ctx, dir, func(f *File) error {
-		if f.Path == "." {
-			m = newMoment(f, settleTime)
-		}
-		if !m.quiet(f) {
-			return nil
-		}
-		return f.flush(ctx)
-	})
+func Mark(ctx context.Context, dir string) (Moment, error) {
+	root, err := openRoot(dir)
 	if err != nil {
 		return Moment{}, err
+	}
+	defer root.close()
+	if err := root.open(ctx); err != nil {
+		return Moment{}, err
+	}
+	m := newMoment(root, settleTime)
+	// Flushing the files one by one would take seconds for 100,000.
+	if err := unix.Syncfs(root.fd); err != nil {
+		return Moment{}, at(dir, fmt.Errorf("flush: %w", err))
 	}
 	return m, nil
 }
