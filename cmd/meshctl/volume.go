@@ -22,6 +22,9 @@ func extendVolume(dockerCLI command.Cli, commands []*cobra.Command) {
 	volume.AddCommand(releaseCommand(dockerCLI), volumeExportCommand(dockerCLI), volumeImportCommand(dockerCLI))
 	volume.AddCommand(volumeBackupCommand(dockerCLI), volumeBackupsCommand(dockerCLI), volumeRestoreCommand(dockerCLI))
 	volume.AddCommand(moveCommands(dockerCLI)...)
+	for _, name := range []string{"backup", "backups", "cancel", "check", "export", "forget", "move", "operations", "release", "restore", "wait"} {
+		dockercmd.Find(volume.Commands(), name).ValidArgsFunction = completeVolumes(dockerCLI)
+	}
 	ls := dockercmd.Find(volume.Commands(), "ls")
 	run := ls.RunE
 	all := ls.Flags().Bool("all-nodes", false, "List the named volumes of all nodes, with their sizes and services; not with --filter")
@@ -40,6 +43,20 @@ func extendVolume(dockerCLI command.Cli, commands []*cobra.Command) {
 			return err
 		}
 		return volumes.Print(dockerCLI, cmp.Or(format, formatter.TableFormatKey), list)
+	}
+}
+
+// completeVolumes completes the first argument with the volumes of all nodes.
+func completeVolumes(dockerCLI command.Cli) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+		var list []report.Volume
+		if len(args) == 0 && meshapi.New(dockerCLI.Client()).Get(cmd.Context(), "/mesh/volumes", nil, &list) != nil {
+			return nil, cobra.ShellCompDirectiveError
+		}
+		for _, v := range list {
+			names = append(names, v.Name)
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
 	}
 }
 

@@ -117,7 +117,7 @@ func (c Client) Copy(ctx context.Context, op *store.VolumeOp, pass Pass, progres
 		}
 	default:
 		cancel()
-		<-sent
+		_ = <-sent // the receiver has the cause
 	}
 	return Copied{max(got.Bytes, 0), max(got.Sent, 0)}, err
 }
