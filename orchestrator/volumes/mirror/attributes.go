@@ -67,8 +67,11 @@ func ofHost(name string) bool {
 }
 
 // xattrNames returns the sorted names of the attributes that are copied.
-func xattrNames(path string) ([]string, error) {
-	list, err := sized(func(b []byte) (int, error) { return unix.Listxattr(path, b) })
+func xattrNames(fd int) ([]string, error) {
+	list, err := sized(func(b []byte) (int, error) { return unix.Flistxattr(fd, b) })
+	if needsPath(err) {
+		list, err = sized(func(b []byte) (int, error) { return unix.Listxattr(pathOf(fd), b) })
+	}
 	if err != nil && !errors.Is(err, unix.ENOTSUP) {
 		return nil, fmt.Errorf("list extended attributes: %w", err)
 	}
@@ -76,6 +79,9 @@ func xattrNames(path string) ([]string, error) {
 	slices.Sort(names)
 	return names, nil
 }
+
+// needsPath reports whether a call has refused the handle of a file that is not open. A path works for all files, but is slower.
+func needsPath(err error) bool { return errors.Is(err, unix.EBADF) }
 
 // sized calls get with a buffer that is large enough.
 func sized(get func([]byte) (int, error)) (string, error) {
@@ -91,10 +97,10 @@ func sized(get func([]byte) (int, error)) (string, error) {
 	return string(b[:n]), nil
 }
 
-func readXattrs(path string, s Shift) (all []Xattr, err error) {
-	names, err := xattrNames(path)
+func readXattrs(fd int, s Shift) (all []Xattr, err error) {
+	names, err := xattrNames(fd)
 	for _, name := range names {
-		value, err := sized(func(b []byte) (int, error) { return unix.Getxattr(path, name, b) })
+		value, err := sized(func(b []byte) (int, error) { return unix.Getxattr(pathOf(fd), name, b) })
 		if errors.Is(err, unix.ENODATA) {
 			continue
 		} else if err != nil {
@@ -115,13 +121,13 @@ func sizeOf(all []Xattr) (n int64) {
 }
 
 // writeXattrs replaces the attributes of a file. Even a new one may have inherited an ACL.
-func writeXattrs(path string, all []Xattr, s Shift) error {
-	names, err := xattrNames(path)
+func writeXattrs(fd int, all []Xattr, s Shift) error {
+	names, err := xattrNames(fd)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
-		if err := unix.Removexattr(path, name); err != nil {
+		if err := unix.Removexattr(pathOf(fd), name); err != nil {
 			return fmt.Errorf("remove attribute %q: %w", name, err)
 		}
 	}
@@ -129,7 +135,7 @@ func writeXattrs(path string, all []Xattr, s Shift) error {
 		if ofHost(x.Name) {
 			continue
 		}
-		if err := unix.Setxattr(path, x.Name, s.value(x, toHost), 0); err != nil {
+		if err := unix.Setxattr(pathOf(fd), x.Name, s.value(x, toHost), 0); err != nil {
 			return fmt.Errorf("set attribute %.255q: %w", x.Name, err)
 		}
 	}
@@ -139,7 +145,6 @@ func writeXattrs(path string, all []Xattr, s Shift) error {
 // setAttributes changes a file whose state is st. The order matters: a new size or owner clears setuid and capabilities, and an ACL
 // changes the mode.
 func setAttributes(fd int, st *unix.Stat_t, e *Entry, s Shift) error {
-	path := pathOf(fd)
 	if e.kind() == unix.S_IFREG && st.Size != e.Size {
 		if err := unix.Ftruncate(fd, e.Size); err != nil {
 			return fmt.Errorf("set size: %w", err)
@@ -150,21 +155,28 @@ func setAttributes(fd int, st *unix.Stat_t, e *Entry, s Shift) error {
 			return fmt.Errorf("set owner: %w", err)
 		}
 	}
-	if err := writeXattrs(path, e.Xattrs, s); err != nil {
+	if err := writeXattrs(fd, e.Xattrs, s); err != nil {
 		return err
 	}
 	if e.kind() != unix.S_IFLNK {
-		if err := unix.Chmod(path, e.Mode&^unix.S_IFMT); err != nil {
+		if err := setMode(fd, e.Mode&^unix.S_IFMT); err != nil {
 			return fmt.Errorf("set mode: %w", err)
 		}
 	}
-	if err := setTimes(path, e); err != nil {
+	if err := setTimes(fd, e); err != nil {
 		return fmt.Errorf("set times: %w", err)
 	}
 	return nil
 }
 
-func setTimes(path string, e *Entry) (err error) {
+func setMode(fd int, mode uint32) error {
+	if err := unix.Fchmod(fd, mode); !needsPath(err) {
+		return err
+	}
+	return unix.Chmod(pathOf(fd), mode)
+}
+
+func setTimes(fd int, e *Entry) (err error) {
 	var times [2]unix.Timespec
 	for i, t := range []time.Time{e.Atime, e.Mtime} {
 		if t.IsZero() {
@@ -173,5 +185,8 @@ func setTimes(path string, e *Entry) (err error) {
 			return err
 		}
 	}
-	return unix.UtimesNano(path, times[:])
+	if err := unix.UtimesNanoAt(fd, "", times[:], unix.AT_EMPTY_PATH); !errors.Is(err, unix.EINVAL) { // Linux has the flag since 5.8
+		return err
+	}
+	return unix.UtimesNano(pathOf(fd), times[:])
 }

@@ -83,7 +83,11 @@ func (f *File) describe(shift Shift) (err error) {
 		}
 		f.Target = string(buf[:n])
 	}
-	f.Xattrs, err = readXattrs(pathOf(f.handle), shift)
+	fd := f.fd
+	if fd < 0 {
+		fd = f.handle
+	}
+	f.Xattrs, err = readXattrs(fd, shift)
 	return at(f.Path, err)
 }
 
