@@ -86,7 +86,7 @@ func (r *Runner) VolumeUsers(ctx context.Context, name, dir string) (out []disk.
 // userOf describes how a container uses a volume or its directory.
 func userOf(c container.Summary, name, dir string) (u disk.User, uses bool) {
 	u = disk.User{ID: c.ID, Name: c.ID, Paused: c.State == container.StatePaused, Bound: true}
-	u.Running = stateOf(c.State) == agent.ContainerRunning || c.State == container.StateRemoving
+	u.Running = stateOf(c.State) == agent.ContainerRunning // also during "docker rm --force", until its process has ended
 	if len(c.Names) > 0 {
 		u.Name = strings.TrimPrefix(c.Names[0], "/")
 	}
