@@ -66,7 +66,7 @@ func listing(t *testing.T, dir string) (out []string) {
 }
 
 func unpack(t *testing.T, dir string, data []byte, strip int) error {
-	w, err := mirror.NewWriter(dir, mirror.Shift{}, mirror.Limits{})
+	w, err := mirror.NewWriter(dir, mirror.Shift{})
 	check(t, err)
 	defer w.Close()
 	if err := extract(t.Context(), bytes.NewReader(data), strip, w.Add); err != nil {

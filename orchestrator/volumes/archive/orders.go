@@ -141,7 +141,7 @@ func (n node) stage(ctx context.Context, in request, report func(disk.Progress))
 		if err != nil {
 			return err
 		}
-		w, err := mirror.NewWriter(v.Dir, v.Shift(), mirror.Limits{})
+		w, err := mirror.NewWriter(v.Dir, v.Shift())
 		if err != nil {
 			return err
 		}

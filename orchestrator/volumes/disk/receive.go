@@ -112,7 +112,7 @@ func (n *Node) receiveVolume(ctx context.Context, c call, v Volume, progress fun
 	if c.receivers[v.Name] == nil {
 		c.receivers = with(c.receivers, v.Name, mirror.NewReceiver(v.Dir, v.Shift()))
 	}
-	stats, err := c.receivers[v.Name].Receive(ctx, link{conn}, mirror.Pass{Last: c.Pass.Last, Limits: mirror.Limits{Reserve: reserve.Bytes}, Progress: progress})
+	stats, err := c.receivers[v.Name].Receive(ctx, link{conn}, mirror.Pass{Last: c.Pass.Last, Reserve: reserve.Bytes, Progress: progress})
 	return stats, copyError(v.Name, err)
 }
 

@@ -44,11 +44,8 @@ func TestCopyIsExact(t *testing.T) {
 		os.Mkdir("closed", 0), unix.Setxattr("zeros", "system.posix_acl_access", acl(5, 6), 0),
 		unix.Setxattr(".", "system.posix_acl_default", acl(7, 8), 0), os.Chown(".", 999, 998), unix.Chmod(".", 0o3750),
 	)
-	size, err := Measure(t.Context(), ".")
-	check(t, err)
-	stats, err := Copy(t.Context(), p.from, p.to, Pass{Limits: Limits{Bytes: size.Space() + 2000}})
-	if err != nil || (Size{stats.Bytes, stats.Entries}) != size || size.Bytes > 8<<20 {
-		t.Fatalf("measured %+v, copied %+v: %v", size, stats, err)
+	if stats, err := Copy(t.Context(), p.from, p.to, Pass{}); err != nil || stats.Bytes < 4<<20 || stats.Bytes > 8<<20 {
+		t.Fatalf("copied %+v, want the size without holes: %v", stats, err)
 	}
 	if sparse, zeros := statOf(t, p.to.dir, "sparse").Blocks, statOf(t, p.to.dir, "zeros").Blocks; sparse > 64 || zeros < 2048 {
 		t.Errorf("holes take %d sectors and zeros %d, want as many as in the source", sparse, zeros)

@@ -60,36 +60,31 @@ func badStreams() map[string][]byte {
 	file := Entry{Mode: unix.S_IFREG | 0o777}
 	f := creation("f", file)
 	toDir, toFile := creation("l", Entry{Mode: unix.S_IFLNK, Target: "../outside"}), creation("l", Entry{Mode: unix.S_IFLNK, Target: "../outside/secret"})
-	scattered := []message{f}
-	for i := range int64(20) {
-		scattered = append(scattered, oneByte("f", i<<20))
-	}
 	return map[string][]byte{
-		"parent":               encode(creation("../outside/new", file)),
-		"no path":              encode(creation("", file)),
-		"root replaced":        encode(creation(".", file)),
-		"root removed":         encode(message{Op: opRemove, Path: "."}),
-		"create below a link":  encode(toDir, creation("l/new", file)),
-		"remove below a link":  encode(toDir, message{Op: opRemove, Path: "l/secret"}),
-		"write to a link":      encode(toFile, oneByte("l", 0)),
-		"truncate a link":      encode(toFile, message{Op: opComplete, Path: "l", Entry: file}),
-		"write to a FIFO":      encode(creation("p", Entry{Mode: unix.S_IFIFO}), oneByte("p", 0)),
-		"hard link outside":    encode(creation("h", Entry{Link: "../outside/secret"})),
-		"hard link by a link":  encode(toDir, creation("h", Entry{Link: "l/secret"})),
-		"rename outside":       encode(f, message{Op: opRename, Path: "f", Text: "../outside/secret"}),
-		"negative offset":      encode(f, oneByte("f", -1<<20)),
-		"no sums":              encode(f, message{Op: opData, Path: "f", Length: 1}),
-		"huge data":            encode(f, message{Op: opData, Path: "f", Length: 1 << 50}),
-		"huge message":         {255, 255, 255, 255},
-		"a page for each byte": encode(scattered...),
-		"no end":               bytes.TrimSuffix(encode(f), encode()),
-		"escapes in a name":    encode(creation("\x1b[2J", Entry{})),
-		"escapes in an error":  encode(message{Op: opFail, Text: strings.Repeat("\x1b[2J", 1000)}),
+		"parent":              encode(creation("../outside/new", file)),
+		"no path":             encode(creation("", file)),
+		"root replaced":       encode(creation(".", file)),
+		"root removed":        encode(message{Op: opRemove, Path: "."}),
+		"create below a link": encode(toDir, creation("l/new", file)),
+		"remove below a link": encode(toDir, message{Op: opRemove, Path: "l/secret"}),
+		"write to a link":     encode(toFile, oneByte("l", 0)),
+		"truncate a link":     encode(toFile, message{Op: opComplete, Path: "l", Entry: file}),
+		"write to a FIFO":     encode(creation("p", Entry{Mode: unix.S_IFIFO}), oneByte("p", 0)),
+		"hard link outside":   encode(creation("h", Entry{Link: "../outside/secret"})),
+		"hard link by a link": encode(toDir, creation("h", Entry{Link: "l/secret"})),
+		"rename outside":      encode(f, message{Op: opRename, Path: "f", Text: "../outside/secret"}),
+		"negative offset":     encode(f, oneByte("f", -1<<20)),
+		"no sums":             encode(f, message{Op: opData, Path: "f", Length: 1}),
+		"huge data":           encode(f, message{Op: opData, Path: "f", Length: 1 << 50}),
+		"huge message":        {255, 255, 255, 255},
+		"no end":              bytes.TrimSuffix(encode(f), encode()),
+		"escapes in a name":   encode(creation("\x1b[2J", Entry{})),
+		"escapes in an error": encode(message{Op: opFail, Text: strings.Repeat("\x1b[2J", 1000)}),
 	}
 }
 
 func receiveFenced(t *testing.T, stream []byte) error {
-	_, err := NewReceiver(fenced(t), Shift{}).Receive(t.Context(), replay(stream), Pass{Limits: Limits{Bytes: 64 << 10}})
+	_, err := NewReceiver(fenced(t), Shift{}).Receive(t.Context(), replay(stream), Pass{})
 	if err != nil && (strings.Contains(err.Error(), "\x1b") || len(err.Error()) > 5000) {
 		t.Errorf("the error is not fit for a terminal: %q", err)
 	}
@@ -154,14 +149,12 @@ func TestWalkWhileFilesAreSwapped(t *testing.T) {
 func TestLimits(t *testing.T) {
 	p := newPair(t)
 	check(t, writeAt("f", 0, noise(1, 3<<20)))
-	for _, limits := range []Limits{{Reserve: 1 << 60}, {Bytes: 2 << 20}} {
-		a, b := net.Pipe()
-		received := make(chan error)
-		go func() { _, err := p.to.Receive(t.Context(), b, Pass{Limits: limits}); received <- err }()
-		_, sent := p.from.Send(t.Context(), a, Pass{})
-		if err := <-received; !errors.Is(err, ErrNoSpace) || !errors.Is(sent, ErrNoSpace) {
-			t.Errorf("%+v: got %v and %v, want ErrNoSpace on both sides", limits, sent, err)
-		}
+	a, b := net.Pipe()
+	received := make(chan error)
+	go func() { _, err := p.to.Receive(t.Context(), b, Pass{Reserve: 1 << 60}); received <- err }()
+	_, sent := p.from.Send(t.Context(), a, Pass{})
+	if err := <-received; !errors.Is(err, ErrNoSpace) || !errors.Is(sent, ErrNoSpace) {
+		t.Errorf("got %v and %v, want ErrNoSpace on both sides", sent, err)
 	}
 	p.sync()
 	p.to.index.memory = 0
@@ -184,7 +177,7 @@ func TestMissingSourceRemovesNothing(t *testing.T) {
 
 func TestWriter(t *testing.T) {
 	dir := fenced(t)
-	w, err := NewWriter(dir, Shift{}, Limits{})
+	w, err := NewWriter(dir, Shift{})
 	check(t, err)
 	defer w.Close()
 	add := func(path string, mode uint32, e Entry) error {

@@ -96,7 +96,7 @@ func leadingPages(b []byte) (n int, zero bool) {
 }
 
 func (w *Writer) writeData(b []byte, offset int64) error {
-	if err := w.quota.takeData(int64(len(b))); err != nil {
+	if err := w.quota.take(int64(len(b))); err != nil {
 		return err
 	}
 	for w.out.behind += int64(len(b)); len(b) > 0; {

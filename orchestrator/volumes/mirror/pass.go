@@ -20,15 +20,15 @@ type Pass struct {
 	Rate int64
 	// Last tells the sender that nothing should write to the tree. It returns ErrChanged if it sees a change, but cannot see all.
 	Last bool
-	// Limits apply to the receiver.
-	Limits Limits
+	// Reserve is the number of bytes that must stay free on the receiver's disk.
+	Reserve int64
 	// Progress is called several times a second while the pass advances, if it is set.
 	Progress func(Stats)
 }
 
 // Stats says how far a pass has got. A receiver has them from the sender.
 type Stats struct {
-	// Entries and Bytes count what was sent or found unchanged. They end at the Size of the tree.
+	// Entries and Bytes count what was sent or found unchanged. Holes and further hard links have no bytes.
 	Entries, Bytes int64
 	// Sent is the data that was transferred, in bytes.
 	Sent int64
@@ -56,7 +56,7 @@ func Copy(ctx context.Context, from *Sender, to *Receiver, p Pass) (Stats, error
 	a, b := net.Pipe()
 	received := make(chan error)
 	go func() {
-		_, err := to.Receive(ctx, b, Pass{Limits: p.Limits})
+		_, err := to.Receive(ctx, b, Pass{Reserve: p.Reserve})
 		received <- err
 	}()
 	stats, err := from.Send(ctx, a, p)

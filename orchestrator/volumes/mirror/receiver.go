@@ -32,11 +32,12 @@ func NewReceiver(dir string, shift Shift) *Receiver {
 // Receive runs one pass and closes conn. It returns nil if the pass is complete and on the disk. Otherwise the next pass continues it.
 func (r *Receiver) Receive(ctx context.Context, conn io.ReadWriteCloser, p Pass) (stats Stats, err error) {
 	err = r.turn.run(ctx, conn, 0, func(w *wire) error {
-		out, err := NewWriter(r.dir, r.shift, p.Limits)
+		out, err := NewWriter(r.dir, r.shift)
 		if err != nil {
 			return err
 		}
 		defer out.Close()
+		out.quota.reserve = p.Reserve
 		if r.index == nil || r.left != rootVersion(out) {
 			if err := r.scan(ctx, out, p); err != nil {
 				return err

@@ -37,26 +37,6 @@ func Stat(dir string, shift Shift) (Entry, error) {
 	return root.Entry, err
 }
 
-// Size is the size of a tree.
-type Size struct {
-	// Bytes counts data without holes, and once for all hard links.
-	Bytes, Entries int64
-}
-
-// Space estimates the bytes that a copy takes on a disk.
-func (s Size) Space() int64 { return s.Bytes + s.Entries*pageSize }
-
-// Measure returns the size of a tree.
-func Measure(ctx context.Context, dir string) (size Size, err error) {
-	err = walk(ctx, dir, func(f *File) error {
-		n, err := f.dataSize(ctx)
-		size.Bytes += n
-		size.Entries++
-		return err
-	})
-	return size, err
-}
-
 // walk is Walk without loading the files.
 func walk(ctx context.Context, dir string, visit func(*File) error) error {
 	root, err := openRoot(dir)

@@ -26,13 +26,13 @@ type Writer struct {
 }
 
 // NewWriter returns a Writer for a directory that exists.
-func NewWriter(dir string, shift Shift, limits Limits) (*Writer, error) {
+func NewWriter(dir string, shift Shift) (*Writer, error) {
 	root, err := openAt(unix.AT_FDCWD, dir, unix.O_DIRECTORY)
 	if err != nil {
 		return nil, at(dir, err)
 	}
 	return &Writer{
-		shift: shift, quota: quota{Limits: limits, root: root}, dirs: cursor{root: root}, pending: map[inode]Entry{}, memory: newBudget(),
+		shift: shift, quota: quota{root: root}, dirs: cursor{root: root}, pending: map[inode]Entry{}, memory: newBudget(),
 	}, nil
 }
 
@@ -67,7 +67,7 @@ func (w *Writer) Add(e Entry, content io.Reader) error {
 
 // createParent creates a directory that belongs to the containers' root, whatever the umask.
 func (w *Writer) createParent(dir int, name string) error {
-	if err := w.quota.takeEntry(); err != nil {
+	if err := w.quota.take(pageSize); err != nil {
 		return err
 	}
 	if err := unix.Mkdirat(dir, name, 0o700); err != nil {
@@ -138,7 +138,7 @@ func (w *Writer) create(e *Entry) error {
 	if e.Path == "." && e.kind() != unix.S_IFDIR {
 		return errors.New("the root of a volume must be a directory")
 	}
-	if err := w.quota.takeEntry(); err != nil {
+	if err := w.quota.take(pageSize); err != nil {
 		return err
 	}
 	dir, name, err := w.dirs.parent(e.Path)
