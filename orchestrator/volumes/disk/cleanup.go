@@ -87,6 +87,10 @@ func (n *Node) removePlaceholder(ctx context.Context, op, name string) error {
 
 // Run completes interrupted installs and removes what operations have left behind, until ctx ends. Without operations, it does nothing.
 func (n *Node) Run(ctx context.Context) error {
+	if err := n.journal.damage; err != nil {
+		n.cfg.Logger.Error("tasks with volumes cannot start", "error", err)
+		return nil
+	}
 	started, retry := time.Now(), installRetry
 	for {
 		var again <-chan time.Time

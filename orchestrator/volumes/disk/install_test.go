@@ -160,3 +160,18 @@ func TestBoundDirectory(t *testing.T) {
 		t.Errorf("want the untouched directory under a new name, got %v, %v", v, err)
 	}
 }
+
+func TestDamagedJournal(t *testing.T) {
+	r := newRig(t)
+	r.b.write("data", "old")
+	r.b.fill("op1", "data", "new")
+	must(t, os.Truncate(r.b.Config.Journal, 10))
+	r.b.restart()
+	must(t, r.b.Node.Admit(r.ctx, nil, true))
+	refused(t, "start", r.b.start("data", true), errdefs.ErrUnavailable)
+	refused(t, "backup", errorOf(r.b.Node.Open(r.ctx, "data")), errdefs.ErrUnavailable)
+	refused(t, "discard", errorOf(r.Discard(r.ctx, operation("op1", "", "b", "data"), "b")), errdefs.ErrUnavailable)
+	must(t, os.Remove(r.b.Config.Journal))
+	r.b.restart()
+	must(t, r.b.start("data", true))
+}

@@ -64,18 +64,20 @@ type journal struct {
 	writing sync.Mutex
 	mu      sync.Mutex
 	state   state
+	// damage is set if the file could not be read. Any volume may then be incomplete, and any staging copy may be needed.
+	damage error
 }
 
-func openJournal(file string) (*journal, error) {
+func openJournal(file string) *journal {
 	j := &journal{file: file}
 	data, err := os.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(data, &j.state)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the journal of volumes %s: %w", file, err)
+		j.damage = unavailable("cannot read the journal of volumes (%v): check the volumes of this node, remove %s, and restart meshd", err, file)
 	}
-	return j, nil
+	return j
 }
 
 // read returns the state, which the caller must not change.
@@ -119,14 +121,14 @@ func (s *state) change(op string, change func(*record)) {
 
 func (j *journal) movedAway(name string) bool { return j.read().Away[name] }
 
-// checkWhole returns an error while a volume is being installed.
+// checkWhole returns an error while a volume is being installed, or if that is unknown.
 func (j *journal) checkWhole(name string) error {
 	for _, r := range j.read().Operations {
 		if _, has := r.Ready[name]; has && r.Phase == installing {
 			return unavailable("the new data of volume %s is not completely in place yet; if this lasts, see the log of meshd on its node", name)
 		}
 	}
-	return nil
+	return j.damage
 }
 
 // with returns a copy of a map with one more entry.

@@ -47,12 +47,8 @@ type job struct {
 }
 
 // New returns a Node. The engine does not have to be available yet.
-func New(cfg Config) (*Node, error) {
-	j, err := openJournal(cfg.Journal)
-	if err != nil {
-		return nil, err
-	}
-	n := &Node{cfg: cfg, journal: j, orders: http.NewServeMux(), wake: make(chan struct{}, 1), jobs: map[string]*job{}}
+func New(cfg Config) *Node {
+	n := &Node{cfg: cfg, journal: openJournal(cfg.Journal), orders: http.NewServeMux(), wake: make(chan struct{}, 1), jobs: map[string]*job{}}
 	n.orders.HandleFunc("POST "+renewPath, n.renew)
 	handle(n, orderSurvey, n.survey)
 	handle(n, orderSend, n.send)
@@ -61,7 +57,7 @@ func New(cfg Config) (*Node, error) {
 	handle(n, orderSetAside, n.setAside)
 	handle(n, orderDiscard, n.discard)
 	orderRemove.Handle(n, n.remove)
-	return n, nil
+	return n
 }
 
 // call is a running order for an operation.
@@ -87,6 +83,9 @@ func handle[Out any](n *Node, o Order[request, Out], do func(context.Context, ca
 
 // hold calls do as the only one that works for an operation. It interrupts an earlier caller, whose leader may be gone, and waits for it.
 func (n *Node) hold(ctx context.Context, op string, do func(context.Context, *job) error) error {
+	if n.journal.damage != nil {
+		return n.journal.damage
+	}
 	ctx, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
 	for ctx.Err() == nil {

@@ -52,7 +52,7 @@ func (e rootOnly) DataRoot(context.Context) (string, int, int, error) { return e
 func bareNode(t *testing.T) *Node {
 	dir := t.TempDir()
 	os.Mkdir(filepath.Join(dir, "volumes"), 0o700)
-	n, _ := New(Config{Engine: rootOnly{dir: dir}, Journal: filepath.Join(dir, "journal"), Logger: slog.New(slog.DiscardHandler)})
+	n := New(Config{Engine: rootOnly{dir: dir}, Journal: filepath.Join(dir, "journal"), Logger: slog.New(slog.DiscardHandler)})
 	return n
 }
 

@@ -81,9 +81,7 @@ func (r *rig) setAside(op *store.VolumeOp) disk.Aside {
 
 // restart replaces the node by one that has only its files.
 func (m *machine) restart() {
-	var err error
-	m.Node, err = disk.New(m.Config)
-	must(m.t, err)
+	m.Node = disk.New(m.Config)
 	m.node.Store(m.Node)
 }
 

@@ -60,8 +60,7 @@ func newRig(t *testing.T) *rig {
 		r.must(r.Engine.CreateVolume(t.Context(), name, disk.Spec{}))
 	}
 	r.Config.Engine = remapped{r.Engine, &r.root}
-	node, err := disk.New(r.Config)
-	r.must(err)
+	node := disk.New(r.Config)
 	r.Node, r.Client.Nodes = node, disktest.Serve(t, node)
 	Register(Node{
 		Disk: r.Node, Restic: restictest.Program(t), Cluster: disktest.Serve(t, r), Pause: r.pause, Logger: r.Config.Logger,

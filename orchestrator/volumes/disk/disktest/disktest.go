@@ -37,13 +37,10 @@ func New(t testing.TB) *Machine {
 		Engine: e, Journal: filepath.Join(t.TempDir(), "journal"), Logger: slog.New(slog.DiscardHandler),
 		Pin: func(context.Context, []string) (func(), error) { return func() {}, nil },
 	}}
-	err := os.Mkdir(filepath.Join(e.Root, "volumes"), 0o700)
-	if err == nil {
-		m.Node, err = disk.New(m.Config)
-	}
-	if err != nil {
+	if err := os.Mkdir(filepath.Join(e.Root, "volumes"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+	m.Node = disk.New(m.Config)
 	m.Client.Nodes = Serve(t, m.Node)
 	return m
 }
