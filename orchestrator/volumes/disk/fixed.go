@@ -2,6 +2,9 @@ package disk
 
 import (
 	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -41,7 +44,44 @@ func (x exchange) prepareOverwrite(ctx context.Context, report func(Progress)) e
 	if err != nil {
 		return err
 	}
-	return checkRoom(x.live.Dir, Size{need.Bytes - has.Bytes, need.Files - has.Files})
+	if err := checkRoom(x.live.Dir, Size{need.Bytes - has.Bytes, need.Files - has.Files}); err != nil {
+		return err
+	}
+	if err := x.rehearse(ctx); err != nil {
+		return rpc.Errorf(errdefs.ErrFailedPrecondition, "the directory %s cannot store the new data of volume %s: %v", x.live.Dir, x.live.Name, err)
+	}
+	return nil
+}
+
+// rehearse writes an empty sample of each kind of file to the volume, and removes them again. Its file system may be read-only, or lack
+// owners or extended attributes. The install could then neither be completed nor undone.
+func (x exchange) rehearse(ctx context.Context) error {
+	dir := filepath.Join(x.live.Dir, ".meshd-trial-"+rand.Text())
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	w, err := mirror.NewWriter(dir, mirror.Shift{})
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	tried := map[string]bool{}
+	err = mirror.Walk(ctx, x.staged.Dir, mirror.Shift{}, func(f *mirror.File) error {
+		sample, kind := f.Entry, fmt.Sprint(f.Mode, f.UID, f.GID)
+		for _, a := range f.Xattrs {
+			kind += " " + a.Name
+		}
+		if tried[kind] || f.Link != "" {
+			return nil
+		}
+		tried[kind], sample.Size = true, 0
+		return w.Add(sample, nil)
+	})
+	if err != nil {
+		return err
+	}
+	return w.Finish()
 }
 
 // copyFormer copies the data of the volume to the directory former, and returns its size.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/containerd/errdefs"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/test/eventually"
@@ -174,4 +175,23 @@ func TestDamagedJournal(t *testing.T) {
 	must(t, os.Remove(r.b.Config.Journal))
 	r.b.restart()
 	must(t, r.b.start("data", true))
+}
+
+func TestBoundDirectoryWithoutAttributes(t *testing.T) {
+	r, dir := newRig(t), t.TempDir()
+	if err := unix.Mount("ramfs", dir, "ramfs", 0, ""); err != nil {
+		t.Skip("needs root:", err)
+	}
+	defer unix.Unmount(dir, unix.MNT_DETACH)
+	write(dir, "old")
+	r.b.Engine.CreateVolume(r.ctx, "data", disk.Spec{Options: map[string]string{"o": "bind", "device": dir}})
+	must(t, r.b.Node.Fill(r.ctx, "op1", "data", disk.Size{}, func(_ context.Context, v disk.Volume) error {
+		return unix.Setxattr(v.Dir, "trusted.a", []byte("b"), 0) // without files, since ramfs reports no free space
+	}))
+	must(t, os.WriteFile(filepath.Join(dir, "large"), make([]byte, 1<<16), 0o600))
+	refused(t, "install", errorOf(r.Install(r.ctx, operation("op1", "", "b", "data"), nil)), errdefs.ErrFailedPrecondition)
+	must(t, r.b.start("data", true))
+	if entries, _ := os.ReadDir(dir); len(entries) != 2 || read(dir) != "old" {
+		t.Errorf("want only the former files, got %v with %q", entries, read(dir))
+	}
 }
