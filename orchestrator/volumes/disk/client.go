@@ -86,20 +86,26 @@ type Copied struct{ Bytes, Sent int64 }
 // senderGrace is how long Copy waits for the sender to say why the receiver has lost its connection.
 const senderGrace = time.Second
 
-// Copy updates the staging copies on op.To from the volumes on op.From. progress may be nil. If the operation has installed them already,
-// Copy only checks that the source has not changed since.
+// Copy updates the staging copies on op.To from the volumes on op.From. progress may be nil, and is called concurrently. If the operation
+// has installed them already, Copy only checks that the source has not changed since.
 func (c Client) Copy(ctx context.Context, op *store.VolumeOp, pass Pass, progress func(Progress)) (_ Copied, err error) {
 	req := requestOf(op)
 	req.Pass = pass
-	if req.Sources, err = orderSurvey.Give(ctx, c, op.From, req, nil); err != nil {
+	measured := func(p Progress) {
+		if progress != nil && pass.Last && p.Step == stepMeasuring {
+			progress(p)
+		}
+	}
+	if req.Sources, err = orderSurvey.Give(ctx, c, op.From, req, measured); err != nil {
 		return Copied{}, err
 	}
+	measured(Progress{Step: stepMeasuring}) // nothing is copied yet
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	granted, sent := make(chan struct{}), make(chan error, 1)
 	go func() {
 		grant := sync.OnceFunc(func() { close(granted) })
-		_, err := orderSend.Give(ctx, c, op.From, req, func(Progress) { grant() })
+		_, err := orderSend.Give(ctx, c, op.From, req, func(p Progress) { grant(); measured(p) })
 		sent <- err
 		if grant(); err != nil {
 			time.AfterFunc(senderGrace, cancel)

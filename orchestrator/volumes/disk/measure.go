@@ -15,13 +15,20 @@ import (
 // maxDepth limits the nesting of directories, since each level needs a descriptor.
 const maxDepth = 4096
 
+const stepMeasuring = "measuring"
+
 // Size is the room that data takes on a disk.
 type Size struct{ Bytes, Files int64 }
 
 // Measure returns the size of a directory, and a stamp. The stamp changes when a process that starts later changes anything in it,
 // because nobody can set a file's ctime.
 func Measure(ctx context.Context, dir string) (size Size, stamp string, err error) {
-	var m measurement
+	return measure(ctx, dir, func(Progress) {})
+}
+
+// measure also reports its progress. Millions of files can take minutes, and the leader gives up on a last pass that seems to hang.
+func measure(ctx context.Context, dir string, report func(Progress)) (size Size, stamp string, err error) {
+	m := measurement{report: report}
 	if err = m.add(ctx, unix.AT_FDCWD, dir, 0); err != nil {
 		return Size{}, "", fmt.Errorf("measure %s: %w", dir, err)
 	}
@@ -31,7 +38,8 @@ func Measure(ctx context.Context, dir string) (size Size, stamp string, err erro
 type measurement struct {
 	Size
 	// stamp is the sum of a hash for each entry, so their order does not matter.
-	stamp uint64
+	stamp  uint64
+	report func(Progress)
 }
 
 // add measures an entry of a directory. It follows no symbolic links.
@@ -67,6 +75,7 @@ func (m *measurement) add(ctx context.Context, parent int, name string, depth in
 				return err
 			}
 		}
+		m.report(Progress{Step: stepMeasuring, Done: m.Bytes})
 	}
 	return ctx.Err()
 }

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/containerd/errdefs"
@@ -196,4 +197,19 @@ func TestCleanUpBesideTheNextMove(t *testing.T) {
 	}
 	r.b.keeps(r.deliver(next))
 	must(t, r.b.start("data", true))
+}
+
+func TestLastPassReportsItsChecks(t *testing.T) {
+	r := newRig(t)
+	r.a.write("data", strings.Repeat("x", 1<<16))
+	var reports, before atomic.Int32
+	r.beforeConnect(func(*http.Request) { before.Store(reports.Swap(0)) })
+	must(t, errorOf(r.Copy(r.ctx, operation("op1", "a", "b", "data"), last, func(p disk.Progress) {
+		if p.Step == "measuring" && p.Done > 0 {
+			reports.Add(1)
+		}
+	})))
+	if before.Load() == 0 || reports.Load() == 0 {
+		t.Errorf("got %d reports before the copy and %d after it, want some of both", before.Load(), reports.Load())
+	}
 }

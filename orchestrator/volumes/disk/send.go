@@ -51,7 +51,7 @@ func (n *Node) survey(ctx context.Context, c call) (_ map[string]source, err err
 	}
 	out := map[string]source{}
 	for _, name := range c.Volumes {
-		if out[name], err = n.describe(ctx, name, c.Pass.Last); err != nil {
+		if out[name], err = n.describe(ctx, c, name); err != nil {
 			return nil, err
 		}
 	}
@@ -79,20 +79,20 @@ func (n *Node) pin(ctx context.Context, c call) {
 	}
 }
 
-// describe measures a volume that is to move. With idle, no container may run with it.
-func (n *Node) describe(ctx context.Context, name string, idle bool) (s source, err error) {
+// describe measures a volume that is to move. In the last pass, no container may run with it.
+func (n *Node) describe(ctx context.Context, c call, name string) (s source, err error) {
 	v, err := n.Open(ctx, name)
 	if err == nil {
 		err = v.checkMovable(name)
 	}
-	if err == nil && idle {
+	if err == nil && c.Pass.Last {
 		err = n.checkIdle(ctx, v)
 	}
 	if err != nil {
 		return s, err
 	}
 	s.Spec = v.Spec
-	s.Size, s.Stamp, err = Measure(ctx, v.Dir)
+	s.Size, s.Stamp, err = measure(ctx, v.Dir, c.report)
 	return s, err
 }
 
@@ -152,7 +152,7 @@ func (n *Node) sendVolume(ctx context.Context, c call, name string, conn net.Con
 func (n *Node) confirm(ctx context.Context, c call) error {
 	stamps := map[string]string{}
 	for _, name := range c.Volumes {
-		now, err := n.describe(ctx, name, true)
+		now, err := n.describe(ctx, c, name)
 		if err != nil {
 			return err
 		}
