@@ -173,7 +173,7 @@ func awaited(v *store.View, op *store.VolumeOp, s *store.Service, t *store.Task)
 		case tasklife.Wanted(o) && o.Status.State == swarm.TaskStateRunning && withData:
 			return nil, ""
 		case tasklife.Wanted(o), o.HeldBy == op.ID, tasklife.Failed(o) && o.UpdatedAt.After(op.CreatedAt):
-			if last = o; tasklife.Problem(o.Status) != "" && o.HeldBy == "" {
+			if last = o; tasklife.Problem(o.Status) != "" && o.HeldBy == "" && (withData || o.NodeID == "") {
 				problem = " (" + o.Status.Err + ")"
 			}
 		}

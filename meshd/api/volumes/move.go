@@ -44,7 +44,7 @@ func planMove(v *store.View, name string, req report.MoveRequest) (*store.Volume
 	if req.Rate != "" {
 		rate, err := volumes.ParseRate(req.Rate)
 		if err != nil {
-			return nil, fault.Invalid("rate: %v", err)
+			return nil, err
 		}
 		op.Rate = cmp.Or(rate, -1)
 	}

@@ -21,6 +21,8 @@ func TestMove(t *testing.T) {
 	r.a.write("data", "first")
 	r.a.write("log", "log")
 	r.b.write("log", "unrelated")
+	r.a.Engine.SetUsers("data", disk.User{Name: "by-hand", Running: true})
+	refused(t, "first pass beside a container that is no task", errorOf(r.Copy(r.ctx, op, disk.Pass{}, nil)), errdefs.ErrConflict)
 	r.a.Engine.SetUsers("data", disk.User{Name: "db", TaskID: "t1", Running: true})
 	successor := make(chan error)
 	go func() {

@@ -85,8 +85,8 @@ func (n *Node) describe(ctx context.Context, c call, name string) (s source, err
 	if err == nil {
 		err = v.checkMovable(name)
 	}
-	if err == nil && c.Pass.Last {
-		err = n.checkIdle(ctx, v)
+	if err == nil { // a container that the leader cannot stop fails the move before the tasks are stopped in vain
+		err = n.checkStopped(ctx, v, func(u User) bool { return c.Pass.Last || u.TaskID == "" || u.Bound })
 	}
 	if err != nil {
 		return s, err

@@ -143,8 +143,13 @@ func (n *Node) Users(ctx context.Context, name string) ([]User, error) {
 
 // checkIdle returns a conflict if a container runs with a volume.
 func (n *Node) checkIdle(ctx context.Context, v Volume) error {
+	return n.checkStopped(ctx, v, func(User) bool { return true })
+}
+
+// checkStopped is like checkIdle, for the containers that count.
+func (n *Node) checkStopped(ctx context.Context, v Volume, counts func(User) bool) error {
 	users, err := n.cfg.Engine.VolumeUsers(ctx, v.Name, v.Dir)
-	if i := slices.IndexFunc(users, func(u User) bool { return u.Running }); i >= 0 {
+	if i := slices.IndexFunc(users, func(u User) bool { return u.Running && counts(u) }); i >= 0 {
 		return rpc.Errorf(errdefs.ErrConflict, "container %s is running with volume %s; stop it", users[i].Name, v.Name)
 	}
 	return err

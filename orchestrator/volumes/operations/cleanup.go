@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -63,6 +64,9 @@ func (r *Run) cleanNode(ctx context.Context, node string) error {
 	op := r.Op()
 	abandoned := !op.Switched && node != op.From
 	if abandoned {
+		if err := r.Await(ctx, withdrawn); err != nil {
+			return err
+		}
 		if err := r.discard(ctx, node); err != nil {
 			return err
 		}
@@ -73,6 +77,16 @@ func (r *Run) cleanNode(ctx context.Context, node string) error {
 		}
 	}
 	return r.discard(ctx, node)
+}
+
+// withdrawn waits for the end of the tasks that were prepared for a failed operation. Until then, they may create empty volumes.
+func withdrawn(v *store.View, op *store.VolumeOp) (string, error) {
+	for t := range v.EachTaskOnNode(op.To) {
+		if t.AheadOf == op.ID && !tasklife.Ended(t) && ready(v.Node(op.To)) {
+			return "the prepared tasks to end", nil
+		}
+	}
+	return "", nil
 }
 
 func (r *Run) discard(ctx context.Context, node string) error {

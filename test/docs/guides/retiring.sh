@@ -15,7 +15,9 @@ follow move-one-volume
 check "the database runs on node2" runs db 1 Node node2
 check "it has its data" prints teapot sql 'SELECT name FROM products'
 follow follow-or-cancel-a-move
+copies() { meshctl volume ls --all-nodes --format '{{.Name}} {{.Node}}' | grep '^pgdata '; }
 await the-old-copy
 sql 'DELETE FROM products' >/dev/null
 follow go-back-to-it
 check "it has the data from before the move" prints teapot sql 'SELECT name FROM products'
+check "the canceled move has left no empty volume" within prints "pgdata node2" copies
