@@ -19,7 +19,7 @@ import (
 const labelFormer = "mesh.former-volume"
 
 func (n *Node) setAside(ctx context.Context, c call) (outcome, error) {
-	if err := n.finishInstall(ctx, c.ID); err != nil {
+	if err := n.finishInstall(ctx, c.ID, c.report); err != nil {
 		return outcome{}, err
 	}
 	c.reset()
@@ -127,7 +127,7 @@ func (n *Node) loosen(ctx context.Context, op string, v Volume) (string, error) 
 		return "", err
 	}
 	x := exchange{v, staged}
-	_, err = x.copyFormer(ctx)
+	_, err = x.copyFormer(ctx, unreported)
 	return x.former(), err
 }
 

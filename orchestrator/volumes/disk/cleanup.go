@@ -30,7 +30,7 @@ const (
 var installRetry = tick.Backoff{Min: time.Second, Max: time.Minute}
 
 func (n *Node) discard(ctx context.Context, c call) (outcome, error) {
-	if err := n.finishInstall(ctx, c.ID); err != nil {
+	if err := n.finishInstall(ctx, c.ID, c.report); err != nil {
 		return outcome{}, err
 	}
 	c.reset()
@@ -165,7 +165,7 @@ func (n *Node) tidy(ctx context.Context, op string, started time.Time) error {
 	if abandoned {
 		j.reset()
 	}
-	if err := n.finishInstall(ctx, op); err != nil || !abandoned {
+	if err := n.finishInstall(ctx, op, unreported); err != nil || !abandoned {
 		return err
 	}
 	if err := n.removeStaging(ctx, op); err != nil {

@@ -130,11 +130,11 @@ func (c Client) Copy(ctx context.Context, op *store.VolumeOp, pass Pass, progres
 
 // Install replaces the data of all volumes on op.To by their staging copies, and returns where their former data is. specs describes
 // volumes that may not exist there, and is nil for a move. Once the node has begun, it completes the install even without a manager.
-// Any other error than errdefs.ErrUnavailable means that it has not begun.
-func (c Client) Install(ctx context.Context, op *store.VolumeOp, specs map[string]Spec) ([]store.KeptVolume, error) {
+// Any other error than errdefs.ErrUnavailable means that it has not begun. progress may be nil.
+func (c Client) Install(ctx context.Context, op *store.VolumeOp, specs map[string]Spec, progress func(Progress)) ([]store.KeptVolume, error) {
 	req := requestOf(op)
 	req.Specs = specs
-	aside, err := c.keep(ctx, orderInstall, op.To, req)
+	aside, err := c.keep(ctx, orderInstall, op.To, req, progress)
 	return aside.Kept, err
 }
 
@@ -147,7 +147,7 @@ type Aside struct {
 
 // SetAside gives the stale copies on a node new names. It skips those that are missing, and those that a later operation has installed.
 func (c Client) SetAside(ctx context.Context, op *store.VolumeOp, node string) (Aside, error) {
-	return c.keep(ctx, orderSetAside, node, requestOf(op))
+	return c.keep(ctx, orderSetAside, node, requestOf(op), nil)
 }
 
 // Discard ends an operation on a node, and returns all that it has set aside there. It removes the staging copies, and after a
@@ -155,7 +155,7 @@ func (c Client) SetAside(ctx context.Context, op *store.VolumeOp, node string) (
 func (c Client) Discard(ctx context.Context, op *store.VolumeOp, node string) ([]store.KeptVolume, error) {
 	req := requestOf(op)
 	req.Abandoned = op.Phase == store.OpFailed && !op.Switched && node == op.To && op.From != "" && node != op.From
-	aside, err := c.keep(ctx, orderDiscard, node, req)
+	aside, err := c.keep(ctx, orderDiscard, node, req, nil)
 	return aside.Kept, err
 }
 
@@ -166,8 +166,8 @@ func (c Client) Remove(ctx context.Context, v store.KeptVolume) error {
 }
 
 // keep gives an order that may set volumes aside, and checks their names.
-func (c Client) keep(ctx context.Context, o Order[request, outcome], node string, req request) (Aside, error) {
-	got, err := o.Give(ctx, c, node, req, nil)
+func (c Client) keep(ctx context.Context, o Order[request, outcome], node string, req request, progress func(Progress)) (Aside, error) {
+	got, err := o.Give(ctx, c, node, req, progress)
 	if err != nil {
 		return Aside{}, err
 	}

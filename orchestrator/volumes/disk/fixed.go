@@ -35,19 +35,18 @@ func (x exchange) prepareOverwrite(ctx context.Context, report func(Progress)) e
 	if inode(x.live.Dir) == 0 {
 		return rpc.Errorf(errdefs.ErrFailedPrecondition, "volume %s is bound to the directory %s, which does not exist on the node; create it", x.live.Name, x.live.Dir)
 	}
-	report(Progress{Step: "keeping the former data"})
-	has, err := x.copyFormer(ctx)
+	has, err := x.copyFormer(ctx, report)
 	if err != nil {
 		return err
 	}
-	need, _, err := Measure(ctx, x.staged.Dir)
+	need, _, err := measure(ctx, x.staged.Dir, report)
 	if err != nil {
 		return err
 	}
 	if err := checkRoom(x.live.Dir, Size{need.Bytes - has.Bytes, need.Files - has.Files}); err != nil {
 		return err
 	}
-	if err := x.rehearse(ctx); err != nil {
+	if err := x.rehearse(ctx, report); err != nil {
 		return rpc.Errorf(errdefs.ErrFailedPrecondition, "the directory %s cannot store the new data of volume %s: %v", x.live.Dir, x.live.Name, err)
 	}
 	return nil
@@ -55,7 +54,7 @@ func (x exchange) prepareOverwrite(ctx context.Context, report func(Progress)) e
 
 // rehearse writes an empty sample of each kind of file to the volume, and removes them again. Its file system may be read-only, or lack
 // owners or extended attributes. The install could then neither be completed nor undone.
-func (x exchange) rehearse(ctx context.Context) error {
+func (x exchange) rehearse(ctx context.Context, report func(Progress)) error {
 	dir := filepath.Join(x.live.Dir, ".meshd-trial-"+rand.Text())
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
@@ -66,8 +65,10 @@ func (x exchange) rehearse(ctx context.Context) error {
 		return err
 	}
 	defer w.Close()
-	tried := map[string]bool{}
+	tried, seen := map[string]bool{}, int64(0)
 	err = mirror.Walk(ctx, x.staged.Dir, mirror.Shift{}, func(f *mirror.File) error {
+		seen += f.Size
+		report(Progress{Step: "checking the directory", Done: seen})
 		sample, kind := f.Entry, fmt.Sprint(f.Mode, f.UID, f.GID)
 		for _, a := range f.Xattrs {
 			kind += " " + a.Name
@@ -85,11 +86,11 @@ func (x exchange) rehearse(ctx context.Context) error {
 }
 
 // copyFormer copies the data of the volume to the directory former, and returns its size.
-func (x exchange) copyFormer(ctx context.Context) (Size, error) {
+func (x exchange) copyFormer(ctx context.Context, report func(Progress)) (Size, error) {
 	if err := x.checkContained(); err != nil {
 		return Size{}, err
 	}
-	size, _, err := Measure(ctx, x.live.Dir)
+	size, _, err := measure(ctx, x.live.Dir, report)
 	if err != nil {
 		return size, err
 	}
@@ -98,7 +99,7 @@ func (x exchange) copyFormer(ctx context.Context) (Size, error) {
 	}
 	has, _, _ := Measure(ctx, x.former()) // of an earlier attempt
 	return size, withRoom(ctx, x.former(), Size{size.Bytes - has.Bytes, size.Files - has.Files}, func(ctx context.Context) error {
-		return x.copy(ctx, x.live.Dir, x.former())
+		return x.copy(ctx, x.live.Dir, x.former(), "keeping the former data", report)
 	})
 }
 
@@ -117,14 +118,15 @@ func (x exchange) checkContained() error {
 }
 
 // overwrite makes the directory of the volume equal to the staging copy.
-func (x exchange) overwrite(ctx context.Context) error {
-	if err := x.copy(ctx, x.staged.Dir, x.live.Dir); err != nil {
+func (x exchange) overwrite(ctx context.Context, report func(Progress)) error {
+	if err := x.copy(ctx, x.staged.Dir, x.live.Dir, "filling the directory", report); err != nil {
 		return err
 	}
 	return rename(x.staged.Dir, x.spent())
 }
 
-func (x exchange) copy(ctx context.Context, from, to string) error {
-	_, err := mirror.Copy(ctx, mirror.NewSender(from, mirror.Shift{}), mirror.NewReceiver(to, mirror.Shift{}), mirror.Pass{Last: true})
+func (x exchange) copy(ctx context.Context, from, to, step string, report func(Progress)) error {
+	pass := mirror.Pass{Last: true, Progress: func(s mirror.Stats) { report(Progress{Step: step, Done: s.Bytes}) }}
+	_, err := mirror.Copy(ctx, mirror.NewSender(from, mirror.Shift{}), mirror.NewReceiver(to, mirror.Shift{}), pass)
 	return copyError(x.live.Name, err)
 }

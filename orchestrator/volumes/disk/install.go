@@ -41,7 +41,7 @@ func (n *Node) install(ctx context.Context, c call) (outcome, error) {
 	case installing, installed:
 	}
 	c.receivers = nil
-	err := n.finishInstall(ctx, c.ID)
+	err := n.finishInstall(ctx, c.ID, c.report)
 	return n.outcome(c.ID), err
 }
 
@@ -112,7 +112,7 @@ func (n *Node) prepare(ctx context.Context, c call, x exchange) error {
 }
 
 // finishInstall completes an install that has begun. Each of its steps can be repeated.
-func (n *Node) finishInstall(ctx context.Context, op string) error {
+func (n *Node) finishInstall(ctx context.Context, op string, report func(Progress)) error {
 	r := n.journal.record(op)
 	if r.Phase != installing {
 		return nil
@@ -120,7 +120,7 @@ func (n *Node) finishInstall(ctx context.Context, op string) error {
 	names := slices.Sorted(maps.Keys(r.Ready))
 	err := n.supersede(ctx, r.Created, names)
 	if err == nil {
-		err = n.exchangeAll(ctx, op, r, names)
+		err = n.exchangeAll(ctx, op, r, names, report)
 	}
 	if err == nil {
 		err = n.journal.update(func(s *state) {
@@ -148,7 +148,7 @@ func (n *Node) supersede(ctx context.Context, created time.Time, names []string)
 	return nil
 }
 
-func (n *Node) exchangeAll(ctx context.Context, op string, r record, names []string) error {
+func (n *Node) exchangeAll(ctx context.Context, op string, r record, names []string, report func(Progress)) error {
 	var pending []exchange
 	for _, name := range names {
 		x, err := n.exchangeOf(ctx, op, name, r.Ready[name])
@@ -165,7 +165,7 @@ func (n *Node) exchangeAll(ctx context.Context, op string, r record, names []str
 		}
 	}
 	for _, x := range pending {
-		if err := x.putIn(ctx, r.Created); err != nil {
+		if err := x.putIn(ctx, r.Created, report); err != nil {
 			return err
 		}
 	}
@@ -192,12 +192,12 @@ func (n *Node) takeOut(ctx context.Context, op string, x exchange) error {
 }
 
 // putIn makes the staging copy the data of the volume.
-func (x exchange) putIn(ctx context.Context, created time.Time) error {
+func (x exchange) putIn(ctx context.Context, created time.Time, report func(Progress)) error {
 	if err := x.live.setReceipt(created.Format(time.RFC3339Nano)); err != nil {
 		return err
 	}
 	if x.live.fixed() {
-		return x.overwrite(ctx)
+		return x.overwrite(ctx, report)
 	}
 	return moveData(x.staged.Dir, x.live)
 }

@@ -84,7 +84,7 @@ func TestPowerCutDuringInstall(t *testing.T) {
 		r.a.write("data", "new")
 		r.a.write("log", "new")
 		must(r.t, errorOf(r.Copy(r.ctx, op, last, nil)))
-		crash(func() error { return errorOf(r.Install(r.ctx, op, nil)) })
+		crash(func() error { return errorOf(r.Install(r.ctx, op, nil, nil)) })
 		starts := func() bool {
 			if r.b.start("data", true) != nil {
 				return false
@@ -97,7 +97,7 @@ func TestPowerCutDuringInstall(t *testing.T) {
 		starts()
 		defer r.b.run()()
 		eventually.True(r.t, "a task can start without the leader", starts)
-		kept, err := r.Install(r.ctx, op, nil)
+		kept, err := r.Install(r.ctx, op, nil, nil)
 		must(r.t, err)
 		r.b.keeps(kept, "old", "old")
 		r.b.has("data", "new")
@@ -125,7 +125,7 @@ func TestPowerCutWhileSettingAside(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	r := newRig(t)
 	refused(t, "too much", r.b.Node.Fill(r.ctx, "op1", "data", disk.Size{Bytes: 1 << 62}, nil), errdefs.ErrResourceExhausted)
-	refused(t, "install", errorOf(r.Install(r.ctx, operation("op1", "", "b", "data"), nil)), errdefs.ErrFailedPrecondition)
+	refused(t, "install", errorOf(r.Install(r.ctx, operation("op1", "", "b", "data"), nil, nil)), errdefs.ErrFailedPrecondition)
 	if !*loopDevices {
 		return
 	}
@@ -148,10 +148,14 @@ func TestBoundDirectory(t *testing.T) {
 	os.Mkdir(filepath.Join(dir, "gone"), 0o700)
 	r.b.fill("op1", "data", "new")
 	r.b.Engine.SetUsers("data", disk.User{Name: "by-hand", Running: true})
-	refused(t, "install beside a container", errorOf(r.Install(r.ctx, op, specs)), errdefs.ErrConflict)
+	refused(t, "install beside a container", errorOf(r.Install(r.ctx, op, specs, nil)), errdefs.ErrConflict)
 	r.b.Engine.SetUsers("data")
-	kept, err := r.Install(r.ctx, op, specs)
+	var last disk.Progress
+	kept, err := r.Install(r.ctx, op, specs, func(p disk.Progress) { last = p })
 	must(t, err)
+	if want := (disk.Progress{Step: "filling the directory", Done: 3}); last != want {
+		t.Errorf("the last progress is %v, want %v", last, want)
+	}
 	r.b.keeps(kept, "old")
 	if entries, _ := os.ReadDir(dir); len(entries) != 1 || read(dir) != "new" {
 		t.Errorf("want only the new file, got %v with %q", entries, read(dir))
@@ -189,7 +193,7 @@ func TestBoundDirectoryWithoutAttributes(t *testing.T) {
 		return unix.Setxattr(v.Dir, "trusted.a", []byte("b"), 0) // without files, since ramfs reports no free space
 	}))
 	must(t, os.WriteFile(filepath.Join(dir, "large"), make([]byte, 1<<16), 0o600))
-	refused(t, "install", errorOf(r.Install(r.ctx, operation("op1", "", "b", "data"), nil)), errdefs.ErrFailedPrecondition)
+	refused(t, "install", errorOf(r.Install(r.ctx, operation("op1", "", "b", "data"), nil, nil)), errdefs.ErrFailedPrecondition)
 	must(t, r.b.start("data", true))
 	if entries, _ := os.ReadDir(dir); len(entries) != 2 || read(dir) != "old" {
 		t.Errorf("want only the former files, got %v with %q", entries, read(dir))

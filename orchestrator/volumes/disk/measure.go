@@ -23,7 +23,7 @@ type Size struct{ Bytes, Files int64 }
 // Measure returns the size of a directory, and a stamp. The stamp changes when a process that starts later changes anything in it,
 // because nobody can set a file's ctime.
 func Measure(ctx context.Context, dir string) (size Size, stamp string, err error) {
-	return measure(ctx, dir, func(Progress) {})
+	return measure(ctx, dir, unreported)
 }
 
 // measure also reports its progress. Millions of files can take minutes, and the leader gives up on a last pass that seems to hang.

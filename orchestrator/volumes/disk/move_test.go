@@ -32,7 +32,7 @@ func TestMove(t *testing.T) {
 	must(t, errorOf(r.Copy(r.ctx, op, disk.Pass{}, nil)))
 	must(t, <-successor)
 	refused(t, "last pass beside a container", errorOf(r.Copy(r.ctx, op, last, nil)), errdefs.ErrConflict)
-	refused(t, "install without a last pass", errorOf(r.Install(r.ctx, op, nil)), errdefs.ErrFailedPrecondition)
+	refused(t, "install without a last pass", errorOf(r.Install(r.ctx, op, nil, nil)), errdefs.ErrFailedPrecondition)
 	r.a.write("data", "second")
 	r.a.Engine.SetUsers("data", disk.User{Name: "db", TaskID: "t1"})
 	for range 2 {
@@ -126,7 +126,7 @@ func TestLateOrders(t *testing.T) {
 	must(t, errorOf(r.Discard(r.ctx, failed, "b")))
 	r.b.restart()
 	refused(t, "late pass", errorOf(r.Copy(r.ctx, failed, last, nil)), errdefs.ErrFailedPrecondition)
-	refused(t, "late install", errorOf(r.Install(r.ctx, failed, nil)), errdefs.ErrFailedPrecondition)
+	refused(t, "late install", errorOf(r.Install(r.ctx, failed, nil, nil)), errdefs.ErrFailedPrecondition)
 	refused(t, "the successor's empty volume", errorOf(r.b.Node.Open(r.ctx, "data")), errdefs.ErrNotFound)
 	if left := r.b.staging(); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
@@ -135,7 +135,7 @@ func TestLateOrders(t *testing.T) {
 	there := operation("op2", "a", "b", "data")
 	r.deliver(there)
 	r.b.write("data", "second")
-	must(t, errorOf(r.Install(r.ctx, there, nil)))
+	must(t, errorOf(r.Install(r.ctx, there, nil, nil)))
 	r.a.keeps(r.deliver(operation("op3", "b", "a", "data")), "first")
 	r.a.keeps(r.setAside(there).Kept)
 	r.a.has("data", "second")

@@ -38,6 +38,9 @@ type Progress struct {
 	Done, Total int64
 }
 
+// unreported drops progress that nobody watches.
+func unreported(Progress) {}
+
 // message is a part of the response to an order. Only the last one has a Status, which is the class of Error as an HTTP status.
 type message struct {
 	Progress Progress        `json:",omitzero"`

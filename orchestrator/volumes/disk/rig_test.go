@@ -67,7 +67,7 @@ func (r *rig) deliver(op *store.VolumeOp) []store.KeptVolume {
 	r.t.Helper()
 	_, err := r.Copy(r.ctx, op, disk.Pass{Last: true}, nil)
 	must(r.t, err)
-	kept, err := r.Install(r.ctx, op, nil)
+	kept, err := r.Install(r.ctx, op, nil, nil)
 	must(r.t, err)
 	return kept
 }

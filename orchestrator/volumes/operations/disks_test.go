@@ -72,7 +72,7 @@ func (d *disks) Copy(ctx context.Context, op *store.VolumeOp, p disk.Pass, _ fun
 	}, op.From, op.To)
 }
 
-func (d *disks) Install(ctx context.Context, op *store.VolumeOp, _ map[string]disk.Spec) ([]store.KeptVolume, error) {
+func (d *disks) Install(ctx context.Context, op *store.VolumeOp, _ map[string]disk.Spec, _ func(disk.Progress)) ([]store.KeptVolume, error) {
 	return d.keeping(ctx, "install", op, op.To, func() {
 		if content, found := d.staging[op.ID]; found {
 			d.rename(op, op.To)

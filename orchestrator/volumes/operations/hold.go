@@ -121,7 +121,7 @@ func (r *Run) install(ctx context.Context) (err error) {
 	var refused, final bool
 	order := func(ctx context.Context) (err error) {
 		r.Report(Progress{Step: "installing the copy"})
-		kept, err = r.cfg.Disks.Install(ctx, r.Op(), r.specs())
+		kept, err = r.cfg.Disks.Install(ctx, r.Op(), r.specs(), func(p disk.Progress) { r.Report(Progress{Step: p.Step, Done: p.Done}) })
 		refused = errdefs.IsConflict(err)
 		return err
 	}
@@ -169,7 +169,7 @@ func (r *Run) insist(ctx context.Context, order func(context.Context) error) err
 func (r *Run) hurry(ctx context.Context, step func(context.Context) error) error {
 	stalled := func(ctx context.Context) error {
 		for last := r.reported(); tick.Sleep(ctx, stallTime); last = r.reported() {
-			if r.reported() == last && r.first.Action == store.MoveVolumes { // a restore into a directory copies while it installs
+			if r.reported() == last && r.first.Action == store.MoveVolumes {
 				return fmt.Errorf("no progress for %v while %s", stallTime, last.Step)
 			}
 		}

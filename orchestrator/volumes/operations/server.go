@@ -22,7 +22,7 @@ const progressTimeout = 2 * time.Second
 // Disks gives orders to nodes. disk.Client implements it.
 type Disks interface {
 	Copy(ctx context.Context, op *store.VolumeOp, p disk.Pass, report func(disk.Progress)) (disk.Copied, error)
-	Install(ctx context.Context, op *store.VolumeOp, specs map[string]disk.Spec) ([]store.KeptVolume, error)
+	Install(ctx context.Context, op *store.VolumeOp, specs map[string]disk.Spec, progress func(disk.Progress)) ([]store.KeptVolume, error)
 	SetAside(ctx context.Context, op *store.VolumeOp, node string) (disk.Aside, error)
 	Discard(ctx context.Context, op *store.VolumeOp, node string) ([]store.KeptVolume, error)
 	Remove(ctx context.Context, k store.KeptVolume) error
