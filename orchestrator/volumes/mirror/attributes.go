@@ -62,8 +62,10 @@ func (s Shift) value(x Xattr, mapped func(id, root uint32) uint32) []byte {
 }
 
 // ofHost reports whether an attribute belongs to the host or its file system. XFS shows ACLs a second time as trusted.SGI_ACL_*.
+// NFSv4 shows an ACL on every file, which can neither be removed nor stored on a local disk.
 func ofHost(name string) bool {
-	return name == "security.selinux" || name == "security.evm" || strings.HasPrefix(name, "btrfs.") || strings.HasPrefix(name, "trusted.SGI_ACL_")
+	return slices.Contains([]string{"security.selinux", "security.evm", "system.nfs4_acl", "system.nfs4_dacl", "system.nfs4_sacl"}, name) ||
+		strings.HasPrefix(name, "btrfs.") || strings.HasPrefix(name, "trusted.SGI_ACL_")
 }
 
 // xattrNames returns the sorted names of the attributes that are copied.

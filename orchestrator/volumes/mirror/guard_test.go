@@ -201,3 +201,11 @@ func TestWriter(t *testing.T) {
 		t.Errorf("wrong tree: %q", describeTree(t, dir))
 	}
 }
+
+func TestACLOfNFSIsLeftOut(t *testing.T) {
+	w, err := NewWriter(t.TempDir(), Shift{})
+	check(t, err)
+	defer w.Close()
+	e := Entry{Path: "f", Mode: unix.S_IFREG | 0o600, UID: uint32(os.Getuid()), GID: uint32(os.Getgid()), Xattrs: []Xattr{{"system.nfs4_acl", "acl"}}}
+	check(t, w.Add(e, nil), w.Finish())
+}
