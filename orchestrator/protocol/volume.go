@@ -11,7 +11,7 @@ const MaxVolumes = 5000
 // VolumeReport lists the named volumes of the sender. A node sends it in each session, and after each change.
 type VolumeReport struct {
 	Volumes []Volume
-	// MovedAway names the volumes that the node has set aside because another one has the valid copy, sorted.
+	// MovedAway names the volumes that the node has set aside because another one has the valid copy, or has lost with their disk, sorted.
 	MovedAway []string `json:",omitempty"`
 }
 
@@ -21,6 +21,8 @@ type TaskVolume struct {
 	Writes bool `json:",omitempty"`
 	// Expected says that the node has the task's data, so that the task must not start with a new volume.
 	Expected bool `json:",omitempty"`
+	// Pinned says that the task waits for that data even if it was lost with the engine's directory.
+	Pinned bool `json:",omitempty"`
 	// Incoming says that the data arrives between the creation of the container and its start.
 	Incoming bool `json:",omitempty"`
 	// Moving says that it comes from a volume of another node.

@@ -31,6 +31,9 @@ func (n *Node) Admit(ctx context.Context, volumes []protocol.TaskVolume, startin
 		if err := n.checkArrived(ctx, v.Name); err != nil {
 			return err
 		}
+		if err := n.checkDisk(ctx, v); err != nil {
+			return err
+		}
 		if err := n.checkNotAway(ctx, v, starting); err != nil {
 			return err
 		}
@@ -122,7 +125,12 @@ func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.
 			out.Volumes = append(out.Volumes, v)
 		}
 	}
-	away := slices.Sorted(maps.Keys(n.journal.read().Away))
+	away, err := n.noteDisk(ctx, all)
+	if err != nil {
+		return out, err
+	}
+	away = slices.AppendSeq(away, maps.Keys(n.journal.read().Away))
+	slices.Sort(away)
 	out.MovedAway = away[:min(len(away), protocol.MaxVolumes)]
 	return out, nil
 }

@@ -56,6 +56,8 @@ type state struct {
 	Operations map[string]record
 	// Away has the volumes that were set aside because another node has the valid copy, or were lost right after their install.
 	Away map[string]bool
+	// Disks has the ID of the disk on which each volume was last seen.
+	Disks map[string]string `json:",omitempty"`
 }
 
 // journal keeps the state in a file. A change takes effect only if it is on the disk.
