@@ -23,7 +23,7 @@ const (
 	leftToUser
 )
 
-// fateOf decides about a kept volume. It is removed only while the data that has replaced it is on a node that is up.
+// fateOf decides about a kept volume. It is removed only while a task runs on the data that has replaced it.
 func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, now time.Time) fate {
 	if k.Until.IsZero() || k.Until.After(now) {
 		return undecided
@@ -41,7 +41,7 @@ func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, now time.Time
 			return undecided
 		case c == nil || c.Stale || c.Released || v.Node(c.NodeID) == nil:
 			return leftToUser
-		case !ready(v.Node(c.NodeID)) || c.NodeID == op.To && volumes.Healthy(v, op) != "":
+		case !ready(v.Node(c.NodeID)) || !serving(v, c.NodeID, op) || c.NodeID == op.To && volumes.Healthy(v, op) != "":
 			return undecided
 		}
 	}

@@ -164,6 +164,11 @@ func TestExpiry(t *testing.T) {
 		"moved on":        {func(c *cluster) { c.settled(c.begin(store.MoveVolumes, "b", "c")) }, false},
 		"target is down":  {func(c *cluster) { c.set("b", swarm.NodeStateDown) }, true},
 		"task has failed": {func(c *cluster) { c.broken = "b"; c.run(1) }, true},
+		"moved on, and failed there": {func(c *cluster) {
+			c.settled(c.begin(store.MoveVolumes, "b", "c"))
+			c.broken = "c"
+			c.run(1)
+		}, true},
 		"volume was made anew": {func(c *cluster) {
 			c.do(func(tx *store.Tx) { tx.Remove(tx.Volume("data", "b")) })
 			c.do(func(tx *store.Tx) { tx.Create(&store.Volume{Name: "data", NodeID: "b", Services: []string{"db"}}) })
@@ -181,6 +186,18 @@ func TestExpiry(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestStartingTasksLeaveRoom(t *testing.T) {
+	for phase, want := range map[store.VolumePhase]bool{store.OpCopying: false, store.OpStarting: true} {
+		l := load{copies: map[string]bool{}, counts: map[lane]int{}}
+		for range perCluster {
+			l.add(&store.VolumeOp{Action: store.RestoreVolumes, To: "a", Phase: phase})
+		}
+		if got := l.admits(&store.VolumeOp{Action: store.RestoreVolumes, To: "a"}); got != want {
+			t.Errorf("room beside operations that are %s: %v, want %v", phase, got, want)
+		}
 	}
 }
 

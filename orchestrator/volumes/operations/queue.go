@@ -164,10 +164,15 @@ type lane struct {
 	node   string
 }
 
+// add counts an operation. One that only waits for its tasks takes no room, because they may need the data of one that is queued.
 func (l load) add(op *store.VolumeOp) {
-	l.counts[lane{op.Action, ""}]++
+	room := 1
+	if op.Phase == store.OpStarting {
+		room = 0
+	}
+	l.counts[lane{op.Action, ""}] += room
 	for _, node := range nodesOf(op) {
-		l.counts[lane{op.Action, node}]++
+		l.counts[lane{op.Action, node}] += room
 		for _, name := range op.Volumes {
 			l.copies[store.VolumeKey(name, node)] = true
 		}
