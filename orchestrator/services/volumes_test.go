@@ -88,6 +88,25 @@ func TestTaskServesWhileNoNodeFits(t *testing.T) {
 	})
 }
 
+func TestDrainDoesNotApplyAFailedUpdate(t *testing.T) {
+	runDataCluster(t, func(cl *dataCluster) {
+		cl.deploy(replicas(1), "data")
+		cl.unprepared = swarm.TaskStateRejected
+		cl.update(forceUpdate)
+		cl.work(3 * time.Second)
+		cl.unprepared = ""
+		cl.node("n1", drain)
+		cl.work(8 * time.Second)
+		cl.expectOps()
+		cl.expectSaying("the update of service web is paused")
+		cl.expectAtLeast(1)
+
+		cl.update(forceUpdate)
+		cl.work(8 * time.Second)
+		cl.expectOps(store.OpDone)
+	})
+}
+
 func TestWhatMovesNothing(t *testing.T) {
 	for name, tc := range map[string]struct {
 		service func(*swarm.ServiceSpec)

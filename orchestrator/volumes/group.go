@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -167,6 +168,9 @@ func CheckSource(v *store.View, op *store.VolumeOp) error {
 	}
 	for _, t := range Users(v, op.From, op.Volumes) {
 		s := v.Service(t.ServiceID)
+		if follows(v, t) && spared(s, t) {
+			return conflict("the update of service %s is paused, and a move would apply it to %s: roll it back or complete it", s.Spec.Name, taskName(v, t))
+		}
 		for _, name := range Written(v, t) {
 			if s != nil && tasklife.Wanted(t) && slices.Contains(op.Volumes, name) && (global(s) || !slices.Contains(portable(v, t), name)) {
 				return conflict("service %s has a volume of its own on each node, and writes to %s on node %s", s.Spec.Name, name, host)
@@ -174,6 +178,12 @@ func CheckSource(v *store.View, op *store.VolumeOp) error {
 		}
 	}
 	return nil
+}
+
+// spared reports whether a task runs that an update had not reached when it failed.
+func spared(s *store.Service, t *store.Task) bool {
+	paused := s.Hold == nil && s.UpdateStatus != nil && s.UpdateStatus.State == swarm.UpdateStatePaused
+	return paused && t.Status.State == swarm.TaskStateRunning && t.SpecVersion != s.SpecVersion
 }
 
 // CheckTarget returns an error if the volumes of an operation cannot go to op.To, whatever their tasks need.
