@@ -19,6 +19,9 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 	why, remedy := explainNode(n, req)
 	const empty = "start with an empty volume: meshctl volume release "
 	otherwise := empty + c.Name
+	if h.movedFrom != "" && (n == nil || !up(n.Node)) {
+		remedy += ", import the old copy that its recent move left on node " + h.movedFrom
+	}
 	switch wait, leaving := l.mover.delays[c.NodeID][c.Name]; {
 	case other != nil:
 		why, remedy, otherwise = fmt.Sprintf("but volume %s is on node %s", other.Name, other.Hostname), "mount only one of them", empty+other.Name
@@ -66,6 +69,20 @@ func newestBackup(v *store.View, c *store.Volume) (newest store.VolumeBackup) {
 		}
 	}
 	return newest
+}
+
+// movedFrom returns the hostname of the node from which a copy last came after a time, if that still has the old copy, or else "".
+func movedFrom(v *store.View, c *store.Volume, after time.Time) (host string) {
+	for _, op := range v.VolumeOpsOn(c.Name) {
+		n := v.Node(op.From)
+		if n == nil || op.Action != store.MoveVolumes || !op.Switched || op.To != c.NodeID || !op.CreatedAt.After(after) {
+			continue
+		}
+		if !op.Cleaned || slices.ContainsFunc(op.Kept, func(k store.KeptVolume) bool { return v.Volume(k.Name, n.ID) != nil }) {
+			host, after = n.Hostname(), op.CreatedAt
+		}
+	}
+	return host
 }
 
 // roughAge describes the time since a moment, and returns until when that text is true. Each new text has to be stored.

@@ -27,6 +27,8 @@ type home struct {
 	blocked bool
 	// backup is the newest one of the first volume, if it has any.
 	backup store.VolumeBackup
+	// movedFrom is the hostname of a node with an old copy that is newer than the backup, or "".
+	movedFrom string
 }
 
 // homesOf returns the homes of those tasks whose volumes matter, by task ID.
@@ -64,6 +66,7 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 			h.awaits = volumes.Awaiting(v, op, c.Name)
 		}
 		h.backup = newestBackup(v, c)
+		h.movedFrom = movedFrom(v, c, h.backup.Time)
 	}
 	return h
 }
