@@ -96,10 +96,16 @@ func (cl *dataCluster) advanceOp(tx *store.Tx, op store.VolumeOp) {
 		op.Phase = store.OpCopying
 	case op.Phase == store.OpCopying && err != nil:
 		op.Phase, op.Error = store.OpFailed, err.Error()
+	case op.Phase == store.OpStarting && volumes.Healthy(tx.View, &op) != "" && volumes.Overtaken(tx.View, &op) != nil:
+		op.Phase = store.OpFailed
 	case op.Phase == store.OpCopying && waits == "":
 		op.Phase = store.OpHolding
-	case op.Phase == store.OpHolding && volumes.Stopped(tx.View, &op) == "" && volumes.Switch(tx, &op) == nil:
-		op.Phase = store.OpStarting
+	case op.Phase == store.OpHolding && volumes.Stopped(tx.View, &op) == "":
+		if volumes.Switch(tx, &op) != nil {
+			op.Phase = store.OpFailed
+			break
+		}
+		op.Phase, op.Switched = store.OpStarting, true
 		for _, name := range op.Volumes {
 			if cl.data[name] != "" {
 				cl.data[name] = op.To

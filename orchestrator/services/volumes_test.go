@@ -253,6 +253,38 @@ func TestRestoreGivesUpADeadNode(t *testing.T) {
 	})
 }
 
+func TestDeadTargetPointsToTheOldCopy(t *testing.T) {
+	runDataCluster(t, func(cl *dataCluster) {
+		cl.deploy(replicas(1), "data")
+		cl.request(store.MoveVolumes, "n1", "n2")
+		cl.work(3 * time.Second)
+		cl.node("n2", down)
+		cl.work(time.Second)
+		cl.expectSaying("import the old copy")
+	})
+}
+
+func TestConstraintTakenBackDuringAMove(t *testing.T) {
+	for _, phase := range []store.VolumePhase{store.OpCopying, store.OpHolding, store.OpStarting} {
+		runDataCluster(t, func(cl *dataCluster) {
+			cl.deploy(replicas(1), "data", constrain("node.id==n1"))
+			cl.limit = phase
+			cl.update(constrain("node.id==n2"))
+			for i := 0; i < 100 && (len(cl.ops()) == 0 || cl.ops()[0].Phase != phase); i++ {
+				cl.work(100 * time.Millisecond)
+			}
+			cl.expectOps(phase)
+			cl.update(constrain("node.id==n1"))
+			cl.limit = ""
+			cl.work(20 * time.Second)
+			cl.expectRunning("n1")
+			if phase != store.OpStarting {
+				cl.expectOps(store.OpFailed)
+			}
+		})
+	}
+}
+
 func TestNewServiceWaitsForARestore(t *testing.T) {
 	runDataCluster(t, func(cl *dataCluster) {
 		cl.limit = store.OpCopying

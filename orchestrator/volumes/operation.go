@@ -103,6 +103,10 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 	if op.Action == store.MoveVolumes && slices.ContainsFunc(Users(tx.View, op.From, op.Volumes), started) {
 		return conflict("a task was started on node %s during the last pass", nodeName(tx.View, op.From))
 	}
+	// After a rollback during the hold, the tasks would be down until all data has moved back.
+	if err := excluded(tx.View, op, n); err != nil && op.Action == store.MoveVolumes {
+		return err
+	}
 	for _, name := range op.Volumes {
 		from, to := tx.Volume(name, op.From), tx.Volume(name, op.To)
 		next := store.Volume{Name: name, NodeID: n.ID, Hostname: n.Hostname(), Services: newOwners(tx.View, op, name), Origin: op.ID}

@@ -90,6 +90,20 @@ func stillPossible(v *store.View, op *store.VolumeOp) error {
 		return err
 	}
 	n := v.Node(op.To)
+	if err := excluded(v, op, n); err != nil {
+		return err
+	}
+	for t := range v.EachTaskOnNode(op.To) {
+		noRoom := t.Status.State == swarm.TaskStatePending && tasklife.Wanted(t) && tasklife.Problem(t.Status) != ""
+		if t.AheadOf == op.ID && (tasklife.Failed(t) || noRoom) {
+			return conflict("%s cannot run on node %s: %s", taskName(v, t), n.Hostname(), t.Status.Err)
+		}
+	}
+	return nil
+}
+
+// excluded returns an error if the tasks that follow the volumes of an operation are not allowed on a node.
+func excluded(v *store.View, op *store.VolumeOp, n *store.Node) error {
 	for _, t := range Followers(v, op) {
 		if a := n.Spec.Availability; a == swarm.NodeAvailabilityDrain || a == swarm.NodeAvailabilityPause {
 			return conflict("the availability of node %s is %s", n.Hostname(), a)
@@ -98,10 +112,14 @@ func stillPossible(v *store.View, op *store.VolumeOp) error {
 			return conflict("the constraints or the platform of %s exclude node %s", taskName(v, t), n.Hostname())
 		}
 	}
-	for t := range v.EachTaskOnNode(op.To) {
-		noRoom := t.Status.State == swarm.TaskStatePending && tasklife.Wanted(t) && tasklife.Problem(t.Status) != ""
-		if t.AheadOf == op.ID && (tasklife.Failed(t) || noRoom) {
-			return conflict("%s cannot run on node %s: %s", taskName(v, t), n.Hostname(), t.Status.Err)
+	return nil
+}
+
+// Overtaken returns an error if the volumes have to leave op.To again, and no task is starting there. Their next move waits for op to end.
+func Overtaken(v *store.View, op *store.VolumeOp) error {
+	for _, name := range op.Volumes {
+		if cause := Leaving(v, v.Volume(name, op.To)); cause != "" && op.From != op.To && len(Users(v, op.To, op.Volumes)) == 0 {
+			return conflict("volume %s has to move on because of a %s", name, cause)
 		}
 	}
 	return nil

@@ -153,7 +153,7 @@ func started(v *store.View, op *store.VolumeOp) (string, error) {
 	case op.Cancel != "":
 		return "", errors.New(op.Cancel)
 	}
-	return waitsFor, nil
+	return waitsFor, volumes.Overtaken(v, op)
 }
 
 // failedTasks returns the tasks that have failed on the new data.
