@@ -23,6 +23,7 @@ func TestTarget(t *testing.T) {
 		tx.Update(&next)
 		return nil
 	})
+	r.Do(post, path, report.SetBackupTarget{Folder: set.Folder + "/missing"}).Want(http.StatusBadRequest, "create it")
 	r.Do(post, path, set).Want(http.StatusOK, "")
 	r.Do(post, path+"/check", nil).Want(http.StatusNotFound, "no volume")
 	for _, read := range []string{path, path + "/password", "/swarm", "/info"} {

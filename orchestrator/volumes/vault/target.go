@@ -124,6 +124,8 @@ func (v *Vault) identify(ctx context.Context, t *target, old target) (m marker, 
 	used := false
 	if err = t.files.List(ctx, listsDir, 1, func(string, int64) { used = true }); used {
 		err = fmt.Errorf("the target has backups, but its file %s is missing: bring that back, or use another folder", markerFile)
+	} else if t.S3 == nil && errors.Is(err, fs.ErrNotExist) {
+		err = fmt.Errorf("folder %q does not exist on this manager: create it on a file system that all managers share", t.Folder)
 	}
 	return m, false, err
 }
