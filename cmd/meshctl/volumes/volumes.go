@@ -64,6 +64,8 @@ func volumeNotes(v report.Volume) string {
 	}
 	if !v.Expires.IsZero() {
 		notes = append(notes, "kept "+keptUntil(v.Expires))
+	} else if v.KeptBy != "" {
+		notes = append(notes, "data from before the "+v.KeptBy)
 	}
 	if len(v.Others) > 0 {
 		notes = append(notes, "other copy on "+strings.Join(v.Others, ", "))

@@ -84,16 +84,17 @@ func (h *Handlers) listVolumes(w http.ResponseWriter, r *http.Request, c member.
 				nodes[n.ID] = n
 			}
 		}
-		expires := map[string]time.Time{}
+		expires, keptBy := map[string]time.Time{}, map[string]string{}
 		for _, op := range v.VolumeOps() {
 			for _, k := range op.Kept {
-				expires[store.VolumeKey(k.Name, k.NodeID)] = k.Until
+				key := store.VolumeKey(k.Name, k.NodeID)
+				expires[key], keptBy[key] = k.Until, string(op.Action)
 			}
 		}
 		for _, copies := range byName {
 			for _, vol := range copies {
 				shown := volumeOf(v, vol, copies)
-				shown.Expires = expires[vol.Key()]
+				shown.Expires, shown.KeptBy = expires[vol.Key()], keptBy[vol.Key()]
 				out = append(out, shown)
 			}
 		}

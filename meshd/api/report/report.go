@@ -41,6 +41,8 @@ type Volume struct {
 	// Invalid is set if no task may start on this copy. Operation is the action of the operation that works on it, if there is one.
 	Invalid   bool   `json:",omitempty"`
 	Operation string `json:",omitempty"`
+	// KeptBy is the action that has set this former data aside, as long as its operation is listed.
+	KeptBy string `json:",omitempty"`
 	// Expires is when this old copy of a moved volume is removed.
 	Expires time.Time `json:",omitzero"`
 	// Size is in bytes, or nil if it is not known.

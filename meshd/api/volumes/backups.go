@@ -95,28 +95,49 @@ func listBackups(w http.ResponseWriter, r *http.Request, c member.Control) error
 		wire.ReplyList(w, out)
 		return nil
 	}
-	repositories, err := knownRepositories(r.Context(), c, name)
-	if err != nil {
+	if _, err := knownRepositories(r.Context(), c, name); err != nil {
 		return err
 	}
-	for _, repository := range repositories {
-		all, err := c.Vault().List(r.Context(), repository.Path)
+	var summaries []report.VolumeBackup
+	var exists bool
+	c.Store().View(func(v *store.View) {
+		summaries = slices.DeleteFunc(newestBackups(v), func(b report.VolumeBackup) bool { return b.Volume != name })
+		exists = len(v.VolumesNamed(name)) > 0
+	})
+	if len(summaries) == 0 && !exists {
+		return fault.New(http.StatusNotFound, "there is neither a volume nor a backup with the name %q", name)
+	}
+	for _, summary := range summaries {
+		rows, err := allBackups(r.Context(), c, summary)
 		if err != nil {
 			return err
 		}
-		for i, b := range slices.Backward(all) {
-			row := describeBackup(b)
-			if i > 0 && b.Lineage != all[i-1].Lineage {
-				row.Notes = append(row.Notes, "first after the volume was replaced")
-			}
-			if b.Foreign {
-				row.Notes = append(row.Notes, "of an earlier or another cluster")
-			}
-			out = append(out, row)
-		}
+		out = append(out, rows...)
 	}
 	wire.ReplyList(w, out)
 	return nil
+}
+
+// allBackups expands a row of newestBackups. The first row keeps its notes, which tell of failures.
+func allBackups(ctx context.Context, c member.Control, summary report.VolumeBackup) (rows []report.VolumeBackup, err error) {
+	if summary.ID == "" {
+		return []report.VolumeBackup{summary}, nil
+	}
+	all, err := c.Vault().List(ctx, summary.Repository)
+	for i, b := range slices.Backward(all) {
+		row := describeBackup(b)
+		if len(rows) == 0 {
+			row.Notes = summary.Notes
+		}
+		if i > 0 && b.Lineage != all[i-1].Lineage {
+			row.Notes = append(row.Notes, "first after the volume was replaced")
+		}
+		if b.Foreign {
+			row.Notes = append(row.Notes, "of an earlier or another cluster")
+		}
+		rows = append(rows, row)
+	}
+	return rows, err
 }
 
 // newestBackups returns a row for each repository, and for each volume that should have one.

@@ -39,6 +39,17 @@ func TestTarget(t *testing.T) {
 		}
 	}
 	r.Do(post, path, set).Want(http.StatusOK, "")
+	r.Change(func(tx *store.Tx) error {
+		next := *tx.Repository("data+db")
+		next.Backup.Error = "disk full"
+		tx.Update(&next)
+		return nil
+	})
+	listed := apitest.Decode[[]report.VolumeBackup](r.Do(http.MethodGet, report.VolumeBackupsPath+"?volume=data", nil))
+	if len(listed) != 3 || !strings.Contains(fmt.Sprint(listed[0].Notes), "disk full") {
+		t.Errorf("got %+v, want three backups, and the failure in the first row", listed)
+	}
+	r.Do(http.MethodGet, report.VolumeBackupsPath+"?volume=dta", nil).Want(http.StatusNotFound, "neither")
 	forget := func(req report.ForgetBackups) apitest.Response { return r.Do(post, path+"/forget/data", req) }
 	forget(report.ForgetBackups{}).Want(http.StatusBadRequest, "one way")
 	forget(report.ForgetBackups{IDs: []string{"a1"}, All: true}).Want(http.StatusBadRequest, "one way")

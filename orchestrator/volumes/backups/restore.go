@@ -151,13 +151,26 @@ func Effects(v *store.View, op *store.VolumeOp) (out []string) {
 	return out
 }
 
-// Warnings names the data that a user may expect a restore to replace, although it does not.
+// Warnings names the data that a user may expect a restore to replace, although it does not, and the earlier restores that it undoes.
 func Warnings(v *store.View, op *store.VolumeOp) (out []string) {
 	for _, name := range leftOut(v, op) {
 		out = append(out, fmt.Sprintf("volume %s of the same task keeps its present data", name))
 	}
 	for _, c := range ownedElsewhere(v, op) {
 		out = append(out, fmt.Sprintf("service %s keeps using its own volume %s on node %s", c.Services[0], c.Name, c.Hostname))
+	}
+	return append(out, undoneRestores(v, op)...)
+}
+
+// undoneRestores describes the restores of older backups since the chosen one was made. It may have the very damage that they repaired.
+func undoneRestores(v *store.View, op *store.VolumeOp) (out []string) {
+	name := op.Volumes[0]
+	chosen := op.Backups[name]
+	for _, earlier := range v.VolumeOpsOn(name) {
+		b := earlier.Backups[name]
+		if earlier.Switched && b.Repository == chosen.Repository && b.Time.Before(chosen.Time) && earlier.Since.After(chosen.Time) {
+			out = append(out, fmt.Sprintf("after this backup was made, volume %s was restored to an older one: for that state, use --id %.8s", name, b.ID))
+		}
 	}
 	return out
 }

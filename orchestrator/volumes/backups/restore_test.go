@@ -119,3 +119,22 @@ func TestPlanRestore(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoreWarnsIfItUndoesAnother(t *testing.T) {
+	inWorld(t, func(w world) {
+		restore := func(id string, age time.Duration) *store.VolumeOp {
+			b := store.VolumeBackup{Repository: "data+db", ID: id, Time: time.Now().Add(-age)}
+			return &store.VolumeOp{ID: id, Action: store.RestoreVolumes, Volumes: []string{"data"}, Backups: map[string]store.VolumeBackup{"data": b}}
+		}
+		done := restore("good", 4*time.Hour)
+		done.Phase, done.Switched, done.Since = store.OpDone, true, time.Now().Add(-2*time.Hour)
+		w.create(done)
+		w.store.View(func(v *store.View) {
+			for age, want := range map[time.Duration]bool{5 * time.Hour: false, 3 * time.Hour: true, time.Hour: false} {
+				if got := fmt.Sprint(Warnings(v, restore("other", age))); strings.Contains(got, "--id good") != want {
+					w.Errorf("a backup that is %v old gives the warnings %s", age, got)
+				}
+			}
+		})
+	})
+}

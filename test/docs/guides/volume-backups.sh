@@ -13,6 +13,6 @@ typing y restore-2
 check "the table is back" meshctl service exec shop_db psql -U postgres -c 'TABLE products'
 follow consistency
 follow restore-without-meshd
-check "the backup has the dump" grep teapot pgdata/dump.sql
+check "the backup has the dump" grep teapot restored/data/dump.sql
 meshctl volume target rm --force >/dev/null
 rm -r /mnt/volumes
