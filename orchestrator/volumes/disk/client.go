@@ -123,7 +123,7 @@ func (c Client) Copy(ctx context.Context, op *store.VolumeOp, pass Pass, progres
 		}
 	default:
 		cancel()
-		_ = <-sent // the receiver has the cause
+		<-sent //nolint:errcheck // the receiver has the cause, or needs nothing
 	}
 	return Copied{max(got.Bytes, 0), max(got.Sent, 0)}, err
 }
