@@ -27,6 +27,13 @@ func (d *transfers) loseAllMachines(state string) {
 		_, err := docker(d.t.Context(), d.nodes[n].Socket, "swarm", "join", "--token", token, d.nodes[nodes[0]].Address)
 		d.must(err)
 	}
+	d.require("the old nodes are down", func(ctx context.Context) error { // until then, a restore may choose one of them
+		states, err := docker(ctx, d.nodes[nodes[0]].Socket, "node", "ls", "--format", "{{.Status}}")
+		if err == nil && (strings.Count(states, "Down") != len(nodes) || strings.Count(states, "Ready") != len(nodes)) {
+			err = fmt.Errorf("the nodes are %q", states)
+		}
+		return err
+	})
 	d.require("the task waits for its data", func(ctx context.Context) error {
 		tasks, err := docker(ctx, d.nodes[nodes[0]].Socket, "service", "ps", "--no-trunc", primary.name)
 		if err == nil && !strings.Contains(tasks, "meshctl volume restore "+primary.name) {

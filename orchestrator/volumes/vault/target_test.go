@@ -25,7 +25,7 @@ func TestSet(t *testing.T) {
 	}
 	wantError(t, set("relative", ""), "absolute")
 	wantError(t, set(empty, "short"), "one line")
-	wantError(t, set(empty+"/missing", ""), "no such file")
+	wantError(t, set(empty+"/missing", ""), "does not exist")
 	wantError(t, set(dir, "another password"), "cannot be changed")
 	wantError(t, set(empty, "another password"), "--force")
 	wantError(t, r.Unset(ctx, false), "--force")
