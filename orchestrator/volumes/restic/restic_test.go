@@ -50,10 +50,11 @@ func TestJail(t *testing.T) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := p.Backup(t.Context(), repo, Source{Dir: dir}, nil); !errors.Is(err, ErrIncomplete) || err.Error() != "restic: [read /data/file]" {
+	// The race detector first prints a warning, since the jail has no /proc.
+	if _, err := p.Backup(t.Context(), repo, Source{Dir: dir}, nil); !errors.Is(err, ErrIncomplete) || !strings.HasSuffix(err.Error(), " [read /data/file]") {
 		t.Errorf("backup: %v", err)
 	}
-	if err := p.Restore(t.Context(), repo, strings.Repeat("0", 64), dir, nil); fmt.Sprint(err) != "restic: [write /data/file]" {
+	if err := p.Restore(t.Context(), repo, strings.Repeat("0", 64), dir, nil); !strings.HasSuffix(fmt.Sprint(err), " [write /data/file]") {
 		t.Errorf("restore: %v", err)
 	}
 	repo.Password = "stubborn"
