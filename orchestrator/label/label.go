@@ -23,6 +23,10 @@ const (
 	Publish = "mesh.publish"
 	// Ingress is how connections to published ports reach tasks: local, prefer or dsr.
 	Ingress = "mesh.ingress"
+	// Egress is the floating address or the node from which connections to the outside come.
+	Egress = "mesh.egress"
+	// Ranges lists the addresses and ranges that the tasks may route or use, besides their own.
+	Ranges = "mesh.ranges"
 
 	// VIP requests virtual addresses: 10.0.0.50, or front=10.0.0.50,back=10.0.1.50.
 	VIP = "mesh.vip"

@@ -32,7 +32,7 @@ var families = []string{label.HTTP + ".", label.Publish + ".", label.Port}
 // known lists the labels that meshd reads in each place. Of the family label.HTTP, it has the common ones, for suggestions.
 var known = map[place][]string{
 	onService: {
-		label.Balance, label.Affinity, label.Locality, label.Weight, label.Eject, label.EjectFor, label.Publish, label.Ingress,
+		label.Balance, label.Affinity, label.Locality, label.Weight, label.Eject, label.EjectFor, label.Publish, label.Ingress, label.Egress, label.Ranges,
 		label.VIP, label.StableIP, label.DNSTTL, label.Fence, label.History, label.Reload, label.Rebalance, label.Volume,
 		label.VolumeMove, label.VolumeRate, label.VolumeKeep, label.Backup, label.BackupKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause,
 		label.After, label.PreStart, label.Once, label.AllowFrom, label.AllowTo, label.Policy,

@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -219,6 +220,9 @@ const (
 // in bytes with the headers of the tunnel.
 const OptionMTU = "com.docker.network.driver.mtu"
 
+// OptionMulticast is an option in Network.Options. If it is true, multicast and broadcast reach all containers of the network.
+const OptionMulticast = "mesh.multicast"
+
 // Network is the state of one network at a revision, which is a raft index.
 type Network struct {
 	ID       string
@@ -239,6 +243,8 @@ type Network struct {
 	HTTP map[string]string `json:",omitempty"`
 	// Restricted are the restricted ranges of the swarm. They are set only on the ingress network.
 	Restricted []netip.Prefix `json:",omitempty"`
+	// Floating are the floating addresses of the swarm, in order. They are set only on the ingress network.
+	Floating []floating.Address `json:",omitempty"`
 
 	// Services are sorted by ID, Endpoints by task ID.
 	Services  []Service  `json:",omitempty"`

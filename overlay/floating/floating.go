@@ -1,0 +1,50 @@
+// Package floating describes addresses that one of several nodes holds. Managers say who may hold an address. The candidates decide
+// among themselves who does, so that it moves without a quorum.
+//
+// This package is internal to meshd. Other modules should not import it.
+package floating
+
+import "net/netip"
+
+// Address is what the managers say about a floating address.
+type Address struct {
+	// ID tells an address from one that was removed before.
+	ID   string
+	Addr netip.Addr
+	// Interface gets the address. If it is empty, each node chooses the interface by its subnets.
+	Interface string `json:",omitempty"`
+	// Hook is a program on the nodes that directs the address to the node that runs it. Without one, the holder announces the address on its link.
+	Hook string `json:",omitempty"`
+	// Witness is a machine whose response shows that a node still has its network. The default is the node's gateway.
+	Witness netip.Addr `json:",omitzero"`
+	// Candidates are the IDs of the nodes that may take the address, the preferred one first. Their order alone moves nothing. A holder
+	// that is not listed hands the address over as soon as a candidate can take it.
+	Candidates []string `json:",omitempty"`
+	// Last is the newest claim that the managers know. The candidates may know a newer one.
+	Last Claim `json:",omitzero"`
+	// MoveTo asks the holder of Last to hand the address to this node. A newer claim ends the request.
+	MoveTo string `json:",omitempty"`
+}
+
+// Claim says that a node has taken an address.
+type Claim struct {
+	Node string
+	// Term grows with each change of the holder.
+	Term uint64
+}
+
+// Status is what a node says about an address.
+type Status struct {
+	// ID is that of the Address.
+	ID string
+	// Claim is the newest one that the node knows.
+	Claim Claim `json:",omitzero"`
+	// Holds says that this node answers for the address: it has announced it, or the hook has succeeded.
+	Holds bool `json:",omitempty"`
+	// Reason says why this node took the address.
+	Reason string `json:",omitempty"`
+	// Draining says that this node has handed the address over, and still serves earlier connections.
+	Draining bool `json:",omitempty"`
+	// Problem says why the node cannot hold the address.
+	Problem string `json:",omitempty"`
+}
