@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/tick"
 )
 
@@ -24,6 +25,8 @@ type Config struct {
 	Keys func() []protocol.EncryptionKey
 	// PolicyError returns why the node fails to enforce network policy, or nil. It is optional.
 	PolicyError func() error
+	// Floating returns the status of each floating address, and a channel that is closed at the next change. It is optional.
+	Floating func() ([]floating.Status, <-chan struct{})
 	// Managers are the managers known at the start. The session updates them.
 	Managers []swarm.Peer
 	// SaveManagers, if set, is called with each new list of managers.

@@ -32,6 +32,8 @@ type changeSet struct {
 	clusterKeys bool
 	// http says that secrets or labels of the swarm changed that the HTTP proxies need.
 	http bool
+	// floating says that a floating address changed.
+	floating bool
 	// policy says that network policy may have changed, and restricted that the restricted ranges have.
 	policy, restricted bool
 	// staleFeeds are the networks whose feeds have to be refreshed.
@@ -78,6 +80,8 @@ func (c *changeSet) add(e store.Event) {
 		c.http = c.http || !maps.Equal(httpLabels(oldCluster), httpLabels(newCluster))
 	case store.KindSecret:
 		c.http = c.http || e.Object().(*store.Secret).Versions.Changes > 0
+	case store.KindAddress:
+		c.floating = true
 	default: // other kinds reach nodes only with tasks
 	}
 }
@@ -152,7 +156,7 @@ func (c *changeSet) markFeed(f *feed, index uint64, now time.Time, onMesh func(s
 			services[id] = true
 		}
 	}
-	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || f.mesh && (c.http || c.restricted) {
+	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || f.mesh && (c.http || c.restricted || c.floating) {
 		c.staleFeeds[f.id] = true
 		f.mark(index, now, tasks, services)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/floating"
 )
 
 // publishedPorts returns the ports that a service publishes on every node.
@@ -66,14 +67,18 @@ func networksOf(v *store.View, nodeID string) []*store.Network {
 func networkHeader(v *store.View, n *store.Network) protocol.Network {
 	var http map[string]string
 	var restricted []netip.Prefix
+	var addresses []floating.Address
 	if n.Spec.Ingress {
 		http, restricted = httpLabels(v.Cluster()), access.Restricted(v)
+		for _, a := range v.Addresses() {
+			addresses = append(addresses, a.Address)
+		}
 		if index := v.SecretsChanged(); index > 0 {
 			http[protocol.SecretsChanged] = fmt.Sprint(index)
 		}
 	}
 	return protocol.Network{
-		HTTP: http, Restricted: restricted,
+		HTTP: http, Restricted: restricted, Floating: addresses,
 		ID: n.ID, Name: n.Spec.Name, VNI: n.VNI,
 		Ingress: n.Spec.Ingress, Internal: n.Spec.Internal, Encrypted: n.Encrypted(),
 		Subnets: subnets(n), Options: options(n),

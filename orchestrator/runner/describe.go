@@ -112,7 +112,7 @@ func describe(i system.Info, plugins []swarm.PluginDescription) swarm.NodeDescri
 	add(placement.VolumePlugin, i.Plugins.Volume)
 	// Overlay networks are provided by meshd, whatever plugins the engine has.
 	add("Network", append(slices.Clone(i.Plugins.Network), "overlay"))
-	d.Engine.Plugins = append(d.Engine.Plugins, placement.LocalNetworks)
+	d.Engine.Plugins = append(d.Engine.Plugins, placement.LocalNetworks, placement.Routing)
 	add("Authorization", i.Plugins.Authorization)
 	add(placement.LogPlugin, i.Plugins.Log)
 	slices.SortFunc(d.Engine.Plugins, func(a, b swarm.PluginDescription) int {

@@ -58,6 +58,8 @@ var (
 	repositoryTable = declare(LevelKinds, traits[*Repository]{indexes: []func(*Repository) []string{
 		volumeByName: func(r *Repository) []string { return one(r.Volume) },
 	}})
+	addressTable       = declare(LevelKinds, traits[*Address]{})
+	addressReportTable = declare(LevelKinds, traits[*AddressReport]{})
 )
 
 // Indexes of volumes. Their operations and repositories have the first one.

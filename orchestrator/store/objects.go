@@ -145,6 +145,9 @@ type Node struct {
 	// Stopping is set while the node's machine is shutting down, and until the node opens a
 	// session after its next start. No tasks run on the node in the meantime.
 	Stopping bool `json:",omitempty"`
+	// Entry is set while the node holds a floating address that another node could take. A drain leaves its tasks alone until the address
+	// has moved, because clients may reach only those.
+	Entry bool `json:",omitempty"`
 }
 
 // SetSource records the address that the node has connected from. It ignores the zero value.

@@ -6,6 +6,12 @@ package floating
 
 import "net/netip"
 
+// Limits of the addresses of a cluster, and of the candidates of one address.
+const (
+	MaxAddresses  = 64
+	MaxCandidates = 8
+)
+
 // Address is what the managers say about a floating address.
 type Address struct {
 	// ID tells an address from one that was removed before.
@@ -47,4 +53,6 @@ type Status struct {
 	Draining bool `json:",omitempty"`
 	// Problem says why the node cannot hold the address.
 	Problem string `json:",omitempty"`
+	// InUse says that the Problem is a machine that has the address without meshd. That may be the node itself.
+	InUse bool `json:",omitempty"`
 }
