@@ -48,6 +48,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/logs"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/runner"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
@@ -281,6 +283,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
 	survey.Register(calls, d.record, d.policy.Flush)
+	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(catalog.PathKeep, catalog.KeepHandler(engine.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
@@ -289,6 +292,17 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	calls.Handle("GET "+usage.NodePath, d.recorder)
 	calls.HandleFunc("GET "+portcheck.NodePath, portcheck.ServeNode)
 	calls.Handle(api.EnginePath+"/", d.api.TaskEngine())
+}
+
+// serveAddresses tells a manager which floating addresses this node holds now.
+func (d *Daemon) serveAddresses(w http.ResponseWriter, _ *http.Request) {
+	n := d.Node()
+	if n == nil {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return
+	}
+	report, _ := n.Agent.Addresses()
+	rpc.Reply(w, report)
 }
 
 // machineChanged is called when the machine's addresses or resolvers may have changed.

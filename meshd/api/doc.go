@@ -14,6 +14,7 @@
 //	networks    networks of the swarm and of the engine
 //	containers  containers, also on networks of the swarm
 //	volumes     moves, backups, exports and imports of volumes
+//	addresses   floating addresses
 //	system      ping, version, info, events
 //	mesh        requests that Docker does not have: /mesh/..., /metrics
 //	engine      the proxy, and translation for engines that are older than the client

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/containers"
@@ -146,6 +147,7 @@ func New(c Config) *Server {
 		ch.Routes(),
 		e.Routes(),
 		pins.Routes(),
+		addresses.Routes(c.Node),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
 		mesh.New(mesh.Config{

@@ -6,6 +6,7 @@ import (
 	"github.com/meshd/meshd/meshd/backup"
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/web/traefik/stored"
+	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/contents"
@@ -31,6 +32,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "volume operations", Run: func(ctx context.Context) error { return m.operations.Lead(ctx, term, m.volumeActions()) }},
 		{Name: "volume backups", Run: backups.NewLoop(m.store, term, m.log).Run},
 		{Name: "images", Run: func(ctx context.Context) error { return m.catalog.Lead(ctx, term) }},
+		{Name: "addresses", Run: addresses.NewLoop(m.store, term, m.log).Run},
 		{Name: "contents", Run: contents.NewLoop(m.store, term, m.log).Run},
 		{Name: "history", Run: history.NewLoop(m.store, term, m.log).Run},
 		{Name: "gossip keys", Run: admission.NewGossipKeys(m.store, m.Node, admission.Rotation{}, m.log).Run},

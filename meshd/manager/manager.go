@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
+	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/catalog"
 	"github.com/meshd/meshd/orchestrator/consensus"
@@ -162,6 +163,7 @@ func Open(cfg Config) (*Manager, error) {
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)
+	mgr.server.Handle(protocol.PathAddresses, addresses.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.web = webstorage.New(webstorage.Config{
 		Store: mgr.store, Proposer: raft, Caller: cfg.Client, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
 		Leader: leader,

@@ -21,6 +21,7 @@ type managerDescs struct {
 	wanted, running, failures, update             *prometheus.Desc
 	backupWritten, backupInterval                 *prometheus.Desc
 	volumeBackup, volumeProblems, volumeOps       *prometheus.Desc
+	addressHeld, addressStandby, addressMoves     *prometheus.Desc
 }
 
 func newManagerDescs() managerDescs {
@@ -57,6 +58,10 @@ func newManagerDescs() managerDescs {
 		volumeBackup:   d("volume_backup_last_success_timestamp_seconds", "The oldest among the newest backups of the service's volumes; 0 if one has none yet.", "service"),
 		volumeProblems: d("volume_problems", "Backups and operations of the service's volumes that need attention; absent if none does.", "service", "kind"),
 		volumeOps:      d("volume_operations", "Moves, backups, restores and imports that have not ended.", "action", "phase"),
+
+		addressHeld:    d("address_held", "1 if one node is known to hold the floating address, and no other machine has it.", "address"),
+		addressStandby: d("address_standby_nodes", "Nodes that are ready to take the floating address over.", "address"),
+		addressMoves:   d("address_moves_total", "Changes of the node that holds the floating address.", "address"),
 	}
 }
 
@@ -111,6 +116,11 @@ func (d *managerDescs) cluster(s sink, v View, c *stats.Stats, now time.Time) {
 		s.gauge(d.backupInterval, b.Every.Seconds(), b.ID)
 	}
 	d.volumes(s, c.Volumes)
+	for _, a := range c.Addresses {
+		s.gauge(d.addressHeld, boolValue(a.Held()), a.Address.String())
+		s.gauge(d.addressStandby, float64(len(a.Standby)), a.Address.String())
+		s.counter(d.addressMoves, a.Moves, a.Address.String())
+	}
 }
 
 func (d *managerDescs) volumes(s sink, v stats.Volumes) {

@@ -80,6 +80,7 @@ func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 	err = store.Transact(ctx, cfg.Store, cfg.Store.Local(), func(tx *store.Tx) error {
 		restoreNodes(tx, id, cfg)
 		abandonVolumeOps(tx)
+		abandonAddressRequests(tx)
 		next := *tx.Cluster()
 		next.Restored = time.Now().UTC()
 		next.Backups = store.RenewBackups(next.Backups)
@@ -157,6 +158,19 @@ func abandonVolumeOps(tx *store.Tx) {
 			next.Kept = append(next.Kept, store.KeptVolume{Name: k.Name, NodeID: k.NodeID})
 		}
 		tx.Update(&next)
+	}
+}
+
+// abandonAddressRequests ends the moves of floating addresses, and forgets who said to hold one. An address that was being created
+// stays if it had a holder, since clients may use it by now.
+func abandonAddressRequests(tx *store.Tx) {
+	for _, a := range tx.Addresses() {
+		next := *a
+		next.MoveTo, next.Pending = "", a.Pending && a.Last.Node == ""
+		tx.Update(&next)
+	}
+	for _, r := range tx.AddressReports() {
+		tx.Remove(r)
 	}
 }
 

@@ -7,9 +7,9 @@ import (
 )
 
 // Usable reports whether existing tasks may stay on the node: it is part of the cluster,
-// neither down nor shutting down, and not being drained.
+// neither down nor shutting down, and not being drained. A drain first waits for floating addresses.
 func Usable(n *store.Node) bool {
-	return Reached(n) && !n.Stopping && n.Spec.Availability != swarm.NodeAvailabilityDrain
+	return Reached(n) && !n.Stopping && (n.Spec.Availability != swarm.NodeAvailabilityDrain || n.Entry)
 }
 
 // Draining reports whether tasks have to leave the node and can be stopped in order.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/histogram"
 	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -31,6 +32,7 @@ type Stats struct {
 	Scheduling, Start histogram.Snapshot
 	Backups           []store.BackupSchedule
 	Volumes           Volumes
+	Addresses         []addresses.Summary
 }
 
 // Service describes the tasks of a service.
@@ -50,6 +52,11 @@ func (r *Recorder) Stats() Stats {
 	var services []*store.Service
 	r.store.View(func(v *store.View) {
 		out.Nodes, services, out.Volumes = v.Nodes(), v.Services(), volumesOf(v, time.Now())
+		for _, a := range v.Addresses() {
+			if !a.Pending {
+				out.Addresses = append(out.Addresses, addresses.Summarize(v, a, nil))
+			}
+		}
 		if c := v.Cluster(); c != nil {
 			out.Backups = c.Backups
 		}

@@ -28,7 +28,7 @@ type Address struct {
 	Candidates []string `json:",omitempty"`
 	// Last is the newest claim that the managers know. The candidates may know a newer one.
 	Last Claim `json:",omitzero"`
-	// MoveTo asks the holder of Last to hand the address to this node. A newer claim ends the request.
+	// MoveTo asks the holder of Last to hand the address to this node. A new holder ends the request.
 	MoveTo string `json:",omitempty"`
 }
 

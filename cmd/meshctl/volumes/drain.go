@@ -45,6 +45,8 @@ func Drain(ctx context.Context, dockerCLI command.Cli, ref string, wait bool, ti
 		return fmt.Errorf("the availability of node %s is not drain any more", host)
 	case slices.ContainsFunc(left.Items, leaving):
 		return fmt.Errorf("node %s is not empty after %v; the drain goes on", host, timeout)
+	case slices.ContainsFunc(left.Items, func(r report.Remnant) bool { return r.Kind == report.RemnantAddress }):
+		return fmt.Errorf("node %s still has a floating address", host)
 	case slices.ContainsFunc(left.Items, func(r report.Remnant) bool { return !r.Spare }):
 		return fmt.Errorf("not all tasks and volumes of node %s have moved successfully", host)
 	case len(left.Items) > 0:

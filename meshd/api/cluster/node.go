@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -66,6 +67,9 @@ func (h *Handlers) nodeInspect(w http.ResponseWriter, r *http.Request, c member.
 func (h *Handlers) nodeRemove(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	force := wire.IsSet(r, "force")
 	awaitDemotion(r.Context(), c.Store(), r.PathValue("id"))
+	if force {
+		addresses.Vacate(r.Context(), c, r.PathValue("id"))
+	}
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		n, err := lookup.Node(tx.View, r.PathValue("id"))
 		if err != nil {

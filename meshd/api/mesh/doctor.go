@@ -12,6 +12,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -101,7 +102,8 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	containers.addTo(reports)
 	return doctor.Reports{Reports: reports, Cluster: slices.Concat(
 		[]doctor.Finding{quorum(ctx, c, nodes), doctor.ClusterLevel(levelOf(c))}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), troubleFindings(c),
-		volumeFindings(c), imageFindings(c), deployFindings(c), labelFindings(c), policyFindings(ctx, c), h.httpsFindings(ctx), connections, containers.summary(),
+		volumeFindings(c), imageFindings(c), deployFindings(c), labelFindings(c), policyFindings(ctx, c), addresses.Findings(ctx, c),
+		h.httpsFindings(ctx), connections, containers.summary(),
 	)}
 }
 

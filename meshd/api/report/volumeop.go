@@ -62,11 +62,12 @@ const (
 	RemnantTask      = "task"
 	RemnantContainer = "container"
 	RemnantVolume    = "volume"
+	RemnantAddress   = "address"
 	// RemnantUnknown stands for those that could not be listed.
 	RemnantUnknown = "unknown"
 )
 
-// Remnant is a task, a container or a volume on a node.
+// Remnant is a task, a container, a volume or a floating address on a node.
 type Remnant struct {
 	Kind, Name, Reason string
 	// Leaving is set if it goes without the user's help. Spare is set if no replica of a service needs it.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/report"
@@ -43,7 +44,7 @@ func listRemains(w http.ResponseWriter, r *http.Request, c member.Control) error
 	err := lookup.View(c.Store(), func(v *store.View) (err error) {
 		if n, err = lookup.Node(v, r.PathValue("id")); err == nil {
 			out = report.Remains{Hostname: n.Hostname(), Drained: n.Spec.Availability == swarm.NodeAvailabilityDrain}
-			out.Items = slices.Concat(remainingTasks(v, n), remainingVolumes(v, n))
+			out.Items = slices.Concat(addresses.Remaining(v, n), remainingTasks(v, n), remainingVolumes(v, n))
 		}
 		return err
 	})

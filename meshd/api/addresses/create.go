@@ -1,0 +1,137 @@
+package addresses
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/addresses"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/floating"
+	"github.com/meshd/meshd/overlay/tick"
+)
+
+// releaseTimeout is how long a removal waits for the holder.
+const releaseTimeout = 20 * time.Second
+
+// create stores an address as pending, because only the nodes can tell whether it is free and whether they can hold it.
+func create(w http.ResponseWriter, r *http.Request, q request) error {
+	var spec report.AddressSpec
+	if err := wire.DecodeBody(w, r, &spec); err != nil {
+		return err
+	}
+	a, err := q.newAddress(spec)
+	if err != nil {
+		return err
+	}
+	lasting := context.WithoutCancel(r.Context()) // a client that goes away must leave nothing
+	err = q.transact(lasting, func(tx *store.Tx) error {
+		if err := checkNew(tx.View, q.addr); err != nil {
+			return err
+		}
+		tx.Create(a)
+		return checkHoldable(tx.View, a)
+	})
+	if err != nil {
+		return err
+	}
+	if err = q.await(r.Context(), taken); err == nil {
+		err = q.change(lasting, func(_ *store.View, next *store.Address) error {
+			if next.Pending = false; next.ID != a.ID {
+				return conflict("%s was removed meanwhile", q.addr)
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return q.undo(lasting, a.ID, err)
+	}
+	return q.reply(w, http.StatusCreated)
+}
+
+func (q request) newAddress(spec report.AddressSpec) (*store.Address, error) {
+	if spec.Interface != "" && !interfaceName.MatchString(spec.Interface) {
+		return nil, fault.Invalid("%.100q is not the name of an interface", spec.Interface)
+	}
+	if spec.Hook != "" && !hookName.MatchString(spec.Hook) {
+		return nil, fault.Invalid("invalid hook %.100q: give the name of a file in /etc/meshd/hooks, without a path or arguments", spec.Hook)
+	}
+	constraints, err := normalize(spec.Constraints)
+	if err != nil {
+		return nil, err
+	}
+	a := &store.Address{
+		Address:     floating.Address{ID: store.NewID(), Addr: q.addr, Interface: spec.Interface, Hook: spec.Hook},
+		Constraints: constraints, Pending: true,
+	}
+	return a, setWitness(a, spec.Witness)
+}
+
+// taken is the check for await that a new address has a holder.
+func taken(v *store.View, a *store.Address) (bool, error) {
+	if who := addresses.InUse(v, a); who != "" {
+		return true, conflict("%s is in use (%s)", a.Addr, who)
+	}
+	if s, _ := addresses.StatusOf(v, a, a.Last.Node); s.Holds {
+		return true, nil
+	}
+	if err := checkHoldable(v, a); err != nil {
+		return true, err
+	}
+	return false, conflict("no node has taken %s in time%s", a.Addr, addresses.NewJudge(v, a).Explain(""))
+}
+
+// undo removes an address whose creation has failed, and returns the cause.
+func (q request) undo(ctx context.Context, id string, cause error) error {
+	err := q.transact(ctx, func(tx *store.Tx) error {
+		if a := tx.Address(q.addr); a != nil && a.ID == id {
+			tx.Remove(a)
+		}
+		return nil
+	})
+	if err != nil {
+		return fault.New(http.StatusServiceUnavailable, "%v; the address could not be removed again yet: %v", cause, err)
+	}
+	return cause
+}
+
+func remove(w http.ResponseWriter, r *http.Request, q request) error {
+	var a *store.Address
+	err := q.transact(r.Context(), func(tx *store.Tx) error {
+		if a = tx.Address(q.addr); a == nil {
+			return q.notFound()
+		}
+		tx.Remove(a)
+		return checkUnused(tx.View, q.addr)
+	})
+	if err != nil {
+		return err
+	}
+	for began := time.Now(); ; {
+		left, worthWaiting := q.unreleased(r.Context(), a)
+		if !worthWaiting || time.Since(began) > releaseTimeout || !tick.Sleep(r.Context(), pollPause) {
+			wire.Reply(w, http.StatusOK, report.AddressRemoval{Unconfirmed: left})
+			return nil
+		}
+	}
+}
+
+// unreleased returns the nodes that still have a removed address, and its holder if that does not respond.
+func (q request) unreleased(ctx context.Context, a *store.Address) (hostnames []string, worthWaiting bool) {
+	live := addresses.Ask(ctx, q.Nodes(), a)
+	q.Store().View(func(v *store.View) {
+		for _, n := range v.Nodes() {
+			_, responds := live[n.ID]
+			if _, has := live.Status(a, n.ID); has || !responds && n.ID == a.Last.Node {
+				hostnames, worthWaiting = append(hostnames, addresses.Hostname(v, n.ID)), worthWaiting || placement.Reached(n)
+			}
+		}
+	})
+	slices.Sort(hostnames)
+	return hostnames, worthWaiting
+}
