@@ -155,3 +155,19 @@ groups:
         annotations:
           summary: A move or another operation on volumes does not finish
           description: '"meshctl volume operations" shows what it waits for, or why it fails.'
+
+      - alert: MeshdAddressDown
+        expr: max by (address) (meshd_address_held) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The floating address {{ $labels.address }} has no known holder, or several
+          description: '"meshctl address ls" shows the cause.'
+
+      - alert: MeshdAddressWithoutStandby
+        expr: max by (address) (meshd_address_standby_nodes) == 0 and max by (address) (meshd_address_held) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: No node could take over the floating address {{ $labels.address }}
+          description: '"meshctl address ls" shows the cause.'

@@ -145,6 +145,9 @@ func (f *feed) read(keys []string, later keySet) map[string]json.RawMessage {
 			if e.problem != nil {
 				out[key(kindProblem, k)], _ = json.Marshal(e.problem)
 			}
+			if _, is := e.object.(Address); is { // it depends on all nodes, and on the leader
+				later.add(k)
+			}
 			if s, is := e.object.(Service); is && (e.problem != nil || s.Running < s.Wanted) {
 				later.add(k)
 			}

@@ -13,6 +13,7 @@ const (
 	kindNode    = "node"
 	kindService = "service"
 	kindNetwork = "network"
+	kindAddress = "address"
 	kindSecret  = "secret"
 	kindConfig  = "config"
 	kindTask    = "task"

@@ -48,6 +48,8 @@ func (r Reader) Object(key string) (object any, problem *Problem) {
 		if n := r.View.Network(id); n != nil {
 			object, problem = r.network(n), withLabels(nil, n)
 		}
+	case kindAddress:
+		object, problem = r.address(id)
 	case kindSecret:
 		if s := r.View.Secret(id); s != nil {
 			object, problem = fileOf(s.ID, s.Spec.Annotations, s.Meta), withLabels(nil, s)

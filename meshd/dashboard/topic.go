@@ -49,6 +49,7 @@ func clusterKeys(v *store.View) []string {
 	out = appendKeys(out, kindNode, v.Nodes())
 	out = appendKeys(out, kindService, v.Services())
 	out = appendKeys(out, kindNetwork, v.Networks())
+	out = appendKeys(out, kindAddress, v.Addresses())
 	out = appendKeys(out, kindSecret, v.Secrets())
 	return appendKeys(out, kindConfig, v.Configs())
 }
@@ -93,6 +94,8 @@ func (t Topic) changed(e store.Event, now, later keySet) {
 		now.add(key(kindService, o.ID))
 	case *store.Network:
 		now.add(key(kindNetwork, o.ID))
+	case *store.Address:
+		now.add(key(kindAddress, o.Key()))
 	case *store.Secret:
 		now.add(key(kindSecret, o.ID))
 	case *store.Config:

@@ -2,12 +2,14 @@ package observe
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/histogram"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/stats"
@@ -40,6 +42,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		Tasks:    map[swarm.TaskState]int{swarm.TaskStateRunning: 2, swarm.TaskStatePending: 1},
 		Pending:  1, PendingSince: time.Unix(940, 0),
 		Scheduling: someDurations(time.Second), Start: someDurations(2*time.Second, time.Minute),
+		Addresses: []addresses.Summary{{Address: netip.MustParseAddr("192.0.2.10"), State: addresses.Unknown, Standby: []string{"a"}, Moves: 3}},
 		Volumes: stats.Volumes{
 			BackedUp: map[string]time.Time{"db": time.Unix(800, 0), "web": {}},
 			Problems: map[[2]string]int{{"web", "backup_failed"}: 2}, Operations: map[[2]string]int{{"move", "copying"}: 1},
@@ -58,6 +61,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		`meshd_backup_last_success_timestamp_seconds{schedule="new"} 0`, `meshd_backup_last_success_timestamp_seconds{schedule="old"} 900`,
 		`meshd_backup_interval_seconds{schedule="new"} 3600`, `meshd_raft_commit_duration_seconds_sum 0.02`,
 		`meshd_volume_backup_last_success_timestamp_seconds{service="db"} 800`, `meshd_volume_backup_last_success_timestamp_seconds{service="web"} 0`,
+		`meshd_address_held{address="192.0.2.10"} 0`, `meshd_address_standby_nodes{address="192.0.2.10"} 1`, `meshd_address_moves_total{address="192.0.2.10"} 3`,
 		`meshd_volume_problems{kind="backup_failed",service="web"} 2`, `meshd_volume_operations{action="move",phase="copying"} 1`,
 	} {
 		if !strings.Contains(got, line+"\n") {

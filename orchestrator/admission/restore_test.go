@@ -144,3 +144,21 @@ func TestRestoreAbandonsOperationsOnVolumes(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreKeepsAddressesWithoutTheirMoves(t *testing.T) {
+	s, _ := backedUp(t)
+	a := &store.Address{}
+	a.Addr, a.MoveTo = netip.MustParseAddr("192.0.2.10"), "n2"
+	noError(t, store.Transact(ctx(t), s, s.Local(), func(tx *store.Tx) error {
+		tx.Create(a)
+		tx.Create(&store.AddressReport{NodeID: "n1"})
+		return nil
+	}))
+	_, err := Restore(ctx(t), RestoreConfig{Store: s, Addr: "192.0.2.9:2377", DataAddr: netip.MustParseAddr("192.0.2.9")})
+	noError(t, err)
+	s.View(func(v *store.View) {
+		if got := v.Address(a.Addr); got == nil || got.MoveTo != "" || len(v.AddressReports()) > 0 {
+			t.Errorf("got %+v and %d reports, want the address without a move or reports", got, len(v.AddressReports()))
+		}
+	})
+}

@@ -201,3 +201,26 @@ tests:
             exp_annotations:
               summary: A move or another operation on volumes does not finish
               description: '"meshctl volume operations" shows what it waits for, or why it fails.'
+
+  - name: one floating address is lost, and one has moved to its last node
+    interval: 1m
+    input_series:
+      - {series: 'meshd_address_held{address="192.0.2.10"}', values: 1x9 0x20}
+      - {series: 'meshd_address_standby_nodes{address="192.0.2.10"}', values: 1x9 0x20}
+      - {series: 'meshd_address_held{address="192.0.2.11"}', values: 1x30}
+      - {series: 'meshd_address_standby_nodes{address="192.0.2.11"}', values: 1x9 0x20}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: MeshdAddressDown
+        exp_alerts:
+          - exp_labels: {severity: critical, address: 192.0.2.10}
+            exp_annotations:
+              summary: The floating address 192.0.2.10 has no known holder, or several
+              description: '"meshctl address ls" shows the cause.'
+      - eval_time: 26m
+        alertname: MeshdAddressWithoutStandby
+        exp_alerts:
+          - exp_labels: {severity: warning, address: 192.0.2.11}
+            exp_annotations:
+              summary: No node could take over the floating address 192.0.2.11
+              description: '"meshctl address ls" shows the cause.'

@@ -106,6 +106,13 @@ export function small(): State {
     network(2, "shop_back", { stack: "shop", encrypted: true, internal: true }),
     network(3, "jobs", { attachable: true }),
   ])
+  state.set("address/192.0.2.10", {
+    name: "192.0.2.10",
+    state: "active",
+    node: id("n", 1),
+    standby: ["node1", "node3"],
+    since: ago(40),
+  })
   addAll(state, "secret", [{ ...payload(1, "shop_db-password"), stack: "shop" }, payload(2, "smtp-key")])
   addAll(state, "config", [{ ...payload(3, "shop_nginx.conf"), stack: "shop" }])
   addAll(state, "service", [

@@ -32,6 +32,7 @@ export function link(path: string[], params: Record<string, string> = {}): strin
 /** linkTo returns the URL of the page about an object, such as "service/abc". */
 export function linkTo(key: string): string {
   const [kind, id] = splitKey(key)
+  if (kind === "address") return link(["networks"])
   return id ? link([`${kind}s`, id]) : link(["nodes"], { show: "managers" })
 }
 

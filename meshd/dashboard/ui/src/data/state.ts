@@ -21,6 +21,7 @@ export function newCollections(): Collections {
     node: empty(),
     service: empty(),
     network: empty(),
+    address: empty(),
     secret: empty(),
     config: empty(),
     problem: empty(),

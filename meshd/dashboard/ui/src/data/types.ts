@@ -12,6 +12,17 @@ export interface Cluster {
   created: string
 }
 
+/** Address is a floating address. Its name is the address itself. */
+export interface Address {
+  name: string
+  state: string
+  /** node is the ID of the holder, and standby has host names. */
+  node?: string
+  standby?: string[]
+  since?: string
+  reason?: string
+}
+
 export interface Node {
   id: string
   name: string
@@ -135,6 +146,7 @@ export interface Objects {
   node: Node
   service: Service
   network: Network
+  address: Address
   secret: Payload
   config: Payload
   problem: Problem

@@ -6,6 +6,7 @@ import { Facts } from "../parts/facts"
 import { Page, Section } from "../parts/page"
 import { type Column, Table } from "../parts/table"
 import { link } from "../route"
+import { Addresses } from "./addresses"
 import { Filters, useFilter } from "./filters"
 import { Gone } from "./gone"
 import { Problems } from "./problem"
@@ -38,6 +39,7 @@ export function Networks() {
     <Page title="Networks">
       <Filters {...chosen} />
       <NetworkTable rows={rows} />
+      <Addresses />
     </Page>
   )
 }

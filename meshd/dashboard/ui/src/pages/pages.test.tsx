@@ -109,3 +109,11 @@ test("what was not measured is a gap, not a zero", () => {
   assert.match(render(<UsageCharts report={busier} id="s" />).text, /Processor 300 % peak 300 %/)
   assert.match(render(<UsageNote usage={{ value: report }} />).text, /incomplete for node3 \(down\)/)
 })
+
+test("floating addresses show their nodes, and their problems lead to them", () => {
+  assert.match(show(small(), "#/networks").text, /192.0.2.10 active node2 node1, node3/)
+  assert.doesNotMatch(show(empty(), "#/networks").text, /Floating/)
+  const about = "address/192.0.2.10"
+  const state = small().set(`problem/${about}`, { about, level: "error", says: "No node holds it.", advice: "" })
+  assert.match(show(state, "").html, /href="#\/networks">192.0.2.10</)
+})

@@ -9,7 +9,7 @@ import { LastLines } from "./lastlines"
 /** nameOf returns the name of an object that can have problems, or its ID if it is gone. */
 function nameOf(key: string): string {
   const [kind, id] = splitKey(key)
-  const known = (["service", "node", "network", "secret", "config"] as const).find(k => k === kind)
+  const known = (["service", "node", "network", "address", "secret", "config"] as const).find(k => k === kind)
   return known ? (live[known].value.get(id)?.name ?? id) : "The cluster"
 }
 
