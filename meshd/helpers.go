@@ -4,6 +4,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/orchestrator/volumes/pause"
+	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -13,7 +14,7 @@ func Helpers() map[string]func(args []string) error {
 	return map[string]func([]string) error{
 		WireGuardCommand: ServeWireGuard, sockets.KeeperCommand: sockets.Keep, doctor.InsideCommand: doctor.Inside,
 		DockerSocketCommand: ServeDockerSocket, GuardCommand: ServeGuard, HoldCommand: Hold,
-		pause.Command: pause.Serve,
+		pause.Command: pause.Serve, multicast.Command: multicast.Serve,
 	}
 }
 

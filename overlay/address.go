@@ -57,7 +57,7 @@ func shortID(node netip.Addr) [4]byte {
 }
 
 // insidePrefix returns the range of the addresses that nodes have inside WireGuard while the mesh
-// network is encrypted: a unique local range (RFC 4193).
+// network or one with multicast is encrypted: a unique local range (RFC 4193).
 func insidePrefix() netip.Prefix { return netip.MustParsePrefix("fd6d:6573:6877::/48") }
 
 // insideAddr returns a node's address inside WireGuard. It contains 80 bits of a hash of the node's ID.

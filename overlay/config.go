@@ -39,6 +39,8 @@ type Config struct {
 	// Driver is one that Choose returned, or empty for DriverEBPF. DriverBridge ignores Direct,
 	// Admit and NoTCX.
 	Driver Driver
+	// Relay carries multicast and broadcast. It is optional, and is closed with the Overlay.
+	Relay  Relay
 	Logger *slog.Logger
 }
 

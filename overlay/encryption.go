@@ -125,8 +125,9 @@ func (e *encryption) wantDevices(s State) []wireguard.Device {
 			devices[i].Addr = insideAddr(s.ID)
 		}
 	}
+	inside := s.mesh().encrypted() || s.relaysEncrypted()
 	for _, p := range s.encryptedPeers() {
-		if s.mesh().encrypted() {
+		if inside {
 			allowed[p.Addr] = append(allowed[p.Addr], insideAddr(p.ID))
 		}
 		for _, d := range devices {

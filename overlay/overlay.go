@@ -86,7 +86,12 @@ func (o *Overlay) adopt() error {
 }
 
 // Close releases the kernel's objects without removing any.
-func (o *Overlay) Close() error { return o.kernel.close() }
+func (o *Overlay) Close() error {
+	if o.cfg.Relay == nil {
+		return o.kernel.close()
+	}
+	return errors.Join(o.cfg.Relay.Close(), o.kernel.close())
+}
 
 // HooksPath returns where the program array is pinned that the load balancer and other stages join
 // the data path through; see datapath/bpf/hook.h.
@@ -193,7 +198,7 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	}
 	o.direct.probes, o.tunnelLimit = host.probes(s), tunnelLimit(s, host)
 	rest := o.allowed(diff(o.cfg.Driver.rest(s, host), o.current, lastDeviceRank+1, lastRank))
-	err = errors.Join(err, o.apply(rest), o.apply(removals))
+	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.removeDevices(o.kernel, s, host))
 	}

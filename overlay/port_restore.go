@@ -35,6 +35,11 @@ func (o *Overlay) restorePorts(now time.Time) error {
 		} else {
 			err = o.kernel.enterPort(p.Attachment, p.namespace, p.defaultRoutes(s))
 		}
+		for _, own := range p.Addrs {
+			if err == nil && s.relays(p.VNI) {
+				err = link.RouteGroups(p.namespace, own.Addr())
+			}
+		}
 		_ = p.namespace.Close()
 		if err != nil {
 			errs = append(errs, p.notRestored(err), o.kernel.removePort(p.ID))

@@ -30,6 +30,9 @@ func (o *Overlay) Run(ctx context.Context) error {
 	others.Go(func() { o.watch(ctx, nft.Watch) })
 	others.Go(func() { o.watch(ctx, link.WatchIPsec) })
 	others.Go(func() { o.probePeers(ctx) })
+	if o.cfg.Relay != nil {
+		others.Go(func() { o.watch(ctx, o.cfg.Relay.Watch) })
+	}
 	o.repair(ctx)
 	cancel()
 	others.Wait()

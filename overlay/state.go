@@ -90,6 +90,8 @@ type Network struct {
 	// Internal networks have no external access. A container that is on no other kind of network reaches neither its
 	// node nor the world. It still answers clients of its published ports.
 	Internal bool
+	// Multicast says that multicast and broadcast reach all containers of the network. It needs Config.Relay. The mesh network never has it.
+	Multicast bool
 	// MTU is the longest packet in bytes, with the tunnel's headers, that the network's
 	// containers may cause between nodes. With 0, or more than the paths support, the
 	// paths' MTU applies.

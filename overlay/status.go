@@ -15,7 +15,15 @@ func (o *Overlay) Repairs() map[string]uint64 { return o.repairs.counts() }
 
 // Drops counts the packets that the data path dropped, by reason, since its
 // maps were created; see datapath/drops.go for the reasons.
-func (o *Overlay) Drops() (map[string]uint64, error) { return o.kernel.drops() }
+func (o *Overlay) Drops() (map[string]uint64, error) {
+	drops, err := o.kernel.drops()
+	if err == nil && o.cfg.Relay != nil {
+		for reason, n := range o.cfg.Relay.Drops() {
+			drops[reason] += n
+		}
+	}
+	return drops, err
+}
 
 // Differences compares the kernel with a state and changes neither.
 func (o *Overlay) Differences(s State) ([]Difference, error) {

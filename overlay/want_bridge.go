@@ -62,6 +62,7 @@ func edgeRules(s State) nft.Edge {
 		gateways = append(gateways, netip.PrefixFrom(g.addr, g.addr.BitLen()))
 	}
 	e := nft.Edge{Port: s.VXLANPort, Networks: nft.Key(networks), Sealed: nft.Key(encrypted), Mesh: nft.Key(mesh), Gateways: nft.Key(gateways)}
+	e.Multicast = nft.Key(s.relayedSubnets())
 	if len(gateways) > 0 {
 		e.Resolver = s.resolver()
 	}

@@ -204,6 +204,9 @@ func wantEBPFPort(w objects, s State, p port) {
 	w[noARPObject{p.ID}] = mac
 	w[portObject{p.ID}] = present{}
 	iface := datapath.NewIface(p.VNI, p.Mesh, mac, p.Addrs)
+	if s.relays(p.VNI) {
+		iface = iface.Relayed()
+	}
 	if p.isolated {
 		iface = iface.Internal()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/ipvs/nat"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/nft"
 )
 
@@ -74,13 +75,15 @@ func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) 
 		path.Direct, path.Admit = cfg.Overlay.Direct, !cfg.BypassFirewall && overlay.CanAdmit()
 	}
 	cfg.Overlay.Driver, cfg.Overlay.Admit, cfg.Overlay.Direct = driver, path.Admit, path.Direct
+	relay := multicast.NewClient(cfg.Overlay.RunDir, cfg.Overlay.Logger)
+	cfg.Overlay.Relay, cfg.Policy.share = relay, relay.SetPolicy
 	var p *Policy
 	o, err := overlay.NewPrepared(cfg.Overlay, func(o *overlay.Overlay) (err error) {
 		p, err = cfg.openPolicy(o, path)
 		return err
 	})
 	if err != nil {
-		return Kernel{}, errors.Join(fmt.Errorf("open the overlay data plane: %w", err), p.Close())
+		return Kernel{}, errors.Join(fmt.Errorf("open the overlay data plane: %w", err), p.Close(), relay.Close())
 	}
 	b, err := OpenBalancer(cfg.Balancer, o, path)
 	if err != nil {

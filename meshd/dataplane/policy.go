@@ -8,6 +8,7 @@ import (
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/ebpf"
 	"github.com/meshd/meshd/overlay/policy/enforce"
 	"github.com/meshd/meshd/overlay/policy/lookups"
@@ -20,6 +21,8 @@ type PolicyConfig struct {
 	Lookups  *lookups.Table
 	// Record is as in enforce.Config.
 	Record func(seen []enforce.Seen, lost uint64)
+	// share is Share of enforce.Config.
+	share func(policy.State)
 }
 
 // Policy enforces network policy with the filter that fits the data path.
@@ -43,7 +46,7 @@ const trials = 3
 // newPolicy returns a Policy that has no state yet.
 func (cfg KernelConfig) newPolicy(o *overlay.Overlay, path Datapath, files *policyFiles) *Policy {
 	p, log, table := &Policy{}, cfg.Overlay.Logger, cfg.Policy.Lookups
-	c := enforce.Config{Overlay: o, Names: table.Names, Save: files.save, Record: cfg.Policy.Record, Logger: log}
+	c := enforce.Config{Overlay: o, Names: table.Names, Share: cfg.Policy.share, Save: files.save, Record: cfg.Policy.Record, Logger: log}
 	c.BalancedInside, _, _ = chooseBalancer(cfg.Balancer.Balancer, path, lvs.Supported) // OpenBalancer reports the error
 	supported := ebpf.Supported
 	if path.Driver == overlay.DriverBridge {

@@ -138,6 +138,9 @@ func (t *tracer) leave() bool {
 
 // to follows a packet to one address.
 func (t *tracer) to(addr netip.Addr) {
+	if t.toGroup(addr) {
+		return
+	}
 	for _, n := range t.view.Networks {
 		inside := slices.ContainsFunc(n.Subnets, func(s protocol.Subnet) bool { return s.Prefix.Contains(addr) })
 		if !inside {

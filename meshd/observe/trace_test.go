@@ -50,6 +50,11 @@ func TestTrace(t *testing.T) {
 		"world, isolated":     {to: "192.0.2.80:443", want: from + "egress!", says: "dropped (internal)", change: (*fakes).isolate},
 		"published, isolated": {to: "198.18.0.1:8080", want: from + "egress!", says: "dropped (internal)", change: (*fakes).isolate},
 		"network, isolated":   {to: "10.0.1.11", want: from + "network endpoint", says: "on this node, interface mvport-t1", reaches: true, change: (*fakes).isolate},
+		"no multicast":        {to: "224.0.0.251", want: from + "multicast!", says: "dropped (multicast)"},
+		"no broadcast":        {to: "10.0.1.255", want: from + "multicast!", says: "dropped (multicast)"},
+		"multicast": {to: "224.0.0.251:5353", want: from + "multicast", says: "to web.1.t1, web.2.t2", reaches: true, change: func(f *fakes) {
+			f.view.Networks[1].Options = map[string]string{protocol.OptionMulticast: "true"}
+		}},
 		"no backend": {to: "client", want: from + "name network vip!", says: "no serving backend", change: func(f *fakes) {
 			for i := range f.held.Services {
 				f.held.Services[i].Backends = nil

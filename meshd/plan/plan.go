@@ -160,7 +160,7 @@ func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) ov
 		}
 	}
 	for _, n := range in.Networks {
-		network := overlay.Network{ID: n.ID, Name: n.Name, VNI: n.VNI, Mesh: n.Ingress, Internal: n.Internal}
+		network := overlay.Network{ID: n.ID, Name: n.Name, VNI: n.VNI, Mesh: n.Ingress, Internal: n.Internal, Multicast: protocol.HasMulticast(n.Options)}
 		network.MTU, _ = strconv.Atoi(n.Options[protocol.OptionMTU]) // validated when the network was created
 		if n.Ingress {
 			// Packets may have the address of an outside client as their source, which does not identify the sending node.

@@ -220,9 +220,6 @@ const (
 // in bytes with the headers of the tunnel.
 const OptionMTU = "com.docker.network.driver.mtu"
 
-// OptionMulticast is an option in Network.Options. If it is true, multicast and broadcast reach all containers of the network.
-const OptionMulticast = "mesh.multicast"
-
 // Network is the state of one network at a revision, which is a raft index.
 type Network struct {
 	ID       string

@@ -94,6 +94,9 @@ func (p *plan) network(t agent.Task) error {
 		if i == 0 && eth0 > 0 {
 			settings.DriverOpts[netopt.Interface] = interfaceOf(eth0, len(others))
 		}
+		if hasMulticast(a) && slices.ContainsFunc(others[:i], hasMulticast) { // the engine connects them in any order
+			settings.DriverOpts[netopt.NoGroups] = "true"
+		}
 		if i == len(others) {
 			p.addLocalNetworks(t)
 			meshOptions(settings.DriverOpts, t, others)
@@ -119,6 +122,8 @@ func (p *plan) network(t agent.Task) error {
 	}
 	return nil
 }
+
+func hasMulticast(a agent.Attachment) bool { return protocol.HasMulticast(a.Network.Options) }
 
 // checkKnown returns an error if the managers have not sent a network of the task. That can
 // happen with managers of an earlier version.

@@ -187,6 +187,8 @@ func (r *Runner) networkOptions(n protocol.Network) client.NetworkCreateOptions 
 	}
 	if n.Ingress {
 		o.Options[netopt.Mesh] = "true"
+	} else if protocol.HasMulticast(n.Options) {
+		o.Options[netopt.Multicast] = "true"
 	}
 	v4, v6 := false, false
 	for _, s := range n.Subnets {

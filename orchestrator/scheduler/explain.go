@@ -79,6 +79,9 @@ func (req *requirements) reasons(n *node) []string {
 	if p := n.Description.Platform; !placement.OnPlatform(req.rules.Platforms, n.Node) {
 		out = append(out, fmt.Sprintf("the image does not support the platform %s/%s", p.OS, p.Architecture))
 	}
+	if !supportsMulticast(n, req) {
+		out = append(out, "its meshd version does not support multicast")
+	}
 	if !supportsLocalNetworks(n, req) {
 		out = append(out, "its meshd version does not support node-local networks")
 	}

@@ -29,6 +29,8 @@ type requirements struct {
 	services map[string]publishedPorts
 	// nodeLocal is set if a network of the tasks is created by each node itself.
 	nodeLocal bool
+	// multicast is set if a network of the tasks has it.
+	multicast bool
 	// fenced is set if the tasks need leases.
 	fenced bool
 	// underPolicy is set if the tasks need a node that enforces network policy.
@@ -79,6 +81,7 @@ var filters = []filter{
 	}, explainConstraints},
 	{func(n *node, req *requirements) bool { return req.rules.Permitted(n.Node) }, reasonOn("privileges and devices not allowed on ")},
 	{func(n *node, req *requirements) bool { return placement.OnPlatform(req.rules.Platforms, n.Node) }, reasonOn(OtherPlatform)},
+	{supportsMulticast, reasonOn(noMulticast)},
 	{supportsLocalNetworks, reasonOn("node-local networks not supported by the meshd version on ")},
 	{supportsFence, reasonOn(label.Fence + " not supported by the meshd version on ")},
 	{supportsPolicy, reasonOn("network policy not supported by the meshd version or the kernel on ")},

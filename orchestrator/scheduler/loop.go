@@ -33,8 +33,8 @@ type Loop struct {
 	reservations map[version]*reservation
 	// services holds the published ports of all services.
 	services map[string]publishedPorts
-	// localNetworks holds the IDs of networks that each node creates itself.
-	localNetworks map[string]bool
+	// localNetworks holds the IDs of networks that each node creates itself, and multicast of those with that option.
+	localNetworks, multicast map[string]bool
 	// fenced holds the IDs of fenced services.
 	fenced map[string]bool
 	// underPolicy holds the versions that need a node which enforces network policy, as of their last batch.
@@ -86,6 +86,7 @@ func (l *Loop) Reset(v *store.View) {
 	l.nodes, l.indexes, l.tasks = map[string]*node{}, newIndexes(), make(map[string]assignment, len(tasks))
 	l.specs, l.reservations = make(map[version]*store.Spec, len(services)), make(map[version]*reservation, len(services))
 	l.services = make(map[string]publishedPorts, len(services))
+	l.multicast = map[string]bool{}
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
 	l.localNetworks, l.fenced, l.underPolicy = map[string]bool{}, map[string]bool{}, map[version]bool{}
@@ -135,6 +136,7 @@ func (l *Loop) Observe(e store.Event) {
 		l.retryUnderPolicy()
 		if l.observeNetwork(o); gone {
 			delete(l.localNetworks, o.ID)
+			delete(l.multicast, o.ID)
 		}
 	case *store.Spec:
 		v := version{o.ServiceID, o.Number}
@@ -166,6 +168,8 @@ func (l *Loop) Observe(e store.Event) {
 func (l *Loop) observeNetwork(n *store.Network) {
 	if n.NodeLocal() {
 		l.localNetworks[n.ID] = true
+	} else if hasMulticast(n) {
+		l.multicast[n.ID] = true
 	}
 }
 

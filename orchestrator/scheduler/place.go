@@ -54,6 +54,7 @@ func (l *Loop) requirements(v version) *requirements {
 	req.services, req.fenced, req.underPolicy = l.services, l.fenced[v.service], l.underPolicy[v]
 	req.plugins = placement.PluginsOf(&s.Template, l.defaultLog)
 	req.nodeLocal = slices.ContainsFunc(s.Template.Networks, func(n swarm.NetworkAttachmentConfig) bool { return l.localNetworks[n.Target] })
+	req.multicast = slices.ContainsFunc(s.Template.Networks, func(n swarm.NetworkAttachmentConfig) bool { return l.multicast[n.Target] })
 	if len(req.ports) > 0 {
 		req.ingressPorts = ingressPorts(l.services)
 	}

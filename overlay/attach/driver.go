@@ -234,9 +234,13 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 			return nil, err
 		}
 	}
+	groups, err := d.groupRoutes(n, a, r.SandboxKey)
+	if err != nil {
+		return nil, err
+	}
 	out := joinResponse{
 		InterfaceName: interfaceName{SrcName: peer, DstPrefix: a.prefix(), DstName: a.InterfaceName},
-		StaticRoutes:  n.routes(a.Addrs),
+		StaticRoutes:  append(n.routes(a.Addrs), groups...),
 		// Otherwise the engine adds its own bridge interface to containers without a gateway, which gives them a second
 		// egress path.
 		DisableGatewayService: true,

@@ -78,6 +78,7 @@ type network struct {
 	Mesh      bool
 	NoIPv4    bool `json:",omitempty"`
 	Internal  bool `json:",omitempty"`
+	Multicast bool `json:",omitempty"`
 	Gateways  []netip.Addr
 	// Subnets are all subnets of the network. A container has at most one address per IP version.
 	Subnets []netip.Prefix `json:",omitempty"`
@@ -129,7 +130,7 @@ func (r createNetworkRequest) network() (network, error) {
 	n := network{
 		NetworkID: options[netopt.Network], VNI: uint32(vni),
 		Mesh: options[netopt.Mesh] == "true", NoIPv4: options[netopt.NoIPv4] == "true",
-		Internal: internal,
+		Internal: internal, Multicast: options[netopt.Multicast] == "true",
 	}
 	if n.NoIPv4 {
 		r.IPv4Data = nil
@@ -163,6 +164,7 @@ func (r endpointRequest) endpoint(n network) (e endpoint, err error) {
 	err = errors.Join(r.option(netopt.Interface, &e.Interface), r.option(netopt.InterfaceName, &e.InterfaceName), r.option(netopt.Hosts, &e.Hosts),
 		r.option(netopt.NoGateway, &noGateway))
 	e.NoGateway = n.Mesh && noGateway != ""
+	_, e.NoGroups = r.Options[netopt.NoGroups]
 	return e, err
 }
 
@@ -214,6 +216,8 @@ type endpoint struct {
 	Hosts string `json:",omitempty"`
 	// Sandbox is the path of the container's network namespace, or empty if it is not known.
 	Sandbox string `json:",omitempty"`
+	// Groups says that the interface is the container's default for multicast and broadcast. NoGroups says that it must not be.
+	Groups, NoGroups bool `json:",omitempty"`
 }
 
 // prefix returns the prefix of the interface's name in the container.

@@ -9,7 +9,7 @@ func dropReasons() []string {
 		"not-ip",            // neither IPv4, IPv6 nor ARP, or truncated
 		"forged-mac",        // the source MAC is not the container's
 		"forged-address",    // the source address is not the container's
-		"multicast",         // overlay networks do not support it
+		"multicast",         // or broadcast, on a network without it
 		"no-endpoint",       // no container has the destination address
 		"isolated",          // container to container on the mesh network
 		"foreign-network",   // the container is not on the destination's network

@@ -34,6 +34,7 @@ type MAC [6]byte
 const (
 	ifaceMesh     = 1
 	ifaceInternal = 2
+	ifaceRelayed  = 0x80
 )
 
 // Iface says which packets may come from a container's interface (struct iface).
@@ -43,7 +44,9 @@ type Iface struct {
 	Addr4 Addr
 	Addr6 Addr
 	MAC   MAC
-	_     [2]byte
+	// HostBits is the size of the subnet of Addr4, which determines its broadcast address.
+	HostBits uint8
+	_        byte
 }
 
 // NewIface allows addrs, at most one of each IP version, on the network vni.
@@ -54,7 +57,7 @@ func NewIface(vni uint32, mesh bool, mac MAC, addrs []netip.Prefix) Iface {
 	}
 	for _, p := range addrs {
 		if p.Addr().Unmap().Is4() {
-			v.Addr4 = AddrOf(p.Addr())
+			v.Addr4, v.HostBits = AddrOf(p.Addr()), uint8(p.Addr().BitLen()-p.Bits())
 		} else {
 			v.Addr6 = AddrOf(p.Addr())
 		}
@@ -65,6 +68,12 @@ func NewIface(vni uint32, mesh bool, mac MAC, addrs []netip.Prefix) Iface {
 // Internal returns i for a container without external access.
 func (i Iface) Internal() Iface {
 	i.Flags |= ifaceInternal
+	return i
+}
+
+// Relayed returns i for a network with multicast.
+func (i Iface) Relayed() Iface {
+	i.Flags |= ifaceRelayed
 	return i
 }
 

@@ -11,6 +11,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/overlay/wellknown"
 )
 
 // Edge is the configuration of EdgeTable's rules, which also use the sets of edgeset.go. Lists are Keys, so
@@ -23,6 +25,8 @@ type Edge struct {
 	Networks, Mesh, Gateways string
 	// Sealed are the subnets of encrypted networks. Their packets are accepted from WireGuard devices only.
 	Sealed string
+	// Multicast are the subnets of networks with multicast.
+	Multicast string
 	// Resolver is Egress.Resolver, or zero if there are no gateways.
 	Resolver uint16
 }
@@ -139,6 +143,7 @@ func EdgeOf() (e Edge, drops map[string]uint64, there bool, err error) {
 		}
 	}
 	e = Edge{Networks: strings.Join(args[kindSameNetwork], " "), Mesh: strings.Join(args[kindWorld], " "), Gateways: strings.Join(args[kindGateway], " "), Sealed: strings.Join(args[kindSealed], " ")}
+	e.Multicast = strings.Join(slices.Compact(args[kindRelayed]), " ")
 	if tunnels := args[kindTunnel]; len(tunnels) > 0 {
 		port, _ := strconv.ParseUint(tunnels[0], 10, 16)
 		e.Port = uint16(port)
@@ -169,6 +174,7 @@ func (e Edge) rules() []edgeRule {
 
 	add(edgeArrive, "forged-mac", "", container, notAllowed(setMACs), drop())
 	add(edgeArrive, "own-link", "", container, inside(netip.MustParsePrefix("fe80::/10"), source4, source6), discard()) // neighbour discovery and the like
+	out = append(out, e.groupRules()...)
 	add(edgeArrive, "forged-address", "4", container, isFamily(false), notAllowed(setAddrs4), drop())
 	add(edgeArrive, "forged-address", "6", container, isFamily(true), notAllowed(setAddrs6), drop())
 	add(edgeArrive, kindTunnel, port, container, udpPort(destinationPort, e.Port), drop())
@@ -215,6 +221,7 @@ func (e Edge) rules() []edgeRule {
 		add(edgeArrive, "ingress", s.String(), tunnel, inside(s, destination4, destination6), accept())
 	}
 	add(edgeArrive, "foreign-network", "", container, drop())
+	add(edgeArrive, "relay", "", from(ownDevice), protocol(wellknown.RelayProtocol), discard())
 	add(edgeArrive, "no-endpoint", "", from(ownDevice), drop()) // from the tunnel, or out of WireGuard
 
 	add(edgeTunnel, kindTunnel, port+" 4", udpPort(destinationPort, e.Port), isFamily(false), notPeer(setPeers4, source4, 4), drop())

@@ -1,4 +1,4 @@
-// Package wellknown has the default port numbers. It has no dependencies, so that the data plane and the control plane can import it.
+// Package wellknown has the default port numbers, and the addresses of multicast. It has no dependencies, so that the data plane and the control plane can import it.
 //
 // This package is internal to meshd. Other modules should not import it.
 package wellknown

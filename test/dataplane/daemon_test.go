@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/ipvs/nat"
 	daemons "github.com/meshd/meshd/meshd/dataplane" // this package has the same name
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/lookups"
@@ -35,8 +36,9 @@ import (
 const daemonEnv = "DATAPLANE_TEST_RUNDIR"
 
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == wireguard.HelperCommand {
-		if err := wireguard.Serve(os.Args[2:]); err != nil {
+	helpers := map[string]func([]string) error{wireguard.HelperCommand: wireguard.Serve, multicast.Command: multicast.Serve}
+	if len(os.Args) > 1 && helpers[os.Args[1]] != nil {
+		if err := helpers[os.Args[1]](os.Args[2:]); err != nil {
 			os.Exit(1)
 		}
 		return
@@ -87,9 +89,10 @@ func serve(dir string) error {
 	if admit && !overlay.CanAdmit() {
 		return errors.New("the kernel cannot apply the packet filter to published ports")
 	}
+	relay := multicast.NewClient(dir, log)
 	o, err := overlay.New(overlay.Config{
 		Driver: driver, Admit: admit, RunDir: dir, KeyFile: filepath.Join(dir, "wireguard.json"), Resync: time.Second, Logger: log, NoTCX: os.Getenv("DATAPLANE_TEST_NOTCX") != "",
-		Direct: os.Getenv("DATAPLANE_TEST_DIRECT") != "",
+		Direct: os.Getenv("DATAPLANE_TEST_DIRECT") != "", Relay: relay,
 	})
 	if err != nil {
 		return err
@@ -104,7 +107,7 @@ func serve(dir string) error {
 	go func() { ran <- o.Run(ctx) }()
 	names, err := openResolver(o, driver, dir, log)
 	if err == nil {
-		err = errors.Join(answer(o, b, names, openFilter(o, driver)), names.Close())
+		err = errors.Join(answer(o, b, names, sharedFilter{openFilter(o, driver), relay}), names.Close())
 	}
 	cancel()
 	<-ran

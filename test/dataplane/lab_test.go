@@ -54,6 +54,8 @@ type lab struct {
 	dualUser, encryptedUser bool
 	// internal makes the user network internal.
 	internal bool
+	// multicast gives the user network that option.
+	multicast bool
 	// transport is how the nodes send each other packets, or empty for the tunnel.
 	transport overlay.Transport
 	// resolver is the port of the nodes' resolvers, or zero for 53.
@@ -198,7 +200,7 @@ func (l *lab) overlayOf(n *node) overlay.State {
 		mesh.Transport = overlay.TransportWireGuard
 	}
 	s := overlay.State{ID: n.ns, Local: n.addr, ResolverPort: l.resolver, Networks: []overlay.Network{mesh,
-		{ID: "user", Name: "user", VNI: userVNI, Internal: l.internal, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.1.0/24")},
+		{ID: "user", Name: "user", VNI: userVNI, Internal: l.internal, Multicast: l.multicast, Subnets: []netip.Prefix{netip.MustParsePrefix("10.0.1.0/24")},
 			Gateways: []netip.Addr{netip.MustParseAddr("10.0.1.1")}},
 	}}
 	user := &s.Networks[1]

@@ -66,6 +66,13 @@ test/unpack.sh "$work/miniflux" miniflux libc6
 publish miniflux/miniflux:2.2.6 "$work/miniflux" \
 	"{\"Env\":[$path,\"LISTEN_ADDR=0.0.0.0:8080\"],\"User\":\"65534\",\"Cmd\":[\"/usr/bin/miniflux\"],\"ExposedPorts\":{\"8080/tcp\":{}}}"
 
+root "$work/discovery" avahi-daemon libnss-mdns libc-bin cyclonedds-tools
+echo 'hosts: files mdns_minimal dns' >"$work/discovery/etc/nsswitch.conf"
+printf '[server]\nenable-dbus=no\n' >"$work/discovery/etc/avahi/avahi-daemon.conf"
+echo 'avahi:x:72:72::/:' >>"$work/discovery/etc/passwd"
+echo 'avahi:x:72:' >>"$work/discovery/etc/group"
+publish shop/discovery:1.0 "$work/discovery" "{\"Env\":[$path],\"Cmd\":[\"avahi-daemon\"]}"
+
 rm -rf "$folder"
 mkdir -p "$(dirname "$folder")"
 mv "$out" "$folder"

@@ -99,6 +99,9 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 				return err
 			}
 		}
+		if err := spec.CheckMulticast(tx.View, req); err != nil {
+			return err
+		}
 		spec.ApplyDefaultEncryption(tx.Cluster(), n)
 		if err := spec.CheckEncryption(tx.View, n, h.Ports); err != nil {
 			return err

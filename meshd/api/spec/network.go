@@ -54,6 +54,9 @@ func ValidateNetwork(r network.CreateRequest) error {
 	case !v4 && !v6:
 		return fault.Invalid("invalid network config: IPv4 or IPv6 must be enabled")
 	}
+	if err := validateMulticast(r); err != nil {
+		return err
+	}
 	if err := validateMTU(r.Options); err != nil {
 		return err
 	}
@@ -85,10 +88,30 @@ func validateMTU(options map[string]string) error {
 	return nil
 }
 
+// validateMulticast checks the driver option protocol.OptionMulticast.
+func validateMulticast(r network.CreateRequest) error {
+	value, given := r.Options[protocol.OptionMulticast]
+	switch on, err := strconv.ParseBool(value); {
+	case given && err != nil:
+		return fault.Invalid("invalid option %s %q: must be true or false", protocol.OptionMulticast, value)
+	case on && r.Ingress:
+		return fault.Invalid("an ingress network cannot have the option %s, because its containers do not reach each other", protocol.OptionMulticast)
+	}
+	return nil
+}
+
+// CheckMulticast returns an error if a new network has multicast, and a manager would not keep its tasks off nodes that lack it.
+func CheckMulticast(v *store.View, r network.CreateRequest) error {
+	if !protocol.HasMulticast(r.Options) {
+		return nil
+	}
+	return v.Require("option "+protocol.OptionMulticast, store.Need{Level: store.LevelKinds})
+}
+
 // IgnoredOptions returns a warning that lists the options of a new network that have no effect, or "" if there are none.
 // Docker's overlay driver and its IPAM driver also accept any option.
 func IgnoredOptions(req network.CreateRequest) string {
-	unknown := otherKeys(req.Options, protocol.OptionMTU, store.OptionEncrypted, store.OptionIPv4)
+	unknown := otherKeys(req.Options, protocol.OptionMTU, protocol.OptionMulticast, store.OptionEncrypted, store.OptionIPv4)
 	if req.IPAM != nil {
 		unknown = append(unknown, otherKeys(req.IPAM.Options, optionIPAMSerial)...)
 	}

@@ -18,6 +18,8 @@ const (
 	Mesh = "mesh.mesh"
 	// NoIPv4 is "true" if the driver should ignore the IPv4 addresses that the engine assigns.
 	NoIPv4 = "mesh.no-ipv4"
+	// Multicast is "true" if the network carries multicast and broadcast.
+	Multicast = "mesh.multicast"
 )
 
 // Options of endpoints, which are the interfaces of containers.
@@ -30,6 +32,8 @@ const (
 	Hosts = "mesh.hosts"
 	// NoGateway is set on the mesh network if the container has no default route there.
 	NoGateway = "mesh.no-gateway"
+	// NoGroups is set on a network with multicast if another one is the container's default for it.
+	NoGroups = "mesh.no-groups"
 	// Ingress is set on the mesh network if all nodes forward published ports to the endpoint.
 	Ingress = "mesh.ingress"
 )

@@ -5,6 +5,7 @@
 
 #include "arp.h"
 #include "internal.h"
+#include "multicast.h"
 #include "nd.h"
 #include "send.h"
 
@@ -159,8 +160,8 @@ int from_container(struct __sk_buff *skb)
 		if (link_local(&p.dst))
 			return drop(DROP_NO_ENDPOINT);
 	}
-	if (p.multicast)
-		return drop(DROP_MULTICAST);
+	if (to_group(in, &p))
+		return in->flags & IFACE_RELAYED ? TC_ACT_SHOT : drop(DROP_MULTICAST);
 	if (!same_addr(&p.src, p.v6 ? &in->addr6 : &in->addr4))
 		return drop(DROP_FORGED_ADDRESS);
 	mark(skb, in->vni, &none);

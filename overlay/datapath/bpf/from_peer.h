@@ -3,6 +3,7 @@
 #ifndef MESH_FROM_PEER_H
 #define MESH_FROM_PEER_H
 
+#include "multicast.h"
 #include "send.h"
 
 /* The EtherType of the frames with which meshd tests the tunnel (overlay/probe/tunnel.go). It receives those that from_tunnel accepts. */
@@ -68,7 +69,7 @@ static __always_inline int from_node(struct __sk_buff *skb, __u32 vni, struct me
 	if (skb->vlan_present) /* a tag would go on to the node's own link, with answers to clients */
 		return drop(DROP_NOT_IP);
 	if (parse(skb, &p))
-		return skb->protocol == bpf_htons(ETH_P_PROBE) ? TC_ACT_OK : drop(DROP_NOT_IP);
+		return skb->protocol == bpf_htons(ETH_P_PROBE) || skb->protocol == bpf_htons(ETH_P_RELAY) ? TC_ACT_OK : drop(DROP_NOT_IP);
 	clamp_mss(skb, p.v6);
 	mark(skb, vni, from);
 	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
@@ -118,7 +119,7 @@ int from_cipher(struct __sk_buff *skb)
 	key.addr = p.dst;
 	vni = bpf_map_lookup_elem(&mesh_subnets, &key);
 	if (!vni || !encrypted(*vni))
-		return drop(DROP_FOREIGN_NETWORK);
+		return of_relay(skb, &p) ? TC_ACT_SHOT : drop(DROP_FOREIGN_NETWORK);
 	from = endpoint(*vni, &p.src);
 	if (!from || from->ifindex || !(from->flags & ENDPOINT_ENCRYPTED))
 		return drop(DROP_FORGED_ADDRESS);

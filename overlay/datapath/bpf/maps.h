@@ -8,6 +8,7 @@
 /* A container's interface on this node, by the ifindex of the node's end. */
 #define IFACE_MESH 1
 #define IFACE_INTERNAL 2 /* on the mesh network, of a container whose other networks are all internal */
+#define IFACE_RELAYED 0x80 /* on a network with multicast */
 
 struct iface {
 	__u32 vni;
@@ -15,7 +16,8 @@ struct iface {
 	struct mesh_addr addr4; /* zero: none */
 	struct mesh_addr addr6;
 	__u8 mac[6];
-	__u8 pad[2];
+	__u8 host_bits; /* of the subnet of addr4 */
+	__u8 pad;
 };
 
 /* Where an address is. Exactly one of ifindex, node and ENDPOINT_HOST is set. */

@@ -36,6 +36,8 @@ type Config struct {
 	BalancedInside bool
 	// Names returns the DNS names for which a workload got an address.
 	Names func(*policy.Workload, netip.Addr) []string
+	// Share gets each state before the filter does, even if the kernel cannot run that. It is optional.
+	Share func(policy.State)
 	// Save keeps a state for Restore.
 	Save func(policy.State) error
 	// Record gets the connections that were refused or have an end in audit mode, and the number of lost ones. It is optional. It must
@@ -122,7 +124,11 @@ func (e *Enforcer) Err() error {
 
 // apply gives the filter the wanted state. e.mu is held, as in all unexported methods that do not say otherwise.
 func (e *Enforcer) apply() error {
-	err := e.change(e.complete(*e.wanted))
+	next := e.complete(*e.wanted)
+	if e.cfg.Share != nil {
+		e.cfg.Share(next)
+	}
+	err := e.change(next)
 	if e.setErr = err; err != nil {
 		e.failure.Store(&err)
 	}
