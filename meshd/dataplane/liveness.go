@@ -59,6 +59,9 @@ func (l *Liveness) Leave() {
 	}
 }
 
+// Peers returns the connection to the other nodes.
+func (l *Liveness) Peers() *gossip.Gossip { return l.gossip }
+
 // Err returns why this node cannot watch the others, or nil if it can.
 func (l *Liveness) Err() error { return l.gossip.Err() }
 

@@ -17,7 +17,9 @@
 // port is opened before the first key arrives. The seeds are the nodes that the managers list.
 //
 // Nodes whose port never accepted a connection from this node count as alive, since a filter or NAT may block
-// the port. If most nodes seem dead at once, none are taken out of service (down.go).
+// the port. If most nodes seem dead at once, none are taken out of service. They are only doubted (down.go).
+//
+// The port also carries direct messages between members, by which they agree on floating addresses (direct.go).
 //
 // A node that shuts down announces it (Leave), and is considered down although its machine still responds. Any member could forge
 // the announcement, so it is accepted only if the node has also closed its TCP port (leaver.go).
@@ -31,6 +33,7 @@
 // | Run: join           | its pauses                                 | its ctx               |
 // | Run: spread         | its pauses                                 | its ctx               |
 // | Run: watch          | the probers of watched machines            | its ctx               |
+// | Run: post           | sending direct messages                    | its ctx               |
 // | check, per suspect  | its connections                            | after checkTime       |
 // | accept, receive     | the TCP and the UDP socket                 | Shutdown, within Run  |
 // | memberlist's own    | probes, streams                            | Shutdown, within Run  |

@@ -59,6 +59,19 @@ func downNodes(self string, members []Member, suspects map[string]suspect, left,
 	return out
 }
 
+// doubted returns the members that are silent but not down, and those of which this daemon has never heard.
+func (s *view) doubted(self string, members []Member, now time.Time) map[string]bool {
+	out := map[string]bool{}
+	for _, m := range members {
+		d := s.suspects[m.ID]
+		unknown := !s.reached[m.ID] && !d.alive && !now.Before(s.joinedBy)
+		if m.ID != self && !m.GivenUp && !s.down[m.ID] && (d.silent || unknown) {
+			out[m.ID] = true
+		}
+	}
+	return out
+}
+
 // missingWarning decides when to log that nodes are missing.
 type missingWarning struct {
 	since  time.Time

@@ -235,9 +235,9 @@ func TestRemovedNodeIsNotLoggedAsBack(t *testing.T) {
 	var log strings.Builder
 	g := New(Config{NodeID: "a", Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	g.SetSeeds(members("a b c"))
-	g.publish(set("b c"), nil)
+	g.publish(set("b c"), nil, nil)
 	g.SetSeeds(members("a b"))
-	g.publish(nil, nil)
+	g.publish(nil, nil, nil)
 	if got := log.String(); strings.Count(got, "back in service") != 1 || !strings.Contains(got, `back in service" node=b`) {
 		t.Errorf("only b is back, but the log is:\n%s", got)
 	}

@@ -44,7 +44,7 @@ var (
 // gate enforces the limits. Its mutex is a leaf lock.
 type gate struct {
 	mu       sync.Mutex
-	ids      map[string]bool
+	ids      map[string]Member
 	addrs    map[netip.Addr]bool
 	unlisted map[string]time.Time // time of death, zero while they are alive
 	streams  map[netip.Addr]int
@@ -58,14 +58,14 @@ func newGate() *gate {
 
 // list replaces the members.
 func (g *gate) list(members []Member) {
-	ids, addrs := make(map[string]bool, len(members)), make(map[netip.Addr]bool, len(members))
+	ids, addrs := make(map[string]Member, len(members)), make(map[netip.Addr]bool, len(members))
 	for _, m := range members {
-		ids[m.ID], addrs[m.Addr.Addr().Unmap()] = true, true
+		ids[m.ID], addrs[m.Addr.Addr().Unmap()] = m, true
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ids, g.addrs = ids, addrs
-	maps.DeleteFunc(g.unlisted, func(id string, _ time.Time) bool { return ids[id] })
+	maps.DeleteFunc(g.unlisted, func(id string, _ time.Time) bool { return ids[id].ID != "" })
 }
 
 // enter admits a new stream if the limits allow it. If ok, the caller must call leave when the stream is closed.
@@ -91,11 +91,12 @@ func (g *gate) enter(from netip.Addr) (leave func(), ok bool) {
 	}, true
 }
 
-// listed reports whether managers have listed a node.
-func (g *gate) listed(id string) bool {
+// member returns a node, and whether managers have listed it.
+func (g *gate) member(id string) (Member, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.ids[id]
+	m, listed := g.ids[id]
+	return m, listed
 }
 
 // maxMessage returns the limit of a stream's message in bytes.
@@ -120,7 +121,7 @@ func (g *gate) NotifyAlive(n *memberlist.Node) error {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ids[n.Name] {
+	if _, listed := g.ids[n.Name]; listed {
 		return nil
 	}
 	if _, known := g.unlisted[n.Name]; known {

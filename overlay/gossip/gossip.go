@@ -24,6 +24,9 @@ type Gossip struct {
 	updates chan struct{} // wakes spread
 	results chan result
 	gate    *gate
+	// outbox and receiver are for direct messages.
+	outbox   chan direct
+	receiver atomic.Pointer[func(from string, message []byte)]
 	// events rate-limits log messages about nodes, and checks rate-limits the checks of nodes.
 	events, checks *rate.Limiter
 	// leaving is set once this node is shutting down.
@@ -39,6 +42,7 @@ type Gossip struct {
 	openErr error      // why list is nil although there are keys
 	alive   map[string]bool
 	down    map[string]bool
+	doubted map[string]bool
 	// watched are the members that this node probes. unanswered are the members to check because they missed a probe.
 	watched    []Member
 	unanswered map[string]bool
@@ -61,7 +65,7 @@ func New(cfg Config) *Gossip {
 	return &Gossip{
 		cfg: cfg, log: cfg.Logger,
 		wake: make(chan struct{}, 1), joinNow: make(chan struct{}, 1), changes: make(chan struct{}, 1),
-		updates: make(chan struct{}, 1),
+		updates: make(chan struct{}, 1), outbox: make(chan direct, maxOutbox),
 		results: make(chan result, maxChecks), gate: newGate(), events: rate.NewLimiter(eventsPerSecond, eventsBurst),
 		checks: rate.NewLimiter(checksPerSecond, checksBurst),
 		open:   open,
@@ -106,6 +110,13 @@ func (g *Gossip) Down() map[string]bool {
 	return maps.Clone(g.down)
 }
 
+// Doubted returns the members that do not respond but are not down, because the fault may be this node's.
+func (g *Gossip) Doubted() map[string]bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return maps.Clone(g.doubted)
+}
+
 // Leave announces that this node is shutting down, so that other nodes take it out of service at once. It returns once the
 // announcement has been broadcast, or after leaveTimeout. The node continues to watch the others.
 func (g *Gossip) Leave() error {
@@ -137,7 +148,7 @@ func (g *Gossip) Err() error {
 	return g.openErr
 }
 
-// Changes returns a channel that receives after Down has changed. Several changes may be combined.
+// Changes returns a channel that receives after Down or Doubted has changed. Several changes may be combined.
 func (g *Gossip) Changes() <-chan struct{} { return g.changes }
 
 // memberlist returns the member list, or nil before there is one.
@@ -153,11 +164,11 @@ func (g *Gossip) settings() ([][]byte, []Member) {
 	return g.keys, g.members
 }
 
-// publish sets the result of Down, and reports whether it changed. left are the nodes that shut down.
-func (g *Gossip) publish(down, left map[string]bool) bool {
+// publish sets the results of Down and Doubted, and reports whether they changed. left are the nodes that shut down.
+func (g *Gossip) publish(down, doubted, left map[string]bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if maps.Equal(down, g.down) {
+	if maps.Equal(down, g.down) && maps.Equal(doubted, g.doubted) {
 		return false
 	}
 	for id := range down {
@@ -172,7 +183,7 @@ func (g *Gossip) publish(down, left map[string]bool) bool {
 			g.logEvent(slog.LevelInfo, "node back in service", m.ID)
 		}
 	}
-	g.down = down
+	g.down, g.doubted = down, doubted
 	signal(g.changes)
 	return true
 }

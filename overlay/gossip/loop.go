@@ -23,6 +23,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	group.Go(func() error { return g.join(ctx) })
 	group.Go(func() error { return g.spread(ctx) })
 	group.Go(func() error { return g.watch(ctx) })
+	group.Go(func() error { return g.post(ctx) })
 	err := errors.Join(group.Wait(), checks.Wait())
 	if list := g.memberlist(); list != nil {
 		if serr := list.Shutdown(); serr != nil {
@@ -35,6 +36,8 @@ func (g *Gossip) Run(ctx context.Context) error {
 // view is the loop's knowledge of the other nodes, by node ID.
 type view struct {
 	ring *memberlist.Keyring
+	// joinedBy is when this node should have heard of all living nodes.
+	joinedBy time.Time
 	// reached are the nodes whose port has accepted a connection from this node. For other nodes a timeout means nothing, since a
 	// firewall or NAT may block the port.
 	reached map[string]bool
@@ -57,6 +60,9 @@ func (g *Gossip) loop(ctx context.Context, checks *errgroup.Group) error {
 		case <-timer.C:
 		case a := <-g.results:
 			s.record(a, time.Now())
+			if a.silent { // nodes that have died together should not wait for changePause
+				notBefore = time.Now().Add(max(updatePause, time.Until(notBefore)))
+			}
 		}
 		select { // before an update and not after it, so that an idle node wakes up only once
 		case <-ctx.Done():
@@ -106,6 +112,9 @@ func (g *Gossip) update(ctx context.Context, s *view, checks *errgroup.Group) (n
 // startChecks starts the checks that are due, and returns when the next one is.
 func (g *Gossip) startChecks(ctx context.Context, s *view, members []Member, checks *errgroup.Group) time.Duration {
 	next, now := tick.Next(reopenPause), time.Now()
+	if wait := s.joinedBy.Sub(now); wait > 0 {
+		next = min(next, wait)
+	}
 	for _, m := range members {
 		if l := s.leavers[m.ID]; l.announced && !l.checking {
 			if wait := l.due.Sub(now); wait > 0 {
@@ -243,7 +252,7 @@ func (g *Gossip) decide(s *view) bool {
 			expected[m.ID] = true
 		}
 	}
-	return g.publish(s.down, expected)
+	return g.publish(s.down, s.doubted(g.cfg.NodeID, members, time.Now()), expected)
 }
 
 // start opens the port and the member list. It returns nil if that fails, for example because the port is in
@@ -265,6 +274,7 @@ func (g *Gossip) start(s *view, keys [][]byte) *roster {
 		}
 		return nil
 	}
+	s.joinedBy = time.Now().Add(joinTime)
 	if s.ring = ring; g.leaving.Load() {
 		port.refuseStreams()
 	}

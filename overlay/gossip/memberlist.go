@@ -146,7 +146,7 @@ func setKeys(ring *memberlist.Keyring, keys [][]byte) error {
 
 // create opens the ports and starts memberlist on them.
 func (g *Gossip) create(ring *memberlist.Keyring) (*roster, *transport, error) {
-	t, err := newTransport(bindIP(g.cfg.Addr.Addr()), g.cfg.Addr, ring, g.gate)
+	t, err := newTransport(bindIP(g.cfg.Addr.Addr()), g.cfg.Addr, ring, g.gate, g.receiveDirect)
 	if err != nil {
 		return nil, nil, fmt.Errorf("listen on port %s: %w", strconv.Itoa(int(g.cfg.Addr.Port())), err)
 	}

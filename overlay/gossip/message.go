@@ -69,13 +69,13 @@ type checker struct {
 	aeads []cipher.AEAD
 }
 
-// packet checks a UDP packet without changing it.
-func (c *checker) packet(encrypted []byte) error {
+// packet checks a UDP packet without changing it, and returns its plain text.
+func (c *checker) packet(encrypted []byte) ([]byte, error) {
 	plain, err := c.openPacket(encrypted)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	return checkPacket(plain, true)
+	return plain, checkPacket(plain, true)
 }
 
 // hasUpdates reports whether an outgoing packet carries membership updates, alone or piggybacked on another message.

@@ -15,6 +15,8 @@ const (
 	recheckClosed = 15 * time.Second
 	// leaveTimeout limits how long Leave waits for the announcement to be broadcast.
 	leaveTimeout = time.Second
+	// joinTime is how long after its start a node waits to hear of another, before it doubts it.
+	joinTime = 2 * time.Second
 	// reopenPause is the pause after the port could not be opened.
 	reopenPause = 5 * time.Second
 )

@@ -20,6 +20,8 @@ const (
 	maxPacket = 1<<16 - 1
 	// receiveBuffer is the requested size of the UDP receive buffer, the same as in memberlist's own transport.
 	receiveBuffer = 2 << 20
+	// sendBuffer is the size of the UDP send buffer. Packets to dead neighbours stay in it for seconds, and must not hold up the others.
+	sendBuffer = 4 << 20
 	// acceptPause is the wait after a connection could not be accepted, for example
 	// because the process has no free file descriptors.
 	acceptPause = 50 * time.Millisecond
@@ -33,6 +35,8 @@ type transport struct {
 	udp       *net.UDPConn
 	checker   *checker
 	gate      *gate
+	// direct gets each decrypted packet with its source, and reports whether it has handled it.
+	direct func([]byte, netip.Addr) bool
 
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -48,7 +52,7 @@ type transport struct {
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 // newTransport listens on bind, TCP and UDP, until Shutdown.
-func newTransport(bind net.IP, advertise netip.AddrPort, ring *memberlist.Keyring, g *gate) (*transport, error) {
+func newTransport(bind net.IP, advertise netip.AddrPort, ring *memberlist.Keyring, g *gate, direct func([]byte, netip.Addr) bool) (*transport, error) {
 	tcp, udp, err := listen(bind, int(advertise.Port()))
 	if err != nil {
 		return nil, err
@@ -56,8 +60,9 @@ func newTransport(bind net.IP, advertise netip.AddrPort, ring *memberlist.Keyrin
 	for size := receiveBuffer; size > 0 && udp.SetReadBuffer(size) != nil; {
 		size /= 2
 	}
+	growSendBuffer(udp)
 	t := &transport{
-		advertise: advertise, tcp: tcp, udp: udp, checker: &checker{ring: ring}, gate: g,
+		advertise: advertise, tcp: tcp, udp: udp, checker: &checker{ring: ring}, gate: g, direct: direct,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn), done: make(chan struct{}),
 		onUpdatesSent: func() {},
 	}
@@ -92,6 +97,13 @@ func listen(bind net.IP, port int) (*net.TCPListener, *net.UDPConn, error) {
 func deferAccept(l *net.TCPListener) {
 	if raw, err := l.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 1) })
+	}
+}
+
+// growSendBuffer sets sendBuffer regardless of net.core.wmem_max, if the process may.
+func growSendBuffer(udp *net.UDPConn) {
+	if raw, err := udp.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, sendBuffer) })
 	}
 }
 
@@ -149,7 +161,7 @@ func (t *transport) receive() {
 				continue // concerns one packet only, such as an ICMP error
 			}
 		}
-		if t.checker.packet(buf[:n]) != nil {
+		if plain, err := t.checker.packet(buf[:n]); err != nil || t.direct(plain, from.AddrPort().Addr()) {
 			continue
 		}
 		select {

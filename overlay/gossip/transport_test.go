@@ -199,7 +199,7 @@ func TestCheckPacket(t *testing.T) {
 		"long name":            {seal(t, key(1), longName, false), false},
 		"long name in a part":  {seal(t, key(1), compound(ping, longName), false), false},
 	} {
-		if err := c.packet(tc.packet); (err == nil) != tc.ok {
+		if _, err := c.packet(tc.packet); (err == nil) != tc.ok {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -108,7 +108,7 @@ func (g *Gossip) watchedMembers() []Member {
 
 // addUnanswered makes the loop check a member that missed a probe.
 func (g *Gossip) addUnanswered(id string) {
-	if !g.gate.listed(id) {
+	if _, listed := g.gate.member(id); !listed {
 		return
 	}
 	g.mu.Lock()
