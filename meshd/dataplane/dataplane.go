@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,6 +86,7 @@ type Dataplane struct {
 	blank   bool
 	view    agent.View
 	dead    map[string]bool   // unreachable nodes
+	doubted map[string]bool   // see plan.Input
 	held    map[string]uint64 // network ID -> revision that the kernel holds
 	changed chan struct{}     // closed and replaced whenever held changes
 	// behind holds, by network ID, the time since when the kernel has held an older revision than the view.
@@ -124,7 +126,7 @@ func (d *Dataplane) Leave() { d.reset(Identity{}, true) }
 
 func (d *Dataplane) reset(self Identity, blank bool) {
 	d.mu.Lock()
-	d.self, d.blank, d.view, d.dead = self, blank, agent.View{}, nil
+	d.self, d.blank, d.view, d.dead, d.doubted = self, blank, agent.View{}, nil, nil
 	d.held, d.behind = map[string]uint64{}, nil
 	d.mu.Unlock()
 	d.Refresh()
@@ -152,10 +154,10 @@ func (d *Dataplane) applySoon() {
 	}
 }
 
-// Mask removes unreachable nodes from names and load balancers, and restores the others. The caller must not modify dead afterwards.
-func (d *Dataplane) Mask(dead map[string]bool) {
+// Mask removes unreachable nodes from names and load balancers, and restores the others. The caller must not modify the maps afterwards.
+func (d *Dataplane) Mask(dead, doubted map[string]bool) {
 	d.mu.Lock()
-	d.dead = dead
+	d.dead, d.doubted = dead, doubted
 	d.mu.Unlock()
 	d.applySoon()
 }
@@ -165,6 +167,16 @@ func (d *Dataplane) Masked() map[string]bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.dead
+}
+
+// doubts returns the doubted nodes if the cluster has floating addresses, which promise that the last node still serves.
+func (d *Dataplane) doubts(view agent.View) map[string]bool {
+	if !slices.ContainsFunc(view.Networks, func(n protocol.Network) bool { return len(n.Floating) > 0 }) {
+		return nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.doubted
 }
 
 // Ready implements agent.Dataplane. If ctx expires after a view could not be applied, it returns that error.
@@ -315,7 +327,7 @@ func failedNetworks(err error) (vnis map[uint32]bool, confined bool) {
 func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.Input {
 	return plan.Input{
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
-		Nodes: view.Nodes, Dead: d.Masked(), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
+		Nodes: view.Nodes, Dead: d.Masked(), Doubted: d.doubts(view), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
 		Enforcing: d.cfg.Policy.Active(),
 	}

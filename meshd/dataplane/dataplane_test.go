@@ -251,7 +251,7 @@ func TestMachineIsReadAfterChangesOnly(t *testing.T) {
 	for _, step := range []struct {
 		change func()
 		want   int
-	}{{func() {}, 1}, {func() { d.Update(view(1)) }, 1}, {d.Refresh, 2}, {func() { d.Mask(nil) }, 2}} {
+	}{{func() {}, 1}, {func() { d.Update(view(1)) }, 1}, {d.Refresh, 2}, {func() { d.Mask(nil, nil) }, 2}} {
 		step.change()
 		if d.lastMachine(); reads != step.want {
 			t.Errorf("read %d times, want %d", reads, step.want)

@@ -28,8 +28,8 @@ type LivenessConfig struct {
 	NodeID string
 	// Addr is the address of this node's gossip. All nodes of a cluster use the same port.
 	Addr netip.AddrPort
-	// Mask is called with the unreachable nodes whenever they change.
-	Mask   func(dead map[string]bool)
+	// Mask is called with the unreachable and the doubted nodes whenever they change.
+	Mask   func(dead, doubted map[string]bool)
 	Logger *slog.Logger
 }
 
@@ -80,7 +80,7 @@ func (l *Liveness) Run(ctx context.Context) error {
 			case <-ctx.Done():
 				return nil
 			case <-l.gossip.Changes():
-				l.cfg.Mask(l.gossip.Down())
+				l.cfg.Mask(l.gossip.Down(), l.gossip.Doubted())
 			}
 		}
 	})

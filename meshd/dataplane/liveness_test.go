@@ -95,7 +95,7 @@ func TestDeadNodeIsMaskedWithoutManager(t *testing.T) {
 	}
 	v := livenessView()
 	var dead atomic.Bool // whether node b is unreachable
-	start := func(i int, mask func(map[string]bool)) (*Liveness, func()) {
+	start := func(i int, mask func(dead, doubted map[string]bool)) (*Liveness, func()) {
 		cfg := LivenessConfig{NodeID: v.Nodes[i].ID, Addr: netip.AddrPortFrom(v.Nodes[i].DataAddr, 17946), Mask: mask, Logger: log}
 		l := &Liveness{cfg: cfg, gossip: gossip.New(gossip.Config{
 			NodeID: cfg.NodeID, Addr: cfg.Addr, Logger: log,
@@ -106,7 +106,7 @@ func TestDeadNodeIsMaskedWithoutManager(t *testing.T) {
 		l.Learn(v)
 		return l, background(t, l.Run)
 	}
-	other := func(map[string]bool) {}
+	other := func(_, _ map[string]bool) {}
 	defer background(t, data.Run)()
 	data.Join(Identity{NodeID: "a"})
 	live, stop := start(0, data.Mask)
@@ -134,7 +134,7 @@ func TestDeadNodeIsMaskedWithoutManager(t *testing.T) {
 
 func TestJoinUnmasksNodes(t *testing.T) {
 	d, _ := startDataplane(t)
-	d.Mask(map[string]bool{"b": true})
+	d.Mask(map[string]bool{"b": true}, nil)
 	d.Join(Identity{NodeID: "a"})
 	if len(d.Masked()) != 0 {
 		t.Errorf("masked %v", d.Masked())

@@ -36,7 +36,9 @@ type Input struct {
 	Nodes    []protocol.Node
 	// Dead contains the IDs of nodes that are unreachable, whatever the managers report. Names and load balancers
 	// leave them out. Their routes stay, since connections may survive a short outage.
-	Dead     map[string]bool
+	Dead map[string]bool
+	// Doubted contains the nodes that do not respond, perhaps through a fault of this one. Load balancers use them as a last resort.
+	Doubted  map[string]bool
 	Networks []protocol.Network
 	// Tasks are assigned to this node.
 	Tasks []protocol.Assignment
@@ -91,6 +93,8 @@ type nodeState struct {
 	Down     bool
 	// away is true if the node is unreachable, whatever the managers report.
 	away bool
+	// doubted is true if the node is in Input.Doubted.
+	doubted bool
 	// replaced is true if the node is down and another node has its data address.
 	replaced bool
 }
@@ -107,7 +111,7 @@ func nodesOf(in Input) map[string]node {
 	}
 	for _, n := range in.Nodes {
 		nodes[n.ID] = node{Labels: n.Labels, nodeState: nodeState{
-			Hostname: n.Hostname, DataAddr: n.DataAddr, Down: n.Down, away: in.Dead[n.ID] && n.ID != in.Self,
+			Hostname: n.Hostname, DataAddr: n.DataAddr, Down: n.Down, away: in.Dead[n.ID] && n.ID != in.Self, doubted: in.Doubted[n.ID],
 			replaced: n.Down && n.DataAddr.IsValid() && holders[underlay(n)] > 1,
 		}}
 	}
@@ -281,18 +285,15 @@ func oncePerKey(services []ipvs.Service) []ipvs.Service {
 // for their open connections. Endpoints on unreachable nodes also drain, so that their connections survive a false
 // alarm.
 func backendsByService(n protocol.Network, nodes map[string]node, self string) map[string][]ipvs.Backend {
-	byService := make(map[string]weights, len(n.Services))
-	for _, s := range n.Services {
-		byService[s.ID], _ = weightsOf(s.Labels) // ignore invalid labels, which a manager of another version may have accepted
-	}
+	byService, isAway := weightsByService(n), awayIn(n, nodes)
 	out := map[string][]ipvs.Backend{}
 	for _, e := range n.Endpoints {
 		on := nodes[e.NodeID]
 		if e.State == protocol.EndpointStarting || on.Down {
 			continue
 		}
-		w := byService[e.ServiceID].on(on)
-		b := ipvs.Backend{Draining: e.State == protocol.EndpointDraining || on.away || w == 0, Away: on.away, Local: e.NodeID == self}
+		w, away := byService[e.ServiceID].on(on), isAway(e)
+		b := ipvs.Backend{Draining: e.State == protocol.EndpointDraining || away || w == 0, Away: away, Local: e.NodeID == self}
 		if w > 1 { // a missing weight means one
 			b.Weight = w
 		}

@@ -61,6 +61,7 @@ func servedByHost(in local, n protocol.Network, nodes map[string]node) []served 
 	for _, s := range n.Services {
 		services[s.ID] = s
 	}
+	isAway := awayIn(n, nodes)
 	for _, e := range n.Endpoints {
 		i, ok := at[e.ServiceID]
 		on, addr := nodes[e.NodeID], ipv4(e.Addrs)
@@ -75,7 +76,7 @@ func servedByHost(in local, n protocol.Network, nodes map[string]node) []served 
 		if t.task.Port != 0 || !slices.Contains(out[i].routed, 0) { // or a route without a port would take the one that is left
 			t.ports = slices.DeleteFunc(t.ports, func(port uint16) bool { return refusesProxy(s.Policy, port) })
 		}
-		t.task.Draining = e.State == protocol.EndpointDraining || on.away || t.task.Weight == 0
+		t.task.Draining = e.State == protocol.EndpointDraining || isAway(e) || t.task.Weight == 0
 		out[i].tasks = append(out[i].tasks, t)
 	}
 	return out
