@@ -3,6 +3,9 @@ package elect
 // assess updates what the node knows about itself.
 func (m *machine) assess() {
 	if m.in.Witness {
+		if m.witnessMissed >= witnessAfter && !m.hooked() {
+			m.tenure.repeat = true // the gateway may have missed the announcement
+		}
 		m.witnessAt, m.witnessMissed = m.now, 0
 	} else if m.probed.Witness && m.witnessAt != never { // a witness that has never responded proves nothing
 		m.witnessMissed++

@@ -44,8 +44,8 @@ func (m *machine) contest(from string, n note, last *peer) {
 	case from == t.from:
 		t.from = ""
 	case last == nil:
-		t.repeat = t.repeat || n.Claim.Node == from && n.Claim.Newer(t.claim)
-	case last.Phase != standby || m.hooked() && last.age > fresh:
+		t.repeat = t.repeat || !m.hooked() || n.Claim.Node == from && n.Claim.Newer(t.claim)
+	case last.Phase != standby || last.age > fresh:
 		t.repeat = true // it may have drawn the clients to itself
 	}
 }
@@ -87,7 +87,9 @@ func (m *machine) reasonToYield() string {
 		return "neither the witness nor another candidate responds"
 	case m.hooked():
 		if count(&t.overruledFor, m.overruled()) >= settle {
-			m.follow(m.top)
+			if m.entitled(m.top.Node) {
+				m.follow(m.top)
+			}
 			return "another node has taken it"
 		}
 	case m.outlasted():
@@ -170,10 +172,11 @@ func (m *machine) announceAgain() {
 	pause := recent
 	if m.hooked() {
 		pause = second
-		// A candidate that is cut off believes that it is the last one, and runs the hook once. The majority has the last word.
+		// A candidate that is cut off believes that it is the last one, and runs the hook once. The cluster has the last word.
+		lastWord := !m.lone() || m.in.connected && m.addr.Last == m.claim
 		for _, id := range m.others {
 			age := m.peers.age(id)
-			t.repeat = t.repeat || (age == firstRetry || age == lastRetry) && !m.lone()
+			t.repeat = t.repeat || (age == firstRetry || age == lastRetry) && lastWord
 		}
 	}
 	busy := m.job.kind != standby || m.peers.any(recent, func(n note) bool { return n.Phase != standby })

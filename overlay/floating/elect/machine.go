@@ -72,7 +72,7 @@ func newMachine(self string, a floating.Address, earlier floating.Status) *machi
 	m := &machine{self: self, peers: peers{}, witnessAt: never, loneAt: never, in: input{Sense: Sense{Unready: true}}}
 	m.follow(earlier.Claim)
 	if earlier.Holds {
-		m.claim.Node = self
+		m.claim.Node, m.loneAt = self, 0
 		m.phase, m.tenure = holding, newTenure(m.claim, "", earlier.Reason)
 	}
 	m.set(a)
@@ -158,8 +158,8 @@ func (m *machine) tick(in input) probes {
 		}
 	case taking:
 	}
-	inDoubt := m.witnessAt != never && (m.watch.missed > 0 || m.witnessMissed > 0 && m.witnessMissed < fresh)
-	out.Witness = inDoubt || m.now%witnessEvery == 1
+	inDoubt := m.watch.missed > 0 || m.witnessMissed > 0 && m.witnessMissed < fresh || m.peers.any(recent, func(n note) bool { return n.Misses && n.Fit > unable })
+	out.Witness = inDoubt && m.witnessAt != never || m.now%witnessEvery == 1
 	m.probed = out
 	return out
 }
@@ -177,6 +177,9 @@ func (m *machine) receive(from string, n note) {
 			m.follow(n.Claim)
 		}
 		return
+	}
+	if !known && m.watch.missed > deadAfter {
+		m.watch.missed = doubtAfter // a partition has ended, so earlier silence proves nothing
 	}
 	last := m.peers[from]
 	m.peers[from] = &peer{note: n}
