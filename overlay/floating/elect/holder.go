@@ -43,9 +43,7 @@ func (m *machine) contest(from string, n note, last *peer) {
 	case n.Phase != standby:
 	case from == t.from:
 		t.from = ""
-	case last == nil:
-		t.repeat = t.repeat || !m.hooked() || n.Claim.Node == from && n.Claim.Newer(t.claim)
-	case last.Phase != standby || last.age > fresh:
+	case last == nil || last.Phase != standby || last.age > fresh:
 		t.repeat = true // it may have drawn the clients to itself
 	}
 }

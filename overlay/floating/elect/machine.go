@@ -179,7 +179,7 @@ func (m *machine) receive(from string, n note) {
 		return
 	}
 	if !known && m.watch.missed > deadAfter {
-		m.watch.missed = doubtAfter // a partition has ended, so earlier silence proves nothing
+		m.watch.missed, m.watch.answered = 0, false // a partition has ended, so earlier silence proves nothing
 	}
 	last := m.peers[from]
 	m.peers[from] = &peer{note: n}

@@ -201,7 +201,7 @@ func TestPartitions(t *testing.T) {
 		w.run(15 * sec)
 		w.resetCounts()
 		w.then(70*sec, w.route)
-		w.want(w.takes == 0, "%d further hooks", w.takes)
+		w.wantAtMost(0, 0, 0)
 	})
 }
 

@@ -7,6 +7,8 @@ type watch struct {
 	since ticks
 	// missed is the number of probes since the last response.
 	missed ticks
+	// connectedFor is how long this node has had the managers since then.
+	connectedFor ticks
 	// answered says that the holder has responded at all, and spoke that its daemon has.
 	answered, spoke bool
 	// relayedAt is when it last responded by way of the gateway.
@@ -95,6 +97,7 @@ func (m *machine) recordResponses(mute ticks) {
 	if m.in.Relayed {
 		w.relayedAt, m.restUntil = m.now, 0 // the gateway will show when the holder dies
 	}
+	count(&w.connectedFor, m.in.connected && w.missed > 0)
 	count(&w.strangerFor, w.responds() && m.vacant() && !m.peers.any(fresh, note.claims))
 }
 
@@ -117,7 +120,7 @@ func (m *machine) mayTake() bool {
 		return m.watch.answered && fit == good && (theirs == poor || seconded)
 	}
 	relayed := m.now-m.watch.relayedAt <= deadAfter
-	return !relayed || majority || m.in.connected && m.watch.missed >= managerTime
+	return !relayed || majority || m.watch.connectedFor >= managerTime
 }
 
 // delay returns the number of missed probes after which it is this node's turn.
