@@ -86,10 +86,15 @@ type Config struct {
 	PreferOffline bool
 	// CredentialHelpers names the Docker credential helpers that a manager runs, each as REGISTRY=HELPER.
 	CredentialHelpers []string
+	// HookDir has the programs that move floating addresses in a cloud. The default is DefaultHookDir.
+	HookDir string
 	// Version is the version that the API reports.
 	Version string
 	Logger  *slog.Logger
 }
+
+// DefaultHookDir is the default of Config.HookDir.
+const DefaultHookDir = "/etc/meshd/hooks"
 
 // APITLS names the PEM files of the API's TCP listeners.
 type APITLS = sockets.TLS
@@ -163,6 +168,7 @@ func (c Config) volumesFile() string  { return filepath.Join(c.StateDir, "volume
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use
+func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating.json") }
 func (c Config) fenceDir() string     { return filepath.Join(c.RunDir, "fence") }
 func (c Config) tasksDir() string     { return filepath.Join(c.RunDir, "tasks") }
 func (c Config) pluginSocket() string { return filepath.Join(c.PluginDir, "meshd.sock") }

@@ -13,6 +13,7 @@
 package meshd
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -28,6 +29,7 @@ import (
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/addresses"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
@@ -56,6 +58,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/pause"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach"
+	"github.com/meshd/meshd/overlay/floating/hook"
 )
 
 // Daemon is one running node.
@@ -186,7 +189,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
 			Credentials: d.credentials, PolicyError: d.policy.Err,
-			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
+			Floating: addresses.Machine{File: cfg.floatingFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data},
+			Guard:    guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet, Erase: d.record.Erase,
 	})

@@ -92,7 +92,8 @@ type Dataplane struct {
 	// behind holds, by network ID, the time since when the kernel has held an older revision than the view.
 	behind map[string]time.Time
 	// failure is the error of the last attempt to apply a view, or nil.
-	failure error
+	failure  error
+	floating floatingState
 }
 
 // New returns a Dataplane. It changes nothing before Run.
@@ -287,6 +288,7 @@ func (d *Dataplane) apply() error {
 	}
 	err := errors.Join(errs...)
 	failed, confined := failedNetworks(err)
+	d.setServed(out, confined && !failed[out.IPVS.MeshVNI])
 	if !confined {
 		return err
 	}
@@ -325,11 +327,12 @@ func failedNetworks(err error) (vnis map[uint32]bool, confined bool) {
 
 // input returns everything that the desired state depends on.
 func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.Input {
+	floating := d.currentFloating()
 	return plan.Input{
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
 		Nodes: view.Nodes, Dead: d.Masked(), Doubted: d.doubts(view), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
-		Enforcing: d.cfg.Policy.Active(),
+		Enforcing: d.cfg.Policy.Active(), Floating: floating.interfaces, Holders: floating.holders,
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/link"
 )
 
 // Docker's client adds a hint to errors with the first two texts.
@@ -33,7 +34,8 @@ type Interface struct {
 	Addrs []netip.Addr
 }
 
-// Interfaces returns the interfaces that are up, with their global addresses. It omits those of meshd and of the Docker Engine.
+// Interfaces returns the interfaces that are up, with their global addresses. It omits those of meshd and of the Docker Engine, and
+// floating addresses.
 func Interfaces() ([]Interface, error) {
 	return interfaces(func(i net.Interface) bool { return i.Flags&net.FlagUp == 0 || ownDevice(i.Name) })
 }
@@ -59,6 +61,10 @@ func PublishedInterfaces() ([]Interface, error) {
 		return nil, err
 	}
 	local, err := overlay.LocalAddrs()
+	addrs, _ := link.Addrs() // after an error, a floating address may be listed
+	for _, a := range addrs {
+		local = slices.DeleteFunc(local, func(l netip.Addr) bool { return a.Floating && l == a.Prefix.Addr() })
+	}
 	return append(all, withoutInterface(all, local)...), err
 }
 
@@ -93,20 +99,19 @@ func interfaces(skip func(net.Interface) bool) ([]Interface, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list network interfaces: %w", err)
 	}
+	addrs, err := link.Addrs()
+	if len(addrs) == 0 {
+		return nil, err
+	}
 	var out []Interface
 	for _, i := range ifs {
 		if i.Flags&net.FlagLoopback != 0 || skip(i) {
 			continue
 		}
-		addrs, err := i.Addrs()
-		if err != nil {
-			continue // the interface was removed
-		}
 		h := Interface{Name: i.Name}
 		for _, a := range addrs {
-			p, err := netip.ParsePrefix(a.String())
-			if err == nil && p.Addr().IsGlobalUnicast() {
-				h.Addrs = append(h.Addrs, p.Addr().Unmap())
+			if a.Ifindex == i.Index && !a.Floating && a.Prefix.Addr().IsGlobalUnicast() {
+				h.Addrs = append(h.Addrs, a.Prefix.Addr())
 			}
 		}
 		if len(h.Addrs) > 0 {

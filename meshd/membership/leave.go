@@ -66,7 +66,7 @@ func (m *Membership) drop(n *node.Node) error {
 func (m *Membership) forget() error {
 	m.setFailure(nil)
 	m.cfg.Firewall.Leave()
-	var errs []error
+	errs := []error{m.cfg.Floating.Clean()}
 	if m.cfg.Erase != nil {
 		errs = append(errs, m.cfg.Erase())
 	}

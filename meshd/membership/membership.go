@@ -255,7 +255,10 @@ func (m *Membership) ShutDown(ctx context.Context) error {
 		return nil
 	}
 	m.log.Info("machine is shutting down, moving tasks to other nodes")
-	if err := n.Agent.ShutDown(ctx, func(context.Context) { n.Liveness.Leave() }); err != nil {
+	awaitConnections := n.Floating.HandOver(ctx)
+	err := n.Agent.ShutDown(ctx, func(context.Context) { n.Liveness.Leave() })
+	awaitConnections()
+	if err != nil {
 		return err
 	}
 	n.Liveness.Leave()

@@ -53,7 +53,7 @@ type testDataplane struct{ *agenttest.Dataplane }
 
 func (testDataplane) Join(dataplane.Identity)         {}
 func (testDataplane) Leave()                          {}
-func (testDataplane) Mask(map[string]bool)            {}
+func (testDataplane) Mask(_, _ map[string]bool)       {}
 func (testDataplane) WarnOfRoutes([]protocol.Network) {}
 
 // testMachines counts the machines of all tests, which run in parallel and need different addresses.

@@ -38,8 +38,19 @@ func (m *Membership) replace(old *node.Node, reason error) {
 	if next != nil {
 		m.change(old, next)
 	}
-	if _, err := old.Ended(); errors.Is(err, agent.ErrRemoved) && old.Manager != nil {
+	if _, err := old.Ended(); !errors.Is(err, agent.ErrRemoved) {
+		return
+	}
+	m.change(old, m.dropFloating)
+	if old.Manager != nil {
 		m.eraseRaft(old)
+	}
+}
+
+// dropFloating removes the floating addresses of a removed node. No other node takes one while this machine answers for it.
+func (m *Membership) dropFloating(context.Context, *node.Node) {
+	if err := m.cfg.Floating.Clean(); err != nil {
+		m.log.Error("cannot remove floating addresses", "error", err)
 	}
 }
 

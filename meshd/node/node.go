@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/addresses"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/manager"
@@ -55,7 +56,7 @@ type Dataplane interface {
 	Join(self dataplane.Identity)
 	Leave()
 	// Mask removes unreachable nodes from names and load balancers.
-	Mask(dead map[string]bool)
+	Mask(dead, doubted map[string]bool)
 	// WarnOfRoutes logs the machine's routes that overlap these networks, since this node cannot run their tasks.
 	WarnOfRoutes(networks []protocol.Network)
 }
@@ -76,6 +77,7 @@ type Config struct {
 	Firewall  Firewall
 	Guard     agent.Guard
 	Volumes   agent.Volumes
+	Floating  addresses.Machine
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
 	// Direct reports whether this node accepts overlay packets without encapsulation.
@@ -106,6 +108,7 @@ type Config struct {
 // | renewal   | the certificate                | Stop           |
 // | roles     | detection of a new role        | Stop           |
 // | liveness  | the unreachable nodes          | Stop           |
+// | floating  | the floating addresses         | Stop           |
 // | tunnel    | requests from managers         | Stop           |
 // | bulk      | transfers between nodes        | Stop           |
 // | port      | a worker's control port        | Stop           |
@@ -122,6 +125,7 @@ type Node struct {
 	Manager  *manager.Manager
 	Agent    *agent.Agent
 	Liveness *dataplane.Liveness
+	Floating *addresses.Keeper
 	Keeper   *certs.Keeper
 	// Vault holds the key of a manager's data. It is nil on workers.
 	Vault *certs.Vault
@@ -172,9 +176,10 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	if cfg.Peers != nil {
 		n.Bulk.Handle("/", cfg.Peers)
 	}
+	n.openFloating()
 	n.Agent = agent.New(agent.Config{
 		NodeID: rec.NodeID, DataAddr: rec.DataAddr, Direct: cfg.Direct, Keys: n.encryptionKeys, StateDir: cfg.Dir.Agent(),
-		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError,
+		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError, Floating: n.Floating.Statuses,
 		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Volumes: cfg.Volumes, Views: n.learn,
 		Tunnels: n.tunnel.Accept, Trust: func(t protocol.Trust) { replace(n.trust, t) }, Logger: n.log,
 	})
@@ -229,6 +234,7 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	g.Go(func() error { return n.renew(ctx) })
 	g.Go(func() error { return n.awaitRole(ctx) })
 	g.Go(func() error { return n.Liveness.Run(ctx) })
+	g.Go(func() error { return n.Floating.Run(ctx) })
 	g.Go(func() error { return n.tunnel.Run(ctx) })
 	g.Go(func() error { return n.Bulk.Run(ctx) })
 	g.Go(func() error { return n.awaitMove(ctx) })
@@ -274,7 +280,10 @@ func (n *Node) Ports() ports.Ports { return n.cfg.Ports }
 
 // learn passes a new view to the parts that need it.
 func (n *Node) learn(v agent.View) {
-	n.Liveness.Learn(v)
+	if len(v.Nodes) > 0 { // otherwise no manager has sent it
+		n.Liveness.Learn(v)
+		n.Floating.Learn(v)
+	}
 	n.cfg.Firewall.SetNodes(v.Nodes)
 	n.Bulk.SetNodes(v.Nodes)
 	for _, p := range v.Nodes {

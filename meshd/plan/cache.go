@@ -29,7 +29,10 @@ type local struct {
 	Interfaces      []Interface
 }
 
-func (in Input) local() local { return local{in.Self, in.PublishOn, in.Interfaces} }
+// local puts floating addresses last, since the first address stands for the node.
+func (in Input) local() local {
+	return local{in.Self, in.PublishOn, slices.Concat(in.Interfaces, in.Floating)}
+}
 
 // part is the cached result for one network.
 type part struct {

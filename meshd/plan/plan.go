@@ -48,6 +48,10 @@ type Input struct {
 	Forwards map[string]uint16
 	// Interfaces have the addresses that published ports listen on.
 	Interfaces []Interface
+	// Floating has the floating addresses that they also listen on, whether this node holds them or not.
+	Floating []Interface
+	// Holders has the ID of the node that holds each floating address, if that is known.
+	Holders map[netip.Addr]string
 	// PublishOn lists the addresses that published ports listen on if their service does not choose any; see
 	// CheckAddresses. If it is empty, they listen on all addresses.
 	PublishOn string
@@ -224,7 +228,7 @@ func remoteEndpoints(n protocol.Network, nodes map[string]node, self string) []o
 }
 
 func assembleIPVS(in Input, nodes map[string]node, parts map[string]*part) ipvs.State {
-	s := ipvs.State{NodeAddrs: nodeAddrs(in.Interfaces), TunnelAddr: in.SelfAddr, Clients: clients(in)}
+	s := ipvs.State{NodeAddrs: nodeAddrs(in.local().Interfaces), TunnelAddr: in.SelfAddr, Clients: clients(in)}
 	for _, n := range in.Networks {
 		if n.Ingress {
 			s.MeshVNI, s.MeshAddr, s.Targets = n.VNI, gateway4(n), parts[n.ID].targets

@@ -127,9 +127,14 @@ func (all workloads) addRoutes(in Input, ingress protocol.Network) {
 	}
 }
 
-// allNodeAddrs returns the addresses of this node, and the data addresses of the others.
+// allNodeAddrs returns the addresses of this node, the data addresses of the others, and the floating ones.
 func allNodeAddrs(in Input) []netip.Addr {
 	var out []netip.Addr
+	for _, n := range in.Networks {
+		for _, a := range n.Floating {
+			out = append(out, a.Addr)
+		}
+	}
 	for _, a := range nodeAddrs(in.Interfaces) {
 		out = append(out, a.Unmap().WithZone(""))
 	}
