@@ -244,7 +244,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 		d.log.Warn("the kernel answers no DNS queries, the resolver answers all", "error", err)
 	}
 	d.driver, err = attach.New(attach.Config{
-		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confiner: d.resolver.Lookups, Logger: cfg.Logger,
+		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confiner: d.resolver.Lookups, Router: d.overlay, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)

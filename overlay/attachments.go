@@ -40,6 +40,7 @@ func (o *Overlay) Attach(a Attachment) (peerName string, err error) {
 	if err := o.reconcile(false); err != nil && !o.works(a.ID) {
 		return "", errors.Join(fmt.Errorf("attach %s: %w", a.ID, err), o.kernel.removePort(a.ID))
 	}
+	o.routes.await(s, a)
 	return link.PeerName(a.ID), nil
 }
 

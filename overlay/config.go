@@ -84,7 +84,7 @@ func (c Config) complete(s State) State {
 	if s.WireGuardPort == 0 {
 		s.WireGuardPort = c.WireGuardPort
 	}
-	return s
+	return s.withSecondAddrs()
 }
 
 func bpfDir(runDir string) string { return filepath.Join(runDir, "bpf") }

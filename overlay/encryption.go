@@ -119,7 +119,7 @@ func (e *encryption) wantDevices(s State) []wireguard.Device {
 		return nil
 	}
 	devices := e.ring.Devices()
-	allowed := allowedAddrs(s)
+	allowed, ranges := allowedAddrs(s), allowedRanges(s)
 	for i := range devices {
 		if s.mesh().encrypted() {
 			devices[i].Addr = insideAddr(s.ID)
@@ -132,7 +132,7 @@ func (e *encryption) wantDevices(s State) []wireguard.Device {
 		}
 		for _, d := range devices {
 			if key, ok := p.key(d.Epoch); ok && p.Addr.IsValid() {
-				d.Peers[key.Key] = wireguard.Peer{Endpoint: netip.AddrPortFrom(p.Addr.Unmap(), key.Port), Allowed: allowed[p.Addr]}
+				d.Peers[key.Key] = wireguard.Peer{Endpoint: netip.AddrPortFrom(p.Addr.Unmap(), key.Port), Allowed: allowed[p.Addr], Ranges: ranges[p.Addr]}
 			}
 		}
 	}

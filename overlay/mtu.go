@@ -75,7 +75,7 @@ func (h hostInfo) overhead(n Network, p Peer) int {
 		return wireGuardOverhead(p.Addr) + vxlanOverhead(netip.IPv6Unspecified())
 	case n.encrypted():
 		return wireGuardOverhead(p.Addr)
-	case n.tunnelled() || !h.direct(p):
+	case n.tunnelled() || !h.direct(p) || is6(p.Addr) && n.hasRouter(): // routed packets take the tunnel, which fragments only over IPv4
 		return vxlanOverhead(p.Addr)
 	}
 	return 0

@@ -189,6 +189,7 @@ func (k *linuxKernel) readTables(current objects) error {
 		readTable(k.ebpf.Ciphers, func(a datapath.Addr, c datapath.Cipher) { current[cipherObject{a}] = c }),
 		readTable(k.ebpf.Inside, func(a, node datapath.Addr) { current[insideObject{a}] = node }),
 		readTable(k.ebpf.Endpoints, func(key datapath.EndpointKey, e datapath.Endpoint) { current[endpointObject{key}] = e }),
+		readTable(k.ebpf.Ranges, func(key datapath.RangeKey, e datapath.Endpoint) { current[rangeObject{key}] = e }),
 		readTable(k.ebpf.Ifaces, func(index uint32, i datapath.Iface) { current[ifaceObject{index}] = i }),
 		readTable(k.ebpf.OnLink, func(a datapath.Addr, on datapath.OnLink) { current[onLinkObject{a}] = on }),
 		readTable(k.ebpf.Direct, func(a datapath.Addr, index uint32) { current[directObject{a}] = index }),

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,7 @@ type Overlay struct {
 	stale      bool
 	marks      nodeMarks
 	ports      portMonitor
+	routes     containerRoutes
 	direct     directRouting
 	encryption encryption
 	// tunnelLimit is that of the last reconcile.
@@ -72,7 +74,8 @@ func NewPrepared(cfg Config, prepare func(*Overlay) error) (*Overlay, error) {
 }
 
 func newOverlay(cfg Config, k kernel, ring *wireguard.Keyring) *Overlay {
-	return &Overlay{cfg: cfg, kernel: k, encryption: encryption{ring: ring, changed: make(chan struct{})}, wake: make(chan struct{}, 1)}
+	routes := containerRoutes{awaited: map[string]time.Time{}, attached: make(chan struct{}, 1)}
+	return &Overlay{cfg: cfg, kernel: k, routes: routes, encryption: encryption{ring: ring, changed: make(chan struct{})}, wake: make(chan struct{}, 1)}
 }
 
 // adopt reads what an earlier process left, and repairs what it can without a state.
@@ -202,6 +205,7 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.removeDevices(o.kernel, s, host))
 	}
+	o.putContainerRoutes(host.ports, reread)
 	o.repairs.note(o.cfg.Logger, rest, o.current)
 	o.repairs.retain(devices, rest)
 	return err
@@ -210,7 +214,7 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 // allowed returns those of ops that may be done now.
 func (o *Overlay) allowed(ops []op) []op {
 	if o.state == nil {
-		return withoutState(ops, o.current)
+		return slices.DeleteFunc(withoutState(ops, o.current), func(op op) bool { return op.undoesRange(o.current, o.ports.attached) })
 	}
 	return ops
 }

@@ -88,6 +88,10 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 	common := Path{Place: PlaceNowhere, Overhead: vxlanOverhead(s.Local), MTU: innerMTU(s, host, s.mesh()), Tunnel: host.tunnel != 0}
 	return func(vni uint32, to netip.Addr) Path {
 		p := common
+		via, routed := routerOf(s.network(vni), current, to)
+		if routed {
+			to = via
+		}
 		if o.cfg.Driver == DriverBridge {
 			p.readBridge(s, host, current, vni, to)
 		} else {
@@ -95,6 +99,9 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 		}
 		if mesh := s.mesh(); p.Returns && vni == mesh.VNI && !mesh.encrypted() && o.takesPublished(p.Node) {
 			p.Direct, p.Overhead = true, 0
+		}
+		if routed && p.Direct { // longer packets travel in fragments
+			p.Direct, p.Overhead = false, common.Overhead
 		}
 		if p.Place == PlaceNode {
 			o.mu.Lock()

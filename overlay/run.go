@@ -29,6 +29,7 @@ func (o *Overlay) Run(ctx context.Context) error {
 	others.Go(func() { o.watch(ctx, link.Watch) })
 	others.Go(func() { o.watch(ctx, nft.Watch) })
 	others.Go(func() { o.watch(ctx, link.WatchIPsec) })
+	others.Go(func() { o.routeNewContainers(ctx) })
 	others.Go(func() { o.probePeers(ctx) })
 	if o.cfg.Relay != nil {
 		others.Go(func() { o.watch(ctx, o.cfg.Relay.Watch) })

@@ -96,6 +96,8 @@ type Network struct {
 	// containers may cause between nodes. With 0, or more than the paths support, the
 	// paths' MTU applies.
 	MTU int
+	// Ranges are further addresses of its containers. The mesh network has none.
+	Ranges []Range
 }
 
 // Endpoint is a container on another node.

@@ -40,6 +40,7 @@ func wantBridge(s State, host hostInfo) objects {
 		wantBridgePort(w, s, p)
 		w[mtuObject{p.ID}] = attachmentMTU(s, host, p.Attachment)
 	}
+	wantBridgeRanges(w, s, host)
 	wantUntracked(w, s, host)
 	wantSender(w, s, host)
 	return w

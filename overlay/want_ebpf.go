@@ -13,6 +13,7 @@ func wantEBPF(s State, host hostInfo) objects {
 	w := make(objects, len(s.Endpoints)+len(s.Peers)+8*len(host.ports)+16)
 	wantEgress(w, s)
 	wantAddresses(w, s)
+	wantRemoteRanges(w, s)
 	wantDirect(w, s, host)
 	wantOutput(w, s, host)
 	wantEncryption(w, s, host)
@@ -211,6 +212,7 @@ func wantEBPFPort(w objects, s State, p port) {
 		iface = iface.Internal()
 	}
 	w[ifaceObject{uint32(p.ifindex)}] = iface
+	wantEBPFRanges(w, s.network(p.VNI), p, mac)
 	w[hookObject{datapath.Hook{Program: datapath.Container, Ifindex: p.ifindex}}] = present{}
 	if p.filtered {
 		w[stackHook(p)] = present{}

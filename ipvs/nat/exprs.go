@@ -127,7 +127,7 @@ func number(i int) []byte { return binaryutil.NativeEndian.PutUint32(uint32(i)) 
 const first = uint32(unix.NFT_REG32_00)
 
 // find returns the rules that jump to the chain of a connection's service: meta nfproto, ip daddr . meta l4proto . th dport vmap @ports; ip daddr vmap @vips.
-// Connections into one of the subnets from outside of it skip the VIPs.
+// Connections into one of the subnets from outside of it skip the VIPs, unless a router of that network has sent them.
 func (t tables) find(subnets []netip.Prefix) [][]expr.Any {
 	behind := first + t.size/4
 	to := func(s *nftables.Set, more ...expr.Any) []expr.Any {
@@ -141,11 +141,20 @@ func (t tables) find(subnets []netip.Prefix) [][]expr.Any {
 	}
 	for _, s := range subnets {
 		if t.is(s.Addr()) {
-			out = append(out, slices.Concat(t.isVersion(), t.inSubnet(t.source+t.size, expr.CmpOpEq, s), t.inSubnet(t.source, expr.CmpOpNeq, s),
+			out = append(out, slices.Concat(t.isVersion(), t.inSubnet(t.source+t.size, expr.CmpOpEq, s), t.inSubnet(t.source, expr.CmpOpNeq, s), notRouted(),
 				[]expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}))
 		}
 	}
 	return append(out, to(t.vips))
+}
+
+// notRouted matches packets without wellknown.RangeMark of the overlay: meta mark & 0xff000000 != 0x32000000.
+func notRouted() []expr.Any {
+	return []expr.Any{
+		&expr.Meta{Key: expr.MetaKeyMARK, Register: first},
+		&expr.Bitwise{SourceRegister: first, DestRegister: first, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(0xff000000), Xor: make([]byte, 4)},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: first, Data: binaryutil.NativeEndian.PutUint32(0x32000000)},
+	}
 }
 
 // inSubnet compares the network part of the address at an offset in the header with that of a subnet.

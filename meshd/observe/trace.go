@@ -161,7 +161,9 @@ func (t *tracer) to(addr netip.Addr) {
 		}
 		return
 	}
-	t.outside(addr)
+	if !t.routed(addr) {
+		t.outside(addr)
+	}
 }
 
 // onNetwork follows a packet to a virtual IP or a container of a network.
@@ -178,7 +180,9 @@ func (t *tracer) onNetwork(n protocol.Network, addr netip.Addr) {
 			return
 		}
 	}
-	t.endpoint(n, addr)
+	if !t.second(n, addr) {
+		t.endpoint(n, addr)
+	}
 }
 
 // outside follows a packet that leaves the overlay, to a node's published port or to another machine.

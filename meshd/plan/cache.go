@@ -38,6 +38,7 @@ func (in Input) local() local {
 type part struct {
 	from      protocol.Network // what it was compiled from
 	endpoints []overlay.Endpoint
+	ranges    []heldRange
 	services  []ipvs.Service
 	targets   []ipvs.Target // of the mesh network
 	served    []served      // of the mesh network
@@ -81,6 +82,7 @@ func makePart(in local, n protocol.Network, old *part, c changes) *part {
 		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)
 		return out
 	}
+	out.ranges = rangesOn(n, c.nodes, in.Self)
 	if old != nil && old.names != nil && old.from.Name == n.Name {
 		out.names = old.names
 	} else {

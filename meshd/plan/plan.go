@@ -181,6 +181,7 @@ func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) ov
 			network.Subnets = append(network.Subnets, sub.Prefix)
 			network.Gateways = append(network.Gateways, sub.Gateway)
 		}
+		network.Ranges = parts[n.ID].overlayRanges()
 		s.Networks = append(s.Networks, network)
 		s.Endpoints = append(s.Endpoints, parts[n.ID].endpoints...)
 	}

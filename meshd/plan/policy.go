@@ -22,6 +22,7 @@ func (c *Compiler) assemblePolicy(in Input) policy.State {
 	}
 	all := joinWorkloads(in, c.parts)
 	for _, n := range in.Networks {
+		s.Routes = append(s.Routes, c.parts[n.ID].policyRoutes()...)
 		if n.Ingress {
 			s.IngressVNI, s.Restricted, s.Nodes = n.VNI, n.Restricted, allNodeAddrs(in)
 			for _, sub := range n.Subnets {
@@ -47,6 +48,7 @@ func joinWorkloads(in Input, parts map[string]*part) workloads {
 		p := parts[n.ID]
 		if p.workloads == nil {
 			p.workloads = workloadsOn(n, in.Self)
+			p.addSecondAddrs(in.Self)
 		}
 		for id, w := range p.workloads {
 			joined, other := *w, all[id]

@@ -87,7 +87,7 @@ func (al *allocations) allocateAddr(owner, networkID string, is6 bool) (p netip.
 	if set == nil {
 		return p, false, fmt.Errorf("network %s has no subnet yet", networkID)
 	}
-	if p, ok, err = set.allocate(is6); ok {
+	if p, ok, err = al.allocateAround(set, is6); ok {
 		al.record(owner, claim{networkID, p.Addr()})
 	}
 	return p, ok, err
@@ -109,6 +109,9 @@ func (al *allocations) reserveAddr(v clusterState, owner string, c claim) (netip
 		return p, fmt.Errorf("%s of network %s is in use by another task or container", c.addr, al.networks[c.network].name)
 	case other != "":
 		return p, fmt.Errorf("%s of network %s is in use by %s", c.addr, al.networks[c.network].name, nameOf(v, other))
+	}
+	if service := al.ranges.owner(s, c.addr); service != "" {
+		return p, fmt.Errorf("%s of network %s is a second address of %s", c.addr, al.networks[c.network].name, nameOf(v, service))
 	}
 	if err := s.Reserve(c.addr); err != nil {
 		return p, err

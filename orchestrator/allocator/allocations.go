@@ -29,6 +29,7 @@ type allocations struct {
 	claims   map[string][]claim
 	// owners is the inverse of claims.
 	owners map[claim]string
+	ranges listedRanges
 	// slots and stable are described in slots.go.
 	slots    map[slotKey]holder
 	stable   map[string]bool
@@ -51,6 +52,7 @@ func newAllocations(c *store.Cluster) *allocations {
 		vnis:            map[uint32]bool{},
 		claims:          map[string][]claim{},
 		owners:          map[claim]string{},
+		ranges:          listedRanges{},
 		slots:           map[slotKey]holder{},
 		stable:          map[string]bool{},
 		ports:           map[port]string{},

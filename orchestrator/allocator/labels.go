@@ -1,6 +1,7 @@
 package allocator
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -187,7 +188,7 @@ func CheckVIPs(v *store.View, id string, s *swarm.ServiceSpec) error {
 	}
 	for network, addrs := range wanted {
 		for _, a := range addrs {
-			if owner := ownerOf(v, id, claim{network, a}); owner != "" {
+			if owner := cmp.Or(ownerOf(v, id, claim{network, a}), secondOwner(v, id, s, a)); owner != "" {
 				return fmt.Errorf("label %s: %s of network %s is in use by %s", label.VIP, a, v.Network(network).Spec.Name, owner)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -29,6 +30,7 @@ func (l *Loop) Observe(e store.Event) {
 		if e.New == nil {
 			l.warnConflict(l.allocs.setAddrs(o.ID, nil))
 			l.allocs.setPorts(o.ID, nil)
+			l.allocs.setRanges(o.ID, nil)
 			l.allocs.setStable(o.ID, false)
 			return
 		}
@@ -80,6 +82,7 @@ func (l *Loop) observeService(s *store.Service) {
 	addrs, ports := claimsOfService(s)
 	l.warnConflict(l.allocs.setAddrs(s.ID, addrs))
 	l.allocs.setPorts(s.ID, ports)
+	l.allocs.setRanges(s.ID, ranges.Listed(s))
 	stable, _ := StableIP(s.Active().Labels)
 	if stable && !l.allocs.stable[s.ID] {
 		clear(l.exhausted) // its tasks may inherit addresses that are not free

@@ -56,6 +56,9 @@ func (l *Loop) avoidedPrefixes(tx *store.Tx) [][]netip.Prefix {
 	}
 	occupied := l.occupiedPrefixes(tx)
 	near := slices.Concat(occupied, ipam.Narrow(used))
+	for _, list := range l.allocs.ranges {
+		near = append(near, ipam.Narrow(list)...)
+	}
 	var out [][]netip.Prefix
 	if c := tx.Cluster(); c == nil || ipam.IsDefault(c.DefaultAddrPool) {
 		for _, margin := range ipam.Margins(append(used, reportedNetworks(tx)...)) {

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -146,7 +147,7 @@ func buildService(v *store.View, s *store.Service, n *store.Network) protocol.Se
 			out.Created, out.Labels, out.Held = s.CreatedAt, label.GuardHTTP(out.Labels), heldByVolumes(v, s)
 		}
 	} else {
-		out.Exposed = s.Endpoint.Ports
+		out.Exposed, out.Ranges = s.Endpoint.Ports, ranges.On(v, s.Active(), n.ID)
 	}
 	for _, vip := range s.Endpoint.VirtualIPs {
 		if vip.NetworkID == n.ID && vip.Addr.IsValid() {

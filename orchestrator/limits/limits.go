@@ -111,6 +111,9 @@ const (
 	// ServiceNetworks is how many networks a service is on. Each is an interface of
 	// every task.
 	ServiceNetworks = 100
+	// Ranges is how many entries the label mesh.ranges has, and SecondAddrs how many of their addresses are inside the service's networks.
+	Ranges      = 64
+	SecondAddrs = 256
 	// Aliases is how many further names a service has on one network.
 	Aliases = 256
 	// Mounts is how many mounts, secrets and configs a service has together.

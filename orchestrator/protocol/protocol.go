@@ -272,6 +272,8 @@ type Service struct {
 	Labels map[string]string `json:",omitempty"`
 	// VIPs is empty in endpoint mode dnsrr.
 	VIPs []netip.Addr `json:",omitempty"`
+	// Ranges are what its tasks may route or use on this network, besides their own addresses.
+	Ranges []netip.Prefix `json:",omitempty"`
 	// Aliases are additional names of the service on this network.
 	Aliases []string `json:",omitempty"`
 	// Ports are the ports that the service publishes on every node. They are set only on the

@@ -39,8 +39,9 @@ type Config struct {
 	Overlay Attacher
 	// Dir stores the data that the engine sends only once. It must last as long as the engine's networks do.
 	Dir string
-	// Confiner is optional.
+	// Confiner and Router are optional.
 	Confiner Confiner
+	Router   Router
 	Logger   *slog.Logger
 }
 
@@ -50,6 +51,11 @@ var _ map[Config]bool // it was released as comparable
 type Confiner interface {
 	// Confined reports whether a task must not reach that server. Call Driver.Reconfine when its result changes.
 	Confined(task string) bool
+}
+
+// Router gives containers their routes before their processes start. It is implemented by overlay.Overlay.
+type Router interface {
+	RouteContainers() (left bool)
 }
 
 const (
@@ -279,6 +285,9 @@ func (d *Driver) deleteEndpoint(r endpointRequest) (any, error) {
 // find there to their peers. It must be the one on the first network, and never the one on the mesh network,
 // where containers do not reach each other.
 func (d *Driver) operInfo(r endpointRequest) (any, error) {
+	if d.cfg.Router != nil {
+		d.cfg.Router.RouteContainers()
+	}
 	nothing := map[string]any{"Value": map[string]string{}}
 	e, ok := d.store.endpoint(r.EndpointID)
 	if !ok || e.Hosts == "" {

@@ -38,6 +38,7 @@ type Datapath struct {
 	Ifaces    Table[uint32, Iface]
 	Endpoints *CachedTable[EndpointKey, Endpoint]
 	Subnets   Table[SubnetKey, uint32]
+	Ranges    Table[RangeKey, Endpoint]
 	Peers     Table[Addr, uint32]
 	// OnLink are the peers whose direct frames are accepted. Direct are those that direct frames are sent to,
 	// with the device for each.

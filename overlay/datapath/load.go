@@ -29,6 +29,7 @@ func Load(dir string) (*Datapath, error) {
 	d.Ifaces = Table[uint32, Iface]{"ifaces", d.obj.MeshIfaces}
 	d.Endpoints = cached(Table[EndpointKey, Endpoint]{"endpoints", d.obj.MeshEndpoints})
 	d.Subnets = Table[SubnetKey, uint32]{"subnets", d.obj.MeshSubnets}
+	d.Ranges = Table[RangeKey, Endpoint]{"ranges", d.obj.MeshRanges}
 	d.Peers = Table[Addr, uint32]{"peers", d.obj.MeshPeers}
 	d.Direct = Table[Addr, uint32]{"direct", d.obj.MeshDirect}
 	d.OnLink = Table[Addr, OnLink]{"onlink", d.obj.MeshOnlink}

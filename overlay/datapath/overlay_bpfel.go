@@ -35,6 +35,7 @@ const (
 	overlayMapMeshOnlink        = "mesh_onlink"
 	overlayMapMeshPeers         = "mesh_peers"
 	overlayMapMeshQueries       = "mesh_queries"
+	overlayMapMeshRanges        = "mesh_ranges"
 	overlayMapMeshRequired      = "mesh_required"
 	overlayMapMeshSelf          = "mesh_self"
 	overlayMapMeshSenders       = "mesh_senders"
@@ -142,6 +143,7 @@ type overlayMapSpecs struct {
 	MeshOnlink     *ebpf.MapSpec `ebpf:"mesh_onlink"`
 	MeshPeers      *ebpf.MapSpec `ebpf:"mesh_peers"`
 	MeshQueries    *ebpf.MapSpec `ebpf:"mesh_queries"`
+	MeshRanges     *ebpf.MapSpec `ebpf:"mesh_ranges"`
 	MeshRequired   *ebpf.MapSpec `ebpf:"mesh_required"`
 	MeshSelf       *ebpf.MapSpec `ebpf:"mesh_self"`
 	MeshSenders    *ebpf.MapSpec `ebpf:"mesh_senders"`
@@ -197,6 +199,7 @@ type overlayMaps struct {
 	MeshOnlink     *ebpf.Map `ebpf:"mesh_onlink"`
 	MeshPeers      *ebpf.Map `ebpf:"mesh_peers"`
 	MeshQueries    *ebpf.Map `ebpf:"mesh_queries"`
+	MeshRanges     *ebpf.Map `ebpf:"mesh_ranges"`
 	MeshRequired   *ebpf.Map `ebpf:"mesh_required"`
 	MeshSelf       *ebpf.Map `ebpf:"mesh_self"`
 	MeshSenders    *ebpf.Map `ebpf:"mesh_senders"`
@@ -228,6 +231,7 @@ func (m *overlayMaps) Close() error {
 		m.MeshOnlink,
 		m.MeshPeers,
 		m.MeshQueries,
+		m.MeshRanges,
 		m.MeshRequired,
 		m.MeshSelf,
 		m.MeshSenders,

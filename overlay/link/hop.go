@@ -70,7 +70,7 @@ func (c *Netlink) PutHop(k HopKey, h Hop) error {
 		}
 	}
 	if h.Ifindex != 0 {
-		if err := c.enableIPv6At(k.To.Addr(), route.LinkIndex); err != nil {
+		if err := errors.Join(c.enableIPv6At(k.To.Addr(), h.Ifindex), c.validateRouted(k.Table, h.Ifindex)); err != nil {
 			return err
 		}
 	}

@@ -27,6 +27,8 @@ type Edge struct {
 	Sealed string
 	// Multicast are the subnets of networks with multicast.
 	Multicast string
+	// Ranges is a RangesKey.
+	Ranges string
 	// Resolver is Egress.Resolver, or zero if there are no gateways.
 	Resolver uint16
 }
@@ -51,6 +53,7 @@ func edgeChains(t *nftables.Table) []*nftables.Chain {
 		chain(edgeCross, nftables.ChainHookForward, nftables.ChainPriorityFilter),
 		chain(edgeSend, nftables.ChainHookOutput, nftables.ChainPriorityFilter),
 		chain(edgeLeave, nftables.ChainHookPostrouting, nftables.ChainPriorityMangle),
+		{Name: edgeFromRange, Table: t}, {Name: edgeToRange, Table: t},
 	}
 }
 
@@ -151,6 +154,7 @@ func EdgeOf() (e Edge, drops map[string]uint64, there bool, err error) {
 	if queries := args[kindQuery]; len(queries) > 0 {
 		e.Resolver = resolverIn(queries[0])
 	}
+	e.Ranges = strings.Join(args[kindRange], ",")
 	var want []string
 	for _, r := range e.rules() {
 		want = append(want, r.chain+" "+r.comment())
@@ -175,6 +179,7 @@ func (e Edge) rules() []edgeRule {
 	add(edgeArrive, "forged-mac", "", container, notAllowed(setMACs), drop())
 	add(edgeArrive, "own-link", "", container, inside(netip.MustParsePrefix("fe80::/10"), source4, source6), discard()) // neighbour discovery and the like
 	out = append(out, e.groupRules()...)
+	out = append(out, e.rangeHooks(edgeArrive)...)
 	add(edgeArrive, "forged-address", "4", container, isFamily(false), notAllowed(setAddrs4), drop())
 	add(edgeArrive, "forged-address", "6", container, isFamily(true), notAllowed(setAddrs6), drop())
 	add(edgeArrive, kindTunnel, port, container, udpPort(destinationPort, e.Port), drop())
@@ -224,11 +229,13 @@ func (e Edge) rules() []edgeRule {
 	add(edgeArrive, "relay", "", from(ownDevice), protocol(wellknown.RelayProtocol), discard())
 	add(edgeArrive, "no-endpoint", "", from(ownDevice), drop()) // from the tunnel, or out of WireGuard
 
+	out = append(out, e.rangeHooks(edgeTunnel)...)
 	add(edgeTunnel, kindTunnel, port+" 4", udpPort(destinationPort, e.Port), isFamily(false), notPeer(setPeers4, source4, 4), drop())
 	add(edgeTunnel, kindTunnel, port+" 6", udpPort(destinationPort, e.Port), isFamily(true), notPeer(setPeers6, source6, 16), drop())
 	add(edgeTunnel, "sender", "4", udpPort(destinationPort, e.Port), isFamily(false), markBySender(setMarks4, source4, 4))
 	add(edgeTunnel, "sender", "6", udpPort(destinationPort, e.Port), isFamily(true), markBySender(setMarks6, source6, 16))
 
+	out = append(out, e.rangeHooks(edgeCross)...)
 	add(edgeCross, "no-endpoint", "through", tunnel, toTunnel, drop())
 	for _, device := range []struct {
 		name string
@@ -241,6 +248,7 @@ func (e Edge) rules() []edgeRule {
 	add(edgeCross, "answers", "out", tunnel, toOthers(), direction(reply), accept())
 	add(edgeCross, "no-endpoint", "out", tunnel, toOthers(), drop())
 
+	out = append(out, e.rangeHooks(edgeSend)...)
 	for _, s := range networks { // of the node's own packets, only the refusals of PolicyTable enter a network
 		into := inside(s, destination4, destination6)
 		add(edgeSend, "refusal", s.String(), into, within(s, source4, source6), related(), prohibited(s.Addr().Is6()), accept())
@@ -255,5 +263,5 @@ func (e Edge) rules() []edgeRule {
 		add(edgeSend, "no-endpoint", s.String(), inside(s, destination4, destination6), toOurs(), toOthers(), drop())
 	}
 	add(edgeLeave, "unmark", "", toTunnel, unmark()) // or the tunnel's outer packet would be routed into the tunnel again
-	return out
+	return slices.Concat(out, e.rangeHooks(edgeLeave), e.rangeRules())
 }

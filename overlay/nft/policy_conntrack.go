@@ -72,7 +72,7 @@ func (f *PolicyFilter) connectionsOf(flow *conntrack.Flow) (list []policy.Connec
 	if c.Destination.Port() == f.resolver && slices.Contains(f.state.Gateways, c.Destination.Addr()) {
 		return nil
 	}
-	client, server := f.addresses[c.Source.Addr()], f.addresses[response.IP.SourceAddress]
+	client, server := f.addressOf(c.Source.Addr(), response.IP.SourceAddress), f.addressOf(response.IP.SourceAddress, c.Source.Addr())
 	// A machine outside can have an address of an overlay network. Its connections to and from containers are on the ingress network.
 	external := func(a policy.Address) bool { return a.Local && a.VNI == f.state.IngressVNI }
 	if client.Local && (external(client) || !external(server)) {

@@ -150,13 +150,13 @@ func (f *PolicyFilter) eventsOf(k eventKind, key []byte, count uint64) (events [
 		Protocol: protocolOf(key[2*size]), Source: netip.AddrPortFrom(source, 0),
 		Destination: netip.AddrPortFrom(destination, binary.BigEndian.Uint16(key[2*size+4:])),
 	}}
-	if a := f.addresses[source]; a.Local && k.way != inward {
+	if a := f.addressOf(source, destination); a.Local && k.way != inward {
 		e.VNI = a.VNI
 		if events = append(events, e); k.refused {
 			return events
 		}
 	}
-	if a := f.addresses[destination]; a.Local && k.way != outward {
+	if a := f.addressOf(destination, source); a.Local && k.way != outward {
 		e.VNI, e.Inbound = a.VNI, true
 		events = append(events, e)
 	}

@@ -108,6 +108,7 @@ func (t *policyTable) addHooks(resolver uint16) {
 		c.add(confirmed(), notProtocol(unix.IPPROTO_TCP), accept())
 	}
 	leave.add(notFrom(hostDevices), accept())
+	leave.add(routedPacket(), accept())
 	leave.add(notIn(t.source, setLocal), drop())
 	for _, number := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
 		leave.add(portOf(number, destinationPort, resolver), isIn(t.destination, setGateways), accept())
@@ -115,6 +116,7 @@ func (t *policyTable) addHooks(resolver uint16) {
 	}
 	leave.add(isIn(t.source, setIngress), goTo(string(outward)))
 
+	cross.add(routedPacket(), goTo(chainRouted))
 	// While routes are missing, packets for containers take the default route. They must not confirm a connection there.
 	cross.add(to(hostDevices), notIn(t.destination, setLocal), drop())
 	cross.add(fromOthers(), isIn(t.source, setGateways), drop()) // IPv6 accepts the node's own address from outside
@@ -139,7 +141,7 @@ func (t *policyTable) addWay(w way, ends ...policyEnd) {
 	decide, refuse := t.addChain(string(w)), t.addChain(w.refusal())
 	for _, e := range ends {
 		decide.add(isIn(e.addr, setGuarded), jump(chainStrict))
-		refuse.add(notIn(e.addr, setKnown), drop()) // the state that knows it may be about to arrive
+		refuse.add(unroutedPacket(), notIn(e.addr, setKnown), drop()) // the state that knows it may be about to arrive
 	}
 	for _, e := range ends {
 		decide.add([]expr.Any{e.addr, &expr.Lookup{SourceRegister: register, SetName: e.rules, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true}})
@@ -170,6 +172,8 @@ func (t *policyTable) addRefusals() {
 	route := t.addHook(policyRefusal, nftables.ChainHookOutput, *nftables.ChainPriorityMangle)
 	route.Type = nftables.ChainTypeRoute
 	route.add(unrelated(), accept())
+	route.add(routedConnection(), protocol(unix.IPPROTO_TCP), routeLikeConnection())
+	route.add(routedConnection(), prohibited(t.v6), t.fromQuoted(), routeLikeConnection(), accept())
 	route.add(protocol(unix.IPPROTO_TCP), isIn(t.source, setKnown), []expr.Any{
 		&expr.Immediate{Register: register, Data: binaryutil.BigEndian.PutUint16(refusalWindow)},
 		&expr.Payload{

@@ -21,13 +21,15 @@ type policyCompiler struct {
 	// restricted has the narrowest range first.
 	restricted []netip.Prefix
 	// local are the services, containers and stacks with a container on this node.
-	local map[policy.Peer]bool
+	local  map[policy.Peer]bool
+	routes []ownedRoute
 }
 
 func compilePolicy(s policy.State, grants []policy.Grant, v6 bool, resolver uint16) *policyTable {
 	c := policyCompiler{policyTable: newPolicyTable(v6, resolver), ingress: s.IngressVNI, local: map[policy.Peer]bool{}}
 	c.restricted = slices.DeleteFunc(slices.Clone(s.Restricted), func(p netip.Prefix) bool { return !c.has(p.Addr()) })
 	slices.SortStableFunc(c.restricted, func(a, b netip.Prefix) int { return b.Bits() - a.Bits() })
+	c.routes = c.ownedRoutes(s)
 	for _, a := range s.Gateways {
 		c.put(setGateways, a, "")
 	}
@@ -42,6 +44,7 @@ func compilePolicy(s policy.State, grants []policy.Grant, v6 bool, resolver uint
 	for _, w := range s.Workloads {
 		c.addWorkload(w)
 	}
+	c.addRouted()
 	for _, g := range grants {
 		c.put(grantSet(g.Workload, g.Ports), g.Addr, "")
 	}
@@ -135,6 +138,7 @@ func (c policyCompiler) addSide(a netip.Addr, s workloadSide) {
 		if peer, possible := match(s, r); possible {
 			chain.add(c.matchPorts(r.Ports), peer, back())
 		}
+		c.allowRouted(chain, s, r)
 	}
 	chain.add(goTo(s.way.refusal()))
 }

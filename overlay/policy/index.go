@@ -27,8 +27,13 @@ func NewIndex(s State) *Index {
 	return x
 }
 
-// Owner returns the workload that has an address, or nil.
-func (x *Index) Owner(vni uint32, addr netip.Addr) *Workload { return x.owners[place{vni, addr}] }
+// Owner returns the workload that has or routes an address, or nil.
+func (x *Index) Owner(vni uint32, addr netip.Addr) *Workload {
+	if w := x.owners[place{vni, addr}]; w != nil {
+		return w
+	}
+	return x.owners[place{vni, x.State.Router(vni, addr)}]
+}
 
 // Ends returns the ends of a connection, without DNS names. On the ingress network the far end is never a workload: a task that calls a
 // published port calls a node, and arrives with the address of its own node.

@@ -13,6 +13,27 @@ type State struct {
 	Restricted []netip.Prefix
 	// Workloads are those on the node's networks, sorted by ID. They are never modified, so an equal pointer means no change.
 	Workloads []*Workload
+	// Routes give addresses without a workload to that of a router.
+	Routes []Route
+}
+
+// Route is a range behind a router on an overlay network. The narrowest one applies.
+type Route struct {
+	VNI    uint32
+	Prefix netip.Prefix
+	// Via is the router's own address. If it is unset, the range has no router.
+	Via netip.Addr
+}
+
+// Router returns the address of the router for an address, or the zero value.
+func (s State) Router(vni uint32, addr netip.Addr) netip.Addr {
+	var found Route
+	for _, r := range s.Routes {
+		if r.VNI == vni && r.Prefix.Contains(addr) && r.Prefix.Bits() > found.Prefix.Bits() {
+			found = r
+		}
+	}
+	return found.Via
 }
 
 // Workload is a group of containers with one identity and one policy: the tasks of a service, its hook, or a container started by hand.

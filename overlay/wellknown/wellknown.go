@@ -1,4 +1,4 @@
-// Package wellknown has the default port numbers, and the addresses of multicast. It has no dependencies, so that the data plane and the control plane can import it.
+// Package wellknown has the default port numbers, marks of packets, and the addresses of multicast. It has no dependencies, so that the data plane and the control plane can import it.
 //
 // This package is internal to meshd. Other modules should not import it.
 package wellknown
@@ -11,3 +11,6 @@ const (
 	WireGuardPort = 51820
 	DNSPort       = 53
 )
+
+// RangeMark is the upper byte of the mark of packets between a network and its routed ranges. The other bytes are the VNI.
+const RangeMark = 0x32000000

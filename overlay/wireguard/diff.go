@@ -25,7 +25,7 @@ func change(want Device, have *wgtypes.Device, published map[Key]netip.AddrPort,
 	if port := int(want.Port); have.ListenPort != port {
 		c.ListenPort = &port
 	}
-	owners, known, has := want.owners(), map[Key]wgtypes.Peer{}, map[netip.Addr]Key{}
+	owners, known, has := want.owners(), map[Key]wgtypes.Peer{}, map[netip.Prefix]Key{}
 	var orphans []net.IPNet
 	for _, p := range have.Peers {
 		key := Key(p.PublicKey)
@@ -35,8 +35,8 @@ func change(want Device, have *wgtypes.Device, published map[Key]netip.AddrPort,
 			continue
 		}
 		for _, ip := range p.AllowedIPs {
-			a, ok := addrOf(ip)
-			if _, wanted := owners[a]; !ok || !wanted {
+			a := prefixOf(ip)
+			if _, wanted := owners[a]; !wanted {
 				orphans = append(orphans, ip)
 			}
 			has[a] = key
@@ -46,7 +46,7 @@ func change(want Device, have *wgtypes.Device, published map[Key]netip.AddrPort,
 		p := want.Peers[key]
 		old, there := known[key]
 		pc := wgtypes.PeerConfig{PublicKey: wgtypes.Key(key), UpdateOnly: there}
-		for _, a := range p.Allowed {
+		for _, a := range p.prefixes() {
 			if has[a] != key {
 				pc.AllowedIPs = append(pc.AllowedIPs, netOf(a))
 			}
@@ -87,27 +87,33 @@ func sink(addrs []net.IPNet) []wgtypes.PeerConfig {
 }
 
 // owners returns which peer should have each address.
-func (d Device) owners() map[netip.Addr]Key {
-	out := map[netip.Addr]Key{}
+func (d Device) owners() map[netip.Prefix]Key {
+	out := map[netip.Prefix]Key{}
 	for key, p := range d.Peers {
-		for _, a := range p.Allowed {
+		for _, a := range p.prefixes() {
 			out[a] = key
 		}
 	}
 	return out
 }
 
-// netOf returns the range that contains only a.
-func netOf(a netip.Addr) net.IPNet {
-	return net.IPNet{IP: a.AsSlice(), Mask: net.CIDRMask(a.BitLen(), a.BitLen())}
+// prefixes returns the peer's AllowedIPs.
+func (p Peer) prefixes() []netip.Prefix {
+	out := slices.Clone(p.Ranges)
+	for _, a := range p.Allowed {
+		out = append(out, netip.PrefixFrom(a, a.BitLen()))
+	}
+	return out
 }
 
-// addrOf returns the address of a range with a single one, or false for other ranges.
-func addrOf(n net.IPNet) (netip.Addr, bool) {
-	a, ok := netip.AddrFromSlice(n.IP)
-	a = a.Unmap()
+func netOf(p netip.Prefix) net.IPNet {
+	return net.IPNet{IP: p.Addr().AsSlice(), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
+}
+
+func prefixOf(n net.IPNet) netip.Prefix {
+	a, _ := netip.AddrFromSlice(n.IP)
 	ones, _ := n.Mask.Size()
-	return a, ok && ones == a.BitLen()
+	return netip.PrefixFrom(a.Unmap(), ones)
 }
 
 func endpointOf(a *net.UDPAddr) netip.AddrPort {

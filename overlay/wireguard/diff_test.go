@@ -15,7 +15,7 @@ import (
 // model simulates a device according to WireGuard's documentation.
 type model struct {
 	d     wgtypes.Device
-	owner map[netip.Addr]wgtypes.Key
+	owner map[netip.Prefix]wgtypes.Key
 }
 
 func (m *model) find(key wgtypes.Key) int {
@@ -35,7 +35,7 @@ func (m *model) configure(t *testing.T, c wgtypes.Config, now time.Time) {
 		switch {
 		case pc.Remove && i >= 0:
 			m.d.Peers = slices.Delete(m.d.Peers, i, i+1)
-			maps.DeleteFunc(m.owner, func(_ netip.Addr, k wgtypes.Key) bool { return k == pc.PublicKey })
+			maps.DeleteFunc(m.owner, func(_ netip.Prefix, k wgtypes.Key) bool { return k == pc.PublicKey })
 			continue
 		case pc.Remove, pc.ReplaceAllowedIPs:
 			t.Fatalf("the peer has no addresses for a moment, or does not exist: %+v", pc)
@@ -51,7 +51,7 @@ func (m *model) configure(t *testing.T, c wgtypes.Config, now time.Time) {
 			m.d.Peers[i].PersistentKeepaliveInterval = *pc.PersistentKeepaliveInterval
 		}
 		for _, ip := range pc.AllowedIPs {
-			a, _ := addrOf(ip)
+			a := prefixOf(ip)
 			m.owner[a] = pc.PublicKey
 		}
 	}
@@ -70,7 +70,7 @@ func TestChangeReachesAnyState(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	now := time.Now()
 	for range 200 {
-		m := &model{owner: map[netip.Addr]wgtypes.Key{}}
+		m := &model{owner: map[netip.Prefix]wgtypes.Key{}}
 		for range 10 {
 			want := randomDevice(rng)
 			before := maps.Clone(m.owner)
@@ -81,7 +81,7 @@ func TestChangeReachesAnyState(t *testing.T) {
 			if again := change(want, &m.d, nil, now); again != nil {
 				t.Fatalf("a second change is needed: %+v", again)
 			}
-			got := map[netip.Addr]Key{}
+			got := map[netip.Prefix]Key{}
 			for a, k := range m.owner {
 				got[a] = Key(k)
 			}
@@ -96,11 +96,11 @@ func TestChangeReachesAnyState(t *testing.T) {
 }
 
 // untouched fails the test if a change contains an address that stays with its peer.
-func untouched(t *testing.T, c wgtypes.Config, before map[netip.Addr]wgtypes.Key, after map[netip.Addr]Key) {
+func untouched(t *testing.T, c wgtypes.Config, before map[netip.Prefix]wgtypes.Key, after map[netip.Prefix]Key) {
 	t.Helper()
 	for _, pc := range c.Peers {
 		for _, ip := range pc.AllowedIPs {
-			a, _ := addrOf(ip)
+			a := prefixOf(ip)
 			if was, had := before[a]; had && after[a] == Key(was) {
 				t.Fatalf("%s stays with its peer, and is taken from it for a moment", a)
 			}

@@ -34,6 +34,8 @@ type Peer struct {
 	Endpoint netip.AddrPort
 	// Allowed are the addresses that the peer may send from, and that are routed to it.
 	Allowed []netip.Addr
+	// Ranges are further such addresses.
+	Ranges []netip.Prefix
 }
 
 // Status is the state of a peer.

@@ -66,6 +66,7 @@ func TestPolicy(t *testing.T) {
 			if *policyAll || !setup.encrypted { // restarts are slow, and the other setups have both drivers
 				l.testRestart() // its daemons log to t
 			}
+			l.run("ranges", func() { l.testRanges(t) })
 		})
 	}
 }

@@ -40,6 +40,15 @@ for name in shop/{web,api,worker}:{1.0,1.1,2.0}; do
 	publish "$name" "$work/shop" "{\"Env\":[$path,\"VERSION=${name#*:}\"],\"Cmd\":[\"sample\",\"serve\"],\"ExposedPorts\":{\"8080/tcp\":{}}}"
 done
 
+root "$work/vpn" wireguard-tools wireguard-go iproute2 bash busybox
+install -m 755 /dev/stdin "$work/vpn/entrypoint" <<'END'
+#!/bin/sh -e
+mkdir -p /dev/net
+mknod /dev/net/tun c 10 200 # for kernels without WireGuard
+exec "$@"
+END
+publish shop/vpn:1.0 "$work/vpn" "{\"Env\":[$path],\"Entrypoint\":[\"/entrypoint\"]}"
+
 root "$work/redis" redis-server
 publish library/redis:8 "$work/redis" "{\"Env\":[$path],\"User\":\"redis\",\"WorkingDir\":\"/data\",\"Cmd\":[\"redis-server\",\"--protected-mode\",\"no\"]}"
 

@@ -106,10 +106,15 @@ int balance_container(struct __sk_buff *skb)
 	if (!s || !n || parse(skb, &s->p, vni))
 		return forward(skb, MESH_BALANCE_CONTAINER);
 	leave_to_former(skb, s, n, vni, MESH_BALANCE_CONTAINER);
-	/* A container receives only its own packets, so it has no errors about those of others. */
-	if (is_error(&s->p) && quotes(skb, vni) && same_addr(&s->key.src, &s->p.src) &&
-	    (error_back(skb, s, MESH_BALANCE_CONTAINER, &verdict) || error_on(skb, s, MESH_BALANCE_CONTAINER, &verdict)))
-		return verdict;
+	/* Only a router has errors about the packets of others. They are about responses, so they count against no backend. */
+	if (is_error(&s->p) && quotes(skb, vni)) {
+		int own = same_addr(&s->key.src, &s->p.src);
+
+		if (own && error_back(skb, s, MESH_BALANCE_CONTAINER, &verdict))
+			return verdict;
+		if ((own || skb->cb[2] == MESH_ROUTER) && error_on(skb, s, MESH_BALANCE_CONTAINER, &verdict))
+			return verdict;
+	}
 	if (!has_ports(&s->p))
 		return other_protocol(skb, &s->p, vni);
 	if (s->p.unknown)

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -100,6 +101,11 @@ func ownerOf(v *store.View, addr netip.Addr) string {
 			if c.Subnet.Contains(addr) {
 				return "the subnet of network " + n.Spec.Name
 			}
+		}
+	}
+	for _, s := range v.Services() {
+		if slices.ContainsFunc(ranges.Listed(s), func(p netip.Prefix) bool { return p.Contains(addr) }) {
+			return "a range of service " + s.Spec.Name
 		}
 	}
 	return ""

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -101,6 +102,9 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 		}
 		if err := spec.CheckMulticast(tx.View, req); err != nil {
 			return err
+		}
+		if err := ranges.CheckSubnets(tx.View, n.Spec.IPAMOptions); err != nil {
+			return fault.Invalid("%v", err)
 		}
 		spec.ApplyDefaultEncryption(tx.Cluster(), n)
 		if err := spec.CheckEncryption(tx.View, n, h.Ports); err != nil {

@@ -80,6 +80,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := checkFiles(v, spec, selfID); err != nil {
 		return err
 	}
+	if err := checkRanges(v, spec, v.Service(selfID)); err != nil {
+		return err
+	}
 	if err := allocator.CheckVIPs(v, selfID, spec); err != nil {
 		return fault.Invalid("%v", err)
 	}

@@ -7,6 +7,7 @@
 #include "internal.h"
 #include "multicast.h"
 #include "nd.h"
+#include "ranges.h"
 #include "send.h"
 
 /* set_source_mac sets this node's MAC as the frame's source: the task's node does not know containers that call a published port. */
@@ -72,8 +73,11 @@ static __always_inline int forward_from(struct __sk_buff *skb, const struct ifac
 		return to_endpoint(skb, vni, to);
 	}
 	if (!(in->flags & IFACE_MESH)) {
+		to = to ?: router(vni, &p->dst, &p->src);
 		if (!to)
 			return drop(DROP_NO_ENDPOINT);
+		if (needs_tunnel(in, to, p))
+			return tunnel(skb, vni, &to->node);
 		return to_endpoint(skb, vni, to);
 	}
 	if (to && to->flags & ENDPOINT_HOST)
@@ -162,9 +166,10 @@ int from_container(struct __sk_buff *skb)
 	}
 	if (to_group(in, &p))
 		return in->flags & IFACE_RELAYED ? TC_ACT_SHOT : drop(DROP_MULTICAST);
-	if (!same_addr(&p.src, p.v6 ? &in->addr6 : &in->addr4))
+	if (!same_addr(&p.src, p.v6 ? &in->addr6 : &in->addr4) && !may_use(ifindex, in, &p))
 		return drop(DROP_FORGED_ADDRESS);
 	mark(skb, in->vni, &none);
+	skb->cb[2] = in->flags & IFACE_ROUTER;
 	if (in->flags & IFACE_INTERNAL && !is_query(skb, in->vni, &p))
 		skb->cb[0] = MESH_CB(in->vni, MESH_ANSWER);
 	required = required_stages();

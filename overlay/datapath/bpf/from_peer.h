@@ -4,6 +4,7 @@
 #define MESH_FROM_PEER_H
 
 #include "multicast.h"
+#include "ranges.h"
 #include "send.h"
 
 /* The EtherType of the frames with which meshd tests the tunnel (overlay/probe/tunnel.go). It receives those that from_tunnel accepts. */
@@ -16,10 +17,12 @@ static __always_inline int forward_to(struct __sk_buff *skb, const struct packet
 	if (verdict == MESH_TO_NODE)
 		return to_node(skb);
 
-	struct endpoint *to = endpoint(vni, &p->dst);
+	struct endpoint *to = endpoint(vni, &p->dst) ?: router(vni, &p->dst, &p->src);
 
 	if (!to)
 		return drop(DROP_NO_ENDPOINT);
+	if (is_foreign(vni, to, p))
+		return drop(DROP_FORGED_ADDRESS);
 	if (verdict == MESH_ANSWER)
 		return drop(DROP_ISOLATED);
 	/* Never forward a plain packet to another node: two nodes with different states would send it back and forth. */
@@ -98,17 +101,16 @@ static __always_inline int from_outer(struct __sk_buff *skb)
 }
 
 /*
- * from_cipher finds the network by the destination address, as from_link does. WireGuard has checked that the
+ * from_cipher finds the network by the address that is not in a routed range. WireGuard has checked that the
  * source is one of the peer's containers (its AllowedIPs). This program checks that it is on the same network.
  */
 SEC("tc")
 int from_cipher(struct __sk_buff *skb)
 {
-	struct subnet_key key = { .prefixlen = 128 };
 	struct endpoint *from;
 	struct mesh_addr node;
 	struct packet p;
-	__u32 *vni;
+	__u32 vni;
 
 	if (for_tunnel(skb)) {
 		skb->mark = INSIDE_MARK;
@@ -116,15 +118,14 @@ int from_cipher(struct __sk_buff *skb)
 	}
 	if (put_header(skb) || parse(skb, &p))
 		return drop(DROP_NOT_IP);
-	key.addr = p.dst;
-	vni = bpf_map_lookup_elem(&mesh_subnets, &key);
-	if (!vni || !encrypted(*vni))
+	vni = network_of(&p.dst) ?: network_of(&p.src);
+	if (!encrypted(vni))
 		return of_relay(skb, &p) ? TC_ACT_SHOT : drop(DROP_FOREIGN_NETWORK);
-	from = endpoint(*vni, &p.src);
+	from = endpoint(vni, &p.src) ?: router(vni, &p.src, &p.dst);
 	if (!from || from->ifindex || !(from->flags & ENDPOINT_ENCRYPTED))
 		return drop(DROP_FORGED_ADDRESS);
 	node = from->node;
-	mark(skb, *vni, &node);
+	mark(skb, vni, &node);
 	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
 	return forward_to(skb, &p);
 }

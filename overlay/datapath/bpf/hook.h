@@ -80,6 +80,9 @@ enum mesh_verdict {
 /* With MESH_BALANCE_UNDERLAY, cb[2] has this value if the device is no Ethernet device. The balancer adds the header where it needs one. */
 #define MESH_LAYER3 1
 
+/* From a container's guard to the balancer, cb[2] has this value if the container receives packets for others: see ranges.h. */
+#define MESH_ROUTER 0x40
+
 #define MESH_CB(vni, verdict) (((__u32)(vni) << 8) | (verdict))
 #define MESH_CB_VNI(cb0) ((cb0) >> 8)
 #define MESH_CB_VERDICT(cb0) ((cb0) & 0xff)

@@ -2,6 +2,7 @@ package ebpf
 
 import (
 	"crypto/sha256"
+	"encoding/binary"
 	"math/bits"
 	"net/netip"
 
@@ -38,6 +39,11 @@ func compile(s policy.State, grants []policy.Grant) content {
 	}
 	for _, w := range remote {
 		c.addRules(w, func(p policy.Peer) bool { return here[p] })
+	}
+	for _, r := range s.Routes {
+		var network side
+		binary.NativeEndian.PutUint32(network[:], r.VNI)
+		c.ranges[rangeKeyOf(network, r.Prefix)] = rangeValue{Peer: peer(datapath.AddrOf(r.Via))}
 	}
 	c.mark(s.Gateways, ownerGateway|ownerNode)
 	c.mark(s.Nodes, ownerNode)
@@ -107,9 +113,13 @@ func (c content) addRanges(s side, rules []policy.Rule, restricted []netip.Prefi
 			}
 			v.Restricted = flag(isRestricted[around], 1)
 		}
-		subnet := datapath.SubnetKeyOf(p)
-		c.ranges[rangeKey{Bits: rangeBits + subnet.Bits, Side: s, V6: flag(p.Addr().Is6(), 1), Addr: subnet.Addr}] = v
+		c.ranges[rangeKeyOf(s, p)] = v
 	}
+}
+
+func rangeKeyOf(s side, p netip.Prefix) rangeKey {
+	subnet := datapath.SubnetKeyOf(p)
+	return rangeKey{Bits: rangeBits + subnet.Bits, Side: s, V6: flag(p.Addr().Is6(), 1), Addr: subnet.Addr}
 }
 
 // ruleSet is the content of a map of rules, whose values mean nothing.

@@ -153,12 +153,12 @@ __noinline int is_related(struct __sk_buff *skb, struct pair *pair)
 		k.sport = q.dport;
 		k.dport = q.sport;
 	}
+	refresh(pair, &s->key);
 	if (same_addr(&q.src, &s->p.src)) {
-		refresh(pair, &s->key);
 		if (is_lookup(pair, &k))
 			return 1;
-	} else if (!s->inbound || k.vni != INGRESS(state)) {
-		return 0; /* there are routers only on the way to the outside */
+	} else if (is_external(pair) ? !s->inbound : !routes(pair, &s->p.src, &q.src)) {
+		return 0; /* there are routers only on the way to the outside, and to ranges */
 	}
 	f = flow_of(&k);
 	return f && !(f->flags & FLOW_ENDED);

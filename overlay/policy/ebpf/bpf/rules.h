@@ -114,11 +114,35 @@ static __always_inline int is_external(const struct pair *pair)
 	return pair->vni == INGRESS(pair->state);
 }
 
+/* router_of finds the router of an address. Routes are ranges whose side is the VNI, and whose peer is the router's address. */
+static __always_inline struct owner *router_of(const struct pair *pair, struct owner_key *of)
+{
+	struct range_key k = { .bits = ALL_BITS(k), .side = {{of->vni}}, .v6 = !is_v4(&of->addr), .addr = of->addr };
+	struct range *route = LOOKUP(ranges, pair->state, &k);
+
+	if (!route)
+		return NULL;
+	of->addr = route->peer;
+	return LOOKUP(owners, pair->state, of);
+}
+
 static __always_inline struct owner *owner_of(const struct pair *pair, const struct mesh_addr *addr)
 {
 	struct owner_key k = { .vni = pair->vni, .addr = *addr };
+	struct owner *o = LOOKUP(owners, pair->state, &k);
 
-	return LOOKUP(owners, pair->state, &k);
+	return o || is_external(pair) ? o : router_of(pair, &k);
+}
+
+/* routes reports whether the container with the address `via` is the router of another address. */
+__noinline int routes(const struct pair *pair, const struct mesh_addr *via, const struct mesh_addr *addr)
+{
+	struct owner_key k;
+
+	if (!pair || !via || !addr)
+		return 0;
+	k = (struct owner_key){ .vni = pair->vni, .addr = *addr };
+	return router_of(pair, &k) && same_addr(&k.addr, via);
 }
 
 /* range_of returns the narrowest range of a side that contains the far end. */
@@ -203,7 +227,7 @@ static __always_inline int allows_external(const struct pair *pair, struct rule_
 	return LOOKUP(grants, pair->state, k) != NULL;
 }
 
-/* decide reports whether a request passes. It needs at most eight lookups. The verifier checks such a global function only once. */
+/* decide reports whether a request passes. It needs at most eight lookups, and two more for a routed address. The verifier checks such a global function only once. */
 __noinline int decide(const struct pair *pair, __u32 request)
 {
 	struct rule_key k = { .bits = ALL_BITS(k), .protocol = request >> 16 & 0xff, .port = request };

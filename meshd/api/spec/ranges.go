@@ -1,0 +1,28 @@
+package spec
+
+import (
+	"cmp"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/orchestrator/allocator"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/ranges"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// checkRanges checks the label mesh.ranges. Any node may get a container that the ranges must reach, so all must know the label.
+func checkRanges(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
+	added, err := ranges.Admit(v, s, old)
+	for _, r := range added {
+		err = cmp.Or(err, allocator.CheckSecondAddrs(v, r))
+	}
+	if err != nil {
+		return fault.Invalid("label %s: %v", label.Ranges, err)
+	}
+	if len(added) == 0 {
+		return nil
+	}
+	return v.Require("label "+label.Ranges, store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+}
