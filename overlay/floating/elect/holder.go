@@ -171,7 +171,7 @@ func (m *machine) announceAgain() {
 	if m.hooked() {
 		pause = second
 		// A candidate that is cut off believes that it is the last one, and runs the hook once. The cluster has the last word.
-		lastWord := !m.lone() || m.in.connected && m.addr.Last == m.claim
+		lastWord := !m.lone() || m.in.connected && m.addr.Last.Node == m.self
 		for _, id := range m.others {
 			age := m.peers.age(id)
 			t.repeat = t.repeat || (age == firstRetry || age == lastRetry) && lastWord
@@ -205,7 +205,7 @@ func (m *machine) successor() string {
 		return t.to
 	case m.job.kind != standby:
 		return "" // its hook could finish after that of the successor
-	case m.addr.Last == m.claim && fit(m.addr.MoveTo) > unable:
+	case m.addr.Last.Node == m.self && m.addr.Last != m.spent && fit(m.addr.MoveTo) > unable:
 		return m.addr.MoveTo
 	case m.leaving || !m.listed() || worse >= startTime || worse >= settle && !m.in.Unready:
 		return best

@@ -24,8 +24,10 @@ type machine struct {
 	job   job
 	// claim names the holder, and top is the newest claim that anybody has made.
 	claim, top floating.Claim
-	watch      watch
-	tenure     tenure
+	// spent is what the managers knew at the last release. A request to move that comes with it is out of date.
+	spent  floating.Claim
+	watch  watch
+	tenure tenure
 
 	// witnessAt is the time of the witness's last response, and witnessMissed the number of probes since.
 	witnessAt, witnessMissed ticks
@@ -202,6 +204,7 @@ func (m *machine) take(from, reason string) {
 
 func (m *machine) release(to, reason string) {
 	m.phase, m.tenure, m.watch = releasing, tenure{}, newWatch(m.now)
+	m.spent = m.addr.Last
 	m.start(releasing, to, reason)
 }
 

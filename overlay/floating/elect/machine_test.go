@@ -219,6 +219,16 @@ func TestHandover(t *testing.T) {
 			w.wantAtMost(1, 0, 100*ms)
 		})
 	}
+	anywhere.of(2).run(t, "a request counts once", func(w *world, holder, next *node) {
+		w.loseQuorum()
+		w.addr.MoveTo = next.id
+		holder.m.set(w.addr)
+		w.then(3*sec, next)
+		w.powerOff(next)
+		w.run(3 * sec)
+		w.start(next)
+		w.then(5*sec, holder)
+	})
 	anywhere.run(t, "one side dies", func(w *world, _, next *node) {
 		w.addr.MoveTo = next.id
 		w.run(w.upTo(sec))
