@@ -31,6 +31,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/addresses"
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/doctor/selftest"
@@ -286,6 +287,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 // registerHandlers registers the handlers for requests of managers.
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
+	forwarding.Register(calls, engine.Dial)
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
 	calls.Handle(disk.OrderPath, d.disk)

@@ -15,6 +15,7 @@
 //	containers  containers, also on networks of the swarm
 //	volumes     moves, backups, exports and imports of volumes
 //	addresses   floating addresses
+//	forwarding  connections of "meshctl forward"
 //	system      ping, version, info, events
 //	mesh        requests that Docker does not have: /mesh/..., /metrics
 //	engine      the proxy, and translation for engines that are older than the client

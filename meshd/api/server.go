@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/api/images"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/mesh"
@@ -146,6 +147,7 @@ func New(c Config) *Server {
 		}).Routes(),
 		ch.Routes(),
 		e.Routes(),
+		(&forwarding.Handlers{Node: c.Node, Audit: s.audit, Log: c.Logger}).Routes(),
 		pins.Routes(),
 		addresses.Routes(c.Node),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),

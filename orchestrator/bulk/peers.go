@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
@@ -87,7 +86,7 @@ func (p *peers) close() {
 
 // add tracks a connection with a node until it is closed. After an error, it is closed.
 func (p *peers) add(node string, raw net.Conn) (net.Conn, error) {
-	c := &conn{Conn: raw, node: node, peers: p, window: window{opened: time.Now()}}
+	c := &conn{paced: newPaced(raw), node: node, peers: p}
 	if err := p.track(c); err != nil {
 		c.Close()
 		return nil, err
@@ -114,23 +113,9 @@ func (p *peers) track(c *conn) error {
 
 // conn is a direct or relayed connection with a node.
 type conn struct {
-	net.Conn
+	*paced
 	node  string
 	peers *peers
-
-	writing sync.Mutex // protects window
-	window  window
-}
-
-// Write implements net.Conn.
-func (c *conn) Write(b []byte) (written int, err error) {
-	c.writing.Lock()
-	defer c.writing.Unlock()
-	for n := 0; len(b) > 0 && err == nil; b = b[n:] {
-		n, err = c.Conn.Write(b[:c.window.await(socketOf(c.Conn), len(b))])
-		written += n
-	}
-	return written, err
 }
 
 // Close implements net.Conn. It does not block.

@@ -2,6 +2,7 @@ package bulk
 
 import (
 	"net"
+	"sync"
 	"time"
 )
 
@@ -86,4 +87,28 @@ func (w *window) await(socket net.Conn, want int) int {
 		}
 		time.Sleep(pause) //nolint:forbidigo // the kernel does not signal acknowledgements
 	}
+}
+
+// Paced returns a connection that keeps the queues of a shared link short, like those of a Node.
+func Paced(c net.Conn) net.Conn { return newPaced(c) }
+
+func newPaced(c net.Conn) *paced { return &paced{Conn: c, window: window{opened: time.Now()}} }
+
+// paced is a connection with a window.
+type paced struct {
+	net.Conn
+
+	writing sync.Mutex // protects window
+	window  window
+}
+
+// Write implements net.Conn.
+func (c *paced) Write(b []byte) (written int, err error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	for n := 0; len(b) > 0 && err == nil; b = b[n:] {
+		n, err = c.Conn.Write(b[:c.window.await(socketOf(c.Conn), len(b))])
+		written += n
+	}
+	return written, err
 }

@@ -21,24 +21,31 @@ type diag struct {
 
 // openDiag opens a connection to the kernel from the network namespace of a process.
 func openDiag(proc string, pid int) (*diag, error) {
-	process := filepath.Join(proc, strconv.Itoa(pid))
+	d := &diag{process: filepath.Join(proc, strconv.Itoa(pid))}
+	if err := inNetworkOf(d.process, func() (err error) { d.Conn, err = sockdiag.Open(); return err }); err != nil {
+		return nil, fmt.Errorf("ask the kernel for sockets: %w", err)
+	}
+	return d, nil
+}
+
+// inNetworkOf calls do on a thread in the network namespace of a process, which is given by its directory below /proc.
+func inNetworkOf(process string, do func() error) error {
 	theirs, err := os.Open(filepath.Join(process, "ns/net"))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer theirs.Close()
 	own, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer own.Close()
-	d := &diag{process: process}
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
 		err := unix.Setns(int(theirs.Fd()), unix.CLONE_NEWNET)
 		if err == nil {
-			d.Conn, err = sockdiag.Open()
+			err = do()
 			if unix.Setns(int(own.Fd()), unix.CLONE_NEWNET) != nil {
 				done <- err
 				return // the thread ends with this goroutine, because it is still locked
@@ -47,10 +54,7 @@ func openDiag(proc string, pid int) (*diag, error) {
 		runtime.UnlockOSThread()
 		done <- err
 	}()
-	if err := <-done; err != nil {
-		return nil, fmt.Errorf("ask the kernel for sockets: %w", err)
-	}
-	return d, nil
+	return <-done
 }
 
 // listensOn reports whether a socket listens on one of the ports. It returns an error if the

@@ -109,22 +109,27 @@ func (c Client) Open(ctx context.Context, method, path string, query url.Values,
 	if resp.StatusCode/100 == 2 {
 		return resp, nil
 	}
+	return nil, Refusal(resp)
+}
+
+// Refusal returns the error in a response, and closes its body.
+func Refusal(resp *http.Response) error {
 	defer resp.Body.Close()
 	text, err := input.ReadAtMost(resp.Body, "the response from meshd", maxResponse)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var refusal struct{ Message string }
 	if json.Unmarshal(text, &refusal) != nil || refusal.Message == "" {
-		return nil, fmt.Errorf("meshd returned %s: is it an older version, or Docker Engine's own socket?", resp.Status)
+		return fmt.Errorf("meshd returned %s: is it an older version, or Docker Engine's own socket?", resp.Status)
 	}
 	if resp.StatusCode == http.StatusServiceUnavailable {
-		return nil, errdefs.ErrUnavailable.WithMessage(terminal.Printable(refusal.Message))
+		return errdefs.ErrUnavailable.WithMessage(terminal.Printable(refusal.Message))
 	}
 	if resp.StatusCode == http.StatusNotFound {
-		return nil, errdefs.ErrNotFound.WithMessage(terminal.Printable(refusal.Message))
+		return errdefs.ErrNotFound.WithMessage(terminal.Printable(refusal.Message))
 	}
-	return nil, errors.New(terminal.Printable(refusal.Message))
+	return errors.New(terminal.Printable(refusal.Message))
 }
 
 // Explain replaces the error for a route that the daemon does not have.

@@ -6,6 +6,7 @@ package audit
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"io"
 	"log/slog"
@@ -90,6 +91,7 @@ func (a *Log) Record(w http.ResponseWriter, r *http.Request, serve http.HandlerF
 		if json.Unmarshal(body.data.Bytes(), &created) == nil && created.Name != "" {
 			e.Name = created.Name
 		}
+		e.Name = cmp.Or(w.Header().Get(Object), e.Name)
 		e.Status, e.Seconds = response.status, time.Since(e.Time).Seconds()
 		if e.Status >= http.StatusBadRequest {
 			e.Error = response.message()
@@ -174,3 +176,6 @@ func (rr *responseRecorder) message() string {
 
 // RequestID is the response header with the request's ID.
 const RequestID = "X-Request-Id"
+
+// Object is the response header with the name of an object that the handler has chosen. It becomes the Name of the entry.
+const Object = "Mesh-Object"

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -58,6 +59,7 @@ func ForwardToNode(w http.ResponseWriter, r *http.Request, c member.Control) err
 			for name := range w.Header() { // this server has already set them
 				res.Header.Del(name)
 			}
+			res.Header.Del(audit.Object) // a node must not write into this one's audit log
 			return nil
 		},
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
