@@ -223,14 +223,19 @@ func (t *tracer) outside(addr netip.Addr) {
 	}
 }
 
-// balanced follows a packet to each backend that may receive it.
-func (t *tracer) balanced(hop, what string, n protocol.Network, s ipvs.Service) {
-	name := s.Name
+// nameOf returns the name of a service that was read from the kernel.
+func (t *tracer) nameOf(s ipvs.Service) string {
 	for _, want := range t.view.Desired.IPVS.Services {
 		if want.Key == s.Key {
-			name = want.Name
+			return want.Name
 		}
 	}
+	return s.Name
+}
+
+// balanced follows a packet to each backend that may receive it.
+func (t *tracer) balanced(hop, what string, n protocol.Network, s ipvs.Service) {
+	name := t.nameOf(s)
 	serving := 0
 	texts := make([]string, 0, len(s.Backends))
 	for _, b := range s.Backends {

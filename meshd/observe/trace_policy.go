@@ -30,9 +30,10 @@ func (t *tracer) admitted(ingress protocol.Network, port ipvs.Service, ownNode b
 	if ownNode {
 		visitor.Addr, _ = t.resolverClient()
 	}
+	name := t.nameOf(port) // services may have the same port on different addresses
 	for _, s := range ingress.Services {
 		for _, p := range s.Ports {
-			if p.PublishedPort == uint32(port.Port) && string(p.Protocol) == protocolName(port.Protocol) {
+			if s.Name == name && p.PublishedPort == uint32(port.Port) && string(p.Protocol) == protocolName(port.Protocol) {
 				return t.judge(visitor, policy.End{Workload: &policy.Workload{Kind: policy.Service, Name: s.Name, Policy: s.Policy}}, uint16(p.TargetPort))
 			}
 		}

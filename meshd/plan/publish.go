@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/publish"
 )
 
 // This file decides which addresses and ports lead to which tasks. ipvs leads the connections there; see ipvs/ebpf/bpf/published.h.
@@ -28,43 +29,13 @@ type Interface struct {
 // they use.
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
 
-// selector selects addresses of the node: those of an interface, or those within a prefix.
-type selector struct {
-	device string
-	prefix netip.Prefix
-}
-
 // maxSelectors bounds the list in a service's label, since each node evaluates it for each published port.
 const maxSelectors = 32
 
 // CheckAddresses returns an error if list is not a comma-separated list of interfaces, addresses and prefixes.
 func CheckAddresses(list string) error {
-	_, err := parseSelectors(list)
+	_, err := publish.Parse(list)
 	return err
-}
-
-func parseSelectors(list string) ([]selector, error) {
-	var out []selector
-	for item := range strings.SplitSeq(list, ",") {
-		item = strings.TrimSpace(item)
-		if addr, err := netip.ParseAddr(item); err == nil && addr.Zone() == "" {
-			addr = addr.Unmap()
-			out = append(out, selector{prefix: netip.PrefixFrom(addr, addr.BitLen())})
-		} else if prefix, err := netip.ParsePrefix(item); err == nil {
-			out = append(out, selector{prefix: prefix.Masked()})
-		} else if isDevice(item) {
-			out = append(out, selector{device: item})
-		} else {
-			return nil, fmt.Errorf("%q is neither an interface nor an address nor a prefix", item)
-		}
-	}
-	return out, nil
-}
-
-// isDevice reports whether the kernel accepts s as the name of a network interface.
-func isDevice(s string) bool {
-	const longest = 15 // IFNAMSIZ
-	return s != "" && s != "." && s != ".." && len(s) <= longest && !strings.ContainsAny(s, "/: \t\n")
 }
 
 // CheckPublish returns an error if a label that selects the addresses of published ports is invalid, or names a port
@@ -97,10 +68,7 @@ func CheckPublishCount(key, list string) error {
 // Invalid labels, which a manager of another version may have accepted, select nothing: a port must not be open on an address that
 // was not requested.
 func publishAddrs(in local, labels map[string]string, port uint32) (addrs []netip.Addr, everywhere bool) {
-	list, given := labels[label.Publish+"."+strconv.Itoa(int(port))]
-	if !given {
-		list, given = labels[label.Publish]
-	}
+	list, given := publish.List(labels, port)
 	if !given {
 		list = in.PublishOn
 	}
@@ -112,24 +80,18 @@ func publishAddrs(in local, labels map[string]string, port uint32) (addrs []neti
 
 // selectAddrs returns the addresses of the node that a list selects.
 func selectAddrs(in local, list string) (addrs []netip.Addr) {
-	selectors, _ := parseSelectors(list)
+	selectors, _ := publish.Parse(list)
 	for _, i := range in.Interfaces {
 		for _, a := range i.Addrs {
-			if slices.ContainsFunc(selectors, func(s selector) bool { return s.device == i.Name || s.prefix.IsValid() && s.prefix.Contains(a) }) {
+			if slices.ContainsFunc(selectors, func(s publish.Selector) bool { return s.Selects(i.Name, a) }) {
 				addrs = append(addrs, a)
 			}
 		}
 	}
-	if slices.ContainsFunc(selectors, selector.loopback) {
+	if slices.ContainsFunc(selectors, publish.Selector.Loopback) {
 		addrs = append(addrs, loopback(), netip.IPv6Loopback())
 	}
 	return addrs
-}
-
-// loopback reports whether the selector includes connections from the node's own processes.
-func (s selector) loopback() bool {
-	return s.device == "lo" || s.prefix.IsValid() &&
-		(s.prefix.Addr().IsLoopback() || s.prefix.Contains(loopback()) || s.prefix.Contains(netip.IPv6Loopback()))
 }
 
 func protocolOf(p swarm.PortConfig) ipvs.Protocol {

@@ -72,7 +72,7 @@ func (al *allocations) allocateService(v clusterState, s *store.Service) (*store
 		spec.Mode = swarm.ResolutionModeVIP
 	}
 	addrsBefore, portsBefore := slices.Clone(al.claims[s.ID]), al.portsOf[s.ID]
-	ports, err := al.allocatePorts(s, spec)
+	ports, err := al.allocatePorts(v, s, spec)
 	var vips []swarm.EndpointVirtualIP
 	if err == nil {
 		vips, err = al.allocateVIPs(v, s, spec.Mode, slices.ContainsFunc(ports, isIngressPort))
@@ -97,7 +97,7 @@ func (al *allocations) allocateService(v clusterState, s *store.Service) (*store
 func isIngressPort(p swarm.PortConfig) bool { return p.PublishMode != swarm.PortConfigPublishModeHost }
 
 // allocatePorts allocates the ports that the spec leaves open and checks the others.
-func (al *allocations) allocatePorts(s *store.Service, spec swarm.EndpointSpec) ([]swarm.PortConfig, error) {
+func (al *allocations) allocatePorts(v clusterState, s *store.Service, spec swarm.EndpointSpec) ([]swarm.PortConfig, error) {
 	var out []swarm.PortConfig
 	before := al.portsOf[s.ID]
 	al.undo = append(al.undo, func() { al.setPorts(s.ID, before) })
@@ -123,12 +123,9 @@ func (al *allocations) allocatePorts(s *store.Service, spec swarm.EndpointSpec) 
 				return nil, err
 			}
 		}
-		key := port{p.Protocol, p.PublishedPort}
-		if owner := al.ports[key]; owner != "" && owner != s.ID {
-			return nil, fmt.Errorf("port %d/%s is already published by service %s", p.PublishedPort, p.Protocol, owner)
+		if err := al.takePort(v, s, port{p.Protocol, p.PublishedPort}); err != nil {
+			return nil, err
 		}
-		al.ports[key] = s.ID
-		al.portsOf[s.ID] = append(al.portsOf[s.ID], key)
 		out = append(out, p)
 	}
 	return out, nil

@@ -33,7 +33,7 @@ type allocations struct {
 	// slots and stable are described in slots.go.
 	slots    map[slotKey]holder
 	stable   map[string]bool
-	ports    map[port]string
+	ports    map[port][]string
 	portsOf  map[string][]port
 	nextPort uint32
 	// taskPorts holds the dynamic host-mode ports of service tasks, and attachmentPorts the
@@ -55,7 +55,7 @@ func newAllocations(c *store.Cluster) *allocations {
 		ranges:          listedRanges{},
 		slots:           map[slotKey]holder{},
 		stable:          map[string]bool{},
-		ports:           map[port]string{},
+		ports:           map[port][]string{},
 		portsOf:         map[string][]port{},
 		taskPorts:       portCount{count: map[port]int{}, of: map[string][]port{}},
 		attachmentPorts: portCount{count: map[port]int{}, of: map[string][]port{}},

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -141,7 +142,7 @@ func (cl *testCluster) checkConflicts() {
 			cs, ps := claimsOfService(s)
 			add(s.ID, cs)
 			for _, p := range ps {
-				if ports[p] != "" {
+				if ports[p] != "" && !publish.Apart(s.Spec.Labels, v.Service(ports[p]).Spec.Labels, p.number) {
 					cl.Errorf("%s and %s both publish %v", ports[p], s.ID, p)
 				}
 				ports[p] = s.ID
@@ -328,6 +329,38 @@ func TestPortConflictBlocksService(t *testing.T) {
 				t.Errorf("the error was not cleared: %+v", s)
 			}
 		})
+	})
+}
+
+func TestPortOnDifferentAddresses(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		restrict := func(name, addresses string) {
+			cl.do(func(tx *store.Tx) {
+				s := *tx.Service(name)
+				s.Spec.Labels = map[string]string{"mesh.publish": addresses}
+				tx.Update(&s)
+			})
+		}
+		has := func(name string, want int) {
+			cl.view(func(v *store.View) {
+				if got := v.Service(name).Endpoint.Ports; len(got) != want {
+					cl.Errorf("service %s has the ports %v, want %d", name, got, want)
+				}
+			})
+		}
+		for _, name := range []string{"one", "two", "all"} {
+			cl.service(name, nil, swarm.PortConfig{TargetPort: 80, PublishedPort: 80})
+		}
+		restrict("two", "192.0.2.11")
+		has("two", 0)
+		restrict("one", "192.0.2.10")
+		has("two", 1)
+		cl.stop()
+		cl.start()
+		cl.do(func(tx *store.Tx) { tx.Remove(tx.Service("one")) })
+		has("all", 0)
+		cl.do(func(tx *store.Tx) { tx.Remove(tx.Service("two")) })
+		has("all", 1)
 	})
 }
 

@@ -1,6 +1,7 @@
 package allocator
 
 import (
+	"maps"
 	"reflect"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -33,6 +34,9 @@ func (l *Loop) Observe(e store.Event) {
 			l.allocs.setRanges(o.ID, nil)
 			l.allocs.setStable(o.ID, false)
 			return
+		}
+		if old, ok := e.Old.(*store.Service); ok && len(o.Endpoint.Ports) > 0 && !maps.Equal(old.Active().Labels, o.Active().Labels) {
+			l.allocs.freed = true // its ports may have left some addresses
 		}
 		l.observeService(o)
 	case *store.Task:

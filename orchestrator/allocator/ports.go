@@ -3,10 +3,12 @@ package allocator
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -23,19 +25,36 @@ func (al *allocations) setPorts(service string, want []port) {
 		wanted[p] = true
 	}
 	for _, p := range al.portsOf[service] {
-		if !wanted[p] && al.ports[p] == service {
-			delete(al.ports, p)
+		if i := slices.Index(al.ports[p], service); i >= 0 && !wanted[p] {
+			if al.ports[p] = slices.Delete(al.ports[p], i, i+1); len(al.ports[p]) == 0 {
+				delete(al.ports, p)
+			}
 			al.freed = true
 		}
 	}
 	for _, p := range want {
-		if _, taken := al.ports[p]; !taken {
-			al.ports[p] = service
+		if !slices.Contains(al.ports[p], service) {
+			al.ports[p] = append(al.ports[p], service)
 		}
 	}
 	if al.portsOf[service] = want; len(want) == 0 {
 		delete(al.portsOf, service)
 	}
+}
+
+// takePort adds a port to those of a service, unless another one has it on the same addresses. A service keeps a port that it has.
+func (al *allocations) takePort(v clusterState, s *store.Service, p port) error {
+	if slices.Contains(al.ports[p], s.ID) {
+		return nil
+	}
+	for _, id := range al.ports[p] {
+		if other := v.Service(id); other == nil || !publish.Apart(s.Active().Labels, other.Active().Labels, p.number) {
+			return fmt.Errorf("port %d/%s is already published by service %s", p.number, p.protocol, id)
+		}
+	}
+	al.ports[p] = append(al.ports[p], s.ID)
+	al.portsOf[s.ID] = append(al.portsOf[s.ID], p)
+	return nil
 }
 
 // portCount counts how many tasks have a port on their nodes.

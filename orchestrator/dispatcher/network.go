@@ -142,7 +142,7 @@ func buildService(v *store.View, s *store.Service, n *store.Network) protocol.Se
 		delete(out.Labels, label.PreStart)
 	}
 	if n.Spec.Ingress {
-		out.Ports = publishedPorts(s)
+		out.Ports = openPorts(s)
 		if label.AsksHTTP(s.Active().Labels) {
 			out.Created, out.Labels, out.Held = s.CreatedAt, label.GuardHTTP(out.Labels), heldByVolumes(v, s)
 		}

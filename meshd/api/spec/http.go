@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/meshd/web/traefik"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -85,11 +86,20 @@ func HTTPWarnings(v *store.View, s *swarm.ServiceSpec) []string {
 	if !label.AsksHTTP(s.Labels) && !label.AsksHTTP(translated.Labels) {
 		return out
 	}
+	routes, _ := route.Parse(plan.HTTPLabels(s.Labels))
 	for _, o := range v.Services() {
 		for _, p := range o.Endpoint.Ports {
-			if slices.Contains([]uint32{80, 443}, p.PublishedPort) && p.Protocol == network.TCP {
-				out = append(out, fmt.Sprintf("service %s publishes port %d: as long as it does, clients of that port reach it, and none by host name", o.Spec.Name, p.PublishedPort))
+			if !slices.Contains([]uint32{80, 443}, p.PublishedPort) || p.Protocol != network.TCP {
+				continue
 			}
+			where, limited := publish.List(o.Active().Labels, p.PublishedPort)
+			if len(routes) > 0 && !slices.ContainsFunc(routes, func(r route.Route) bool { return !publish.Disjoint(r.Publish, where) }) {
+				continue
+			}
+			if limited {
+				where = " on " + where
+			}
+			out = append(out, fmt.Sprintf("service %s publishes port %d%s: as long as it does, clients of that port reach it, and none by host name", o.Spec.Name, p.PublishedPort, where))
 		}
 	}
 	return out

@@ -10,7 +10,9 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -45,7 +47,7 @@ func requestedPorts(spec *swarm.ServiceSpec) []publishedPort {
 	return out
 }
 
-// checkPorts returns an error if another service publishes one of the ports of a spec. A port in mode ingress is
+// checkPorts returns an error if another service publishes one of the ports of a spec on the same addresses. A port in mode ingress is
 // in use on every node, so it also conflicts with mode host. Two services may publish a port in mode host, because
 // their tasks can be on different nodes. checkPorts reads each published port only once, because services may
 // publish thousands of them.
@@ -64,7 +66,7 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		for _, q := range keptPorts(v, other, spec.Labels[store.StackLabel]) {
 			used := publishedPortOf(q)
 			for _, p := range requested[used.hostPort] {
-				if err := checkConflict(p, used, other); err != nil {
+				if err := checkConflict(v, p, spec.Labels, used, other); err != nil {
 					return err
 				}
 			}
@@ -87,15 +89,30 @@ func keptPorts(v *store.View, s *store.Service, stack string) []swarm.PortConfig
 	return portsOf(&next)
 }
 
-// checkConflict returns an error if a service cannot publish p while the service other publishes the same port as used.
-func checkConflict(p, used publishedPort, other *store.Service) error {
-	switch {
-	case used.mode == swarm.PortConfigPublishModeIngress:
-		return fault.Invalid("port '%d' is already in use by service '%s' (%s) as an ingress port", p.port, other.Spec.Name, other.ID)
-	case p.mode == swarm.PortConfigPublishModeIngress:
-		return fault.Invalid("port '%d' is already in use by service '%s' (%s) as a host-published port", p.port, other.Spec.Name, other.ID)
+// checkConflict returns an error if a service with these labels cannot publish p while the service other publishes the same port as used.
+func checkConflict(v *store.View, p publishedPort, labels map[string]string, used publishedPort, other *store.Service) error {
+	if p.mode == swarm.PortConfigPublishModeHost && used.mode == p.mode {
+		return nil
 	}
-	return nil
+	as, advice := "an ingress", ""
+	if used.mode == swarm.PortConfigPublishModeHost {
+		as = "a host-published"
+	}
+	overlaps := func(s *swarm.ServiceSpec) bool { return !publish.Apart(labels, s.Labels, p.port) }
+	_, ours := publish.List(labels, p.port)
+	_, theirs := publish.List(other.Spec.Labels, p.port)
+	switch {
+	case !ours && !theirs:
+	case p.mode != used.mode:
+		advice = "; only ports in mode ingress can be shared, on different addresses"
+	case overlaps(&other.Spec):
+		advice = "; to share it, both need the label " + label.Publish + ", with different addresses or with different interfaces"
+	case slices.ContainsFunc(other.PossibleSpecs(), overlaps):
+		advice = "; it keeps its previous addresses until its update has ended"
+	default: // the allocator of an earlier version gives a port to one service only
+		return v.Require("publishing a port that service "+other.Spec.Name+" has on other addresses", store.Need{Level: store.LevelKinds})
+	}
+	return fault.Invalid("port '%d' is already in use by service '%s' (%s) as %s port%s", p.port, other.Spec.Name, other.ID, as, advice)
 }
 
 // checkTaskPorts returns an error if a node has chosen one of the requested ingress ports for a task.

@@ -1,0 +1,96 @@
+// Package publish reads the labels that select the addresses of published ports, and says which services can have the same port.
+//
+// This package is internal to meshd. Other modules should not import it.
+package publish
+
+import (
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// List returns the list of selectors for a port, and whether the labels of its service have one.
+func List(labels map[string]string, port uint32) (list string, given bool) {
+	if list, given = labels[label.Publish+"."+strconv.Itoa(int(port))]; !given {
+		list, given = labels[label.Publish]
+	}
+	return list, given
+}
+
+// Apart reports whether two services with these labels have a port on different addresses, whatever the nodes' interfaces are.
+func Apart(a, b map[string]string, port uint32) bool {
+	first, _ := List(a, port)
+	second, _ := List(b, port)
+	return Disjoint(first, second)
+}
+
+// Disjoint reports whether two lists are valid and cannot select the same address.
+func Disjoint(a, b string) bool {
+	first, errFirst := Parse(a)
+	second, errSecond := Parse(b)
+	for _, s := range first {
+		for _, o := range second {
+			if s.overlaps(o) {
+				return false
+			}
+		}
+	}
+	return errFirst == nil && errSecond == nil
+}
+
+// Selector selects addresses of the node: those of an interface, or those within a prefix.
+type Selector struct {
+	device string
+	prefix netip.Prefix
+}
+
+// Parse parses a comma-separated list of interfaces, addresses and prefixes.
+func Parse(list string) ([]Selector, error) {
+	var out []Selector
+	for item := range strings.SplitSeq(list, ",") {
+		item = strings.TrimSpace(item)
+		if addr, err := netip.ParseAddr(item); err == nil && addr.Zone() == "" {
+			addr = addr.Unmap()
+			out = append(out, Selector{prefix: netip.PrefixFrom(addr, addr.BitLen())})
+		} else if prefix, err := netip.ParsePrefix(item); err == nil {
+			out = append(out, Selector{prefix: prefix.Masked()})
+		} else if isDevice(item) {
+			out = append(out, Selector{device: item})
+		} else {
+			return nil, fmt.Errorf("%q is neither an interface nor an address nor a prefix", item)
+		}
+	}
+	return out, nil
+}
+
+// isDevice reports whether the kernel accepts s as the name of a network interface.
+func isDevice(s string) bool {
+	const longest = 15 // IFNAMSIZ
+	return s != "" && s != "." && s != ".." && len(s) <= longest && !strings.ContainsAny(s, "/: \t\n")
+}
+
+// Selects reports whether the selector includes an address of an interface.
+func (s Selector) Selects(device string, a netip.Addr) bool {
+	return s.device == device || s.prefix.Contains(a)
+}
+
+// Loopback reports whether the selector includes connections from the node's own processes.
+func (s Selector) Loopback() bool {
+	return s.device == "lo" || s.prefix.Addr().IsLoopback() || s.prefix.Contains(netip.AddrFrom4([4]byte{127, 0, 0, 1})) || s.prefix.Contains(netip.IPv6Loopback())
+}
+
+func (s Selector) overlaps(o Selector) bool {
+	switch {
+	case s.Loopback() && o.Loopback():
+		return true
+	case s.device == "" && o.device == "":
+		return s.prefix.Overlaps(o.prefix)
+	case s.device != "" && o.device != "":
+		return s.device == o.device
+	}
+	// An interface may get any address but those of loopback.
+	return !s.prefix.Addr().IsLoopback() && !o.prefix.Addr().IsLoopback()
+}
