@@ -20,6 +20,7 @@ tests   ethtool              ethtool           to test network cards without off
 tests   socat                socat             to connect test machines by a VPN
 tests   openssl              openssl           the examples make passwords with it
 tests   jq                   jq                the manual reads JSON with it
+tests   psql                 postgresql-client to test forwarded ports
 tests   ssh-keygen           openssh-client    to test access over ssh
 tests   python3-docker       python3-docker    to control the cluster with the SDK for Python
 tests   gcc                  gcc               Go's race detector needs a C compiler

@@ -27,6 +27,7 @@ func TestPorts(t *testing.T) {
 		{"chosen addresses", testChosenAddresses},
 		{"local tasks only", testLocalTasksOnly},
 		{"plain containers", testPlainContainers},
+		{"forward", testForward},
 		{"firewall", testFirewall},
 	} {
 		t.Run(step.name, func(t *testing.T) { step.run(t, c.sub(t)) })
@@ -166,7 +167,7 @@ func testEngineNetworks(t *testing.T, c *cluster) {
 
 // testChosenAddresses publishes one port on the loopback interface only, which other machines cannot reach, and one on eth0.
 func testChosenAddresses(t *testing.T, c *cluster) {
-	c.service("bound", 1, "--publish", "8500:8080", "--publish", "8501:8080", "--label", "mesh.publish.8500=127.0.0.1", "--label", "mesh.publish.8501=eth0")
+	c.service("bound", 1, "--hostname", "bound", "--publish", "8500:8080", "--publish", "8501:8080", "--label", "mesh.publish.8500=127.0.0.1", "--label", "mesh.publish.8501=eth0")
 	for _, n := range c.nodes() {
 		c.answers(n.Address + ":8501")
 		c.refuses(n.Address + ":8500")
@@ -182,6 +183,11 @@ func testChosenAddresses(t *testing.T, c *cluster) {
 	c.refused(c.docker("node1", "service", "update", "-d", "--label-add", "mesh.publish.8502=lo", "bound"), "does not publish port 8502")
 	c.mustDocker("node1", "service", "update", "-d", "-q", "--label-add", "mesh.publish.8500=198.18.0.0/15", "bound")
 	c.answers(c.address("node1") + ":8500")
+
+	c.mustDocker("node1", "service", "update", "-d", "-q", "--label-add", "mesh.publish.8500="+c.address("node1"), "bound")
+	c.service("beside", 1, "--publish", "8500:8080", "--label", "mesh.publish="+c.address("node2"), "--hostname", "beside")
+	c.leadsTo("node2", "8500", "beside")
+	c.leadsTo("node1", "8500", "bound")
 }
 
 func testLocalTasksOnly(t *testing.T, c *cluster) {

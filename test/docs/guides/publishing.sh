@@ -13,6 +13,21 @@ follow keep-a-port-private
 check "the node reaches the private port" within lab exec node1 -- bash -c ': >/dev/tcp/127.0.0.1/6379'
 check "other machines do not" curl_exits 7 http://node1:6379
 
+# extra_addresses adds or deletes two addresses of node1, and the way to them.
+extra_addresses() {
+	for last in 10 11; do
+		ip -n "$MESHD_LAB-node1" address "$1" "192.0.2.$last/32" dev eth0
+		ip route "$1" "192.0.2.$last" via "$(address node1)"
+	done
+}
+leads_to() { body_has "^hostname $(for node in node{1,2,3}; do on "$node" docker ps -q --filter "name=$2"; done)\$" "http://$1:7000/?hostname"; }
+extra_addresses add
+follow one-port-on-two-addresses
+check "one address leads to blue" within leads_to 192.0.2.10 blue
+check "the other leads to green" within leads_to 192.0.2.11 green
+check "the node's own address has neither" curl_exits 7 http://node1:7000
+extra_addresses del
+
 # spread_over checks how many tasks get connections. The global service has one on each node.
 spread_over() { [ "$(curl -sS -H 'Connection: close' 'http://node1:8001/?text&n=[1-60]' | grep ^hostname | sort -u | wc -l)" -eq "$1" ]; }
 docker service update --detach --publish-add 8001:8080 monitor_agent >/dev/null

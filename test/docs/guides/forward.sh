@@ -1,0 +1,16 @@
+# shellcheck shell=bash disable=SC2154
+. "$repo/test/docs/requests.sh"
+
+export PGPASSWORD=teapot
+meshctl service create --detach --name shop_web registry.example.com/shop/web:1.0 >/dev/null
+meshctl service create --quiet --name shop_db --constraint node.hostname==node3 --env POSTGRES_PASSWORD=$PGPASSWORD \
+	--health-cmd 'pg_isready --host 127.0.0.1' --health-interval 1s --health-start-period 2m postgres:17 >/dev/null
+serves forward-a-port
+serves choose-the-local-port-or-the-task
+
+meshctl forward shop_db:5432 >/dev/null &
+trap 'kill $!' EXIT
+await forward-a-port-2
+check "the client is not a trusted one" prints '^10\.' psql -h ::1 -U postgres -Atc 'SELECT inet_client_addr()'
+meshctl service restart --quiet shop_db >/dev/null
+follow forward-a-port-2
