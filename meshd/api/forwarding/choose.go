@@ -72,7 +72,7 @@ func dialAny(ctx context.Context, nodes http.RoundTripper, tasks []task, port ui
 		if err == nil {
 			return conn, t, nil
 		}
-		if i == 0 || isRefusal(failure) && ctx.Err() == nil {
+		if i == 0 || isRefusal(failure) && !isRefusal(err) && ctx.Err() == nil {
 			failure = fmt.Errorf("task %s on node %s: %w", t.name, t.node.Hostname(), err)
 		}
 	}
