@@ -2,8 +2,9 @@
 . "$repo/test/docs/requests.sh"
 
 export PGPASSWORD=teapot
+echo "$PGPASSWORD" | meshctl secret create password - >/dev/null
 meshctl service create --detach --name shop_web registry.example.com/shop/web:1.0 >/dev/null
-meshctl service create --quiet --name shop_db --constraint node.hostname==node3 --env POSTGRES_PASSWORD=$PGPASSWORD \
+meshctl service create --quiet --name shop_db --constraint node.hostname==node3 --secret password --env POSTGRES_PASSWORD_FILE=/run/secrets/password \
 	--health-cmd 'pg_isready --host 127.0.0.1' --health-interval 1s --health-start-period 2m postgres:17 >/dev/null
 serves forward-a-port
 serves choose-the-local-port-or-the-task
