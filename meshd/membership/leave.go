@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"time"
 
 	"github.com/containerd/errdefs"
 
@@ -33,12 +34,22 @@ func (m *Membership) Leave(ctx context.Context, force bool) error {
 	if err := n.Leave(ctx, force); err != nil && !force {
 		return err
 	}
+	handOver(ctx, n)
 	if err := m.drop(n); err != nil {
 		return err
 	}
 	m.removeTasks(ctx)
 	m.log.Info("left swarm", "node", n.Record().NodeID)
 	return nil
+}
+
+// handOver spares the clients of the node's floating addresses a failover.
+func handOver(ctx context.Context, n *node.Node) {
+	const limit = 5 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	awaitConnections := n.Floating.HandOver(ctx)
+	awaitConnections()
 }
 
 // mayErase returns an error if the state on disk belongs to a manager, since the swarm may need it.

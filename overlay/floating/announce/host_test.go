@@ -72,6 +72,21 @@ func TestLoserAnnouncesTheWinner(t *testing.T) {
 	})
 }
 
+func TestPredecessorIsNotAnnounced(t *testing.T) {
+	bothVersions(t, func(r *rig) {
+		r.gateway.ip("neighbour add %s dev br0 lladdr 02:00:00:00:00:99 nud stale", r.addr.Addr)
+		c := r.newNode(4)
+		r.ok(r.a.in().Answer(r.addr))
+		r.b.hears(r.a)
+		r.ok(r.b.in().Answer(r.addr))
+		r.ok(r.a.in().Withdraw(r.addr, false))
+		r.ok(c.in().Answer(r.addr))
+		r.gatewayUses(c)
+		r.ok(r.b.in().Withdraw(r.addr, false))
+		r.gatewayUses(c)
+	})
+}
+
 func TestRelayBetweenIsolatedPorts(t *testing.T) {
 	bothVersions(t, func(r *rig) {
 		r.gateway.ip("link set port2 type bridge_slave isolated on\nlink set port3 type bridge_slave isolated on")

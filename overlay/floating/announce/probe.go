@@ -34,23 +34,25 @@ func (n *neighbour) destination(everyone bool) (to mac) {
 func (h *Host) Sense(a floating.Address) elect.Sense {
 	out := elect.Sense{Unready: true}
 	h.with(a.ID, func(e *entry) {
-		for _, c := range channels(e.place.Device.Index, e.Addr) {
-			if s := h.sockets[c]; s != nil {
-				s.receive(func(m message) { h.dispatch(c.ifindex, m) })
-			} else {
-				e.sensed.Unready = true // a deaf node would take the address from its holder
-			}
-		}
+		h.receive(e)
 		out, e.sensed = e.sensed, elect.Sense{}
 		out.Own = mac(e.place.Device.MAC).String()
 		if err := e.check(); err != nil && !errors.Is(err, errUnsurveyed) {
 			out.Problem = err.Error()
 		}
-		if out.Other == "" {
-			h.repeat(e)
-		}
+		h.repeat(e)
 	})
 	return out
+}
+
+func (h *Host) receive(e *entry) {
+	for _, c := range channels(e.place.Device.Index, e.Addr) {
+		if s := h.sockets[c]; s != nil {
+			s.receive(func(m message) { h.dispatch(c.ifindex, m) })
+		} else {
+			e.sensed.Unready = true // a deaf node would take the address from its holder
+		}
+	}
 }
 
 func (h *Host) dispatch(ifindex int, m message) {
@@ -78,6 +80,7 @@ func (e *entry) noteAnswer(m message) {
 	n := neighbour{mac: m.from.mac, heard: time.Now()}
 	if m.about == e.Addr && e.Hook == "" {
 		e.holder, e.sensed.Other = n, n.mac.String()
+		e.repeats = nil // they could undo the announcement of a successor
 	}
 	if m.about == e.place.gateway {
 		e.gateway = n
@@ -149,7 +152,8 @@ func (h *Host) ping(e *entry, from netip.Addr, to station, why purpose) {
 // announce starts a series of announcements, if the kernel answers for the address.
 func (h *Host) announce(e *entry) {
 	if e.mode == Answering && e.Hook == "" && e.failure == nil {
-		e.announced = time.Now()
+		h.receive(e) // earlier answers are those of the predecessor
+		e.announced, e.holder = time.Now(), neighbour{}
 		e.repeats = []time.Duration{0, time.Second / 10, time.Second / 3, time.Second, 3 * time.Second, 10 * time.Second}
 		h.repeat(e)
 	}
@@ -164,7 +168,7 @@ func (h *Host) repeat(e *entry) {
 
 // redirect announces the machine that has just answered beside this one. Its daemon may be stopped.
 func (h *Host) redirect(e *entry) {
-	if time.Since(e.holder.heard) < recent {
+	if h.receive(e); time.Since(e.holder.heard) < recent {
 		h.send(e, announcements(e.station(e.place.near), station{e.holder.mac, e.Addr})...)
 	}
 }
