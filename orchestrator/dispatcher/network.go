@@ -111,10 +111,8 @@ func subnets(n *store.Network) []protocol.Subnet {
 	return out
 }
 
+// options returns the options with which a network was created. Its DriverState has only the VNI.
 func options(n *store.Network) map[string]string {
-	if len(n.DriverState.Options) > 0 {
-		return n.DriverState.Options
-	}
 	if n.Spec.DriverConfiguration != nil {
 		return n.Spec.DriverConfiguration.Options
 	}
