@@ -62,7 +62,7 @@ func Summarize(v *store.View, a *store.Address, live Responses) Summary {
 		live = stored(v, a)
 	}
 	out := Summary{Address: a.Addr, Moves: a.Moves, Constraints: a.Constraints, Interface: a.Interface, Hook: a.Hook, Witness: a.Witness}
-	var holders []string
+	var holders, faults []string
 	var newest floating.Status
 	for _, id := range involved(a) {
 		switch s, ok := live.Status(a, id); {
@@ -72,6 +72,8 @@ func Summarize(v *store.View, a *store.Address, live Responses) Summary {
 			}
 		case ok && s.Problem == "" && slices.Contains(a.Candidates, id):
 			out.Standby = append(out.Standby, Hostname(v, id))
+		case s.Problem != "":
+			faults = append(faults, Hostname(v, id)+" cannot take it: "+s.Problem)
 		}
 	}
 	if out.NodeID == a.Last.Node {
@@ -97,7 +99,7 @@ func Summarize(v *store.View, a *store.Address, live Responses) Summary {
 	case len(out.Standby) == 0:
 		out.State, out.Problem = Active, "no other node can take it"+j.Explain(out.NodeID)
 	default:
-		out.State = Active
+		out.State, out.Problem = Active, some(faults, "; ")
 	}
 	return out
 }

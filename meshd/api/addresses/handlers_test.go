@@ -215,6 +215,29 @@ func TestFaults(t *testing.T) {
 	})
 }
 
+// The old holder may report the handover before the new one does.
+func TestUpdateWaitsForTheNewHolder(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		c.want("POST", one+"/create", "{}", `"Node":"node1"`)
+		c.set(func() { c.stuck, c.fixed["node1id"] = true, floating.Status{} })
+		time.AfterFunc(5*time.Second, func() { c.set(func() { c.stuck = false }) })
+		c.want("POST", one+"/update", `{"AddConstraints":["node.role==worker"]}`, `"Node":"node2"`)
+	})
+}
+
+func TestDoctorFindsCandidatesWithoutLocalTask(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		c.want("POST", one+"/create", "{}", `"Node":"node1"`)
+		s := &store.Service{}
+		s.ID, s.Spec.Name, s.Spec.Labels = "id", "web", map[string]string{label.Publish: "192.0.2.10", label.Ingress: "local"}
+		s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 80}}}
+		c.Create(c.t, s, membertest.RunningTask(s, 1))
+		if f := Findings(c.t.Context(), c); len(f) != 2 || !strings.Contains(f[1].Says, "may move to node2, where service web has no task") {
+			c.t.Errorf("findings %v, want one about node2", f)
+		}
+	})
+}
+
 // Stored constraints are parsed again without a check, and an error there would allow all nodes.
 func FuzzConstraints(f *testing.F) {
 	f.Add("node.labels.edge == true\nnode.role!=manager")

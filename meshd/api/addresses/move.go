@@ -135,7 +135,7 @@ func applyUpdate(a *store.Address, u report.AddressUpdate) error {
 // settled is the check for await that the holder and the candidates of an address obey its constraints.
 func settled(v *store.View, a *store.Address) (bool, error) {
 	j := addresses.NewJudge(v, a)
-	if n := v.Node(a.Last.Node); n != nil && j.Excluded(n) != "" && holds(v, a, n.ID) {
+	if n := v.Node(a.Last.Node); placement.Reached(n) && j.Excluded(n) != "" {
 		return checkHoldable(v, a) != nil, conflict("%s was changed, but is still on %s%s", a.Addr, n.Hostname(), j.Explain(""))
 	}
 	for _, n := range v.Nodes() {
