@@ -41,7 +41,7 @@ type task struct {
 
 // connect opens a stream to a healthy task, if possible to the one with the preferred ID. It waits for one for forward.Patience.
 func connect(ctx context.Context, c member.Control, to forward.Target, preferred string) (net.Conn, task, error) {
-	ctx, cancel := context.WithTimeout(ctx, forward.Patience)
+	ctx, cancel := context.WithTimeoutCause(ctx, forward.Patience, fmt.Errorf("not reached within %v", forward.Patience))
 	defer cancel()
 	for refusedSince := time.Now(); ; {
 		tasks, err := find(ctx, c, to.Name)
