@@ -61,7 +61,7 @@ nothing_left() {
 
 before=$(test/leftovers.sh)
 # The tests of these packages can run in the background: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
-mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,docs,vulncheck}/... |
+mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,docs,forward,vulncheck}/... |
 	grep -vE '/(meshctl/lab|api/(networks|system)|backup/recall|web/proxy|orchestrator/(admission|bulk|consensus|rpc|runner|tunnel))$')
 # Those with the longest tests come first, so that none of them runs alone at the end.
 mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |

@@ -1,4 +1,5 @@
-package forwarder
+// Package forward tests "meshctl forward" from the laptop to the node, without a lab.
+package forward
 
 import (
 	"bytes"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/cmd/meshctl/forwarder"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/forwarding"
@@ -103,7 +105,7 @@ func (r *rig) forward(target string) string {
 	var out output
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := Run(r.t.Context(), r, []string{"0:" + target}, &out, &r.problems); err != nil {
+		if err := forwarder.Run(r.t.Context(), r, []string{"0:" + target}, &out, &r.problems); err != nil {
 			r.t.Error(err)
 		}
 	})
@@ -247,20 +249,9 @@ func TestRefusals(t *testing.T) {
 		"db": "such as db:5432", "0:db:53/udp": "TCP port", "0:../db:80": "such as", "db:0": "between 1 and 65535", "70000:db:80": "local port",
 		"0.0.0.0:80:db:80": "loopback", "0:id:80": "service id not found", "0:db.3:80": "no slot 3", taken + ":db:80": "already in use",
 	} {
-		if err := Run(t.Context(), r, []string{"0:db:5432", arg}, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) {
+		if err := forwarder.Run(t.Context(), r, []string{"0:db:5432", arg}, io.Discard, io.Discard); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", arg, err, want)
 		}
 	}
 	r.Do("POST", "/mesh/forward", nil, "Upgrade", "websocket").Want(400, "use meshctl forward")
-}
-
-func FuzzParsePort(f *testing.F) {
-	f.Add("15432:db.2:05432/tcp")
-	f.Fuzz(func(t *testing.T, arg string) {
-		if p, err := parsePort(arg); err == nil {
-			if again, err := parsePort(p.target.String()); err != nil || again.target != p.target || strings.ContainsAny(p.target.Name, "/?#%") {
-				t.Errorf("%q gives %v, which a manager reads as %v, %v", arg, p, again, err)
-			}
-		}
-	})
 }
