@@ -21,7 +21,7 @@ type tenure struct {
 	echoed    bool
 	displaced ticks
 	// These say how long a condition has lasted.
-	rivalFor, problemFor, cutOffFor, worseFor, outdatedFor, overruledFor ticks
+	rivalFor, beatenFor, problemFor, cutOffFor, worseFor, outdatedFor, overruledFor ticks
 }
 
 func newTenure(c floating.Claim, from, reason string) tenure {
@@ -37,7 +37,7 @@ func (m *machine) contest(from string, n note, last *peer) {
 			m.release(from, "it was handed over")
 		}
 	case n.claims():
-		if n.beats(m.note()) || !m.listed() && from != t.from {
+		if m.phase == taking && m.beatenBy(n) {
 			m.release("", "another node has taken it")
 		}
 	case n.Phase != standby:
@@ -46,6 +46,11 @@ func (m *machine) contest(from string, n note, last *peer) {
 	case last == nil || last.Phase != standby || last.age > fresh:
 		t.repeat = true // it may have drawn the clients to itself
 	}
+}
+
+// beatenBy reports whether the sender of a note has a better claim, outside of a handover.
+func (m *machine) beatenBy(n note) bool {
+	return n.claims() && n.From != m.self && (n.beats(m.note()) || !m.listed() && n.Claim.Node != m.tenure.from)
 }
 
 // hold is the tick of the holder.
@@ -81,6 +86,8 @@ func (m *machine) reasonToYield() string {
 	switch {
 	case count(&t.problemFor, m.in.Problem != "") >= recent:
 		return m.in.Problem
+	case count(&t.beatenFor, m.peers.any(recent, m.beatenBy)) >= doubtAfter: // not at once, since notes queue up during a stall
+		return "another node has taken it"
 	case m.offline(fresh):
 		return "neither the witness nor another candidate responds"
 	case m.hooked():

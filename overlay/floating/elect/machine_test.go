@@ -161,6 +161,16 @@ func TestPartitions(t *testing.T) {
 		w.run(6 * sec)
 		w.wantAgreement()
 	})
+	onLink.run(t, "the old holder wakes up to outdated notes", func(w *world, holder, next *node) {
+		holder.stalledUntil = w.now + 6*sec
+		w.unplug(holder)
+		w.then(3*sec, next)
+		w.heal()
+		w.run(sec)
+		w.resetCounts()
+		w.run(6 * sec)
+		w.wantAtMost(0, 0, 0)
+	})
 	onLink.run(t, "the holder loses only the cluster", func(w *world, holder, next *node) {
 		holder.unmanaged = true
 		w.separate(holder, w.noNotes)
