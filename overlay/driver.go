@@ -105,9 +105,9 @@ func (d Driver) devices(s State, host hostInfo) objects {
 // rest returns all other objects that the state requires on this host.
 func (d Driver) rest(s State, host hostInfo) objects {
 	if d == DriverBridge {
-		return wantBridge(s, host)
+		return wantExits(wantBridge(s, host), s, host, d)
 	}
-	return wantEBPF(s, host)
+	return wantExits(wantEBPF(s, host), s, host, d)
 }
 
 // port returns the objects that one container needs for its packets to be forwarded.

@@ -24,6 +24,8 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 		switch {
 		case d.Name == link.VXLANName && d.Up && d.VXLANPort == s.VXLANPort:
 			host.tunnel = d.Index
+		case d.Name == link.GatewayName:
+			host.gateway = d.Index
 		case d.WireGuard:
 			host.wireguard[d.Name] = wgDevice{ifindex: d.Index}
 		case d.Name == "lo":
@@ -32,6 +34,7 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 			host.layer3 = append(host.layer3, d.Index)
 		}
 	}
+	host.strict = k.ebpf == nil && len(s.Exits.Local) > 0 && link.StrictReversePath(devices)
 	return host, errors.Join(readRouting(&host), k.underlay(&host, devices, s.Local, fresh), k.firewall(&host, fresh), k.policies(&host, fresh), k.pathsTo(&host, devices, s.Peers, fresh))
 }
 
@@ -180,10 +183,10 @@ func (k *linuxKernel) read(host *hostInfo) (objects, error) {
 	return current, nil
 }
 
-// readBridge reads the objects of DriverBridge. With DriverEBPF they are leftovers, which are removed.
+// readBridge reads the objects of DriverBridge and of Exits. With DriverEBPF the former are leftovers, which are removed.
 func (k *linuxKernel) readBridge(current objects) error {
 	before := len(current)
-	err := errors.Join(k.readEdge(current), k.readPolicyRoutes(current))
+	err := errors.Join(k.readEdge(current), k.readPolicyRoutes(current), k.readExits(current))
 	k.leftovers = k.ebpf == nil || err != nil || len(current) > before
 	return err
 }

@@ -25,8 +25,10 @@ type linuxKernel struct {
 	clsact bool
 	// filtered says that packets pass the stages of network policy, or are about to.
 	filtered bool
-	// leftovers says that there may be objects of DriverBridge. It is always true with that driver.
+	// leftovers says that there may be objects of DriverBridge or of Exits. It is always true with that driver.
 	leftovers bool
+	// exits is what this process has last written to nft.ExitTable.
+	exits encodedExits
 
 	// The rest is remembered from the last complete reading, since it takes long or is needed between readings.
 

@@ -47,6 +47,9 @@ const (
 	rankSettings   = iota
 	rankSelf
 	rankPort
+	rankExitNeighbour
+	rankExitRoute
+	rankExitTable
 	rankEdge
 	rankIsolated
 	rankSource

@@ -258,6 +258,7 @@ func (k *linuxKernel) readRoutes(current objects) error {
 	}
 	neighbours, err := k.netlink.Neighbours()
 	for n, mac := range neighbours {
+		readExitNeighbour(current, n, devices[n.Ifindex], mac)
 		if devices[n.Ifindex].IsHost() {
 			current[neighbourObject{n}] = datapath.MAC(mac)
 		}
@@ -269,6 +270,10 @@ func (k *linuxKernel) readRoutes(current objects) error {
 func (k *linuxKernel) readPolicyRoutes(current objects) error {
 	hops, herr := k.netlink.Hops()
 	for key, h := range hops {
+		if key.ForExit() {
+			current[exitRouteObject{key}] = h
+			continue
+		}
 		current[hopObject{key}] = h
 	}
 	rules, rerr := k.netlink.Rules()

@@ -199,6 +199,7 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.putDevices(o.kernel, s, &host, o.cfg.KeyOverlap))
 	}
+	s.Exits.bind(host.ports, o.current)
 	o.direct.probes, o.tunnelLimit = host.probes(s), tunnelLimit(s, host)
 	rest := o.allowed(diff(o.cfg.Driver.rest(s, host), o.current, lastDeviceRank+1, lastRank))
 	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))

@@ -37,6 +37,8 @@ type Path struct {
 	Guarded bool
 	// Isolated says that the address is on the mesh network and the container has no external access.
 	Isolated bool
+	// Exit says that the container has a gateway to the outside, and a route to it; see Exits.
+	Exit bool
 
 	// The following are set for a container of another node.
 
@@ -92,6 +94,7 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 		if routed {
 			to = via
 		}
+		p.Exit = hasExit(current, to)
 		if o.cfg.Driver == DriverBridge {
 			p.readBridge(s, host, current, vni, to)
 		} else {

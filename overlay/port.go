@@ -15,6 +15,8 @@ type port struct {
 	nsid int
 	// isolated says that this interface is on the mesh network and the container has no external access.
 	isolated bool
+	// bound says that it is on the mesh network, and the container reaches the outside only through a gateway; see Exits.
+	bound bool
 	// filtered says that the node has the stages of network policy.
 	filtered bool
 }

@@ -39,6 +39,8 @@ type State struct {
 	// Isolated are the IDs of this node's tasks that are on internal networks only, apart from the mesh network.
 	// This cannot be derived reliably from their interfaces, since a container can delete its own.
 	Isolated []string
+	// Exits are the containers with a fixed address for outgoing traffic.
+	Exits Exits `json:",omitzero"`
 }
 
 // Transport is how packets travel to a peer.

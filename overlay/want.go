@@ -26,6 +26,9 @@ func commonDevices(s State, host hostInfo) objects {
 	}
 	wantForwarding(w, host, false)
 	w[vxlanObject{}] = link.VXLAN{Port: s.VXLANPort}
+	if s.Exits.used() && s.Local.IsValid() { // the kernel forwards their packets
+		w[vxlanObject{}] = link.VXLAN{Port: s.VXLANPort, MAC: nodeMAC(s.Local)}
+	}
 	w[gatewayDevObject{}] = present{}
 	for _, g := range s.gateways() {
 		w[gatewayObject{g.addr}] = present{}

@@ -208,6 +208,9 @@ func wantEBPFPort(w objects, s State, p port) {
 	if s.relays(p.VNI) {
 		iface = iface.Relayed()
 	}
+	if p.bound {
+		iface = iface.WithExit()
+	}
 	if p.isolated {
 		iface = iface.Internal()
 	}

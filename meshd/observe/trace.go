@@ -195,6 +195,9 @@ func (t *tracer) outside(addr netip.Addr) {
 	if own, ok := t.resolverClient(); ok && !t.permitted(t.policy.State.IngressVNI, own, addr) {
 		return
 	}
+	if t.throughGateway(addr) {
+		return
+	}
 	self := slices.Contains(t.held.NodeAddrs, addr)
 	at := slices.IndexFunc(t.view.Nodes, func(n protocol.Node) bool { return n.DataAddr == addr })
 	if !self && at < 0 {

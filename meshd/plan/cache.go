@@ -42,6 +42,7 @@ type part struct {
 	services  []ipvs.Service
 	targets   []ipvs.Target // of the mesh network
 	served    []served      // of the mesh network
+	egress    egressTasks   // of the mesh network
 	names     *zoneNames    // nil on the mesh network
 	hasPolicy bool
 	workloads workloads // nil until a network has a policy
@@ -80,6 +81,7 @@ func makePart(in local, n protocol.Network, old *part, c changes) *part {
 	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), services: loadBalanced(in, n, c.nodes), hasPolicy: n.HasPolicy()}
 	if n.Ingress {
 		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)
+		out.egress = egressTasksOf(n, in.Self)
 		return out
 	}
 	out.ranges = rangesOn(n, c.nodes, in.Self)

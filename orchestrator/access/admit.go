@@ -50,9 +50,9 @@ func AdmitService(v *store.View, spec *swarm.ServiceSpec, old *store.Service) er
 	if old != nil {
 		before = Service(old)
 	}
-	unseen := unseenNetwork(v, s.Networks)
+	unseen := UnseenNetwork(v, s.Networks)
 	if old != nil && maps.Equal(label.OfPolicy(s.Labels), label.OfPolicy(before.Labels)) &&
-		s.enforced(v) == before.enforced(v) && unseen == unseenNetwork(v, before.Networks) {
+		s.enforced(v) == before.enforced(v) && unseen == UnseenNetwork(v, before.Networks) {
 		return nil // what is stored must not prevent other changes
 	}
 	if Asks(s.Labels) {
@@ -78,8 +78,8 @@ func (s Subject) enforced(v *store.View) bool {
 	return mode != Audit && s.Closed(v)
 }
 
-// unseenNetwork returns the name of the first network whose packets do not pass meshd, or "" if there is none.
-func unseenNetwork(v *store.View, networks []swarm.NetworkAttachmentConfig) string {
+// UnseenNetwork returns the name of the first network whose packets do not pass meshd, or "" if there is none.
+func UnseenNetwork(v *store.View, networks []swarm.NetworkAttachmentConfig) string {
 	for _, a := range networks {
 		switch n := network(v, a.Target); {
 		case n != nil && n.NodeLocal():

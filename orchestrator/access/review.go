@@ -170,14 +170,14 @@ func (r *Review) Gap(m *Member) string {
 	if m.Kind == policy.Container && v.Task(m.ID).WayOut {
 		return "a network of its engine"
 	}
-	name, seen := unseenNetwork(v, m.Networks), map[uint64]bool{}
+	name, seen := UnseenNetwork(v, m.Networks), map[uint64]bool{}
 	for t := range v.EachTaskOfService(m.ID) { // tasks of earlier versions may have other networks
 		if tasklife.Ended(t) || seen[t.SpecVersion] {
 			continue
 		}
 		seen[t.SpecVersion] = true
 		if spec := v.Spec(m.ID, t.SpecVersion); spec != nil {
-			name = cmp.Or(name, unseenNetwork(v, spec.Template.Networks))
+			name = cmp.Or(name, UnseenNetwork(v, spec.Template.Networks))
 		}
 	}
 	if name == "" {

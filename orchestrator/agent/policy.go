@@ -6,15 +6,18 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// awaitPolicy returns when a task may send its first packet: this node enforces its current rules, and the nodes of its peers know it.
+// awaitPolicy returns when a task may send its first packet: this node enforces its current rules, and the nodes of its peers and
+// its gateway to the outside know it.
 func (a *Agent) awaitPolicy(ctx context.Context, t protocol.Assignment) error {
 	if err := a.awaitDataplane(ctx, t); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(t.Task.NetworksAttachments, func(on swarm.NetworkAttachment) bool { return a.hasPolicies(on.Network.ID) }) {
+	filtered := slices.ContainsFunc(t.Task.NetworksAttachments, func(on swarm.NetworkAttachment) bool { return a.hasPolicies(on.Network.ID) })
+	if !filtered && t.Service.Labels[label.Egress] == "" {
 		return nil
 	}
 	a.awaitPeers(ctx, t.Task.ID)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -208,7 +209,7 @@ func (c *changeSet) addService(old, next *store.Service) {
 
 // sameService compares what networks and assignments show of a service.
 func sameService(a, b *store.Service) bool {
-	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) &&
+	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && a.Spec.Labels[label.Egress] == b.Spec.Labels[label.Egress] &&
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
 		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) &&
 		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)

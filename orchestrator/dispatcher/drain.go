@@ -12,6 +12,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -88,7 +89,7 @@ func (d *Dispatcher) newDrain(task string) (dr drain, withdrawn bool) {
 	return dr, withdrawn
 }
 
-// newAnnouncement returns the wait until the nodes on a task's overlay networks know it, or false if it is not assigned yet.
+// newAnnouncement returns the wait until the nodes on a task's overlay networks and its possible gateways know it, or false if it is not assigned yet.
 func (d *Dispatcher) newAnnouncement(task string) (dr drain, placed bool) {
 	dr.revision = d.cache.announcedIndex(task)
 	d.cfg.Store.View(func(v *store.View) {
@@ -97,7 +98,7 @@ func (d *Dispatcher) newAnnouncement(task string) (dr drain, placed bool) {
 			return
 		}
 		for _, n := range d.announcedOn(v, t) {
-			if !n.Spec.Ingress {
+			if !n.Spec.Ingress || egress.Of(v, t) != "" {
 				dr.subscribers = append(dr.subscribers, d.subscriberCache.at(v, n, dr.revision))
 			}
 		}

@@ -137,6 +137,10 @@ func (f *feed) refreshTask(v *store.View, n *store.Network, id string) {
 	e, has := protocol.Endpoint{}, false
 	if t := v.Task(id); t != nil && (!f.mesh || serviceEverywhere(v, t.ServiceID)) {
 		e, has = buildEndpoint(v, t, n.ID)
+	} else if t != nil && old.Egress != "" && v.Service(t.ServiceID) == nil { // it keeps its gateway while it stops
+		if e, has = buildEndpoint(v, t, n.ID); has {
+			e.Egress = old.Egress
+		}
 	}
 	if had == has && reflect.DeepEqual(old, e) {
 		return

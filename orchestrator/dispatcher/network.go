@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/ranges"
@@ -28,9 +29,9 @@ func publishedPorts(s *store.Service) []swarm.PortConfig {
 }
 
 // everywhere reports whether all nodes know the tasks of a service, because clients call them at each node: by a published port, or by
-// HTTP and host name.
+// HTTP and host name. Or because any node may become their gateway to the outside.
 func everywhere(s *store.Service) bool {
-	return len(publishedPorts(s)) > 0 || label.AsksHTTP(s.Active().Labels)
+	return len(publishedPorts(s)) > 0 || label.AsksHTTP(s.Active().Labels) || egress.Requested(s)
 }
 
 // ingressNetwork returns the network of the routing mesh, or nil until the allocator has set it up.
@@ -166,8 +167,12 @@ func buildEndpoint(v *store.View, t *store.Task, networkID string) (protocol.End
 	if state == "" || len(addrs) == 0 {
 		return protocol.Endpoint{}, false
 	}
+	var origin string
+	if n := v.Ingress(); n != nil && n.ID == networkID {
+		origin = egress.Of(v, t)
+	}
 	if t.Hook() { // without a service, it is in none of that one's names
-		return protocol.Endpoint{TaskID: t.ID, NodeID: t.NodeID, Name: containerName(v, t), Addrs: addrs, State: state, Workload: workloadOf(v, t)}, true
+		return protocol.Endpoint{TaskID: t.ID, NodeID: t.NodeID, Name: containerName(v, t), Addrs: addrs, State: state, Egress: origin, Workload: workloadOf(v, t)}, true
 	}
 	host, claimed := hostname(v, t)
 	var exposed []uint16
@@ -180,7 +185,7 @@ func buildEndpoint(v *store.View, t *store.Task, networkID string) (protocol.End
 		TaskID: t.ID, ServiceID: t.ServiceID, NodeID: t.NodeID, Slot: t.Slot,
 		Name: containerName(v, t), Hostname: host, HostnameClaimed: claimed,
 		ContainerID: containerID(t, state), Addrs: addrs, State: state,
-		Aliases: aliases(t, networkID), Exposed: exposed, Workload: workloadOf(v, t),
+		Aliases: aliases(t, networkID), Exposed: exposed, Egress: origin, Workload: workloadOf(v, t),
 	}, true
 }
 

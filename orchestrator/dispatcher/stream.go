@@ -50,6 +50,7 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	s.maxMessage, s.acceptsParts, s.acceptsFiles, s.nodesDigest = sender.Limit, req.Parts, req.Files, req.NodesDigest
 	s.fences = fence.Supported(req.Description)
 	s.cannotFilter.Store(!placement.EnforcesPolicy(req.Description))
+	s.cannotRoute.Store(!placement.Routes(req.Description))
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)

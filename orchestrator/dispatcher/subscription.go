@@ -87,7 +87,7 @@ func (o *ownTasks) refreshService(v *store.View, n *store.Network, f *feed, id s
 
 func ownEndpoint(v *store.View, n *store.Network, f *feed, nodeID, id string) (protocol.Endpoint, bool) {
 	t := v.Task(id)
-	if t == nil || t.NodeID != nodeID || has(f.current.services, t.ServiceID) {
+	if t == nil || t.NodeID != nodeID || has(f.current.services, t.ServiceID) || f.current.endpoints[id].Egress != "" {
 		return protocol.Endpoint{}, false
 	}
 	return buildEndpoint(v, t, n.ID)

@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -97,9 +98,9 @@ func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
 	return a
 }
 
-// unfiltered reports whether a task has a policy that this node cannot enforce. See refuseUnfiltered for attachments.
+// unfiltered reports whether a task has a policy or an outgoing address that this node cannot enforce. See refuseUnfiltered for attachments.
 func (s *session) unfiltered(v *store.View, t *store.Task) bool {
-	return s.cannotFilter.Load() && !t.Attached() && live(t) && access.MustFilter(v, t)
+	return !t.Attached() && live(t) && (s.cannotFilter.Load() && access.MustFilter(v, t) || s.cannotRoute.Load() && egress.Of(v, t) != "")
 }
 
 // byPriority returns the tasks in the order in which they get space for files in a message. Running

@@ -312,6 +312,8 @@ type Endpoint struct {
 	// Exposed are the TCP ports that the task's image names. They are set only on the ingress network,
 	// for services that nodes serve by host name.
 	Exposed []uint16 `json:",omitempty"`
+	// Egress is the value of label.Egress that applies to the task. It is set only on the ingress network.
+	Egress string `json:",omitempty"`
 	// Workload is set for hooks and attachments, which have no ServiceID. It has the ID of the task, and no addresses.
 	Workload *policy.Workload `json:",omitempty"`
 }

@@ -88,6 +88,9 @@ func (req *requirements) reasons(n *node) []string {
 	if !supportsFence(n, req) {
 		out = append(out, "its meshd version does not support "+label.Fence)
 	}
+	if !supportsEgress(n, req) {
+		out = append(out, "its meshd version does not support "+label.Egress)
+	}
 	if !supportsPolicy(n, req) {
 		out = append(out, "its meshd version or its kernel cannot enforce the network policy of the task or its networks")
 	}

@@ -38,6 +38,8 @@ type Hop struct {
 	VNI        uint32
 	// Sealed says that the device is a WireGuard device, which chooses the node by the destination.
 	Sealed bool
+	// MTU replaces the device's MTU, unless it is zero.
+	MTU int
 }
 
 // HopKey identifies a Hop by its table and destination.
@@ -56,18 +58,18 @@ func noGateway(v6 bool) net.IP {
 // PutHop sets a route.
 func (c *Netlink) PutHop(k HopKey, h Hop) error {
 	route := hopRoute(k)
-	route.LinkIndex = h.Ifindex
+	route.LinkIndex, route.MTU, route.Src = h.Ifindex, h.MTU, h.Source.AsSlice()
 	switch {
 	case h.Ifindex == 0:
 		route.Type = unix.RTN_UNREACHABLE
 	case h.Node.IsValid():
 		route.Gw, route.Flags = noGateway(k.To.Addr().Is6()), int(netlink.FLAG_ONLINK)
 		route.Encap = &tunnelEncap{h.VNI, h.Node, h.From}
+		if k.ForExit() {
+			route.Gw = ExitHop(k.To.Addr().Is6()).AsSlice()
+		}
 	default:
 		route.Scope = netlink.SCOPE_LINK
-		if h.Source.IsValid() {
-			route.Src = h.Source.AsSlice()
-		}
 	}
 	if h.Ifindex != 0 {
 		if err := errors.Join(c.enableIPv6At(k.To.Addr(), h.Ifindex), c.validateRouted(k.Table, h.Ifindex)); err != nil {
@@ -214,6 +216,9 @@ func parseHop(b []byte) (k HopKey, h Hop, ours bool, err error) {
 	}
 	if s := attrs[unix.RTA_PREFSRC].Value; len(s) > 0 {
 		h.Source = addr(s)
+	}
+	if mtu := attribute(attrs[unix.RTA_METRICS].Value, unix.RTAX_MTU); len(mtu) == 4 {
+		h.MTU = int(binary.NativeEndian.Uint32(mtu))
 	}
 	if e := attrs[unix.RTA_ENCAP].Value; len(e) > 0 {
 		var encap tunnelEncap

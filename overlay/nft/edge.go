@@ -225,6 +225,7 @@ func (e Edge) rules() []edgeRule {
 		add(edgeArrive, kindWorld, s.String(), container, inside(s, source4, source6), accept())
 		add(edgeArrive, "ingress", s.String(), tunnel, inside(s, destination4, destination6), accept())
 	}
+	add(edgeArrive, "exit", "", tunnel, exitMarked(), accept())
 	add(edgeArrive, "foreign-network", "", container, drop())
 	add(edgeArrive, "relay", "", from(ownDevice), protocol(wellknown.RelayProtocol), discard())
 	add(edgeArrive, "no-endpoint", "", from(ownDevice), drop()) // from the tunnel, or out of WireGuard
@@ -246,6 +247,7 @@ func (e Edge) rules() []edgeRule {
 		add(edgeCross, "closed", device.name, fromOthers(), device.to, drop())
 	}
 	add(edgeCross, "answers", "out", tunnel, toOthers(), direction(reply), accept())
+	add(edgeCross, "exit", "", tunnel, exitMarked(), accept())
 	add(edgeCross, "no-endpoint", "out", tunnel, toOthers(), drop())
 
 	out = append(out, e.rangeHooks(edgeSend)...)

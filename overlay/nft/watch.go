@@ -55,7 +55,7 @@ func concerns(e *nftables.MonitorEvent) bool {
 // isWatched reports whether t is a table of this package. The load balancer watches its own tables, which
 // change all the time.
 func isWatched(t *nftables.Table) bool {
-	return t != nil && slices.Contains([]string{Table, AdmitTable, OutputTable, OpenTable, NodesTable, TunnelTable, SourceTable, TransitTable, EdgeTable, ArriveTable}, t.Name)
+	return t != nil && slices.Contains([]string{Table, AdmitTable, OutputTable, OpenTable, NodesTable, TunnelTable, SourceTable, TransitTable, EdgeTable, ExitTable, ArriveTable}, t.Name)
 }
 
 // matters reports whether a chain can affect what is dropped by default. Tables that filter nothing and the

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/allocator"
+	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -66,6 +67,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		return err
 	}
 	if err := checkEngineNetwork(v, spec); err != nil {
+		return err
+	}
+	if err := egress.Admit(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := access.AdmitService(v, spec, v.Service(selfID)); err != nil {

@@ -89,6 +89,8 @@ static __always_inline int forward_from(struct __sk_buff *skb, const struct ifac
 
 	if (!c || is_tunnelled(skb, p->v6, c->vxlan_port))
 		return drop(DROP_UNKNOWN_PEER);
+	if (in->flags & IFACE_EXIT)
+		skb->mark = EXIT_MARK;
 	return to_host(skb);
 }
 

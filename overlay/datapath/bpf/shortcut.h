@@ -10,6 +10,7 @@
 #define MESH_SHORTCUT_H
 
 #include "direct.h"
+#include "exit.h"
 #include "icmp.h"
 
 #define ECN 3 /* bits of the type of service; both are set for "congestion experienced" (RFC 3168) */
@@ -43,7 +44,7 @@ static __always_inline int read_outer(struct __sk_buff *skb, struct outer *o)
 static __always_inline int is_simple(const struct __sk_buff *skb, const struct outer *o)
 {
 	return !skb->vlan_present && o->ip.version == 4 && !(o->ip.frag_off & FRAGMENTED) && !o->udp.check && o->flags == VXLAN_FLAGS &&
-	       o->inner.h_proto == bpf_htons(ETH_P_IP);
+	       o->inner.h_proto == bpf_htons(ETH_P_IP) && !is_exit_mac(o->inner.h_dest);
 }
 
 /* ip_sum returns the checksum of an IP header without options. That is zero for a header with the right checksum (RFC 1071). */

@@ -1,0 +1,63 @@
+// Package egress reads and checks the label that gives a service a fixed address for its connections to the outside.
+//
+// This package is internal to meshd. Other modules should not import it.
+package egress
+
+import (
+	"fmt"
+	"net/netip"
+	"strings"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Origin is where connections come from. The zero Origin allows none.
+type Origin struct {
+	// Node is the hostname or the ID of a node. If it is empty, Addrs has at most one floating address of each IP version.
+	Node  string
+	Addrs []netip.Addr
+}
+
+// Parse reads a value of label.Egress.
+func Parse(text string) (Origin, error) {
+	var o Origin
+	if text = strings.TrimSpace(text); !strings.ContainsAny(text, ",:/ ") && strings.Trim(text, "0123456789.") != "" {
+		return Origin{Node: text}, nil
+	}
+	for item := range strings.SplitSeq(text, ",") {
+		a, err := netip.ParseAddr(strings.TrimSpace(item))
+		if err != nil || a.Zone() != "" || a.Is4In6() || o.AddrFor(a).IsValid() {
+			return Origin{}, fmt.Errorf("want one node, or at most one floating address of each IP version, not %.100q", text)
+		}
+		o.Addrs = append(o.Addrs, a)
+	}
+	return o, nil
+}
+
+// AddrFor returns the address with the IP version of a, or the zero address if there is none.
+func (o Origin) AddrFor(a netip.Addr) netip.Addr {
+	for _, own := range o.Addrs {
+		if own.Is4() == a.Is4() {
+			return own
+		}
+	}
+	return netip.Addr{}
+}
+
+// Requested reports whether the replicas or the hooks of a service have the label.
+func Requested(s *store.Service) bool {
+	return s.Spec.Labels[label.Egress] != "" || s.Active().Labels[label.Egress] != ""
+}
+
+// Of returns the value of the label that applies to a task. While a version is held, only its hooks have its labels.
+func Of(v *store.View, t *store.Task) string {
+	switch s := v.Service(t.ServiceID); {
+	case s == nil:
+		return ""
+	case t.Hook():
+		return s.Spec.Labels[label.Egress]
+	default:
+		return s.Active().Labels[label.Egress]
+	}
+}
