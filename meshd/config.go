@@ -169,6 +169,7 @@ func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
 func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use
 func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating.json") }
+func (c Config) movesFile() string    { return filepath.Join(c.RunDir, "moves.json") }
 func (c Config) fenceDir() string     { return filepath.Join(c.RunDir, "fence") }
 func (c Config) tasksDir() string     { return filepath.Join(c.RunDir, "tasks") }
 func (c Config) pluginSocket() string { return filepath.Join(c.PluginDir, "meshd.sock") }

@@ -190,8 +190,10 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
 			Credentials: d.credentials, PolicyError: d.policy.Err,
-			Floating: addresses.Machine{File: cfg.floatingFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data},
-			Guard:    guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
+			Floating: addresses.Machine{
+				File: cfg.floatingFile(), MovesFile: cfg.movesFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data, Balancer: d.edge,
+			},
+			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
 		},
 		EngineSocket: cfg.Engine, BesideSwarm: cfg.BesideSwarm, Encrypt: cfg.Encrypt, MeshSubnet: cfg.MeshSubnet, Erase: d.record.Erase,
 	})

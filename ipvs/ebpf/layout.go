@@ -292,16 +292,26 @@ type (
 		Ifindex, Service, Seen    uint32
 		Awaited                   [4]byte // network byte order
 	}
+	enteredKey struct {
+		Flow  flowKey
+		Entry addr
+	}
 )
 
-// The values of enum direction and the flags that flows.go reads.
+// The values of enum direction and the flags that flows.go and move.go use.
 const (
 	forwardFlow   = 0
+	reverseFlow   = 1
+	enteredFlow   = 2
 	flowIngress   = 1
 	flowFromLo    = 2
 	flowContainer = 4
 	flowClosing   = 8
 	flowAccepted  = 16
+	flowServed    = 32
+	flowReset     = 128
+	flowAssured   = 2048
+	flowShared    = 8192
 )
 
 // dropReasons are those of bpf/tracked.h, in order.

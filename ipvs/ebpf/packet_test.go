@@ -131,7 +131,7 @@ func (f frame) bytes6() []byte {
 		proto = 0
 	}
 	b := make([]byte, 54)
-	copy(b, "\x02\x00\x00\x00\x00\x01\x02\x00\x00\x00\x00\x02\x86\xdd")
+	copy(b, "\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x02\x86\xdd")
 	ip := b[14:]
 	ip[0] = 0x60
 	binary.BigEndian.PutUint16(ip[4:], uint16(len(extensions)+len(l4)))
@@ -157,7 +157,7 @@ func (f frame) bytes() []byte {
 func (f frame) bytes4() []byte {
 	l4 := f.transport()
 	b := make([]byte, 34, 34+len(f.options)+len(l4))
-	copy(b, "\x02\x00\x00\x00\x00\x01\x02\x00\x00\x00\x00\x02\x08\x00")
+	copy(b, "\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x02\x08\x00")
 	ip := b[14:]
 	ip[0] = 0x40 | byte((20+len(f.options))/4)
 	binary.BigEndian.PutUint16(ip[2:], uint16(20+len(f.options)+len(l4)))

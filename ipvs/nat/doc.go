@@ -9,6 +9,7 @@
 //	entry.go      closes the ports of containers that are not published to other nodes
 //	detour.go     routes connections of this node that another node sends back to a task here
 //	conntrack.go  removes connections to removed backends, and misdirected UDP flows, from connection tracking
+//	move.go       hands connections over to another entry node
 //
 // # Limits compared to eBPF
 //

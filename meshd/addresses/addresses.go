@@ -19,6 +19,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -33,6 +34,7 @@ import (
 type Dataplane interface {
 	SetFloating([]plan.Interface)
 	SetHolders(map[netip.Addr]string)
+	SetMoved([]netip.Addr)
 	Serves(netip.Addr) (serves, known bool)
 }
 
@@ -46,10 +48,11 @@ type Carrier interface {
 
 // Machine has what does not depend on the cluster. With the zero value, a node leaves the kernel alone and holds no address.
 type Machine struct {
-	// File must survive a restart of the daemon, but not of the machine.
-	File      string
-	Hooks     hook.Dir
-	Dataplane Dataplane
+	// File and MovesFile, which is the Carrier's, must survive a restart of the daemon, but not of the machine.
+	File, MovesFile string
+	Balancer        ipvs.Mover
+	Hooks           hook.Dir
+	Dataplane       Dataplane
 }
 
 // Config configures a Keeper.

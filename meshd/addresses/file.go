@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/meshd/carry"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/floating/announce"
@@ -110,5 +111,6 @@ func (m Machine) Clean() error {
 	}
 	m.Dataplane.SetFloating(nil)
 	m.Dataplane.SetHolders(nil)
-	return errors.Join(unlessMissing(os.Remove(m.File)), announce.Clean())
+	m.Dataplane.SetMoved(nil)
+	return errors.Join(unlessMissing(os.Remove(m.File)), announce.Clean(), carry.Clean(m.MovesFile))
 }

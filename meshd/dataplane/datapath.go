@@ -112,6 +112,7 @@ type edgeBalancer interface {
 	ipvs.Balancer
 	ipvs.Inspector
 	ipvs.OutlierDetector
+	ipvs.Mover
 	observe.Balancer
 	// Fill returns how full its kernel maps are, by name.
 	Fill() (map[string]ebpf.Fill, error)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strconv"
@@ -33,6 +34,17 @@ type Web struct {
 	mu       sync.Mutex
 	forwards map[string]uint16 // the port forwards that the proxy may be using
 	idle     bool              // whether the proxy has been given an empty state
+	moved    []netip.Addr      // see web.State
+}
+
+// SetMoved has the HTTP proxy close its connections on these addresses, which other nodes hold now.
+func (d *Dataplane) SetMoved(addrs []netip.Addr) {
+	if w := d.cfg.Web; w != nil {
+		w.mu.Lock()
+		w.moved = addrs
+		w.mu.Unlock()
+		d.applySoon()
+	}
 }
 
 // known returns the port forwards that the proxy may use.
@@ -63,6 +75,9 @@ func (w *Web) set(out plan.Output) error {
 	if err == nil {
 		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
 		s.Published = w.published(out.IPVS)
+		w.mu.Lock()
+		s.Moved = w.moved
+		w.mu.Unlock()
 		if w.Secrets != nil {
 			s.Secrets = w.Secrets(out.Web, out.ACME, out.SecretsChanged)
 		}

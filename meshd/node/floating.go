@@ -1,10 +1,26 @@
 package node
 
-import "github.com/meshd/meshd/meshd/addresses"
+import (
+	"net/netip"
+
+	"github.com/meshd/meshd/meshd/addresses"
+	"github.com/meshd/meshd/meshd/carry"
+)
 
 func (n *Node) openFloating() {
+	n.carrier = carry.New(carry.Config{
+		Self: n.record.NodeID, Nodes: n.Bulk, Balancer: n.cfg.Floating.Balancer, File: n.cfg.Floating.MovesFile, Logger: n.log,
+		Locate: func(addr netip.Addr) carry.Place {
+			a, holder, device := n.Floating.Locate(addr)
+			return carry.Place{Holder: holder, Candidates: a.Candidates, Device: device, Hook: a.Hook != ""}
+		},
+		Changed: func(draining []netip.Addr) {
+			n.cfg.Floating.Dataplane.SetMoved(draining)
+			n.Floating.Wake()
+		},
+	})
 	n.Floating = addresses.New(addresses.Config{
-		Machine: n.cfg.Floating, NodeID: n.record.NodeID, Peers: n.Liveness.Peers(), Connected: n.connected, Logger: n.log,
+		Machine: n.cfg.Floating, NodeID: n.record.NodeID, Peers: n.Liveness.Peers(), Connected: n.connected, Carrier: n.carrier, Logger: n.log,
 	})
 	n.Liveness.Learn(n.Floating.Gossip())
 }

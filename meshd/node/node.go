@@ -23,6 +23,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/addresses"
+	"github.com/meshd/meshd/meshd/carry"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/manager"
@@ -126,6 +127,7 @@ type Node struct {
 	Agent    *agent.Agent
 	Liveness *dataplane.Liveness
 	Floating *addresses.Keeper
+	carrier  *carry.Carrier
 	Keeper   *certs.Keeper
 	// Vault holds the key of a manager's data. It is nil on workers.
 	Vault *certs.Vault
@@ -235,6 +237,7 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	g.Go(func() error { return n.awaitRole(ctx) })
 	g.Go(func() error { return n.Liveness.Run(ctx) })
 	g.Go(func() error { return n.Floating.Run(ctx) })
+	g.Go(func() error { return n.carrier.Run(ctx) })
 	g.Go(func() error { return n.tunnel.Run(ctx) })
 	g.Go(func() error { return n.Bulk.Run(ctx) })
 	g.Go(func() error { return n.awaitMove(ctx) })
@@ -282,6 +285,7 @@ func (n *Node) Ports() ports.Ports { return n.cfg.Ports }
 func (n *Node) learn(v agent.View) {
 	if len(v.Nodes) > 0 { // otherwise no manager has sent it
 		n.Liveness.Learn(v)
+		n.carrier.SetCluster(v.Nodes, v.Networks)
 		n.Floating.Learn(v)
 	}
 	n.cfg.Firewall.SetNodes(v.Nodes)

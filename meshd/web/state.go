@@ -22,6 +22,8 @@ type State struct {
 	Proxies []netip.Prefix
 	// Published names the services that publish TCP ports of HTTP and HTTPS on this node. They get the connections, not the proxy.
 	Published map[uint16]string `json:",omitempty"`
+	// Moved are the floating addresses that this node has handed over. The proxy closes their connections between two requests.
+	Moved []netip.Addr `json:",omitempty"`
 	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
 }

@@ -29,7 +29,7 @@ const (
 )
 
 // States of the kernel's tcp_states.h, and the mask of all up to TCP_CLOSING.
-const stateSynSent, stateTimeWait, stateListen, allStates = 2, 6, 10, 1<<12 - 1
+const stateSynSent, stateFinWait2, stateTimeWait, stateListen, allStates = 2, 5, 6, 10, 1<<12 - 1
 
 // Socket is a socket of TCP or UDP. The port of Remote is zero if it is not connected.
 type Socket struct {
@@ -37,6 +37,8 @@ type Socket struct {
 	Local, Remote netip.AddrPort
 	// Connecting says that a TCP socket waits for the response to its SYN.
 	Connecting bool
+	// Finished says that its process has closed a TCP socket, and that the peer has received everything.
+	Finished bool
 
 	family uint8
 	id     [idSize]byte
@@ -164,7 +166,7 @@ func appendSockets(all []Socket, response []byte) (_ []Socket, last bool, err er
 }
 
 func socketOf(message []byte) Socket {
-	family, state := message[0], message[1]
+	family, state, inode := message[0], message[1], binary.NativeEndian.Uint32(message[inodeOffset:])
 	end := func(addrOffset, portOffset int) netip.AddrPort {
 		addr := netip.AddrFrom16([16]byte(message[addrOffset:])).Unmap()
 		if family == unix.AF_INET {
@@ -173,7 +175,8 @@ func socketOf(message []byte) Socket {
 		return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(message[portOffset:]))
 	}
 	return Socket{
-		Local: end(addrOffset, portOffset), Remote: end(remoteAddrOffset, remotePortOffset), Connecting: state == stateSynSent,
-		family: family, id: [idSize]byte(message[portOffset:]), inode: binary.NativeEndian.Uint32(message[inodeOffset:]),
+		Local: end(addrOffset, portOffset), Remote: end(remoteAddrOffset, remotePortOffset),
+		Connecting: state == stateSynSent, Finished: state == stateFinWait2 && inode == 0,
+		family: family, id: [idSize]byte(message[portOffset:]), inode: inode,
 	}
 }

@@ -64,7 +64,7 @@ func libraryRules() []libraryRule {
 		{"github.com/vishvananda/netlink", []string{"overlay/link", "ipvs/nat", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
 		{"github.com/vishvananda/netns", []string{"overlay/link", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
 		{"github.com/google/nftables", []string{"overlay/nft", "ipvs/lvs", "ipvs/nat", "cmd/meshctl/lab"}, "the rule sets of nodes and of containers have one owner each"},
-		{"github.com/ti-mo/conntrack", []string{"overlay/nft"}, "network policy without eBPF lists, adds and ends connections in one place"},
+		{"github.com/ti-mo/conntrack", []string{"overlay/nft", "ipvs/track"}, "one package ends the connections that network policy forbids, and one moves connections between nodes"},
 		{"github.com/moby/ipvs", []string{"ipvs/lvs"}, "the services of IPVS have one owner"},
 		{"github.com/cilium/ebpf", []string{"overlay/datapath", "overlay/policy/ebpf", "ipvs/ebpf", "dns/ebpf"}, "pins, maps and programs have one owner each"},
 		{"golang.zx2c4.com/wireguard", []string{"overlay/wireguard"}, "other packages need not know whether WireGuard runs in the kernel or in a process"},

@@ -60,6 +60,7 @@ type request struct {
 	Attach  *overlay.Attachment
 	Names   *dns.State
 	Filter  *filterCall
+	Carry   *carryCall
 	Stats   bool
 	Keys    bool
 }
@@ -70,6 +71,8 @@ type response struct {
 	Drops  map[string]uint64
 	Filter filterResult
 	Err    string
+	// Draining is the result of Carry.
+	Draining bool
 }
 
 func serve(dir string) error {
@@ -196,6 +199,9 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter p
 		return r, nil
 	case q.Filter != nil:
 		r.Filter, err = q.Filter.on(filter)
+		return r, err
+	case q.Carry != nil:
+		r.Draining, err = q.Carry.on(b.Node.(ipvs.Mover))
 		return r, err
 	case q.Keys:
 		r.Keys, _ = o.Keys()

@@ -98,19 +98,24 @@ func newMixedLab(t *testing.T, own [2][]string, env ...string) *lab {
 	l.sh("ip", "-n", l.hub, "link", "set", "br0", "up")
 	l.client = l.namespace("client")
 	l.plug(l.client, clientAddr, clientSix)
-	for i := range byte(2) {
-		n := &node{ns: l.namespace("n"), dir: t.TempDir(), env: own[i], addr: netip.AddrFrom4([4]byte{192, 0, 2, i + 1}), six: netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: i + 1})}
-		l.plug(n.ns, n.addr.String(), n.six.String())
-		l.nodes = append(l.nodes, n)
-		l.check(datapath.Mount(filepath.Join(n.dir, "bpf"))) // the daemon has its own mount namespace
-		t.Cleanup(func() {
-			n.daemon.kill()
-			_ = exec.Command("ip", "-n", n.ns, "link", "del", wireguard.DeviceName(0)).Run() // also ends its process
-			_ = unix.Unmount(filepath.Join(n.dir, "bpf"), unix.MNT_DETACH)
-		})
-		l.start(n)
-	}
+	l.addNode(own[0])
+	l.addNode(own[1])
 	return l
+}
+
+func (l *lab) addNode(env []string) {
+	l.t.Helper()
+	i := byte(len(l.nodes))
+	n := &node{ns: l.namespace("n"), dir: l.t.TempDir(), env: env, addr: netip.AddrFrom4([4]byte{192, 0, 2, i + 1}), six: netip.AddrFrom16([16]byte{0x20, 1, 0xd, 0xb8, 15: i + 1})}
+	l.plug(n.ns, n.addr.String(), n.six.String())
+	l.nodes = append(l.nodes, n)
+	l.check(datapath.Mount(filepath.Join(n.dir, "bpf"))) // the daemon has its own mount namespace
+	l.t.Cleanup(func() {
+		n.daemon.kill()
+		_ = exec.Command("ip", "-n", n.ns, "link", "del", wireguard.DeviceName(0)).Run() // also ends its process
+		_ = unix.Unmount(filepath.Join(n.dir, "bpf"), unix.MNT_DETACH)
+	})
+	l.start(n)
 }
 
 func (l *lab) start(n *node) {

@@ -29,9 +29,14 @@
 #include "refuse.h"
 #include "vip.h"
 
+#define PACKET_OTHERHOST 3 /* linux/if_packet.h */
+
 SEC("tc")
 int balance_underlay(struct __sk_buff *skb)
 {
+	/* A switch floods frames for the holder of a floating address, for which this node is ready too. */
+	if (skb->pkt_type == PACKET_OTHERHOST)
+		return TCX_NEXT;
 	if (skb->cb[2] == MESH_LAYER3 && !framed(skb))
 		return TCX_NEXT;
 	return from_node(skb, 0, MESH_BALANCE_UNDERLAY);

@@ -50,7 +50,7 @@ static __always_inline __be16 *known_port(struct scratch *s)
 static __always_inline void follow(struct scratch *s, struct flow *have)
 {
 	if (have->flags & FLOW_CLOSING && opens(&s->p))
-		have->flags &= ~(FLOW_CLOSING | FLOW_RESET);
+		have->flags &= ~(FLOW_CLOSING | FLOW_RESET | FLOW_SHARED);
 	if ((have->flags ^ s->back.flags) & FLOW_RETURN || have->backend_port != s->back.backend_port) {
 		have->flags = (have->flags & ~FLOW_RETURN) | (s->back.flags & FLOW_RETURN);
 		have->backend_port = s->back.backend_port;
@@ -102,6 +102,19 @@ static __always_inline int is_target(const struct packet *p)
 	return bpf_map_lookup_elem(&targets, &k) != NULL;
 }
 
+/* is_shared reports whether the packet continues a connection that has entered at another node. The backend sees it with this source port. */
+static __always_inline int is_shared(struct scratch *s, __be16 port)
+{
+	struct flow *f;
+
+	if (opens(&s->p))
+		return 0;
+	s->other = s->key;
+	s->other.dport = port;
+	f = bpf_map_lookup_elem(&flows, &s->other);
+	return f && f->flags & FLOW_SHARED && (s->p.proto == IPPROTO_TCP || now() < bpf_ntohl(f->awaited));
+}
+
 enum entry {
 	ENTRY_NOTED = 0,
 	ENTRY_FAILED = 1, /* the packet could not be rewritten */
@@ -125,6 +138,8 @@ static __always_inline enum entry note_entry(struct __sk_buff *skb, struct scrat
 		return ENTRY_NOTED;
 	}
 	known = known_port(s);
+	if (is_shared(s, known ? *known : s->p.sport))
+		return set_port(skb, &s->p, s->p.l4, s->p.sport, s->other.dport) ? ENTRY_FAILED : ENTRY_NOTED;
 	if (!known && !is_target(&s->p))
 		return ENTRY_CLOSED;
 	/* A connection keeps its changed port, also when the client's own becomes free. */

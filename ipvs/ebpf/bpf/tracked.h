@@ -15,6 +15,7 @@
 #define FLOW_RESET 128        /* RST was seen: there is no TIME-WAIT */
 #define FLOW_RETURN 256       /* direct server return: answers need not pass the entry node */
 /* 4096: earlier versions set it in entries of other nodes' connections */
+#define FLOW_SHARED 8192 /* the address that the client called moves, so its packets may enter at any node: ../move.go */
 
 /* The addresses and ports that a packet gets. */
 struct flow {
@@ -29,7 +30,8 @@ struct flow {
 	__u32 ifindex; /* of the device where it entered */
 	__u32 service; /* zero if only the source port is changed */
 	__u32 seen;    /* seconds since boot */
-	__be32 awaited; /* TCP: acknowledgement that completes the handshake; zero until the backend's SYN|ACK was seen */
+	/* TCP: acknowledgement that completes the handshake; zero until the backend's SYN|ACK was seen. UDP: when FLOW_SHARED ends. */
+	__be32 awaited;
 };
 
 struct entered_key {

@@ -33,16 +33,19 @@ type Server struct {
 	ended atomic.Bool // whether Shutdown was called
 	mu    sync.Mutex
 	conns map[*conn]struct{}
+	idle  map[net.Conn]time.Time // connections of std without a request, and since when
 }
 
 // New returns a server with the settings of std, which must not be modified afterwards. Both ReadHeaderTimeout and IdleTimeout
 // must be set. ConnState is called only for new, hijacked and closed connections.
 func New(std *http.Server) *Server {
 	s := &Server{std: std, rest: newQueue(), report: std.ConnState, encryption: std.TLSConfig.Clone(), conns: map[*conn]struct{}{}}
+	s.idle = map[net.Conn]time.Time{}
 	if s.report == nil {
 		s.report = func(net.Conn, http.ConnState) {}
 	}
 	std.ConnState = func(c net.Conn, state http.ConnState) {
+		s.noteIdle(c, state == http.StateIdle)
 		if state == http.StateHijacked || state == http.StateClosed { // accept has reported it as new
 			s.report(c, state)
 		}
@@ -94,13 +97,36 @@ func (s *Server) forget(c *conn) {
 	delete(s.conns, c)
 }
 
+func (s *Server) noteIdle(c net.Conn, idle bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if idle {
+		s.idle[c] = time.Now()
+	} else {
+		delete(s.idle, c)
+	}
+}
+
+// CloseIdle closes the connections without a request that match selects. match must not block.
+func (s *Server) CloseIdle(match func(net.Conn) bool) {
+	s.closeIdle(match)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c, since := range s.idle {
+		if time.Since(since) > time.Second && match(c) { // HTTP/2 reports it before the last frame is flushed
+			delete(s.idle, c)
+			go c.Close() // TLS waits a few seconds for a client that does not read
+		}
+	}
+}
+
 // Shutdown closes idle connections and waits for requests in flight. The caller must close the listeners first.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.ended.Store(true)
 	err := s.std.Shutdown(ctx)
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for !s.closeIdle() {
+	for !s.closeIdle(func(net.Conn) bool { return true }) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -110,13 +136,13 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	return err
 }
 
-// closeIdle closes idle connections. It reports whether no connections remain.
-func (s *Server) closeIdle() bool {
+// closeIdle closes idle connections of the fast path. It reports whether no connections remain.
+func (s *Server) closeIdle(match func(net.Conn) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now().Unix()
 	for c := range s.conns {
-		if now >= c.idleFrom.Load() {
+		if now >= c.idleFrom.Load() && match(c.raw) {
 			c.raw.Close()
 		}
 	}

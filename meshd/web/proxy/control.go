@@ -89,6 +89,7 @@ func (p *Proxy) maintain() (done bool) {
 			b.client.clean()
 		}
 	}
+	p.closeMoved()
 	if p.leaving.Load() {
 		return p.clients.idle()
 	}

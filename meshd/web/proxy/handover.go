@@ -81,7 +81,6 @@ func (p *Proxy) leaveQUIC() {
 	ctx, cancel := context.WithTimeout(context.Background(), quicEnd)
 	defer cancel()
 	_ = p.quic.Shutdown(ctx)
-	_ = p.quic.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range p.listeners {

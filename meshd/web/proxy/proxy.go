@@ -17,6 +17,7 @@ import (
 	"log"
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,13 +53,14 @@ type Proxy struct {
 	clients *clients
 
 	plain, secure *http1.Server
-	quic          *http3.Server
+	quic          *quicServer
 
 	mu          sync.Mutex // held while the state changes
 	listeners   map[binding]*listener
 	idleSince   time.Time // since when there have been no services, or zero
 	predecessor string    // the socket of the proxy that this one has replaced, or empty
 	leaving     atomic.Bool
+	moved       map[netip.Addr]time.Time // since when an address has been in State.Moved; only maintain uses it
 }
 
 // idleExit is how long the process keeps running without any service.
@@ -92,12 +94,14 @@ func newProxy(cfg Config) (*Proxy, error) {
 	plain.Protocols.SetUnencryptedHTTP2(true) // for gRPC without TLS
 	secure.TLSConfig = encryption.Clone()     // the server changes it when it sets up HTTP/2, in another goroutine
 	p.plain, p.secure = http1.New(plain), http1.New(secure)
-	p.quic = &http3.Server{
-		Handler: p, TLSConfig: http3.ConfigureTLSConfig(encryption.Clone()), MaxHeaderBytes: maxHeader, IdleTimeout: idleTime,
-		QUICConfig:  &quic.Config{MaxIncomingStreams: maxStreams, HandshakeIdleTimeout: headerTime, MaxIdleTimeout: idleTime, KeepAlivePeriod: pingTime},
-		Logger:      slog.New(slog.DiscardHandler),
-		ConnContext: p.clients.accept,
-	}
+	p.quic = newQUICServer(func() *http3.Server {
+		return &http3.Server{
+			Handler: p, TLSConfig: http3.ConfigureTLSConfig(encryption.Clone()), MaxHeaderBytes: maxHeader, IdleTimeout: idleTime,
+			QUICConfig:  &quic.Config{MaxIncomingStreams: maxStreams, HandshakeIdleTimeout: headerTime, MaxIdleTimeout: idleTime, KeepAlivePeriod: pingTime},
+			Logger:      slog.New(slog.DiscardHandler),
+			ConnContext: p.clients.accept,
+		}
+	})
 	return p, nil
 }
 

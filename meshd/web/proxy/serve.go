@@ -35,7 +35,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer x.stall.end(r.ProtoMajor)
 	p.clients.requests.Add(1)
 	defer x.done()
-	if p.leaving.Load() && r.ProtoMajor < 3 && r.Header.Get("Upgrade") == "" {
+	if (p.leaving.Load() || x.handedOver()) && r.ProtoMajor < 3 && r.Header.Get("Upgrade") == "" {
 		w.Header().Set("Connection", "close") // for HTTP/2 this means GOAWAY
 	}
 	if p.certs.ServeChallenge(x, r) { // also over HTTPS, to which a CDN may redirect the CA

@@ -1,0 +1,130 @@
+package nat
+
+import (
+	"cmp"
+	"net/netip"
+	"time"
+
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/ipvs/track"
+)
+
+// A connection has a translating entry on its entry node, and one with that node's mark on the backend's node. If the backend is on the
+// old or the new entry node, that node needs both for a while. They have the same responses, so one of them is one-way. Follow swaps
+// their roles, and the caller must drop TCP packets without an entry meanwhile.
+
+var _ ipvs.Mover = (*Balancer)(nil)
+
+// The lifetimes of one-way entries before and after Follow. They do not see the end of their connection, and would break the next one
+// with the same ports.
+const sharedTime, followedTime = time.Minute, 5 * time.Second
+
+// Offer implements ipvs.Mover. It includes the translations of other programs.
+func (b *Balancer) Offer(a netip.Addr) (list []ipvs.Connection, err error) {
+	err = track.With(func(t *track.Table) error {
+		entries, err := t.List(a)
+		for _, e := range entries {
+			if e.To.Addr() != a || e.Backend.Addr() == a {
+				continue
+			}
+			list = append(list, e.Connection)
+			if e.Strict && e.Phase != ipvs.Closed {
+				err = cmp.Or(err, t.Update(e))
+			}
+		}
+		return err
+	})
+	return list, err
+}
+
+// Share implements ipvs.Mover.
+func (b *Balancer) Share(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ipvs.Connection, error) {
+	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
+		e, ok := entered(t, c, from, to)
+		switch {
+		case ok && from.Here():
+			return t.Add(oneWay(tunnelled(c, to), sharedTime))
+		case ok && to.Here():
+			return true, t.Update(e)
+		}
+		return ok, nil
+	})
+}
+
+// Adopt implements ipvs.Mover.
+func (b *Balancer) Adopt(list []ipvs.Connection, _ int) ([]ipvs.Connection, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.state == nil {
+		return nil, nil
+	}
+	serving := b.state.Serving()
+	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
+		if _, _, ok := serving(c.Translation); !ok {
+			return false, nil
+		}
+		e := track.Entry{Connection: c}
+		if here, ok := t.Get(c.Protocol, c.Source, c.Backend); ok {
+			e.Source = here.Source
+			e = oneWay(e, sharedTime)
+		}
+		return t.Add(e)
+	})
+}
+
+// Follow implements ipvs.Mover.
+func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ipvs.Connection, error) {
+	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
+		e, ok := entered(t, c, from, to)
+		switch {
+		case !ok:
+			return false, nil
+		case from.Here():
+			return true, swap(t, tunnelled(c, to), oneWay(e, 0)) // until Forget
+		case to.Here():
+			adopted, ok := t.Get(c.Protocol, c.Client, c.To)
+			if !ok || adopted.Backend != e.Backend || adopted.Source != e.Source {
+				return false, nil
+			}
+			c.Source = e.Source
+			return true, swap(t, track.Entry{Connection: c}, oneWay(e, followedTime))
+		}
+		e.Mark = to.Mark
+		return true, t.Update(e)
+	})
+}
+
+// Forget implements ipvs.Mover.
+func (b *Balancer) Forget(list []ipvs.Connection) error { return track.Forget(list) }
+
+// entered returns the entry for the responses of a connection that has entered at from. A UDP flow follows its client to the next node by itself.
+func entered(t *track.Table, c ipvs.Connection, from, to ipvs.EntryNode) (track.Entry, bool) {
+	if !from.Here() && from.Mark == 0 || !to.Here() && to.Mark == 0 {
+		return track.Entry{}, false
+	}
+	if from.Here() {
+		e, ok := t.Get(c.Protocol, c.Client, c.To)
+		return e, ok && !e.OneWay && e.Translation == c.Translation
+	}
+	e, ok := t.Get(c.Protocol, c.Source, c.Backend)
+	return e, ok && !e.OneWay && (e.Mark == from.Mark || c.Protocol == ipvs.UDP && !to.Here() && e.Mark == to.Mark)
+}
+
+// tunnelled returns the entry for packets that another node has translated.
+func tunnelled(c ipvs.Connection, by ipvs.EntryNode) track.Entry {
+	c.Client, c.To = c.Source, c.Backend
+	return track.Entry{Connection: c, Mark: by.Mark}
+}
+
+func oneWay(e track.Entry, lifetime time.Duration) track.Entry {
+	e.OneWay, e.Lifetime = true, lifetime
+	return e
+}
+
+// swap gives the responses to next. The former entry stays for packets that are on their way.
+func swap(t *track.Table, next, former track.Entry) error {
+	if err := t.Replace(next); err != nil || former.Phase != ipvs.Open {
+		return err
+	}
+	return t.Replace(former)
+}

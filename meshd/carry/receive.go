@@ -1,0 +1,189 @@
+package carry
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/ipvs/track"
+	"github.com/meshd/meshd/overlay/nft"
+)
+
+// This file has the parts of the new holder and of the tasks' nodes.
+
+// relay is a former holder that still serves connections.
+type relay struct {
+	// Via is its address on the link of Device, unless packets take the Tunnel. Both are unset until it has responded.
+	Via    netip.Addr `json:",omitzero"`
+	Device int
+	Tunnel bool `json:",omitempty"`
+	// All and Callers are those of nft.Relay.
+	All     bool
+	Callers []nft.Caller
+	renewed time.Time
+	// adopted counts the connections that it has handed over.
+	adopted int
+}
+
+// maxAdopted limits the connections of one former holder. It sends each of them twice: before and after the switch.
+const maxAdopted = 1 << 18
+
+func (r *relay) renew(via netip.Addr) { r.Via, r.Tunnel, r.renewed = via, !via.IsValid(), time.Now() }
+
+// Prepare takes over the connections of an address from its holder. This node must be ready to serve the address, and not answer for it yet.
+// After an error it may take the address anyway, which may reset connections.
+func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error {
+	at := c.cfg.Locate(a)
+	staleErr := c.forgetStale(a)
+	first := &relay{Device: at.Device, All: true, renewed: time.Now()}
+	c.change(a, func(m *move) { m.Relays = map[string]*relay{from: first} })
+	pulled, err := c.call(ctx, from, pathPull, message{Addr: a})
+	c.change(a, func(m *move) {
+		if m.Relays[from] != first {
+			return // released meanwhile
+		}
+		delete(pulled.Former, c.cfg.Self)
+		for node, via := range pulled.Former {
+			if m.Relays[node] == nil {
+				m.Relays[node] = &relay{Device: at.Device, All: true}
+			}
+			m.Relays[node].renew(via)
+		}
+		if !first.Via.IsValid() && !first.Tunnel {
+			delete(m.Relays, from)
+		}
+	})
+	return errors.Join(staleErr, err, c.apply())
+}
+
+// forgetStale removes the balancer's entries from an earlier time as the holder, except for those that this node still serves. They would
+// take the packets of newer connections with the same ports.
+func (c *Carrier) forgetStale(a netip.Addr) error {
+	tasks, err := c.cluster.Load().tasks()
+	if err != nil {
+		return err
+	}
+	list, err := c.cfg.Balancer.Offer(a)
+	local := localClients(tasks)
+	list = slices.DeleteFunc(list, func(x ipvs.Connection) bool { return local(x.Client.Addr()) })
+	c.look(a, func(m *move) {
+		if m.Drain != nil {
+			list = slices.DeleteFunc(list, func(x ipvs.Connection) bool { return m.Drain.steps[x.Translation] != followed && alive(x) })
+		}
+	})
+	return errors.Join(err, c.cfg.Balancer.Forget(list))
+}
+
+// withRelay calls do with the relay to a former holder, or returns errRefused.
+func (c *Carrier) withRelay(a netip.Addr, node string, do func(*move, *relay)) error {
+	err := errRefused
+	c.look(a, func(m *move) {
+		if r := m.Relays[node]; r != nil {
+			do(m, r)
+			err = nil
+		}
+	})
+	return err
+}
+
+// admit counts the connections of a message, and returns the device of their address.
+func (c *Carrier) admit(caller string, m message) (device int, err error) {
+	full := false
+	err = c.withRelay(m.Addr, caller, func(_ *move, r *relay) {
+		r.adopted += len(m.Connections)
+		device, full = r.Device, r.adopted > maxAdopted
+	})
+	if full {
+		return 0, errors.New("too many connections")
+	}
+	return device, err
+}
+
+func (c *Carrier) handleAdopt(_ context.Context, caller string, m message) (out message, err error) {
+	device, err := c.admit(caller, m)
+	if err == nil {
+		list := slices.DeleteFunc(m.Connections, func(x ipvs.Connection) bool { return x.To.Addr() != m.Addr })
+		out.Connections, err = c.cfg.Balancer.Adopt(list, device)
+	}
+	return out, err
+}
+
+// handleEgress adopts connections of tasks to the outside. For a task on this node, it replaces the entry without translation.
+func (c *Carrier) handleEgress(_ context.Context, caller string, m message) (out message, err error) {
+	if _, err := c.admit(caller, m); err != nil {
+		return out, err
+	}
+	tasks, err := c.cluster.Load().tasks()
+	if err != nil {
+		return out, err
+	}
+	out.Connections, err = track.Each(m.Connections, func(t *track.Table, x ipvs.Connection) (bool, error) {
+		if !outgoing(x, m.Addr, tasks) {
+			return false, nil
+		}
+		if have, ok := t.Get(x.Protocol, x.Client, x.To); ok && have.Translation == x.Translation {
+			return true, t.Update(have)
+		}
+		return true, t.Replace(track.Entry{Connection: x})
+	})
+	return out, err
+}
+
+// outgoing reports whether a task has opened x from the address a.
+func outgoing(x ipvs.Connection, a netip.Addr, tasks map[netip.Addr]string) bool {
+	return x.Source.Addr() == a && x.To == x.Backend && tasks[x.Client.Addr()] != ""
+}
+
+func (c *Carrier) handleStay(_ context.Context, caller string, m message) (message, error) {
+	return message{}, c.withRelay(m.Addr, caller, func(_ *move, r *relay) {
+		r.renew(m.Via)
+		r.All, r.Callers = m.All, m.Callers
+		signal(c.wake)
+	})
+}
+
+func (c *Carrier) handleLeave(_ context.Context, caller string, m message) (message, error) {
+	if err := c.withRelay(m.Addr, caller, func(m *move, _ *relay) { delete(m.Relays, caller) }); err != nil {
+		return message{}, err
+	}
+	return message{}, c.apply()
+}
+
+// entries returns the old and the new entry node. The balancer changes only connections that have entered at the caller.
+func (c *Carrier) entries(caller string, m message) (from, to ipvs.EntryNode, err error) {
+	if m.To == c.cfg.Self {
+		err = c.withRelay(m.Addr, caller, func(*move, *relay) {})
+	}
+	if err != nil || m.To == caller {
+		return from, to, errRefused
+	}
+	cluster := c.cluster.Load()
+	if from, err = cluster.entry(c.cfg.Self, caller); err == nil {
+		to, err = cluster.entry(c.cfg.Self, m.To)
+	}
+	return from, to, err
+}
+
+func (c *Carrier) handleShare(_ context.Context, caller string, m message) (out message, err error) {
+	from, to, err := c.entries(caller, m)
+	if err == nil {
+		out.Connections, err = c.cfg.Balancer.Share(m.Connections, from, to)
+	}
+	return out, err
+}
+
+func (c *Carrier) handleFollow(_ context.Context, caller string, m message) (out message, err error) {
+	from, to, err := c.entries(caller, m)
+	if err == nil && (from.Here() && to.Mark != 0 || to.Here() && from.Mark != 0) { // see ipvs/nat/move.go
+		c.change(m.Addr, func(m *move) { m.swapping++ })
+		defer c.change(m.Addr, func(m *move) { m.swapping-- })
+		err = c.apply()
+	}
+	if err == nil {
+		out.Connections, err = c.cfg.Balancer.Follow(m.Connections, from, to)
+	}
+	return out, err
+}

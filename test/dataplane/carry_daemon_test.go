@@ -1,0 +1,76 @@
+package dataplane
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+
+	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/carry"
+	"github.com/meshd/meshd/orchestrator/bulk"
+	"github.com/meshd/meshd/orchestrator/protocol"
+)
+
+// carryCall is a command for a daemon's Carrier, with all that the node knows.
+type carryCall struct {
+	// Self and the other IDs are the addresses of the nodes.
+	Self    string
+	Nodes   []protocol.Node
+	Ingress protocol.Network
+	Place   carry.Place
+	Addr    netip.Addr
+	// Do is prepare, take, release or empty. Peer is the other node.
+	Do, Peer string
+}
+
+// carrier is the daemon's. The first call starts it.
+var carrier struct {
+	*carry.Carrier
+	place atomic.Pointer[carry.Place]
+}
+
+// plainNodes connects daemons like a bulk.Node, but identifies them by their addresses.
+type plainNodes struct {
+	http.Transport
+	http.ServeMux
+}
+
+func (q carryCall) on(b ipvs.Mover) (draining bool, err error) {
+	device, err := net.InterfaceByName("eth0")
+	if err != nil {
+		return false, err
+	}
+	q.Place.Device = device.Index
+	carrier.place.Store(&q.Place)
+	if carrier.Carrier == nil {
+		listener, err := net.Listen("tcp", q.Self+":80")
+		if err != nil {
+			return false, err
+		}
+		nodes := &plainNodes{}
+		carrier.Carrier = carry.New(carry.Config{
+			Self: q.Self, Nodes: nodes, Balancer: b, File: filepath.Join(os.Getenv(daemonEnv), "moves.json"), Logger: slog.Default(),
+			Locate: func(netip.Addr) carry.Place { return *carrier.place.Load() }, Changed: func([]netip.Addr) {},
+		})
+		server := http.Server{Handler: nodes, ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return bulk.WithCaller(ctx, c.RemoteAddr().(*net.TCPAddr).IP.String())
+		}}
+		go server.Serve(listener)
+		go carrier.Run(context.Background())
+	}
+	carrier.SetCluster(q.Nodes, []protocol.Network{q.Ingress})
+	switch q.Do {
+	case "prepare":
+		err = carrier.Prepare(context.Background(), q.Addr, q.Peer)
+	case "take":
+		carrier.Take(q.Addr)
+	case "release":
+		carrier.Release(q.Addr, q.Peer)
+	}
+	return carrier.Draining(q.Addr), err
+}
