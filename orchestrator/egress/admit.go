@@ -43,6 +43,10 @@ func (o Origin) check(v *store.View) error {
 		if a := v.Address(addr); a == nil || a.Pending {
 			return invalid("%s is not a floating address: create it with meshctl address create, or name a node", addr)
 		}
+		fits := func(c swarm.IPAMConfig) bool { return c.Subnet.Addr().Is4() == addr.Is4() }
+		if n := v.Ingress(); n != nil && n.IPAMOptions != nil && !slices.ContainsFunc(n.IPAMOptions.Configs, fits) {
+			return invalid("the ingress network has no subnet with the IP version of %s", addr)
+		}
 	}
 	if o.Node == "" {
 		return nil
