@@ -33,6 +33,7 @@ func simulate(t *testing.T, nodes int, test func(cluster)) {
 		c := cluster{t, s, p}
 		c.do(func(tx *store.Tx) {
 			tx.Create(&store.Cluster{Level: store.LevelKinds})
+			tx.Create(&store.Network{Network: swarm.Network{ID: "ingress", Spec: swarm.NetworkSpec{Ingress: true}}})
 			for i := range nodes {
 				n := &store.Node{}
 				n.ID, n.Status.State = fmt.Sprint("n", i+1), swarm.NodeStateReady

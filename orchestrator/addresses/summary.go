@@ -84,6 +84,8 @@ func Summarize(v *store.View, a *store.Address, live Responses) Summary {
 	switch j, used := NewJudge(v, a), InUse(v, a); {
 	case a.Pending:
 		out.State = Creating
+	case v.Ingress() == nil:
+		out.State, out.Problem = Down, "the swarm has no ingress network"
 	case used != "":
 		out.State, out.Problem = Conflict, used
 	case len(holders) == 0 && !responds && v.Node(a.Last.Node) != nil:

@@ -57,7 +57,7 @@ function describe(e: SwarmEvent): Change {
   }
 }
 
-const verbs: Record<string, string> = { create: "was created", remove: "was removed" }
+const verbs: Record<string, string> = { create: "was created", remove: "was removed", move: "moved to another node" }
 
 const unspecific = "was changed"
 

@@ -38,7 +38,9 @@ export function Networks() {
   return (
     <Page title="Networks">
       <Filters {...chosen} />
-      <NetworkTable rows={rows} />
+      <div class="section">
+        <NetworkTable rows={rows} />
+      </div>
       <Addresses />
     </Page>
   )
