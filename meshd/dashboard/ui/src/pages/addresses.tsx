@@ -16,7 +16,7 @@ const columns: Column<Address>[] = [
   { head: "Node", cell: a => a.node && <a href={link(["nodes", a.node])}>{live.node.value.get(a.node)?.name}</a> },
   { head: "Standby", cell: a => a.standby?.join(", "), kind: "extra" },
   { head: "Taken", cell: a => <Ago time={a.since} />, kind: "extra" },
-  { head: "Reason", cell: a => <span title={a.reason}>{a.reason}</span>, kind: "extra wide" },
+  { head: "Reason", cell: a => <span title={a.reason}>{a.reason}</span>, kind: "extra" },
 ]
 
 /** Addresses lists the floating addresses, if there are any. */
