@@ -2,6 +2,7 @@ package overlay
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -76,7 +77,7 @@ func (o *Overlay) putContainerRoutes(ports []port, reread bool) {
 			applied[nsid] = want
 		} else if err := k.netlink.PutRouted(nsid, want, o.state.mesh().Subnets); err != nil {
 			applied[nsid] = nil
-			if reread && len(o.routes.awaited) == 0 {
+			if reread && len(o.routes.awaited) == 0 && !errors.Is(err, link.ErrNoProcess) {
 				o.cfg.Logger.Warn("cannot set the routes of a container", "routes", want, "error", err)
 			}
 		} else if want != nil {

@@ -88,6 +88,9 @@ func (req *requirements) reasons(n *node) []string {
 	if !supportsFence(n, req) {
 		out = append(out, "its meshd version does not support "+label.Fence)
 	}
+	if !supportsRanges(n, req) {
+		out = append(out, "its meshd version does not support "+label.Ranges)
+	}
 	if !supportsEgress(n, req) {
 		out = append(out, "its meshd version does not support "+label.Egress)
 	}

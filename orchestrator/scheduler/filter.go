@@ -40,8 +40,8 @@ type requirements struct {
 	barred map[string]string
 	// resumes lets a task continue the work of another, whatever the node's availability, labels and free space.
 	resumes bool
-	// egress is set if the tasks have label.Egress.
-	egress bool
+	// egress is set if the tasks have label.Egress, and router if they have label.Ranges.
+	egress, router bool
 }
 
 func (req *requirements) serviceName(service string) string { return req.services[service].name }
@@ -87,6 +87,7 @@ var filters = []filter{
 	{supportsLocalNetworks, reasonOn("node-local networks not supported by the meshd version on ")},
 	{supportsFence, reasonOn(label.Fence + " not supported by the meshd version on ")},
 	{supportsPolicy, reasonOn("network policy not supported by the meshd version or the kernel on ")},
+	{supportsRanges, reasonOn(label.Ranges + " not supported by the meshd version on ")},
 	{supportsEgress, reasonOn(label.Egress + " not supported by the meshd version on ")},
 	{hasPlugins, explainPlugins},
 	{func(n *node, req *requirements) bool { return req.resumes || placement.FullDisk(n.Node) == "" }, reasonOn(DiskFull)},

@@ -39,8 +39,8 @@ type Loop struct {
 	fenced map[string]bool
 	// underPolicy holds the versions that need a node which enforces network policy, as of their last batch.
 	underPolicy map[version]bool
-	// egress holds the IDs of services with label.Egress.
-	egress map[string]bool
+	// egress holds the IDs of services with label.Egress, and routers of those with label.Ranges.
+	egress, routers map[string]bool
 	// defaultLog is the log driver of tasks that name none, or nil.
 	defaultLog *swarm.Driver
 	// pending holds the tasks to place. queue holds their IDs in order of arrival, and may
@@ -92,7 +92,7 @@ func (l *Loop) Reset(v *store.View) {
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
 	l.localNetworks, l.fenced, l.underPolicy = map[string]bool{}, map[string]bool{}, map[version]bool{}
-	l.egress = map[string]bool{}
+	l.egress, l.routers = map[string]bool{}, map[string]bool{}
 	if c := v.Cluster(); c != nil {
 		l.defaultLog = c.Spec.TaskDefaults.LogDriver
 	}
@@ -155,6 +155,7 @@ func (l *Loop) Observe(e store.Event) {
 			delete(l.services, o.ID)
 			delete(l.fenced, o.ID)
 			delete(l.egress, o.ID)
+			delete(l.routers, o.ID)
 			delete(l.rebalanceAt, o.ID)
 		}
 	case *store.Task:
@@ -202,6 +203,7 @@ func (l *Loop) observeService(s *store.Service) {
 		l.fenced[s.ID], l.retryUnschedulable = fenced, true
 	}
 	l.observeEgress(s)
+	l.observeRanges(s)
 	l.observeRebalance(s)
 	l.retryUnschedulable = l.retryUnschedulable || len(volumes.Writable(&s.Spec.TaskTemplate)) > 0 // its label or its replicas decide where they belong
 }

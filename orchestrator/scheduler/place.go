@@ -51,7 +51,7 @@ func (l *Loop) requirements(v version) *requirements {
 		return &requirements{version: v, rulesKey: fmt.Sprint(placement.Rules{})}
 	}
 	req := requirementsOf(v, &s.Template, l.hostPortsOf(v))
-	req.egress = l.egress[v.service]
+	req.egress, req.router = l.egress[v.service], l.routers[v.service]
 	req.services, req.fenced, req.underPolicy = l.services, l.fenced[v.service], l.underPolicy[v]
 	req.plugins = placement.PluginsOf(&s.Template, l.defaultLog)
 	req.nodeLocal = slices.ContainsFunc(s.Template.Networks, func(n swarm.NetworkAttachmentConfig) bool { return l.localNetworks[n.Target] })

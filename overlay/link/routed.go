@@ -36,11 +36,14 @@ const (
 	anyNetwork
 )
 
+// ErrNoProcess means that a container has not started yet, or has ended.
+var ErrNoProcess = errors.New("the container has no process")
+
 // PutRouted replaces our routes and rules in the network namespace with a number. mesh are the subnets of the mesh network.
 func (c *Netlink) PutRouted(nsid int, all []Routed, mesh []netip.Prefix) error {
 	ns, err := c.namespaceOf(nsid)
 	if err == nil && !ns.IsOpen() && len(all) > 0 {
-		return errors.New("the container has no process")
+		return ErrNoProcess
 	}
 	if !ns.IsOpen() {
 		return err
