@@ -236,7 +236,8 @@ func (m *machine) done(j job, err error) {
 func (m *machine) note() note {
 	n := note{ID: m.addr.ID, Phase: m.phase, Fit: m.fitness(), Claim: m.claim, Misses: !m.watch.responds()}
 	if n.claims() {
-		n.Claim, n.To, n.From, n.Misses, n.Lone = m.tenure.claim, m.tenure.to, m.tenure.from, false, m.lone()
+		n.Claim, n.To, n.From, n.Misses = m.tenure.claim, m.tenure.to, m.tenure.from, false
+		n.Lone = m.lone() || len(m.others) == 1 // of two nodes, neither has a majority against the other
 	}
 	return n
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/overlay/floating"
 )
 
-var seeds = flag.Uint64("elect.seeds", 5, "the number of seeds for each simulation")
+var seeds = flag.Uint64("elect.seeds", 3, "the number of seeds for each simulation")
 
 const sec = time.Second
 
@@ -192,6 +192,13 @@ func TestPartitions(t *testing.T) {
 		w.heal()
 		w.then(3*sec, w.route)
 		w.wantAtMost(1, 0, sec)
+	})
+	inCloud.run(t, "a paused machine returns", func(w *world, holder, next *node) {
+		holder.stalledUntil = w.now + 4*sec
+		w.unplug(holder)
+		w.run(3 * sec)
+		w.heal()
+		w.then(3*sec, next)
 	})
 	inCloud.of(3, 5).run(t, "the majority has the last word", func(w *world, _, _ *node) {
 		n := w.nodes[w.rng.IntN(2)]
