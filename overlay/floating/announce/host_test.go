@@ -123,6 +123,38 @@ func TestSecondDeviceOnTheLinkIsNoRival(t *testing.T) {
 	})
 }
 
+func TestStackedDevices(t *testing.T) {
+	for _, kind := range []string{"bridge", "bond"} {
+		t.Run(kind, func(t *testing.T) {
+			bothVersions(t, func(r *rig) {
+				r.a.addOrSkip("upper", "address", r.a.mac, "type", kind)
+				r.a.ip("address flush dev eth0\nlink set eth0 down\nlink set eth0 master upper\nlink set eth0 up")
+				r.a.moveTo("upper", 2)
+				r.ok(r.a.in().Answer(r.addr))
+				r.b.hears(r.a)
+				r.ok(r.b.in().Answer(r.addr))
+				r.a.hears(r.b)
+			})
+		})
+	}
+}
+
+func TestVLAN(t *testing.T) {
+	bothVersions(t, func(r *rig) {
+		for i, b := range []*box{r.a, r.b} {
+			b.addOrSkip("upper", "link", "eth0", "type", "vlan", "id", "7")
+			b.ip("address flush dev eth0")
+			b.moveTo("upper", i+2)
+		}
+		untagged := r.newNode(4)
+		r.ok(r.a.in().Answer(r.addr))
+		r.b.hears(r.a)
+		if s := untagged.in().Sense(r.addr); s.Other != "" {
+			r.Errorf("a node outside of the VLAN has heard %s", s.Other)
+		}
+	})
+}
+
 func TestLeaseAndRepair(t *testing.T) {
 	bothVersions(t, func(r *rig) {
 		h := r.a.in()

@@ -135,3 +135,19 @@ func (r *rig) gatewayUses(b *box) {
 func (b *box) shown() string { return b.ip("address show to %s", b.r.addr.Addr) }
 
 func (b *box) path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), b.ns) }
+
+func (b *box) addOrSkip(device ...string) {
+	b.in()
+	out, err := exec.Command("ip", append([]string{"link", "add", "name"}, device...)...).CombinedOutput()
+	if strings.Contains(string(out), "Unknown device type") {
+		b.r.Skipf("SKIPPED: the kernel lacks %v", device)
+	}
+	b.r.ok(err)
+}
+
+// moveTo puts the machine's own address on another device.
+func (b *box) moveTo(device string, number int) {
+	b.ip("link set %s up\naddress add %s%d%s dev %[1]s", device, b.r.subnet, number, b.r.suffix)
+	b.r.ok(b.host.Refresh())
+	b.await("the device has a carrier", elect.Probe{}, func(s elect.Sense) bool { return s.Problem == "" })
+}
