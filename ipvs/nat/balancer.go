@@ -117,6 +117,8 @@ func (w *writer) write(rules []rule, own netip.Addr, subnets []netip.Prefix) err
 	for _, ch := range chains() {
 		chain[ch.Name] = w.AddChain(ch)
 	}
+	// The node's processes reach a floating address at its holder, so only virtual IPs apply to packets that leave.
+	w.rule(chain[chainOwn], append(staysHere(), &expr.Verdict{Kind: expr.VerdictGoto, Chain: chainServices}))
 	for _, v := range versions() {
 		t, err := putTables(w.Conn, v, rules)
 		if err != nil {
@@ -127,8 +129,11 @@ func (w *writer) write(rules []rule, own netip.Addr, subnets []netip.Prefix) err
 				w.rule(serviceChain(i), t.dnat(i, r))
 			}
 		}
-		for _, exprs := range t.find(subnets) {
+		ports, vips := t.find(subnets)
+		w.rule(chain[chainServices], ports)
+		for _, exprs := range vips {
 			w.rule(chain[chainServices], exprs)
+			w.rule(chain[chainOwn], exprs)
 		}
 		selves, err := v.hairpin(w.Conn, rules)
 		if err != nil {
@@ -141,9 +146,7 @@ func (w *writer) write(rules []rule, own netip.Addr, subnets []netip.Prefix) err
 	if own.IsValid() {
 		w.rule(chain[chainIn], notTo(own))
 	}
-	for _, hook := range []string{chainIn, chainOwn} {
-		w.rule(chain[hook], []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: chainServices}})
-	}
+	w.rule(chain[chainIn], []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: chainServices}})
 	return nil
 }
 

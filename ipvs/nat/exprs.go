@@ -128,24 +128,28 @@ const first = uint32(unix.NFT_REG32_00)
 
 // find returns the rules that jump to the chain of a connection's service: meta nfproto, ip daddr . meta l4proto . th dport vmap @ports; ip daddr vmap @vips.
 // Connections into one of the subnets from outside of it skip the VIPs, unless a router of that network has sent them.
-func (t tables) find(subnets []netip.Prefix) [][]expr.Any {
+func (t tables) find(subnets []netip.Prefix) (ports []expr.Any, vips [][]expr.Any) {
 	behind := first + t.size/4
 	to := func(s *nftables.Set, more ...expr.Any) []expr.Any {
 		out := append(t.isVersion(), &expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: t.source + t.size, Len: t.size})
 		return append(append(out, more...), &expr.Lookup{SourceRegister: first, DestRegister: unix.NFT_REG_VERDICT, IsDestRegSet: true, SetName: s.Name, SetID: s.ID})
 	}
-	out := [][]expr.Any{
-		to(t.ports,
-			&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: behind},
-			&expr.Payload{DestRegister: behind + 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2}),
-	}
+	ports = to(t.ports,
+		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: behind},
+		&expr.Payload{DestRegister: behind + 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2})
 	for _, s := range subnets {
 		if t.is(s.Addr()) {
-			out = append(out, slices.Concat(t.isVersion(), t.inSubnet(t.source+t.size, expr.CmpOpEq, s), t.inSubnet(t.source, expr.CmpOpNeq, s), notRouted(),
+			vips = append(vips, slices.Concat(t.isVersion(), t.inSubnet(t.source+t.size, expr.CmpOpEq, s), t.inSubnet(t.source, expr.CmpOpNeq, s), notRouted(),
 				[]expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}}))
 		}
 	}
-	return append(out, to(t.vips))
+	return ports, append(vips, to(t.vips))
+}
+
+// staysHere matches the node's packets to itself: oif lo.
+func staysHere() []expr.Any {
+	const loopback = 1
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyOIF, Register: first}, &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: number(loopback)}}
 }
 
 // notRouted matches packets without wellknown.RangeMark of the overlay: meta mark & 0xff000000 != 0x32000000.
