@@ -34,6 +34,7 @@ type parts struct {
 
 func (p *parts) SetFloating(i []plan.Interface)                    { p.interfaces = i }
 func (p *parts) SetHolders(h map[netip.Addr]string)                { p.holders = h }
+func (p *parts) SetMoved([]netip.Addr)                             {}
 func (p *parts) Serves(netip.Addr) (bool, bool)                    { return p.applied && len(p.interfaces) > 0, p.applied }
 func (p *parts) Prepare(context.Context, netip.Addr, string) error { return nil }
 func (p *parts) Take(netip.Addr)                                   {}
