@@ -182,6 +182,12 @@ test-policy: setup build engine voting-images
 	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 30m -v -run '^TestPolicyFaults$$' -e2e.policy-faults
 	PATH="$(CURDIR)/build/engine:$$PATH" go test ./test/e2e -count=1 -timeout 30m -v -run '^TestPolicy$$' -e2e.policy-updates 50
 
+# A client calls one floating address through power cuts, reboots, partitions and an upgrade, also with mixed drivers: ten minutes on an idle machine.
+.PHONY: test-entry
+test-entry: setup build
+	go test ./test/e2e -count=1 -timeout 20m -v -run '^TestEntry$$' -e2e.entry-faults
+	go test ./test/e2e -count=1 -timeout 20m -v -run '^TestEntry$$' -e2e.entry-faults -e2e.entry-bridge node2,node3
+
 # No call is lost while a service moves from a real Docker swarm with its routing mesh: about ten minutes, in a virtual machine. NODES=2 is quicker.
 test-migration: setup build
 	test/vm/setup.sh
@@ -265,9 +271,18 @@ bench-encryption: setup build
 	bin/bench -rounds 5 encryption
 	bin/vm -kernel 6.12 -memory 4096 -timeout 60m bin/bench -rounds 5 encryption
 
-# Measures failover after the leader or a worker loses power. Takes ten minutes.
-bench-failover: setup build
+# Measures failover after the holder of a floating address, the leader or a worker loses power. Takes a quarter of an hour.
+bench-failover: setup build build/bench/keepalived.tar
+	go run ./test/bench -rounds 10 address
 	go run ./test/bench -rounds 20 failover
+
+# Fails if a floating address moves within an hour in which all processors are busy.
+.PHONY: bench-steady
+bench-steady: setup build build/bench/keepalived.tar
+	go run ./test/bench -rounds 60 steady
+
+build/bench/keepalived.tar: test/bench/keepalived-image.sh test/images.sh test/unpack.sh | go-is-there
+	@test/bench/keepalived-image.sh $@
 
 # Compares services and the network on Docker Swarm and on meshd. The parts that need IPVS then run in a virtual machine whose kernel has it.
 bench-swarm: setup build

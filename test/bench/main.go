@@ -2,6 +2,9 @@
 // in the same run and prints medians with their ratio, because absolute figures
 // depend on the machine and its load, but ratios hardly do.
 //
+//	bench address   the pause of a floating address after a power cut, against
+//	                keepalived
+//	bench steady    false moves of both addresses while all processors are busy
 //	bench create    service create --replicas N until all tasks run, against N
 //	                containers started straight through the engines' API
 //	bench deploy    from a finished build until all nodes serve it: Docker Swarm
@@ -88,6 +91,8 @@ func run(ctx context.Context) error {
 	flag.Parse()
 	options := netOptions{rounds: *rounds, services: *services, sample: *sample, meshd: *meshd, image: *image}
 	measure, ok := map[string]benchmark{
+		"address":    {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchAddress(ctx, l, options) }},
+		"steady":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchSteady(ctx, l, options) }},
 		"create":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchCreate(ctx, l, *rounds) }},
 		"deploy":     {*nodes, 1, func(ctx context.Context, l *lab.Lab) error { return benchDeploy(ctx, l, options, *registry) }},
 		"net":        {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchNet(ctx, l, options) }},
@@ -107,7 +112,7 @@ func run(ctx context.Context) error {
 		"volumes": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: create, deploy, net, policy, encryption, failover, swarm, turnover or volumes")
+		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, swarm, turnover or volumes")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)

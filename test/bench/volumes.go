@@ -1,13 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -16,13 +14,12 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
-// volumeBench moves volumes between two workers, and backs them up to a folder of the manager. After the first error its steps do nothing.
+// volumeBench moves volumes between two workers, and backs them up to a folder of the manager.
 type volumeBench struct {
-	*netBench
+	script
 	table *table
 	// dir is a temporary directory that all nodes see.
 	dir string
-	err error
 }
 
 const otherWay = "the other way"
@@ -52,42 +49,6 @@ func benchVolumes(ctx context.Context, l *lab.Lab, o netOptions, figures string)
 	}
 	b.table.print(os.Stdout)
 	return b.err
-}
-
-func (b *volumeBench) step(do func() error) {
-	if b.err == nil {
-		b.err = do()
-	}
-}
-
-// on runs a command on a node and returns its output.
-func (b *volumeBench) on(ctx context.Context, node string, args ...string) string {
-	var out, said bytes.Buffer
-	b.step(func() error {
-		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-		cmd.Stdout, cmd.Stderr = &out, &said
-		if err := b.lab.Exec(node, cmd); err != nil {
-			return fmt.Errorf("%s: %q: %w: %s", node, args, err, &said)
-		}
-		return nil
-	})
-	return strings.TrimSpace(out.String())
-}
-
-func (b *volumeBench) meshctl(ctx context.Context, args ...string) {
-	b.on(ctx, "node1", append([]string{b.beside("meshctl")}, args...)...)
-}
-
-// beside returns the path of a program in meshd's directory.
-func (b *volumeBench) beside(name string) string { return filepath.Join(filepath.Dir(b.meshd), name) }
-
-// await repeats steps until they succeed.
-func (b *volumeBench) await(ctx context.Context, steps func()) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	if b.err == nil {
-		_ = untilEvery(ctx, time.Second/4, func() (bool, error) { b.err = nil; steps(); return b.err == nil, nil }) // b.err says more
-	}
 }
 
 func (b *volumeBench) add(row string, other, ours float64) {

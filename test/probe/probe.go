@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -201,4 +202,14 @@ func (p *Probe) Failures(from, to time.Time) []Sample {
 		}
 	}
 	return out
+}
+
+// Pause returns for how long calls failed after from: the intervals of the first and the last failed call, and all between them.
+func (p *Probe) Pause(from time.Time) time.Duration {
+	failed := p.Failures(from, time.Now())
+	if len(failed) == 0 {
+		return 0
+	}
+	slices.SortFunc(failed, func(a, b Sample) int { return a.Start.Compare(b.Start) })
+	return failed[len(failed)-1].Start.Sub(failed[0].Start) + p.Every
 }

@@ -28,7 +28,8 @@ const atOnce = 200
 // "broke HOSTNAME", where HOSTNAME is the task that the connection led to. With -idle, each connection is used only once at the beginning and once at the end. A
 // target udp://HOST:PORT receives datagrams, with -hold numbered ones from one socket. A target stream://HOST:PORT receives a continuous stream over one connection,
 // and a call ends when the data that was sent at its start has come back. A target ws://HOST:PORT receives lines over a connection that was upgraded as a WebSocket
-// is, and h2c://HOST:PORT/ requests over one HTTP/2 connection. The probe ends after -for, on a signal or, with -stdin, at the end of standard input.
+// is, and h2c://HOST:PORT/ requests over one HTTP/2 connection. For arp://ADDRESS, the result lists the machines that respond.
+// The probe ends after -for, on a signal or, with -stdin, at the end of standard input.
 func probe(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("probe", flag.ContinueOnError)
 	every := flags.Duration("every", 20*time.Millisecond, "interval between calls")
@@ -122,7 +123,10 @@ func caller(target string, timeout time.Duration, lookup bool, hold int) func(co
 	to, endless := strings.CutPrefix(target, "stream://")
 	peer, talks := strings.CutPrefix(target, "ws://")
 	site, http2 := strings.CutPrefix(target, "h2c://")
+	asked, arp := strings.CutPrefix(target, "arp://")
 	switch {
+	case arp:
+		return askARP(asked)
 	case talks:
 		return (&chat{url: "http://" + peer + "/chat", timeout: timeout}).call
 	case http2:

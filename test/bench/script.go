@@ -1,0 +1,53 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// script runs commands in a lab. After the first error its steps do nothing.
+type script struct {
+	*netBench
+	err error
+}
+
+func (b *script) step(do func() error) {
+	if b.err == nil {
+		b.err = do()
+	}
+}
+
+// on runs a command on a node and returns its output.
+func (b *script) on(ctx context.Context, node string, args ...string) string {
+	var out, said bytes.Buffer
+	b.step(func() error {
+		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+		cmd.Stdout, cmd.Stderr = &out, &said
+		if err := b.lab.Exec(node, cmd); err != nil {
+			return fmt.Errorf("%s: %q: %w: %s", node, args, err, &said)
+		}
+		return nil
+	})
+	return strings.TrimSpace(out.String())
+}
+
+func (b *script) meshctl(ctx context.Context, args ...string) {
+	b.on(ctx, "node1", append([]string{b.beside("meshctl")}, args...)...)
+}
+
+// beside returns the path of a program in meshd's directory.
+func (b *script) beside(name string) string { return filepath.Join(filepath.Dir(b.meshd), name) }
+
+// await repeats steps until they succeed.
+func (b *script) await(ctx context.Context, steps func()) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if b.err == nil {
+		_ = untilEvery(ctx, time.Second/4, func() (bool, error) { b.err = nil; steps(); return b.err == nil, nil }) // b.err says more
+	}
+}
