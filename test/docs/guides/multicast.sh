@@ -1,8 +1,11 @@
 # shellcheck shell=bash
+all_found() { [ "$(meshctl service logs --raw robots_arm | grep -c 'new$')" -ge 6 ]; }
+
 follow enable-multicast
 await enable-multicast-2
 follow in-a-stack
-await in-a-stack-2
+check "each task finds the two others" within all_found
+follow in-a-stack-2
 follow network-policy
 await enable-multicast-2
 follow find-out-why-nothing-arrives
