@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
 var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z]\b`)
@@ -18,7 +19,7 @@ var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z]\b`)
 // The reference must explain each label that users can set, and no page may name another one.
 func TestLabelsMatchTheCode(t *testing.T) {
 	// The value is whether the reference contains the label. Guides show the warning about a misspelt one.
-	declared := map[string]bool{"mesh.publsh": true}
+	declared := map[string]bool{"mesh.publsh": true, netopt.Multicast: false}
 	scope := constantsOf(t, "orchestrator/label").Scope()
 	for _, name := range scope.Names() {
 		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Exported() {
