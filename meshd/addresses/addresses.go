@@ -96,7 +96,7 @@ type view struct {
 type local struct {
 	// Device is set once the node has been a candidate. The data plane accepts the address from then on, since connections may outlast that.
 	Device string
-	// Served says that the data plane accepts it. A restarted daemon relies on that until a manager sends the state.
+	// Served says that the data plane has accepted it. The kernel still does after a restart of the daemon, or a failed change.
 	Served bool
 	// hookErr is why the hook cannot run.
 	hookErr error

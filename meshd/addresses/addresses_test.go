@@ -134,6 +134,15 @@ func TestRestartWithoutManager(t *testing.T) {
 	r.want(announce.Absent)
 }
 
+func TestFailedChangeOfTheDataPlane(t *testing.T) {
+	r := newRig(t)
+	r.take()
+	r.parts.interfaces = nil
+	if s := r.link().Sense(r.addr); s.Unready || !s.Outdated {
+		t.Errorf("%+v, want it outdated but ready", s)
+	}
+}
+
 func TestDrainAndRemove(t *testing.T) {
 	r := newRig(t)
 	r.take()

@@ -17,22 +17,21 @@ func (k link) Sense(a floating.Address) elect.Sense {
 	k.mu.Lock()
 	l := k.local[a.ID]
 	k.mu.Unlock()
-	s, served := k.host.Sense(a), k.serves(a.Addr, l)
-	if served != l.Served {
+	s := k.host.Sense(a)
+	switch serves, known := k.cfg.Dataplane.Serves(a.Addr); {
+	case l.Served:
+		s.Outdated = known && !serves
+	case serves:
 		k.Wake()
+	default:
+		s.Unready = true
 	}
-	s.Unready = s.Unready || !served
 	if l.hookErr != nil && s.Problem == "" {
 		if _, mode, _ := k.host.Locate(a.ID); mode != announce.Answering {
 			s.Problem = l.hookErr.Error()
 		}
 	}
 	return s
-}
-
-func (k *Keeper) serves(a netip.Addr, l local) bool {
-	serves, known := k.cfg.Dataplane.Serves(a)
-	return serves || !known && l.Served
 }
 
 // Probe implements elect.Link.

@@ -147,7 +147,8 @@ func (l *loop) examine() {
 		if place, _, _ := l.host.Locate(a.ID); place.Device.Name != "" && (now.Device != "" || slices.Contains(a.Candidates, l.cfg.NodeID)) {
 			now.Device = place.Device.Name
 		}
-		if now.Served = l.serves(a.Addr, now); a.Hook != "" {
+		serves, _ := l.cfg.Dataplane.Serves(a.Addr)
+		if now.Served = now.Served || serves; a.Hook != "" {
 			now.hookErr = l.cfg.Hooks.Check(a.Hook)
 		}
 		locals[a.ID] = now

@@ -75,9 +75,9 @@ type Probe struct {
 type Sense struct {
 	// Problem says why the node cannot answer for the address at all, for example without a carrier. A holder gives it up.
 	Problem string
-	// Unready says that the node cannot serve: it is starting, or its data plane has failed. It takes nothing. A holder hands the address
-	// over if that lasts.
-	Unready bool
+	// Unready says that the node cannot serve: it is starting. It takes nothing. Outdated says that its data plane has since failed
+	// to apply a change. It takes the address only as a last resort. A holder hands the address over if either lasts.
+	Unready, Outdated bool
 
 	// Other is the hardware address of another machine that has answered for the address or announced it, or empty.
 	Other string

@@ -13,6 +13,7 @@ func (m *machine) assess() {
 	if !m.peers.majority(m.others, fresh) {
 		m.loneAt = m.now
 	}
+	count(&m.ailingFor, m.in.Unready || m.in.Outdated)
 	if m.fitness() == unable {
 		m.unableAt = m.now
 	}
@@ -26,10 +27,23 @@ func (m *machine) fitness() fitness {
 	switch {
 	case m.in.Problem != "" || m.in.Unready || m.leaving || !m.listed() || waits || m.offline(witnessAfter):
 		return unable
-	case m.witnessMissed >= witnessAfter || m.failure != "":
+	case m.witnessMissed >= witnessAfter || m.failure != "" || m.in.Outdated:
 		return poor
 	}
 	return good
+}
+
+// problem returns why users should not count on this node, or "".
+func (m *machine) problem() string {
+	switch {
+	case m.in.Problem != "":
+		return m.in.Problem
+	case m.ailingFor >= startTime:
+		return "its data plane is failing; see the log of its meshd"
+	case m.watch.astrayFor >= settle:
+		return "it does not reach the holder on the link, but other nodes do"
+	}
+	return m.failure
 }
 
 // offline reports whether the node has lost its witness and all peers for a time. If it has outlived its peers, it is the last one

@@ -73,8 +73,10 @@ func (m *machine) hold() probes {
 	if m.hooked() {
 		return probes{}
 	}
-	ask := m.now%probeEvery == 0 || t.rivalFor > 0 || m.lone()
 	apart := m.peers.absent(m.others, standbyEvery+1) > 0
+	// Only a node that has not said otherwise may be answering too. The predecessor may be one, although it is no longer a candidate.
+	contested := apart || m.peers.any(predecessorTime, func(n note) bool { return n.Phase != standby })
+	ask := m.now%searchEvery == 0 || contested && m.now%probeEvery == 0 || t.rivalFor > 0 || m.lone()
 	echo := m.now%witnessEvery == 1 || t.displaced > 0 || m.now-t.announcedAt <= recent || apart && m.now%probeEvery == 0
 	return probes{Probe: Probe{Ask: ask, Everyone: ask, Echo: echo && len(m.others) > 0}}
 }
@@ -214,7 +216,7 @@ func (m *machine) successor() string {
 		return "" // its hook could finish after that of the successor
 	case m.addr.Last.Node == m.self && m.addr.Last != m.spent && fit(m.addr.MoveTo) > unable:
 		return m.addr.MoveTo
-	case m.leaving || !m.listed() || worse >= startTime || worse >= settle && !m.in.Unready:
+	case m.leaving || !m.listed() || worse >= startTime || worse >= settle && m.ailingFor == 0:
 		return best
 	}
 	return ""

@@ -1,7 +1,6 @@
 package elect
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -33,6 +32,8 @@ type machine struct {
 	witnessAt, witnessMissed ticks
 	// unableAt and loneAt are the last times at which the node could not take the address, and had no majority.
 	unableAt, loneAt ticks
+	// ailingFor is how long the node has been unready or outdated.
+	ailingFor ticks
 	// restUntil keeps a node that has yielded from taking the address back.
 	restUntil ticks
 	// failure is the error of the last Take. The next one waits until retryAt.
@@ -71,7 +72,7 @@ type job struct {
 }
 
 func newMachine(self string, a floating.Address, earlier floating.Status) *machine {
-	m := &machine{self: self, peers: peers{}, witnessAt: never, loneAt: never, in: input{Sense: Sense{Unready: true}}}
+	m := &machine{self: self, peers: peers{}, witnessAt: never, loneAt: never, watch: newWatch(0), in: input{Sense: Sense{Unready: true}}}
 	m.follow(earlier.Claim)
 	if earlier.Holds {
 		m.claim.Node, m.loneAt = self, 0
@@ -92,11 +93,14 @@ func (m *machine) set(a floating.Address) {
 	m.raise(a.Last)
 	if !m.active() { // no time has passed for it, so what it knows is out of date
 		m.watch, m.probed, m.unableAt = newWatch(m.now), probes{}, m.now
+		m.in, m.ailingFor, m.failure = input{Sense: Sense{Unready: true}}, 0, ""
 		clear(m.peers)
 	}
 	m.addr, m.removed = a, false
 	m.others = slices.DeleteFunc(slices.Clone(a.Candidates), func(id string) bool { return id == m.self })
-	maps.DeleteFunc(m.peers, func(id string, p *peer) bool { return p.age > fresh && !m.entitled(id) })
+	maps.DeleteFunc(m.peers, func(id string, p *peer) bool {
+		return !m.entitled(id) && (p.age > predecessorTime || p.age > fresh && p.Phase == standby)
+	})
 }
 
 // remove gives the address up for good.
@@ -279,7 +283,7 @@ func (m *machine) state() State {
 	if !m.active() {
 		return s
 	}
-	s.Problem = cmp.Or(m.in.Problem, m.failure)
+	s.Problem = m.problem()
 	if m.phase == holding {
 		s.Holds, s.Reason = true, m.tenure.reason
 		s.Lease = !m.hooked() && m.peers.any(managerTime, func(n note) bool { return n.Fit > unable })

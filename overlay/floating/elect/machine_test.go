@@ -129,6 +129,70 @@ func TestNothingMoves(t *testing.T) {
 	})
 }
 
+func TestFewBroadcastsAtRest(t *testing.T) {
+	onLink.run(t, "a minute", func(w *world, _, _ *node) {
+		w.broadcasts = 0
+		w.run(60 * sec)
+		w.want(w.broadcasts > 0 && w.broadcasts <= 20, "%d broadcasts", w.broadcasts)
+	})
+}
+
+func TestStandbysThatCannotProbe(t *testing.T) {
+	onLink.run(t, "the switch isolates all ports", func(w *world, holder, next *node) {
+		w.powerOff(w.nodes[1:]...)
+		for _, n := range w.nodes[1:] {
+			w.separate(n, w.noLink)
+			w.start(n)
+		}
+		w.run(4 * sec)
+		holder.stalledUntil = w.now + 2*sec
+		w.run(2*sec + w.upTo(sec))
+		holder.m = nil
+		w.run(5 * sec)
+		w.start(holder)
+		w.run(3 * sec)
+		w.wantAtMost(0, 0, 0)
+		w.powerOff(holder)
+		w.then(3*sec, next)
+		w.wantAtMost(1, 1100*ms, 0)
+	})
+	onLink.of(3, 5).run(t, "one is on another link", func(w *world, _, next *node) {
+		w.separate(next, w.noLink)
+		w.run(4 * sec)
+		w.want(next.saved.Problem != "", "it reports no problem")
+		w.heal()
+		w.run(sec)
+		w.want(next.saved.Problem == "", "the problem stays")
+	})
+}
+
+func TestFailingDataPlanes(t *testing.T) {
+	anywhere.run(t, "on all nodes", func(w *world, holder, next *node) {
+		for _, n := range w.nodes {
+			n.outdated = true
+		}
+		w.then(32*sec, holder)
+		w.want(next.saved.Problem != "", "the standby reports no problem")
+		w.powerOff(holder)
+		w.then(w.failover(), next)
+	})
+	anywhere.of(3).run(t, "on the holder and its successor", func(w *world, holder, next *node) {
+		holder.outdated, next.outdated = true, true
+		w.then(29*sec, holder)
+		w.then(4*sec, w.nodes[2])
+	})
+}
+
+func TestReturningCandidateHasNoOldProblem(t *testing.T) {
+	listed := floating.Address{Candidates: []string{"a"}}
+	m := newMachine("a", listed, floating.Status{})
+	m.tick(input{Sense: Sense{Problem: "no carrier"}})
+	m.set(floating.Address{})
+	if m.set(listed); m.state().Problem != "" {
+		t.Errorf("problem %q, want none", m.state().Problem)
+	}
+}
+
 func TestPartitions(t *testing.T) {
 	anywhere.run(t, "the holder is unplugged", func(w *world, holder, next *node) {
 		w.unplug(holder)

@@ -23,7 +23,7 @@ type fitness uint8
 
 const (
 	unable fitness = iota
-	// poor is a node whose witness is silent, or whose last Take has failed.
+	// poor is a node whose witness is silent, or whose data plane or last Take has failed.
 	poor
 	good
 )

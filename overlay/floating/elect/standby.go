@@ -13,12 +13,16 @@ type watch struct {
 	answered, spoke bool
 	// relayedAt is when it last responded by way of the gateway.
 	relayedAt ticks
+	// aliveAt is the last sign of life from a holder that this node's probes do not reach, as with port isolation.
+	aliveAt ticks
+	// astrayFor is how long it has answered only other nodes.
+	astrayFor ticks
 	// other is the hardware address that answered last. strangerFor is how long it has done so while no node held the address.
 	other       string
 	strangerFor ticks
 }
 
-func newWatch(now ticks) watch { return watch{since: now, relayedAt: never} }
+func newWatch(now ticks) watch { return watch{since: now, relayedAt: never, aliveAt: never} }
 
 func (w watch) responds() bool { return w.answered && w.missed < doubtAfter }
 
@@ -66,7 +70,11 @@ func (m *machine) watchHolder() probes {
 	// mute is how long the holder's daemon has been silent.
 	mute := min(m.peers.age(m.claim.Node), m.now-w.since)
 	m.recordResponses(mute)
-	if m.mayTake() && min(w.missed, m.now-m.unableAt) >= m.delay() {
+	missed := min(w.missed, m.now-m.unableAt)
+	if mute > recent { // its daemon may only be busy
+		missed = min(missed, m.now-w.aliveAt)
+	}
+	if m.mayTake() && missed >= m.delay() {
 		m.takeOver()
 		return probes{}
 	}
@@ -75,6 +83,7 @@ func (m *machine) watchHolder() probes {
 		out.reach = !m.vacant() && mute >= recent
 		return out
 	}
+	out.reach = mute >= recent && m.now-w.aliveAt < deadAfter
 	out.Everyone = w.missed > 0 || !w.answered
 	out.Ask = out.Everyone || m.now%probeEvery == 0
 	out.Relay = w.missed > 0 && m.claim.Node != ""
@@ -94,11 +103,28 @@ func (m *machine) recordResponses(mute ticks) {
 	} else if asked {
 		w.missed++
 	}
+	if answered || m.vacant() {
+		w.aliveAt, w.astrayFor = never, 0
+	} else if !m.hooked() {
+		m.recordIsolation(mute)
+	}
 	if m.in.Relayed {
 		w.relayedAt, m.restUntil = m.now, 0 // the gateway will show when the holder dies
 	}
 	count(&w.connectedFor, m.in.connected && w.missed > 0)
 	count(&w.strangerFor, w.responds() && m.vacant() && !m.peers.any(fresh, note.claims))
+}
+
+// recordIsolation follows a holder that lives, but does not answer this node on the link.
+func (m *machine) recordIsolation(mute ticks) {
+	w := &m.watch
+	isolated := w.missed > deadAfter || m.now-w.aliveAt < deadAfter
+	if isolated && (m.peers.in(m.claim.Node, holding, recent) || m.in.reached && mute < daemonTime) {
+		w.aliveAt = m.now
+	}
+	if isolated && m.peers.any(recent, func(n note) bool { return n.Phase == standby && !n.Misses }) {
+		w.astrayFor++
+	}
 }
 
 // mayTake reports whether the silence of the holder is its own fault, as far as this node can tell.

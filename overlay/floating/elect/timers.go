@@ -18,6 +18,8 @@ const (
 const (
 	probeEvery, holderEvery, standbyEvery ticks = 2, 2, 4
 	witnessEvery                                = second
+	// searchEvery is how often a holder asks the link for rivals. That is a broadcast, which wakes every machine.
+	searchEvery = 5 * second
 	// remindEvery is how often a holder tells the nodes that are not candidates.
 	remindEvery = 5 * second
 )
@@ -49,6 +51,8 @@ const (
 	startTime = 30 * second
 	// daemonTime is how long the holder of an address with a hook may be without its daemon.
 	daemonTime = 60 * second
+	// predecessorTime is how long a silent holder's kernel may keep the address without a daemon; see announce.Lease.
+	predecessorTime = 90 * second
 	// managerTime is how long Config.Connected may be out of date.
 	managerTime = 15 * second
 	// firstRetry and lastRetry bound the pause after Take has failed.

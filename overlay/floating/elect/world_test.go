@@ -34,6 +34,7 @@ type world struct {
 	// outage and double are the total times for which clients got no answer, and for which two nodes answered them.
 	outage, double time.Duration
 	moves, takes   int
+	broadcasts     int
 	history        []string
 }
 
@@ -42,6 +43,7 @@ type node struct {
 	// m is nil while the daemon is stopped.
 	m                                           *machine
 	off, unplugged, unmanaged, unready, failing bool
+	outdated                                    bool
 	problem                                     string
 	answers                                     bool
 	saved                                       floating.Status
@@ -182,6 +184,7 @@ func (w *world) tick(n *node) {
 	}
 	in := n.in
 	in.Own, in.Unready, in.Problem, in.connected, n.in = n.mac, n.unready, n.problem, !n.unmanaged, input{}
+	in.Outdated = n.outdated
 	in.givenUp = slices.ContainsFunc(w.nodes, func(o *node) bool { return o.id == n.m.claim.Node && o.off })
 	if n.m.active() {
 		w.probe(n, n.m.tick(in))
@@ -189,6 +192,9 @@ func (w *world) tick(n *node) {
 }
 
 func (w *world) probe(n *node, p probes) {
+	if p.Ask && p.Everyone {
+		w.broadcasts++
+	}
 	for _, o := range w.nodes {
 		if p.Ask && o.answers && w.passes(w.noLink, n, o) {
 			o.in.Challenged = o.in.Challenged || p.Challenge
