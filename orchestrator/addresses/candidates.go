@@ -93,6 +93,9 @@ func (j Judge) rank(n *store.Node) (int, bool) {
 	case n.ID == a.MoveTo:
 		return rankTarget, true
 	case j.Obstacle(n) == "":
+		if s, _ := StatusOf(j.view, a, n.ID); s.Claim.Newer(a.Last) { // it may have been replaced while it was cut off and took over
+			return rankTarget, true
+		}
 		return rankAble, true
 	default:
 		return rankLapsed, slices.Contains(a.Candidates, n.ID)
@@ -120,18 +123,27 @@ func (s spread) candidates(j Judge) (ids []string) {
 	type candidate struct {
 		*store.Node
 		rank, load int
-		hash       uint64
+		// newcomer is 1 if the node is not a candidate yet, and otherwise 0.
+		newcomer int
+		hash     uint64
 	}
 	holder := j.address.Last.Node
 	var all []candidate
 	for _, n := range s.nodes {
 		if rank, ok := j.rank(n); ok {
 			hash := sha256.Sum256([]byte(j.address.ID + n.ID))
-			all = append(all, candidate{n, rank, s.held[n.ID] + s.heirs[[2]string{holder, n.ID}], binary.BigEndian.Uint64(hash[:])})
+			c := candidate{Node: n, rank: rank, load: s.held[n.ID] + s.heirs[[2]string{holder, n.ID}], hash: binary.BigEndian.Uint64(hash[:])}
+			if !slices.Contains(j.address.Candidates, n.ID) {
+				c.newcomer = 1
+			}
+			all = append(all, c)
 		}
 	}
+	// A working candidate stays, because only candidates find out whether their hook, link and data plane work.
 	// A hash chooses among many nodes, since those with adjacent names often share a rack. Names make the order predictable.
-	slices.SortFunc(all, func(a, b candidate) int { return cmp.Or(a.rank-b.rank, a.load-b.load, cmp.Compare(a.hash, b.hash)) })
+	slices.SortFunc(all, func(a, b candidate) int {
+		return cmp.Or(a.rank-b.rank, a.newcomer-b.newcomer, a.load-b.load, cmp.Compare(a.hash, b.hash))
+	})
 	all = all[:min(len(all), floating.MaxCandidates)]
 	slices.SortStableFunc(all, func(a, b candidate) int {
 		return cmp.Or(a.rank-b.rank, a.load-b.load, cmp.Compare(a.Hostname(), b.Hostname()))

@@ -144,6 +144,20 @@ func TestCandidatesAmongManyNodes(t *testing.T) {
 	})
 }
 
+// A node forgets that its hook has failed once it is no candidate. It would come and go for ever.
+func TestReplacedCandidateReturnsOnlyAsTheHolder(t *testing.T) {
+	simulate(t, 20, func(c cluster) {
+		c.say("*", floating.Status{})
+		first := c.get("a").Candidates[0]
+		c.say(first, floating.Status{Problem: "hook failed"})
+		before := fmt.Sprint(c.get("a").Candidates)
+		c.say(first, floating.Status{})
+		c.want("candidates", c.get("a").Candidates, before)
+		c.take("a", first, 1)
+		c.want("holder", c.get("a").Last.Node, first)
+	})
+}
+
 func TestAddressesSpread(t *testing.T) {
 	simulate(t, 3, func(c cluster) {
 		ids := strings.Fields("a b c d e f")

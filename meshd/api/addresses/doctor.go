@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -49,10 +50,7 @@ func Findings(ctx context.Context, c member.Control) (out []report.Finding) {
 func unserved(v *store.View, s *store.Service, a *store.Address) []string {
 	spec := s.Active()
 	if spec.EndpointSpec == nil || !slices.ContainsFunc(spec.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
-		on, own := spec.Labels[fmt.Sprintf("%s.%d", label.Publish, p.PublishedPort)]
-		if !own {
-			on = spec.Labels[label.Publish]
-		}
+		on, _ := publish.List(spec.Labels, p.PublishedPort)
 		return (p.PublishMode == swarm.PortConfigPublishModeHost || spec.Labels[label.Ingress] == "local") && names(on, a.Addr)
 	}) {
 		return nil
