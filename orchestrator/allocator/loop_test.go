@@ -468,10 +468,11 @@ func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
 		}
 		return out
 	}
-	for name, c := range map[string]struct{ pools, node, reported, routes, uses, want string }{
+	for name, c := range map[string]struct{ pools, node, reported, floating, routes, uses, want string }{
 		"no machine in the range yet":  {want: "10.64.0.0/18"},
 		"a cloud's subnet":             {node: "10.0.1.7", routes: "10.0.1.0/24", want: "10.64.0.0/18"},
 		"a node's address":             {node: "10.65.1.7", want: "10.80.0.0/18"},
+		"a floating address":           {floating: "10.65.1.7/32", want: "10.80.0.0/18"},
 		"the routes of another node":   {reported: "10.70.0.0/16,junk,10.80.0.0/12", want: "10.96.0.0/18"},
 		"another table or a resolver":  {uses: "10.64.0.2/32", want: "10.80.0.0/18"},
 		"a route to the whole range":   {uses: "10.0.0.0/8 0.0.0.0/1", want: "10.64.0.0/18"},
@@ -486,7 +487,13 @@ func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
 		n.ID, n.Description.Engine.Labels = "node", map[string]string{label.Networks: c.reported}
 		n.DataAddr, _ = netip.ParseAddr(c.node)
 		s, prop := storetest.New()
+		cluster.Level = store.LevelKinds
 		storetest.Create(t, s, prop, cluster, n)
+		for _, p := range prefixes(c.floating) {
+			a := &store.Address{}
+			a.Addr = p.Addr()
+			storetest.Create(t, s, prop, a)
+		}
 		l := New(Config{
 			Store: s, Proposer: prop, Log: slog.New(slog.DiscardHandler),
 			HostRoutes: func() ([]netip.Prefix, error) { return prefixes(c.routes), nil },

@@ -108,10 +108,13 @@ func (l *Loop) occupiedPrefixes(tx *store.Tx) []netip.Prefix {
 	return append(out, routes...)
 }
 
-// nodeAddrs returns the addresses of all nodes. If an overlay network covered one,
+// nodeAddrs returns the addresses of all nodes, including the floating ones. If an overlay network covered one,
 // containers could not reach that node.
 func nodeAddrs(tx *store.Tx) []netip.Prefix {
 	var out []netip.Prefix
+	for _, a := range tx.Addresses() {
+		out = append(out, netip.PrefixFrom(a.Addr, a.Addr.BitLen()))
+	}
 	for _, n := range tx.Nodes() {
 		status, _ := netip.ParseAddr(n.Status.Addr)
 		for _, a := range []netip.Addr{n.DataAddr, status} {

@@ -1,6 +1,7 @@
 package networks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -100,7 +101,7 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 				return err
 			}
 		}
-		if err := spec.CheckMulticast(tx.View, req); err != nil {
+		if err := cmp.Or(spec.CheckFloating(n.Spec.IPAMOptions, tx.Addresses()), spec.CheckMulticast(tx.View, req)); err != nil {
 			return err
 		}
 		if err := ranges.CheckSubnets(tx.View, n.Spec.IPAMOptions); err != nil {

@@ -94,6 +94,15 @@ func TestNetworkCreate(t *testing.T) {
 }
 
 // TestNoFreeSubnet checks that a network is removed and the client gets an error if the allocator has no free subnet.
+func TestSubnetWithFloatingAddress(t *testing.T) {
+	r := apitest.New(t)
+	r.Change(func(tx *store.Tx) error { c := *tx.Cluster(); c.Level = store.LevelKinds; tx.Update(&c); return nil })
+	a := &store.Address{}
+	a.Addr = netip.MustParseAddr("10.12.0.1")
+	r.Create(a)
+	r.Do("POST", "/networks/create", `{"Name":"x","Driver":"overlay","IPAM":{"Config":[{"Subnet":"10.12.0.0/24"}]}}`).Want(400, "floating address 10.12.0.1")
+}
+
 func TestNoFreeSubnet(t *testing.T) {
 	r := apitest.New(t)
 	r.Do("POST", "/networks/create", `{"Name":"full","Driver":"overlay","Labels":{"refuse":"no free subnet in the address pools"}}`).

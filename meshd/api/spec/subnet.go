@@ -176,6 +176,21 @@ func CheckNodes(given *swarm.IPAMOptions, nodes []*store.Node) error {
 	return nil
 }
 
+// CheckFloating returns an error if a subnet of a new network contains a floating address, which its containers could then not reach.
+func CheckFloating(given *swarm.IPAMOptions, addresses []*store.Address) error {
+	if given == nil {
+		return nil
+	}
+	for _, c := range given.Configs {
+		for _, a := range addresses {
+			if c.Subnet.Contains(a.Addr) {
+				return fault.Invalid("%s: %s contains the floating address %s", textOverlap, c.Subnet, a.Addr)
+			}
+		}
+	}
+	return nil
+}
+
 // subnetsOf returns the subnets that a network has or has requested.
 func subnetsOf(n *store.Network) []netip.Prefix {
 	var out []netip.Prefix
