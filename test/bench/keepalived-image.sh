@@ -5,6 +5,7 @@
 set -euo pipefail
 . "$(dirname "${BASH_SOURCE[0]}")/../images.sh"
 
+unneeded=${unneeded/"libperl.*|"/} # its library for SNMP links to Perl
 root "$work/keepalived" keepalived
 cat >"$work/keepalived/serve" <<'END'
 rm -f /run/*.pid
