@@ -51,7 +51,7 @@ func (o *Overlay) works(id string) bool {
 		return false
 	}
 	isolate(o.desired(), ports)
-	o.desired().Exits.bind(ports, o.current)
+	o.desired().Exits.bind(ports, o.current, o.formerExits)
 	for _, p := range ports {
 		if p.ID == id {
 			return containsAll(o.current, o.cfg.Driver.port(o.desired(), p))

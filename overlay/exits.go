@@ -2,8 +2,10 @@ package overlay
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
@@ -40,9 +42,10 @@ const (
 	tableContainers = nft.MarkGateway
 )
 
-// Priorities of routing rules. Those of DriverBridge lie between the two groups.
+// Priorities of routing rules. Those of DriverBridge lie before the last two.
 const (
 	priorityDiscard, priorityContainers, priorityGateways = 104, 105, 106
+	priorityOwn, priorityReverse                          = 107, 108
 	priorityErrors, priorityUnmarked                      = 120, 121
 )
 
@@ -58,13 +61,30 @@ func defaultExitRoute(table uint32, v6 bool) exitRouteObject {
 	return exitRouteObject{link.HopKey{Table: table, To: netip.PrefixFrom(all, 0)}}
 }
 
+// formerExits has the tasks of earlier states' Exits.Local, and when such a state was last replaced. Managers may withdraw a task while
+// the engine is starting its container, which then has no interface yet that could record its gateway.
+type formerExits map[string]time.Time
+
+// formerExitTime is longer than an engine takes to start a container.
+const formerExitTime = time.Hour
+
+func (f formerExits) add(e Exits, now time.Time) {
+	maps.DeleteFunc(f, func(_ string, at time.Time) bool { return now.Sub(at) > formerExitTime })
+	for _, id := range e.Unbound {
+		delete(f, id)
+	}
+	for _, x := range e.Local {
+		f[x.TaskID] = now
+	}
+}
+
 // bind sets bound for the interfaces of containers that have or had a gateway.
-func (e Exits) bind(ports []port, current objects) {
+func (e Exits) bind(ports []port, current objects, former formerExits) {
 	for i, p := range ports {
 		if !p.Mesh {
 			continue
 		}
-		had := slices.ContainsFunc(p.Addrs, func(a netip.Prefix) bool {
+		had := !former[p.TaskID].IsZero() || slices.ContainsFunc(p.Addrs, func(a netip.Prefix) bool {
 			route, ok := current[containerRoute(a.Addr())].(link.Hop)
 			return ok && route.Ifindex == p.ifindex
 		})
@@ -208,9 +228,22 @@ func (x exitPlan) addPort(p port) {
 		if !x.s.Exits.lists(p) {
 			x.rules.Local[a.Addr()] = 0
 		}
-		// No program sets nft.MarkUnsorted here. A strict reverse path filter would follow this rule too, and drop packets to the container.
-		if v6 := a.Addr().Is6(); x.driver == DriverBridge && (v6 || !x.host.strict) {
-			x.addRule(link.ExitRule{V6: v6, Priority: priorityUnmarked, Device: link.HostName(p.ID), Mask: nft.MaskExit, Table: tableDiscard})
+		if x.driver == DriverBridge {
+			x.dropUnmarked(p, a)
 		}
 	}
+}
+
+// dropUnmarked closes a container while nft.ExitTable is missing, on a node where no program sets nft.MarkUnsorted.
+//
+// IPv4 cannot have the rule of IPv6: a strict reverse path filter of the host would follow it too, and drop packets to the container. So
+// unmarked packets get no route to the container, and the reverse path filter of its own interface drops those from it.
+func (x exitPlan) dropUnmarked(p port, a netip.Prefix) {
+	if a.Addr().Is6() {
+		x.addRule(link.ExitRule{V6: true, Priority: priorityUnmarked, Device: link.HostName(p.ID), Mask: nft.MaskExit, Table: tableDiscard})
+		return
+	}
+	x.w[exitFilterObject{link.HostName(p.ID), p.ifindex}] = present{}
+	x.addRule(link.ExitRule{Priority: priorityOwn, Device: "lo", To: a.Masked(), Table: link.Table})
+	x.addRule(link.ExitRule{Priority: priorityReverse, To: containerRoute(a.Addr()).key.To, Mask: ^uint32(0)})
 }

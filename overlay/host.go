@@ -19,8 +19,6 @@ type hostInfo struct {
 	tunnel int
 	// loopback is lo's index, and gateway that of the device with the gateway addresses.
 	loopback, gateway int
-	// strict says that the host has a strict reverse path filter. It is read only if Exits depend on it.
-	strict bool
 	// underlay are the indexes of the Ethernet devices on which clients reach the node: those
 	// to the world, and the engine's bridges.
 	underlay []int

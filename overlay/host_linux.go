@@ -34,7 +34,6 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 			host.layer3 = append(host.layer3, d.Index)
 		}
 	}
-	host.strict = k.ebpf == nil && len(s.Exits.Local) > 0 && link.StrictReversePath(devices)
 	return host, errors.Join(readRouting(&host), k.underlay(&host, devices, s.Local, fresh), k.firewall(&host, fresh), k.policies(&host, fresh), k.pathsTo(&host, devices, s.Peers, fresh))
 }
 

@@ -18,6 +18,10 @@ type (
 	exitRouteObject     struct{ key link.HopKey }    // link.Hop
 	exitRuleObject      struct{ rule link.ExitRule } // present
 	exitTableObject     struct{}                     // encodedExits
+	exitFilterObject    struct {                     // present
+		device  string
+		ifindex int
+	}
 )
 
 // encodedExits is nft.Exits as a comparable value. It is empty if the content of the table is not known.
@@ -49,7 +53,21 @@ func (o exitRouteObject) put(k *linuxKernel, v any) error    { return hopObject(
 func (o exitRouteObject) remove(k *linuxKernel, v any) error { return hopObject(o).remove(k, v) }
 func (o exitRouteObject) describe() (kind, name string)      { return hopObject(o).describe() }
 
-func (exitRuleObject) rank() rank                           { return rankExitRoute }
+func (exitFilterObject) rank() rank                     { return rankExitRoute }
+func (o exitFilterObject) put(*linuxKernel, any) error  { return link.FilterByMark(o.device) }
+func (exitFilterObject) remove(*linuxKernel, any) error { return nil } // it has no effect without the rules
+func (o exitFilterObject) describe() (kind, name string) {
+	return "interface", "reverse path filter of " + o.device
+}
+
+// rank puts the rules that drop unmarked packets after the table that marks them.
+func (o exitRuleObject) rank() rank {
+	if o.rule.Mask != 0 && o.rule.Mark == 0 {
+		return rankExitTable + 1
+	}
+	return rankExitRoute
+}
+
 func (o exitRuleObject) put(k *linuxKernel, _ any) error    { return k.netlink.PutExitRule(o.rule) }
 func (o exitRuleObject) remove(k *linuxKernel, _ any) error { return k.netlink.DeleteExitRule(o.rule) }
 func (o exitRuleObject) describe() (kind, name string) {
@@ -77,11 +95,19 @@ func (exitTableObject) describe() (kind, name string) {
 	return "rules", "rules for fixed outgoing addresses"
 }
 
-// readExits reads the rules. Routes and neighbours are read with the others.
+// readExits reads the rules and filters. Routes and neighbours have been read with the others.
 func (k *linuxKernel) readExits(current objects) error {
 	rules, ruleErr := k.netlink.ExitRules()
+	var devices map[int]link.Device
+	if len(rules) > 0 {
+		devices, ruleErr = k.netlink.Devices()
+	}
 	for _, r := range rules {
 		current[exitRuleObject{r}] = present{}
+		route, _ := current[containerRoute(r.To.Addr())].(link.Hop)
+		if d := devices[route.Ifindex]; r.Priority == priorityReverse && link.FiltersByMark(d.Name) {
+			current[exitFilterObject{d.Name, d.Index}] = present{}
+		}
 	}
 	exists, same, err := nft.HasExits(k.exits.decode())
 	switch {

@@ -23,13 +23,14 @@ type Overlay struct {
 	// nodePorts is the argument of the last SetNodePorts.
 	nodePorts NodePorts
 	// current are the objects in the kernel as far as we know, or nil before the first reading. stale says that the last one failed.
-	current    objects
-	stale      bool
-	marks      nodeMarks
-	ports      portMonitor
-	routes     containerRoutes
-	direct     directRouting
-	encryption encryption
+	current     objects
+	stale       bool
+	marks       nodeMarks
+	ports       portMonitor
+	routes      containerRoutes
+	direct      directRouting
+	encryption  encryption
+	formerExits formerExits
 	// tunnelLimit is that of the last reconcile.
 	tunnelLimit int
 	// listed are the containers' interfaces as of listedAt, for Namespace.
@@ -75,7 +76,10 @@ func NewPrepared(cfg Config, prepare func(*Overlay) error) (*Overlay, error) {
 
 func newOverlay(cfg Config, k kernel, ring *wireguard.Keyring) *Overlay {
 	routes := containerRoutes{awaited: map[string]time.Time{}, attached: make(chan struct{}, 1)}
-	return &Overlay{cfg: cfg, kernel: k, routes: routes, encryption: encryption{ring: ring, changed: make(chan struct{})}, wake: make(chan struct{}, 1)}
+	return &Overlay{
+		cfg: cfg, kernel: k, routes: routes, formerExits: formerExits{},
+		encryption: encryption{ring: ring, changed: make(chan struct{})}, wake: make(chan struct{}, 1),
+	}
 }
 
 // adopt reads what an earlier process left, and repairs what it can without a state.
@@ -119,6 +123,7 @@ func (o *Overlay) AnswerQueries(program int) error {
 func (o *Overlay) Set(s State) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.formerExits.add(o.desired().Exits, time.Now())
 	o.state = &s
 	return o.reconcile(false)
 }
@@ -199,7 +204,7 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.putDevices(o.kernel, s, &host, o.cfg.KeyOverlap))
 	}
-	s.Exits.bind(host.ports, o.current)
+	s.Exits.bind(host.ports, o.current, o.formerExits)
 	o.direct.probes, o.tunnelLimit = host.probes(s), tunnelLimit(s, host)
 	rest := o.allowed(diff(o.cfg.Driver.rest(s, host), o.current, lastDeviceRank+1, lastRank))
 	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))

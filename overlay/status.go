@@ -40,7 +40,7 @@ func (o *Overlay) Differences(s State) ([]Difference, error) {
 		return nil, err
 	}
 	host.marks = o.marks.assign(current, s.Peers)
-	s.Exits.bind(host.ports, current)
+	s.Exits.bind(host.ports, current, o.formerExits)
 	ops := append(diff(o.cfg.Driver.devices(s, host), current, 0, lastDeviceRank),
 		diff(o.cfg.Driver.rest(s, host), current, lastDeviceRank+1, lastRank)...)
 	out := make([]Difference, 0, len(ops))

@@ -67,7 +67,15 @@ func checkTasks(v *store.View, s *store.Service) error {
 		return nil
 	}
 	for t := range v.EachTaskOfService(s.ID) {
-		if n := v.Node(t.NodeID); n != nil && tasklife.Wanted(t) && tasklife.Placed(t) && !tasklife.Ended(t) {
+		if !tasklife.Wanted(t) || tasklife.Ended(t) {
+			continue
+		}
+		if spec := v.Spec(s.ID, t.SpecVersion); spec != nil {
+			if name := access.UnseenNetwork(v, spec.Template.Networks); name != "" {
+				return invalid("task %s is still on network %s: remove the network first, and add the label once the tasks are replaced", t.ID, name)
+			}
+		}
+		if n := v.Node(t.NodeID); n != nil && tasklife.Placed(t) {
 			if err := checkNode(n); err != nil {
 				return err
 			}

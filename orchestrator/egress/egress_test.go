@@ -40,7 +40,9 @@ func TestAdmit(t *testing.T) {
 	st, p := storetest.New()
 	storetest.Create(t, st, p, &store.Cluster{Level: store.LevelKinds}, current, earlier, task)
 	storetest.Create(t, st, p, address)
-	web := &store.Service{}
+	web, onHost, hostTask := &store.Service{}, &store.Service{}, *task
+	onHost.ID, hostTask.ID, hostTask.ServiceID, hostTask.NodeID, hostTask.SpecVersion = "agent", "t2", "agent", "n1", 1
+	storetest.Create(t, st, p, &hostTask, &store.Spec{ServiceID: "agent", Number: 1, Template: swarm.TaskSpec{Networks: []swarm.NetworkAttachmentConfig{{Target: "host"}}}})
 	web.ID, web.Spec.Labels = "web", map[string]string{label.Egress: "removed"}
 	for _, c := range []struct {
 		value, network string
@@ -57,6 +59,7 @@ func TestAdmit(t *testing.T) {
 		{"removed", "", nil, "no node has"},
 		{"removed", "", web, "<nil>"},
 		{"removed", "host", web, "network host"},
+		{"edge", "", onHost, "task t2 is still on network host"},
 		{"legacy", "", nil, "newer meshd on node legacy"},
 		{"edge", "", web, "newer meshd on node legacy"},
 	} {

@@ -26,7 +26,7 @@ const ExitTables = 0x65000000
 // ForExit reports whether the route is in one of these tables.
 func (k HopKey) ForExit() bool { return k.Table&0xff000000 == ExitTables }
 
-// ExitRule is a routing rule that leads to one of these tables. Conditions with a zero value match all packets.
+// ExitRule is a routing rule for such containers. Without a Table it drops packets. Conditions with a zero value match all packets.
 type ExitRule struct {
 	V6         bool
 	Priority   int
@@ -42,6 +42,9 @@ const exitProtocol = uint8(routeProtocol + 8)
 func (r ExitRule) netlink() *netlink.Rule {
 	out := Rule{V6: r.V6, To: r.To}.netlink()
 	out.Table, out.Priority, out.Protocol, out.IifName = int(r.Table), r.Priority, exitProtocol, r.Device
+	if r.Table == 0 {
+		out.Type = unix.FR_ACT_BLACKHOLE
+	}
 	if r.Mask != 0 {
 		out.Mark, out.Mask = r.Mark, &r.Mask
 	}
@@ -83,17 +86,17 @@ func (c *Netlink) ExitRules() (out []ExitRule, err error) {
 	return out, nil
 }
 
-// StrictReversePath reports whether a device of the host accepts only IPv4 packets whose responses would leave through it.
-func StrictReversePath(devices map[int]Device) bool {
-	mode := func(name string) string {
-		value, _ := Sysctl("net/ipv4/conf/" + name + "/rp_filter") // the device may be gone
-		return value
+// FilterByMark makes a device drop the IPv4 packets whose responses would have no route with the same mark.
+func FilterByMark(name string) error {
+	const loose = "2"
+	return errors.Join(validateByMark(name), putIfPresent("net/ipv4/conf/"+name+"/rp_filter", loose))
+}
+
+// FiltersByMark reports whether a device does that.
+func FiltersByMark(name string) bool {
+	on := func(key string) bool {
+		value, _ := Sysctl("net/ipv4/conf/" + name + "/" + key) // the device may be gone
+		return value > "0"
 	}
-	all := mode("all")
-	for _, d := range devices {
-		if d.Uplink() && max(all, mode(d.Name)) == "1" {
-			return true
-		}
-	}
-	return false
+	return on("src_valid_mark") && on("rp_filter")
 }

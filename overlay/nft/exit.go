@@ -138,6 +138,7 @@ func (t exitTable) addMarks(mac [6]byte) {
 
 	responses := t.addHook("responses", nftables.ChainHookPrerouting, *nftables.ChainPriorityNATDest+1)
 	responses.add(isIn(t.destination, setRemote), fromOthers(), direction(reply), markAs(MarkGateway))
+	responses.add(isIn(t.destination, setLocal), markIs(^uint32(0), expr.CmpOpEq, 0), markAs(markDirect)) // or a routing rule may drop it
 	own := t.addHook("own_responses", nftables.ChainHookOutput, *nftables.ChainPriorityNATDest+1)
 	own.Type = nftables.ChainTypeRoute
 	own.add(isIn(t.destination, setRemote), direction(reply), markIs(MaskExit, expr.CmpOpNeq, MarkPrefix), markAs(MarkGateway))

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay"
+	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/test/eventually"
@@ -219,24 +220,29 @@ func (l *exitLab) failsClosed() {
 	l.home.kill()
 	l.start(l.home)
 	l.comesFrom(fixed, outside)
-	l.reversePath(l.home.ns, "2")
 	for when, exits := range map[string]overlay.Exits{"the task is not listed": {}, "no gateway": {Local: l.exits(netip.Addr{}, fixed)}} {
 		l.set(l.home, exits)
 		l.leaksNothing(when)
 		if _, err := call(l.c.ns, "tcp", server(outside[0]), 1); !errors.Is(err, syscall.ENETUNREACH) {
 			l.t.Errorf("%s: %v, want an unreachable network", when, err)
 		}
+		l.says("tcp", l.home.addr, clientAddr, 1)
 	}
-	l.through(l.gateway, fixed)
-	l.says("tcp", l.home.addr, clientAddr, 1)
-	for _, n := range l.nodes {
-		tables := func() int { return strings.Count(l.nft(n.ns, "list tables"), "meshd") }
-		before := tables()
+	for i, n := range []*node{l.gateway, l.home, l.home} {
+		if i == 2 {
+			l.reversePath(n.ns, "0")
+			n.kill() // the next daemon reads the kernel at once
+			l.start(n)
+			l.settle()
+		}
+		l.through(l.gateway, fixed)
+		l.says("tcp", l.home.addr, clientAddr, 1)
 		l.check(n.pause())
-		l.nft(n.ns, "flush ruleset; table inet host { chain out { type nat hook postrouting priority 100; oifname eth0 masquerade; }; }")
+		l.nft(n.ns, "flush ruleset; table ip filter { chain DOCKER-USER { }; }; table inet host { chain out { type nat hook postrouting priority 100; oifname eth0 masquerade; }; }")
 		l.leaksNothing("the firewall was replaced")
 		l.check(n.cmd.Process.Signal(syscall.SIGCONT))
-		eventually.True(l.t, "the rules are restored", func() bool { return tables() == before })
+		eventually.True(l.t, "the rules are restored", func() bool { return strings.Contains(l.nft(n.ns, "list tables"), nft.ExitTable) })
+		l.through(l.gateway, fixed) // waits for the rest of the repair
 		l.comesFrom(fixed, outside)
 	}
 	l.check(l.home.pause())
@@ -266,7 +272,7 @@ func (l *exitLab) leavesNothing() {
 	for _, n := range l.nodes {
 		l.set(n, overlay.Exits{Unbound: []string{l.c.ns}})
 		all := l.sh("ip", "netns", "exec", n.ns, "sh", "-c", "nft list tables; ip rule; ip -6 rule; ip route show table all; ip neigh show nud permanent")
-		for _, ours := range []string{"meshd_egress", "lookup 1694", "table 1694", "02:6d:65:73:68:65"} {
+		for _, ours := range []string{"meshd_egress", "lookup 1694", "table 1694", "blackhole", "107:", "02:6d:65:73:68:65"} {
 			if strings.Contains(all, ours) {
 				l.t.Errorf("%s is left:\n%s", ours, all)
 			}
