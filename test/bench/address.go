@@ -34,11 +34,13 @@ func newAddressBench(ctx context.Context, l *lab.Lab, o netOptions) *addressBenc
 	free := netip.MustParseAddr(b.address["node3"]).Next()
 	b.addrs = map[string]string{ourName: free.String(), keepalived: free.Next().String()}
 	b.step(func() error { return l.Load(ctx, "build/bench/keepalived.tar") })
-	for node := range b.address {
-		b.on(ctx, node, "docker", "run", "--detach", "--restart=always", "--network=host", "--privileged", "--env=ADDRESS="+b.addrs[keepalived], "bench/keepalived")
+	for node, priority := range map[string]string{"node1": "150", "node2": "100", "node3": "50"} { // equal ones would take over at the same time
+		b.on(ctx, node, "docker", "run", "--detach", "--restart=always", "--network=host", "--privileged",
+			"--env=ADDRESS="+b.addrs[keepalived], "--env=PRIORITY="+priority, "bench/keepalived")
 	}
 	b.meshctl(ctx, "service", "create", "--name=web", "--mode=global", "--publish=8080:8080", benchImage)
 	b.meshctl(ctx, "address", "create", b.addrs[ourName])
+	time.Sleep(2 * settle) // for keepalived's first election
 	return b
 }
 
@@ -104,7 +106,7 @@ func benchAddress(ctx context.Context, l *lab.Lab, o netOptions) error {
 			}
 			t.add(addressPause, mover, pause.Seconds())
 		}
-		time.Sleep(2 * settle) // keepalived may take its address back
+		time.Sleep(2 * settle) // keepalived takes its address back
 	}
 	t.print(os.Stdout)
 	return nil
@@ -114,7 +116,6 @@ func benchAddress(ctx context.Context, l *lab.Lab, o netOptions) error {
 func benchSteady(ctx context.Context, l *lab.Lab, o netOptions) error {
 	b := newAddressBench(ctx, l, o)
 	b.holder(ctx, keepalived)
-	time.Sleep(2 * settle)
 	probes := b.during("arp://%s", time.Second/5, func() { spin(ctx, time.Duration(o.rounds)*time.Minute) })
 	if b.err != nil {
 		return b.err

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes the image bench/keepalived from this distribution's packages. It manages the address in $ADDRESS on eth0, with the default timers and priority.
+# Makes the image bench/keepalived from this distribution's packages. It manages the address in $ADDRESS on eth0, with $PRIORITY and the default timers.
 #
 #	keepalived-image.sh OUTPUT.tar
 set -euo pipefail
@@ -9,7 +9,7 @@ unneeded=${unneeded/"libperl.*|"/} # its library for SNMP links to Perl
 root "$work/keepalived" keepalived
 cat >"$work/keepalived/serve" <<'END'
 rm -f /run/*.pid
-printf '%s\n' 'vrrp_instance entry {' 'interface eth0' 'virtual_router_id 1' 'virtual_ipaddress {' "$ADDRESS" '}' '}' >/etc/keepalived/keepalived.conf
+printf '%s\n' 'vrrp_instance entry {' 'interface eth0' 'virtual_router_id 1' "priority $PRIORITY" 'virtual_ipaddress {' "$ADDRESS" '}' '}' >/etc/keepalived/keepalived.conf
 exec /usr/sbin/keepalived --dont-fork --log-console --vrrp
 END
 image bench/keepalived "$work/keepalived" '{"Env":["PATH=/usr/bin"],"Entrypoint":["sh","-e","/serve"]}'
