@@ -126,9 +126,9 @@ func (l *exitLab) leaksNothing(when string) {
 }
 
 func TestExits(t *testing.T) {
-	setups := []string{"ebpf bridge", "bridge ebpf", "ebpf ebpf encrypted"}
+	setups := []string{"ebpf bridge", "bridge ebpf"}
 	if *allExits {
-		setups = append(setups, "ebpf ebpf", "bridge bridge")
+		setups = append(setups, "ebpf ebpf", "ebpf ebpf encrypted", "bridge bridge")
 	}
 	for _, setup := range setups {
 		t.Run(setup, func(t *testing.T) {
