@@ -71,6 +71,8 @@ type Peer struct {
 	Keys []wireguard.PublicKey
 	// Down says that the managers consider the peer dead. A key rotation does not wait for it.
 	Down bool
+	// Silent says that the peer does not respond to this node. Connections that entered there may continue through other nodes, as with Down.
+	Silent bool
 }
 
 // Network is one overlay network.

@@ -109,7 +109,7 @@ func wantTunnelRoutes(w objects, s State, host hostInfo) {
 		if p.Addr.IsValid() {
 			mark := host.marks[tunnelAddr(p.Addr)]
 			w[nodeObject{tunnelAddr(p.Addr)}] = mark
-			if !p.Down {
+			if !p.Down && !p.Silent {
 				w[upObject{mark}] = present{}
 			}
 		}

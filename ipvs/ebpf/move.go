@@ -138,6 +138,7 @@ func (m *mover) adopt(c ipvs.Connection, f flow) bool {
 	if back.Entry == (addr{}) || back.Flags&flowShared == 0 {
 		m.put(m.maps.Flows, m.reverse(c), f.leading(c.To, c.Client))
 	}
+	f.Flags |= flowShared
 	return m.maps.Flows.Update(m.forward(c), f.leading(c.Source, c.Backend), ebpf.UpdateNoExist) == nil
 }
 
@@ -147,6 +148,9 @@ func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ip
 		k, f, ok := m.entered(c, from)
 		if !ok {
 			return false
+		}
+		if own, ok := m.get(m.forward(c)); ok && from.Here() {
+			m.share(m.forward(c), own, 0)
 		}
 		ended := f.Flags & (flowClosing | flowReset)
 		if to.Here() {

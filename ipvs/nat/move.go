@@ -17,7 +17,15 @@ var _ ipvs.Mover = (*Balancer)(nil)
 
 // The lifetimes of one-way entries before and after Follow. They do not see the end of their connection, and would break the next one
 // with the same ports.
-const sharedTime, followedTime = time.Minute, 5 * time.Second
+const sharedTime, followedTime = 5 * time.Second, 2 * time.Second
+
+// shared returns the one-way entry for the time before Follow. UDP flows are shared before their address moves, which may take long.
+func shared(e track.Entry) track.Entry {
+	if e.Protocol == ipvs.UDP {
+		return oneWay(e, time.Minute)
+	}
+	return oneWay(e, sharedTime)
+}
 
 // Offer implements ipvs.Mover. It includes the translations of other programs.
 func (b *Balancer) Offer(a netip.Addr) (list []ipvs.Connection, err error) {
@@ -42,8 +50,10 @@ func (b *Balancer) Share(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ipv
 	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
 		e, ok := entered(t, c, from, to)
 		switch {
+		case e.Phase == ipvs.Closed:
+			return false, nil
 		case ok && from.Here():
-			return t.Add(oneWay(tunnelled(c, to), sharedTime))
+			return t.Add(shared(tunnelled(c, to)))
 		case ok && to.Here():
 			return true, t.Update(e)
 		}
@@ -54,11 +64,12 @@ func (b *Balancer) Share(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ipv
 // Adopt implements ipvs.Mover.
 func (b *Balancer) Adopt(list []ipvs.Connection, _ int) ([]ipvs.Connection, error) {
 	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.state == nil {
+	state := b.state
+	b.mu.Unlock()
+	if state == nil {
 		return nil, nil
 	}
-	serving := b.state.Serving()
+	serving := state.Serving()
 	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
 		if _, _, ok := serving(c.Translation); !ok {
 			return false, nil
@@ -66,7 +77,7 @@ func (b *Balancer) Adopt(list []ipvs.Connection, _ int) ([]ipvs.Connection, erro
 		e := track.Entry{Connection: c}
 		if here, ok := t.Get(c.Protocol, c.Source, c.Backend); ok {
 			e.Source = here.Source
-			e = oneWay(e, sharedTime)
+			e = shared(e)
 		}
 		return t.Add(e)
 	})
@@ -76,6 +87,7 @@ func (b *Balancer) Adopt(list []ipvs.Connection, _ int) ([]ipvs.Connection, erro
 func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ipvs.Connection, error) {
 	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
 		e, ok := entered(t, c, from, to)
+		c.Phase = max(c.Phase, e.Phase)
 		switch {
 		case !ok:
 			return false, nil

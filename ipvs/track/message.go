@@ -35,12 +35,16 @@ func (t *Table) send(kind netfilter.MessageType, flags netlink.HeaderFlags, a ne
 	return err
 }
 
-// create adds an entry as an established connection. One that is not open gets a short timeout.
+// create adds an entry as an established connection. One that is closing is in TIME-WAIT, where packets still pass, and a SYN replaces it.
 func (t *Table) create(e Entry) error {
 	const tupleZone, tcpState, endSeconds = 3, 1, 120
 	status, seconds := conntrack.StatusConfirmed|conntrack.StatusSeenReply|conntrack.StatusAssured, t.timeouts[e.Protocol][1]
+	state, flags := byte(tcpEstablished), uint16(liberal)
 	if e.Phase != ipvs.Open {
 		seconds = endSeconds
+	}
+	if e.Phase > ipvs.Open {
+		state, flags = tcpTimeWait, liberal|closeInit
 	}
 	if e.Lifetime > 0 {
 		status |= conntrack.StatusFixedTimeout
@@ -54,7 +58,7 @@ func (t *Table) create(e Entry) error {
 		number(attrStatus, uint32(status)), number(attrTimeout, cmp.Or(uint32(e.Lifetime/time.Second), seconds)), number(attrMark, e.Mark),
 	}
 	if e.Protocol == ipvs.TCP {
-		attrs = append(attrs, tcpInfo(netfilter.Attribute{Type: tcpState, Data: []byte{tcpEstablished}}))
+		attrs = append(attrs, tcpInfo(flags, netfilter.Attribute{Type: tcpState, Data: []byte{state}}))
 	}
 	return t.send(messageNew, netlink.Create|netlink.Excl, e.To.Addr(), attrs...)
 }
@@ -72,10 +76,10 @@ func translation(kind uint16, to netip.AddrPort) netfilter.Attribute {
 	return nested(kind, address(lowest4, lowest6, to.Addr()), nested(ports, short(lowestPort, to.Port())))
 }
 
-// tcpInfo turns the check of windows off.
-func tcpInfo(more ...netfilter.Attribute) netfilter.Attribute {
+// tcpInfo sets flags in both directions.
+func tcpInfo(flags uint16, more ...netfilter.Attribute) netfilter.Attribute {
 	const tcp, originalFlags, replyFlags = 1, 4, 5
-	return nested(attrProtocolInfo, nested(tcp, append(more, short(originalFlags, liberal), short(replyFlags, liberal))...))
+	return nested(attrProtocolInfo, nested(tcp, append(more, short(originalFlags, flags), short(replyFlags, flags))...))
 }
 
 func nested(kind uint16, children ...netfilter.Attribute) netfilter.Attribute {

@@ -36,6 +36,8 @@ const (
 	tcpEstablished, tcpTimeWait = 3, 7
 	// liberal is IP_CT_TCP_FLAG_BE_LIBERAL, and the same as a mask.
 	liberal = 0x0808
+	// closeInit is IP_CT_TCP_FLAG_CLOSE_INIT in the same form.
+	closeInit = 0x0404
 )
 
 // oneWayZone has the responses of one-way entries. No packet is in this zone.
@@ -114,12 +116,7 @@ func (t *Table) List(a netip.Addr) (list []Entry, err error) {
 
 // Get returns the entry of the connection that a client has opened to an address.
 func (t *Table) Get(p ipvs.Protocol, client, to netip.AddrPort) (Entry, bool) {
-	c, err := conntrack.Dial(nil) // the library's Get leaves an acknowledgement in its socket, which spoils the next call
-	if err != nil {
-		return Entry{}, false
-	}
-	defer c.Close()
-	f, err := c.Get(conntrack.NewFlow(uint8(p), 0, client.Addr(), to.Addr(), client.Port(), to.Port(), 0, 0))
+	f, err := t.conn.Get(conntrack.NewFlow(uint8(p), 0, client.Addr(), to.Addr(), client.Port(), to.Port(), 0, 0))
 	e := t.entryOf(&f)
 	return e, err == nil && e.Client == client && e.To == to
 }
@@ -156,7 +153,7 @@ func ends(t conntrack.Tuple) (from, to netip.AddrPort) {
 func (t *Table) Update(e Entry) error {
 	attrs := []netfilter.Attribute{tuple(attrOriginal, e.Protocol, e.Client, e.To), number(attrMark, e.Mark)}
 	if e.Protocol == ipvs.TCP {
-		attrs = append(attrs, tcpInfo())
+		attrs = append(attrs, tcpInfo(liberal))
 	}
 	return ignoreMissing(t.send(messageNew, 0, e.To.Addr(), attrs...))
 }

@@ -214,7 +214,7 @@ func (c *Carrier) step(ctx context.Context, drains *sync.WaitGroup) (draining []
 	for a, m := range c.moves {
 		maps.DeleteFunc(m.Relays, func(_ string, r *relay) bool { return time.Since(r.renewed) > leaseTime })
 		if d := m.Drain; d != nil && d.wake == nil {
-			d.wake = make(chan struct{}, 1)
+			d.wake, d.busy = make(chan struct{}, 1), map[string]bool{}
 			drains.Go(func() { newDrainer(c, a, d).run(ctx) })
 		}
 		if m.draining() {

@@ -7,7 +7,7 @@
 //
 //	new holder                      old holder                         node of a task
 //	Prepare: pull               ->  a round:  share                ->  accepts packets through both
-//	  knows the connections     <-            adopt
+//	  knows the UDP flows       <-            adopt
 //	  relays unknown packets    <-            stay
 //	Take, and announces             Release
 //	                                rounds:   share, adopt, follow ->  responds through the new holder

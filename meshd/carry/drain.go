@@ -38,6 +38,8 @@ type drain struct {
 
 	// steps says how far the connections have moved.
 	steps map[ipvs.Translation]step
+	// busy has the tasks' nodes for which a transfer runs.
+	busy map[string]bool
 	// wake is nil until the drainer runs. offered gets a value when its first transfers have ended.
 	wake, offered chan struct{}
 }
@@ -73,20 +75,22 @@ type drainer struct {
 	*Carrier
 	addr  netip.Addr
 	drain *drain
+	// successor is the node to which the address was released.
+	successor string
 	// seen has the callers of the last round.
 	seen map[nft.Caller]bool
 	// arrived is when a round last found a new caller, and heard when the holder last responded.
 	began, arrived, heard time.Time
 
 	transfers sync.WaitGroup
-	// busy has the nodes to which a transfer runs, and failure the last error of one. Carrier.mu guards both.
-	busy    map[string]bool
+	// moved counts open connections, and failure is the last error of a transfer. Carrier.mu guards both.
+	moved   int
 	failure error
 }
 
 func newDrainer(c *Carrier, a netip.Addr, d *drain) *drainer {
 	now := time.Now()
-	return &drainer{Carrier: c, addr: a, drain: d, began: now, arrived: now, heard: now, busy: map[string]bool{}}
+	return &drainer{Carrier: c, addr: a, drain: d, began: now, arrived: now, heard: now}
 }
 
 func (d *drainer) run(ctx context.Context) {
@@ -103,10 +107,19 @@ func (d *drainer) run(ctx context.Context) {
 		if done {
 			return
 		}
+		d.wait(ctx, now.wake, at.Holder, pause)
+	}
+}
+
+// wait pauses between two rounds, unless the address gets another holder.
+func (d *drainer) wait(ctx context.Context, wake chan struct{}, holder string, pause time.Duration) {
+	for ; pause > 0 && d.cfg.Locate(d.addr).Holder == holder; pause -= quickPause {
 		select {
 		case <-ctx.Done():
-		case <-now.wake:
-		case <-time.After(pause):
+			return
+		case <-wake:
+			return
+		case <-time.After(quickPause):
 		}
 	}
 }
@@ -132,6 +145,10 @@ func (d *drainer) round(ctx context.Context, now drain, hook bool) (pause time.D
 	pause = min(10*time.Since(start), maxPause)
 	if surveyErr != nil || d.noteCallers(s) || !released {
 		d.arrived = time.Now()
+	}
+	if released {
+		d.successor = cmp.Or(d.successor, now.To)
+		surveyErr = errors.Join(surveyErr, d.cfg.Balancer.Forget(d.obsolete(&s, now.To != d.successor)))
 	}
 	callers, needed := d.remaining(s)
 	settled := time.Since(d.arrived) > settle && time.Since(now.Released) > settle
@@ -178,12 +195,7 @@ func (d *drainer) finish(ctx context.Context, s survey, holder string, left int,
 		if m.Drain == d.drain {
 			m.Drain, m.Quiet, forget = nil, time.Now().Add(quietTime), len(m.Relays) == 0 // otherwise the address is coming back
 		}
-		for _, step := range d.drain.steps {
-			if step == followed {
-				moved++
-			}
-		}
-		why = errors.Join(why, d.failure)
+		moved, why = d.moved, errors.Join(why, d.failure)
 	})
 	if forget {
 		why = errors.Join(why, d.cfg.Balancer.Forget(s.balanced), track.Forget(s.outgoing))

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/track"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // This file has the parts of the new holder and of the tasks' nodes.
@@ -28,7 +29,7 @@ type relay struct {
 	adopted int
 }
 
-// maxAdopted limits the connections of one former holder. It sends each of them twice: before and after the switch.
+// maxAdopted limits the connections of one former holder. It sends some of them several times.
 const maxAdopted = 1 << 18
 
 func (r *relay) renew(via netip.Addr) { r.Via, r.Tunnel, r.renewed = via, !via.IsValid(), time.Now() }
@@ -37,9 +38,10 @@ func (r *relay) renew(via netip.Addr) { r.Via, r.Tunnel, r.renewed = via, !via.I
 // After an error it may take the address anyway, which may reset connections.
 func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error {
 	at := c.cfg.Locate(a)
-	staleErr := c.forgetStale(a)
 	first := &relay{Device: at.Device, All: true, renewed: time.Now()}
 	c.change(a, func(m *move) { m.Relays = map[string]*relay{from: first} })
+	c.awaitTransfers(ctx, a)
+	staleErr := c.forgetStale(a)
 	pulled, err := c.call(ctx, from, pathPull, message{Addr: a})
 	c.change(a, func(m *move) {
 		if m.Relays[from] != first {
@@ -59,6 +61,18 @@ func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error 
 	return errors.Join(staleErr, err, c.apply())
 }
 
+// awaitTransfers waits a moment for the connections that this node is still handing over in the other direction.
+func (c *Carrier) awaitTransfers(ctx context.Context, a netip.Addr) {
+	ctx, cancel := context.WithTimeout(ctx, pullTime/2)
+	defer cancel()
+	busy := func() (yes bool) {
+		c.look(a, func(m *move) { yes = m.Drain != nil && len(m.Drain.busy) > 0 })
+		return yes
+	}
+	for busy() && tick.Sleep(ctx, 10*time.Millisecond) {
+	}
+}
+
 // forgetStale removes the balancer's entries from an earlier time as the holder, except for those that this node still serves. They would
 // take the packets of newer connections with the same ports.
 func (c *Carrier) forgetStale(a netip.Addr) error {
@@ -71,7 +85,9 @@ func (c *Carrier) forgetStale(a netip.Addr) error {
 	list = slices.DeleteFunc(list, func(x ipvs.Connection) bool { return local(x.Client.Addr()) })
 	c.look(a, func(m *move) {
 		if m.Drain != nil {
-			list = slices.DeleteFunc(list, func(x ipvs.Connection) bool { return m.Drain.steps[x.Translation] != followed && alive(x) })
+			list = slices.DeleteFunc(list, func(x ipvs.Connection) bool {
+				return m.Drain.steps[x.Translation] != followed && x.Phase == ipvs.Open && alive(x)
+			})
 		}
 	})
 	return errors.Join(err, c.cfg.Balancer.Forget(list))

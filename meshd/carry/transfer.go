@@ -37,11 +37,14 @@ func (d *drainer) transfer(ctx context.Context, s survey, to string, released bo
 	var running sync.WaitGroup
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.returning() {
+		return &running
+	}
 	for node, list := range d.due(s, released) {
-		if d.busy[node] {
+		if d.drain.busy[node] {
 			continue
 		}
-		d.busy[node] = true
+		d.drain.busy[node] = true
 		running.Go(func() {
 			var err error
 			for batch := range slices.Chunk(list, maxBatch) {
@@ -52,10 +55,35 @@ func (d *drainer) transfer(ctx context.Context, s survey, to string, released bo
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			d.failure = cmp.Or(err, d.failure)
-			delete(d.busy, node)
+			delete(d.drain.busy, node)
 		})
 	}
 	return &running
+}
+
+// returning reports whether the address is coming back, or the drain has ended. d.mu must be held.
+func (d *drainer) returning() bool {
+	m := d.moves[d.addr]
+	return m == nil || m.Drain != d.drain || m.draining() && len(m.Relays) > 0
+}
+
+// obsolete takes the connections out of s whose entries this node does not need. Clients reuse their ports. After a further move, such an
+// entry would take relayed packets that are meant for another former holder.
+func (d *drainer) obsolete(s *survey, movedAgain bool) (list []ipvs.Connection) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.returning() {
+		return nil
+	}
+	s.balanced = slices.DeleteFunc(s.balanced, func(x ipvs.Connection) bool {
+		step, closing := d.drain.steps[x.Translation], x.Phase > ipvs.Open
+		over := step != adopted && (!alive(x) || closing && (movedAgain || step != staying) || step == followed && x.Idle > linkSettle)
+		if over {
+			list = append(list, x)
+		}
+		return over
+	})
+	return list
 }
 
 // due returns the connections whose next step is due, by the node of their task. It drops the steps of those that are gone. d.mu must be held.
@@ -64,7 +92,8 @@ func (d *drainer) due(s survey, released bool) map[string][]ipvs.Connection {
 	for _, x := range s.balanced {
 		step := d.drain.steps[x.Translation]
 		steps[x.Translation] = step
-		movable := alive(x) && (x.Phase == ipvs.Open || x.Phase == ipvs.Closing && released)
+		// TCP waits for the switch, after which it is relayed. Before that, a client could close a connection and use its port again.
+		movable := alive(x) && x.Phase != ipvs.Opening && (released || x.Protocol == ipvs.UDP)
 		if movable && (x.Protocol == ipvs.UDP || x.Phase != ipvs.Open) {
 			unproven++
 			movable = unproven <= maxUnproven
@@ -121,6 +150,9 @@ func (d *drainer) record(sent, returned []ipvs.Connection, done, skipped step) (
 		d.drain.steps[x.Translation] = skipped
 		if succeeded[x.Translation] {
 			d.drain.steps[x.Translation], list = done, append(list, x)
+			if done == followed && x.Phase == ipvs.Open {
+				d.moved++
+			}
 		}
 	}
 	return list

@@ -156,7 +156,8 @@ func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) ov
 	s := overlay.State{ID: in.Self, Local: in.SelfAddr, VXLANPort: in.DataPathPort, WireGuardPort: in.WireGuardPort, ResolverPort: ResolverPort, KeyEpoch: in.KeyEpoch}
 	for _, n := range in.Nodes {
 		if n.ID != in.Self && n.DataAddr.IsValid() && !nodes[n.ID].replaced {
-			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: n.Down})
+			silent := nodes[n.ID].away || nodes[n.ID].doubted
+			s.Peers = append(s.Peers, overlay.Peer{ID: n.ID, Addr: n.DataAddr, Transport: transport(n), Keys: keys(n), Down: n.Down, Silent: silent})
 		}
 	}
 	for _, a := range in.Tasks {

@@ -154,8 +154,10 @@ func TestDeadNodeDrains(t *testing.T) {
 	if !reflect.DeepEqual(got.DNS, want.DNS) {
 		t.Errorf("names with b dead:\n%+v\nwith b down:\n%+v", got.DNS, want.DNS)
 	}
-	if alive := Compile(fixture()); !reflect.DeepEqual(got.Overlay, alive.Overlay) {
-		t.Errorf("the overlay depends on dead nodes: %+v, want %+v", got.Overlay, alive.Overlay)
+	alive := Compile(fixture())
+	alive.Overlay.Peers[0].Silent = true // its routes stay
+	if !reflect.DeepEqual(got.Overlay, alive.Overlay) {
+		t.Errorf("the overlay with a dead node: %+v, want %+v", got.Overlay, alive.Overlay)
 	}
 	for i, s := range got.IPVS.Services {
 		kept := slices.DeleteFunc(slices.Clone(s.Backends), func(b ipvs.Backend) bool { return b.Away && b.Draining })

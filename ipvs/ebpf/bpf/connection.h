@@ -141,7 +141,7 @@ static __always_inline enum fitness fitness(const struct scratch *s, const struc
 	int first = opens(&s->p);
 	__u32 *state;
 
-	if (first && f->flags & FLOW_CLOSING)
+	if (first && f->flags & (FLOW_CLOSING | FLOW_SHARED)) /* the end of a shared connection may have passed another node */
 		return AGAIN;
 	if (!f->service)
 		return FIT;
