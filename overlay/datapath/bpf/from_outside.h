@@ -134,8 +134,7 @@ static __always_inline int from_link(struct __sk_buff *skb)
 	if (!is_sender(skb, &node, p.source_mac))
 		return drop(DROP_UNKNOWN_PEER);
 	mark(skb, *vni, &node);
-	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
-	return forward_to(skb, &p);
+	return pass_from_peer(skb);
 }
 
 /*

@@ -41,6 +41,14 @@ int forward_tunnel(struct __sk_buff *skb)
 	return forward_to(skb, &p);
 }
 
+/* pass_from_peer ends a guard. With forward_to inlined, its stack would be too large for Linux 6.1. */
+static __always_inline int pass_from_peer(struct __sk_buff *skb)
+{
+	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
+	bpf_tail_call(skb, &mesh_stages, MESH_FORWARD_TUNNEL);
+	return drop(DROP_NO_STAGE);
+}
+
 /* sender reads the outer source address and the VNI. */
 static __always_inline int sender(struct __sk_buff *skb, struct mesh_addr *from, __u32 *vni)
 {
@@ -77,8 +85,7 @@ static __always_inline int from_node(struct __sk_buff *skb, __u32 vni, struct me
 		return from_exit(again(skb), vni, from, &p);
 	clamp_mss(skb, p.v6);
 	mark(skb, vni, from);
-	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
-	return forward_to(skb, &p);
+	return pass_from_peer(skb);
 }
 
 SEC("tc")
@@ -128,8 +135,7 @@ int from_cipher(struct __sk_buff *skb)
 		return drop(DROP_FORGED_ADDRESS);
 	node = from->node;
 	mark(skb, vni, &node);
-	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_TUNNEL);
-	return forward_to(skb, &p);
+	return pass_from_peer(skb);
 }
 
 #endif
