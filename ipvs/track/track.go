@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -103,11 +104,11 @@ func timeout(name string, usual uint32) uint32 {
 	return usual
 }
 
-// List returns the connections to an address, and those that leave with it as their source.
-func (t *Table) List(a netip.Addr) (list []Entry, err error) {
+// List returns the connections to an address, and those that leave with it as their source. It reads zone 0 and the given ones.
+func (t *Table) List(a netip.Addr, zones ...uint16) (list []Entry, err error) {
 	flows, err := t.conn.Dump(nil)
 	for i := range flows {
-		if e := t.entryOf(&flows[i]); (e.To.Addr() == a || e.Source.Addr() == a) && e.Valid() && flows[i].Zone == 0 {
+		if e := t.entryOf(&flows[i]); (e.To.Addr() == a || e.Source.Addr() == a) && e.Valid() && (flows[i].Zone == 0 || slices.Contains(zones, flows[i].Zone)) {
 			list = append(list, e)
 		}
 	}

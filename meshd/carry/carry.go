@@ -212,7 +212,7 @@ func (c *Carrier) step(ctx context.Context, drains *sync.WaitGroup) (draining []
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for a, m := range c.moves {
-		maps.DeleteFunc(m.Relays, func(_ string, r *relay) bool { return time.Since(r.renewed) > leaseTime })
+		maps.DeleteFunc(m.Relays, func(_ string, r *relay) bool { return r.expired() })
 		if d := m.Drain; d != nil && d.wake == nil {
 			d.wake, d.busy = make(chan struct{}, 1), map[string]bool{}
 			drains.Go(func() { newDrainer(c, a, d).run(ctx) })

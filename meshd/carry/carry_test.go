@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/orchestrator/bulk"
+	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 var address = netip.MustParseAddr("192.0.2.10")
@@ -56,6 +57,24 @@ func TestRefusals(t *testing.T) {
 	}
 	if got := status("former", pathAdopt, message{Addr: address, Connections: one}); got == http.StatusOK {
 		t.Error("more than maxAdopted connections were accepted")
+	}
+}
+
+func TestLimitsOfAFormerHolder(t *testing.T) {
+	x := connection(ipvs.TCP, ipvs.Open, 0)
+	x.Client, x.To, x.Source, x.Backend = x.Backend, x.Client, x.To, x.Client
+	c := &Carrier{moves: map[netip.Addr]*move{address: {Relays: map[string]*relay{
+		"former": {Began: time.Now().Add(-2 * maxDrain), renewed: time.Now()},
+	}}}}
+	for _, label := range []string{"", "node1", address.Next().String()} {
+		task := protocol.Endpoint{NodeID: "self", Addrs: []netip.Addr{x.Client.Addr()}, Egress: label}
+		c.SetCluster(nil, []protocol.Network{{Ingress: true, Endpoints: []protocol.Endpoint{task}}})
+		if senders, _ := c.cluster.Load().senders(address); outgoing(x, address, senders) {
+			t.Errorf("it may hand over a connection of a task with the label %q", label)
+		}
+	}
+	if _, left := c.step(t.Context(), nil); left {
+		t.Error("it keeps its relay beyond maxDrain")
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/nft"
 )
@@ -27,6 +28,18 @@ func (c *Carrier) SetCluster(nodes []protocol.Node, networks []protocol.Network)
 
 // tasks returns the nodes of the addresses on the ingress network.
 func (c *cluster) tasks() (map[netip.Addr]string, error) {
+	return c.tasksWith(func(protocol.Endpoint) bool { return true })
+}
+
+// senders is like tasks, for those whose label.Egress has the address a.
+func (c *cluster) senders(a netip.Addr) (map[netip.Addr]string, error) {
+	return c.tasksWith(func(e protocol.Endpoint) bool {
+		origin, _ := egress.Parse(e.Egress) // an invalid label allows nothing
+		return slices.Contains(origin.Addrs, a)
+	})
+}
+
+func (c *cluster) tasksWith(match func(protocol.Endpoint) bool) (map[netip.Addr]string, error) {
 	if c == nil {
 		return nil, errNoView
 	}
@@ -36,6 +49,9 @@ func (c *cluster) tasks() (map[netip.Addr]string, error) {
 			continue
 		}
 		for _, e := range n.Endpoints {
+			if !match(e) {
+				continue
+			}
 			for _, a := range e.Addrs {
 				out[a] = e.NodeID
 			}

@@ -198,6 +198,8 @@ func (d *drainer) finish(ctx context.Context, s survey, holder string, left int,
 		moved, why = d.moved, errors.Join(why, d.failure)
 	})
 	if forget {
+		// The overlay replaces the entries of this node's tasks, which still need one.
+		s.outgoing = slices.DeleteFunc(s.outgoing, func(x ipvs.Connection) bool { return s.tasks[x.Client.Addr()] == d.cfg.Self })
 		why = errors.Join(why, d.cfg.Balancer.Forget(s.balanced), track.Forget(s.outgoing))
 	}
 	if left > 0 {

@@ -24,6 +24,7 @@ type relay struct {
 	// All and Callers are those of nft.Relay.
 	All     bool
 	Callers []nft.Caller
+	Began   time.Time
 	renewed time.Time
 	// adopted counts the connections that it has handed over.
 	adopted int
@@ -34,11 +35,16 @@ const maxAdopted = 1 << 18
 
 func (r *relay) renew(via netip.Addr) { r.Via, r.Tunnel, r.renewed = via, !via.IsValid(), time.Now() }
 
+// expired reports whether the former holder is silent, or claims to drain for longer than any node does.
+func (r *relay) expired() bool {
+	return time.Since(r.renewed) > leaseTime || time.Since(r.Began) > maxOffer+maxDrain
+}
+
 // Prepare takes over the connections of an address from its holder. This node must be ready to serve the address, and not answer for it yet.
 // After an error it may take the address anyway, which may reset connections.
 func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error {
 	at := c.cfg.Locate(a)
-	first := &relay{Device: at.Device, All: true, renewed: time.Now()}
+	first := &relay{Device: at.Device, All: true, Began: time.Now(), renewed: time.Now()}
 	c.change(a, func(m *move) { m.Relays = map[string]*relay{from: first} })
 	c.awaitTransfers(ctx, a)
 	staleErr := c.forgetStale(a)
@@ -50,7 +56,7 @@ func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error 
 		delete(pulled.Former, c.cfg.Self)
 		for node, via := range pulled.Former {
 			if m.Relays[node] == nil {
-				m.Relays[node] = &relay{Device: at.Device, All: true}
+				m.Relays[node] = &relay{Device: at.Device, All: true, Began: first.Began}
 			}
 			m.Relays[node].renew(via)
 		}
@@ -132,14 +138,12 @@ func (c *Carrier) handleEgress(_ context.Context, caller string, m message) (out
 	if _, err := c.admit(caller, m); err != nil {
 		return out, err
 	}
-	tasks, err := c.cluster.Load().tasks()
+	tasks, err := c.cluster.Load().senders(m.Addr)
 	if err != nil {
 		return out, err
 	}
-	out.Connections, err = track.Each(m.Connections, func(t *track.Table, x ipvs.Connection) (bool, error) {
-		if !outgoing(x, m.Addr, tasks) {
-			return false, nil
-		}
+	list := slices.DeleteFunc(m.Connections, func(x ipvs.Connection) bool { return !outgoing(x, m.Addr, tasks) })
+	out.Connections, err = track.Each(list, func(t *track.Table, x ipvs.Connection) (bool, error) {
 		if have, ok := t.Get(x.Protocol, x.Client, x.To); ok && have.Translation == x.Translation {
 			return true, t.Update(have)
 		}

@@ -48,7 +48,7 @@ func (d *drainer) survey() (s survey, err error) {
 	s.others, err = sockets(d.addr)
 	exact := err == nil
 	err = track.With(func(t *track.Table) error {
-		entries, err := t.List(d.addr)
+		entries, err := t.List(d.addr, nft.MovedZone)
 		for _, e := range entries {
 			switch x := e.Connection; {
 			case outgoing(x, d.addr, s.tasks):

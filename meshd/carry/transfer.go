@@ -104,7 +104,9 @@ func (d *drainer) due(s survey, released bool) map[string][]ipvs.Connection {
 		}
 	}
 	for _, x := range s.outgoing {
-		if steps[x.Translation] = d.drain.steps[x.Translation]; steps[x.Translation] != followed && alive(x) {
+		// Until the switch, a task on the new holder needs the entry that a transfer replaces.
+		movable := alive(x) && (released || s.tasks[x.Client.Addr()] != d.drain.To)
+		if steps[x.Translation] = d.drain.steps[x.Translation]; steps[x.Translation] != followed && movable {
 			out[toHolder] = append(out[toHolder], x)
 		}
 	}

@@ -89,7 +89,7 @@ func (c *Netlink) ExitRules() (out []ExitRule, err error) {
 // FilterByMark makes a device drop the IPv4 packets whose responses would have no route with the same mark.
 func FilterByMark(name string) error {
 	const loose = "2"
-	return errors.Join(validateByMark(name), putIfPresent("net/ipv4/conf/"+name+"/rp_filter", loose))
+	return errors.Join(validateByMark(name), PutSysctl("net/ipv4/conf/"+name+"/rp_filter", loose))
 }
 
 // FiltersByMark reports whether a device does that.

@@ -82,13 +82,14 @@ func PutCarry(list []Carry) error {
 
 type carryTable struct {
 	*wantedTable
-	arrive, leave *wantedChain
+	arrive, marked, leave *wantedChain
 }
 
 func newCarryTable(v6 bool) carryTable {
 	early := *nftables.ChainPriorityConntrack + 10 // before policy refuses a packet, or a balancer takes it for a new connection
 	t := carryTable{wantedTable: newWantedTable(&nftables.Table{Name: CarryTable, Family: family(v6)})}
 	t.arrive = t.addHook("arrive", nftables.ChainHookPrerouting, early)
+	t.marked = t.addHook("marked", nftables.ChainHookPrerouting, *nftables.ChainPriorityMangle) // between ExitTable and PolicyTable
 	t.leave = t.addHook("leave", nftables.ChainHookPostrouting, *nftables.ChainPriorityNATSource+10)
 	raw := t.addHook(rawOut, nftables.ChainHookOutput, *nftables.ChainPriorityRaw)
 	raw.add(hasPriority(CarryResponse), toOurs(), toOthers(), []expr.Any{&expr.Notrack{}}, accept())
@@ -120,6 +121,10 @@ func (t carryTable) add(c Carry) {
 	}
 	for _, match := range relayed { // after all former holders have their copy
 		t.arrive.add(stray, match, drop())
+	}
+	if slices.ContainsFunc(c.Relays, func(r Relay) bool { return r.All }) {
+		// An outgoing connection waits for its entry. Policy would reset it, or it could get another port.
+		t.marked.add(markIs(^uint32(0), expr.CmpOpEq, MarkGateway), unknown(), midStream(), drop())
 	}
 	if c.Quiet {
 		t.arrive.add(stray, midStream(), drop())

@@ -60,7 +60,7 @@ func (t exitTable) put(recheck bool) error {
 		for _, flow := range flows {
 			container := flow.TupleOrig.IP.SourceAddress
 			was, want := before[container], now[container]
-			if (was != want || recheck && want.IsValid()) && t.leaves(&flow, held) {
+			if (was != want || recheck && want.IsValid()) && flow.Zone != MovedZone && t.leaves(&flow, held) {
 				err = cmp.Or(err, correctSource(c, flow, was, want))
 			}
 		}
@@ -93,6 +93,10 @@ func (t exitTable) leaves(flow *conntrack.Flow, held heldTable) bool {
 	return !is && !was && !slices.ContainsFunc(t.near, func(p netip.Prefix) bool { return p.Contains(to) })
 }
 
+// MovedZone is a zone of connection tracking that no packet is in. For movedSeconds, it has the former translations of this node's
+// containers whose gateway has moved away, so that they can still be handed to the new one.
+const MovedZone, movedSeconds = 101, 20
+
 // correctSource deletes a connection with the wrong source, so that its next packet is translated anew. If only the gateway has moved
 // away from this node, the connection goes on. It then gets an entry at once, since the server may be the next to send.
 func correctSource(c *conntrack.Conn, flow conntrack.Flow, was, want netip.Addr) error {
@@ -110,7 +114,13 @@ func correctSource(c *conntrack.Conn, flow conntrack.Flow, was, want netip.Addr)
 	if tcp := flow.ProtoInfo.TCP; tcp != nil {
 		plain.ProtoInfo.TCP = &conntrack.ProtoInfoTCP{State: tcp.State, OriginalFlags: liberal, ReplyFlags: liberal}
 	}
-	if err := c.Create(plain); !errors.Is(err, unix.EEXIST) {
+	former := plain
+	former.Zone, former.Timeout, former.TupleReply = MovedZone, movedSeconds, flow.TupleReply
+	return errors.Join(createFlow(c, plain), createFlow(c, former))
+}
+
+func createFlow(c *conntrack.Conn, flow conntrack.Flow) error {
+	if err := c.Create(flow); !errors.Is(err, unix.EEXIST) {
 		return err
 	}
 	return nil

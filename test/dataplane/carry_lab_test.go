@@ -138,7 +138,7 @@ func (l *movingLab) do(n *node, what string, peer *node) (draining bool) {
 	for _, c := range l.tasks {
 		id := c.node.addr.String()
 		q.Nodes, q.Place.Candidates = append(q.Nodes, protocol.Node{ID: id, DataAddr: c.node.addr}), append(q.Place.Candidates, id)
-		q.Ingress.Endpoints = append(q.Ingress.Endpoints, protocol.Endpoint{NodeID: id, Addrs: []netip.Addr{c.mesh, c.six}})
+		q.Ingress.Endpoints = append(q.Ingress.Endpoints, protocol.Endpoint{NodeID: id, Egress: l.addr.String(), Addrs: []netip.Addr{c.mesh, c.six}})
 	}
 	return l.ask(n, request{Carry: &q}).Draining
 }

@@ -256,14 +256,19 @@ func (l *exitLab) failsClosed() {
 	l.through(l.gateway, fixed)
 }
 
-func (l *exitLab) obeysPolicy() {
+// allowOnlyServers gives a task with these addresses a policy.
+func (l *lab) allowOnlyServers(c *task, own ...netip.Addr) {
 	to, err := policy.ParseTo("outside:7000,outside:7000/udp")
 	l.check(err)
 	w := &policy.Workload{ID: "billing", Kind: policy.Service, Name: "billing", Policy: policy.Policy{To: policy.Side{Closed: true, Rules: to}}}
-	for _, a := range l.c.onMesh() {
-		w.Addresses = append(w.Addresses, policy.Address{VNI: meshVNI, Addr: a, Task: l.c.ns, Local: true})
+	for _, a := range own {
+		w.Addresses = append(w.Addresses, policy.Address{VNI: meshVNI, Addr: a, Task: c.ns, Local: true})
 	}
-	l.ask(l.home, request{Filter: &filterCall{Set: &policy.State{IngressVNI: meshVNI, Gateways: gateways, Workloads: []*policy.Workload{w}}}})
+	l.ask(c.node, request{Filter: &filterCall{Set: &policy.State{IngressVNI: meshVNI, Gateways: gateways, Workloads: []*policy.Workload{w}}}})
+}
+
+func (l *exitLab) obeysPolicy() {
+	l.allowOnlyServers(l.c, l.c.onMesh()...)
 	l.comesFrom(fixed, outside)
 	l.leaksNothing("no rule allows the port")
 }
