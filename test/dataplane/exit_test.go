@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/nft"
@@ -206,10 +207,14 @@ func (l *exitLab) survivesMoves() {
 	for _, move := range [][2]*node{{l.gateway, l.home}, {l.home, l.gateway}} {
 		l.hold(move[0], "del")
 		l.set(l.gateway, overlay.Exits{}) // it forgets its connections, as in a power cut
-		l.hold(move[1], "add")
 		l.through(move[1], fixed)
+		l.check(s.SetDeadline(time.Now().Add(time.Minute)))
+		_, err = s.Write([]byte{1}) // before the server can send anything, which would get a reset
+		l.check(err)
+		l.hold(move[1], "add")
+		_, err = s.Read(make([]byte, 1))
+		l.check(err)
 		l.comesFrom(fixed, outside)
-		l.check(errors.Join(s.SetDeadline(deadline()), s.mirrors("tcp", []byte("still there"))))
 	}
 }
 
