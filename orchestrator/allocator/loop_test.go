@@ -468,7 +468,7 @@ func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
 		}
 		return out
 	}
-	for name, c := range map[string]struct{ pools, node, reported, floating, routes, uses, want string }{
+	for name, c := range map[string]struct{ pools, node, reported, floating, routes, uses, routed, want string }{
 		"no machine in the range yet":  {want: "10.64.0.0/18"},
 		"a cloud's subnet":             {node: "10.0.1.7", routes: "10.0.1.0/24", want: "10.64.0.0/18"},
 		"a node's address":             {node: "10.65.1.7", want: "10.80.0.0/18"},
@@ -479,6 +479,7 @@ func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
 		"wide routes to all its parts": {node: "10.0.1.7", uses: "10.0.0.0/9 10.128.0.0/9", want: "10.1.0.0/18"},
 		"only the size is given":       {pools: "10.0.0.0/8", node: "10.0.1.7", want: "10.64.0.0/24"},
 		"the user's pool":              {pools: "10.0.0.0/16", node: "10.0.1.7", routes: "10.0.0.0/24", uses: "10.0.2.0/24", want: "10.0.3.0/24"},
+		"a router's range":             {pools: "10.0.0.0/16", routed: "10.0.0.0/23", want: "10.0.2.0/24"},
 		"a pool within another table":  {pools: "10.0.0.0/16", uses: "10.0.0.0/16", want: "10.0.0.0/24"},
 	} {
 		cluster := &store.Cluster{}
@@ -501,7 +502,9 @@ func TestDefaultSubnetsAvoidNodesAndRoutes(t *testing.T) {
 		})
 		storetest.Do(t, s, prop, func(tx *store.Tx) {
 			last := uint32(4096)
-			next, err := newAllocations(cluster).allocateNetwork(newNetwork("a"), &last, l.avoidedPrefixes(tx))
+			l.Reset(tx.View)
+			l.allocs.setRanges("vpn", prefixes(c.routed))
+			next, err := l.allocs.allocateNetwork(newNetwork("a"), &last, l.avoidedPrefixes(tx))
 			if err != nil || next.IPAMOptions.Configs[0].Subnet.String() != c.want {
 				t.Errorf("%s: %+v, %v; want %s", name, next, err, c.want)
 			}

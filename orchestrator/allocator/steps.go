@@ -9,7 +9,6 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -57,8 +56,8 @@ func (l *Loop) avoidedPrefixes(tx *store.Tx) [][]netip.Prefix {
 	}
 	occupied := l.occupiedPrefixes(tx)
 	near := slices.Concat(occupied, ipam.Narrow(used))
-	for _, s := range tx.Services() {
-		near = append(near, ipam.Narrow(ranges.Listed(s))...)
+	for _, list := range l.allocs.ranges {
+		near = append(near, ipam.Narrow(list)...)
 	}
 	var out [][]netip.Prefix
 	if c := tx.Cluster(); c == nil || ipam.IsDefault(c.DefaultAddrPool) {
