@@ -35,6 +35,8 @@ type changeSet struct {
 	http bool
 	// floating says that a floating address changed.
 	floating bool
+	// level says that the level of the cluster changed, on which the options of networks depend.
+	level bool
 	// policy says that network policy may have changed, and restricted that the restricted ranges have.
 	policy, restricted bool
 	// staleFeeds are the networks whose feeds have to be refreshed.
@@ -157,7 +159,7 @@ func (c *changeSet) markFeed(f *feed, index uint64, now time.Time, onMesh func(s
 			services[id] = true
 		}
 	}
-	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || f.mesh && (c.http || c.restricted || c.floating) {
+	if len(tasks)+len(services) > 0 || c.networkObjects[f.id] || c.level || f.mesh && (c.http || c.restricted || c.floating) {
 		c.staleFeeds[f.id] = true
 		f.mark(index, now, tasks, services)
 	}

@@ -83,7 +83,7 @@ func networkHeader(v *store.View, n *store.Network) protocol.Network {
 		HTTP: http, Restricted: restricted, Floating: addresses,
 		ID: n.ID, Name: n.Spec.Name, VNI: n.VNI,
 		Ingress: n.Spec.Ingress, Internal: n.Spec.Internal, Encrypted: n.Encrypted(),
-		Subnets: subnets(n), Options: options(n),
+		Subnets: subnets(n), Options: options(v, n),
 	}
 }
 
@@ -112,9 +112,10 @@ func subnets(n *store.Network) []protocol.Subnet {
 	return out
 }
 
-// options returns the options with which a network was created. Its DriverState has only the VNI.
-func options(n *store.Network) map[string]string {
-	if n.Spec.DriverConfiguration != nil {
+// options returns the options with which a network was created. Its DriverState has only the VNI. Managers of the first level send
+// none, and a network loses long packets while its nodes disagree about the MTU.
+func options(v *store.View, n *store.Network) map[string]string {
+	if v.Level() >= store.LevelKinds && n.Spec.DriverConfiguration != nil {
 		return n.Spec.DriverConfiguration.Options
 	}
 	return nil

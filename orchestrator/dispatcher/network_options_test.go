@@ -10,12 +10,29 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-func TestNodesGetTheOptionsOfAnAllocatedNetwork(t *testing.T) {
-	want := map[string]string{protocol.OptionMTU: "1400", protocol.OptionMulticast: "true"}
-	n := &store.Network{}
-	n.Spec.DriverConfiguration = &swarm.Driver{Options: want}
-	n.DriverState.Options = map[string]string{"com.docker.network.driver.overlay.vxlanid_list": "4097"}
-	if got := options(n); !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+func TestNodesGetOptionsWhenTheLevelRises(t *testing.T) {
+	w, want := newTestCluster(t), map[string]string{protocol.OptionMTU: "1400"}
+	w.change(func(tx *store.Tx) {
+		n := *tx.Network(userNet)
+		n.Spec.DriverConfiguration = &swarm.Driver{Options: want}
+		n.DriverState.Options = map[string]string{"com.docker.network.driver.overlay.vxlanid_list": "4097"}
+		tx.Update(&n)
+	})
+	w.add(task("d1", "db", "n2", 13, swarm.TaskStateRunning))
+	r, raised := newReplica(), false
+	err := w.serveNode(Config{}, "n2").session(protocol.SessionRequest{}, func(m protocol.Message) bool {
+		r.apply(t, &m)
+		n, known := r.networks[userNet]
+		if known && !raised {
+			if len(n.Options) > 0 {
+				t.Errorf("got %v at the first level, want no options", n.Options)
+			}
+			w.enablePolicy()
+			raised = true
+		}
+		return !maps.Equal(n.Options, want)
+	})
+	if err != nil {
+		t.Fatalf("got %v, want %v: %v", r.networks[userNet].Options, want, err)
 	}
 }

@@ -78,7 +78,8 @@ func (p *policyTracker) observe(v *store.View, commit store.Commit, c *changeSet
 		case *store.Cluster:
 			if old, next := versions[*store.Cluster](e); old != nil && next != nil {
 				observeDefaults(v, old, next, stale)
-				c.restricted = old.Level != next.Level || labelChanged(old, next, label.Restricted)
+				c.level = old.Level != next.Level
+				c.restricted = c.level || labelChanged(old, next, label.Restricted)
 			}
 		}
 	}
