@@ -111,8 +111,14 @@ func relayNetwork(s State, host hostInfo, n Network) RelayNetwork {
 		n.Transport = TransportVXLAN // the relay sends no direct frames
 	}
 	out := RelayNetwork{VNI: n.VNI, Subnets: n.Subnets, Encrypted: n.encrypted(), MTU: innerMTU(s, host, n)}
+	second := map[netip.Addr]bool{} // they would count against the senders' limits
+	for _, r := range n.Ranges {
+		if !n.routed(r) {
+			second[r.Prefix.Addr()] = true
+		}
+	}
 	for _, e := range s.Endpoints {
-		if e.VNI == n.VNI && e.Node.IsValid() && e.Node != s.Local {
+		if e.VNI == n.VNI && e.Node.IsValid() && e.Node != s.Local && !second[e.Addr] {
 			out.Endpoints = append(out.Endpoints, e)
 		}
 	}
