@@ -237,6 +237,9 @@ func (e Edge) rules() []edgeRule {
 	add(edgeTunnel, "sender", "6", udpPort(destinationPort, e.Port), isFamily(true), markBySender(setMarks6, source6, 16))
 
 	out = append(out, e.rangeHooks(edgeCross)...)
+	for _, device := range ownDevices() { // a connection outlives its range, and its responses would take the default route
+		add(edgeCross, "no-endpoint", "once routed "+device, routedConnection(), from(device), toOthers(), drop())
+	}
 	add(edgeCross, "no-endpoint", "through", tunnel, toTunnel, drop())
 	for _, device := range []struct {
 		name string

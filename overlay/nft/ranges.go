@@ -77,7 +77,7 @@ func (e Edge) rangeRules() []edgeRule {
 	for _, r := range e.ranges() {
 		peers, own := from(tunnelDevice+"\x00"), setAddrs4
 		if slices.Contains(Prefixes(e.Sealed), r.Subnet) {
-			peers = append(from(ownDevice), notFrom(tunnelDevice)...)
+			peers = from(wireGuardDevices)
 		}
 		if r.Prefix.Addr().Is6() {
 			own = setAddrs6

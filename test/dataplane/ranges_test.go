@@ -55,6 +55,9 @@ func (l *policyLab) testRanges(parent *testing.T) {
 		r.testReach()
 		r.testForgery()
 		r.testPolicy()
+		if i == 1 {
+			r.testRemoval()
+		}
 	}
 }
 
@@ -150,6 +153,9 @@ func (l *rangesLab) testForgery() {
 			if v == 0 && c.node != l.router.node {
 				l.sendAs(l.router, to, netip.MustParseAddr("10.0.2.5"))
 			}
+			if v == 1 { // the source of router advertisements
+				l.sendAs(l.router, to, netip.MustParseAddr("fe80::1").WithZone(strings.TrimSpace(l.sh("ip", "netns", "exec", l.router.ns, "cat", "/sys/class/net/eth1/ifindex"))))
+			}
 			l.sendAs(l.router, to, nearEnd[v])
 			l.check(server.SetDeadline(deadline()))
 			if _, from, err := server.ReadFromUDPAddrPort(make([]byte, 1)); err != nil || from.Addr().Unmap() != nearEnd[v] {
@@ -163,7 +169,7 @@ func (l *rangesLab) testForgery() {
 func (l *rangesLab) sendAs(c *task, to netip.AddrPort, sources ...netip.Addr) {
 	l.t.Helper()
 	for _, from := range sources {
-		d := net.Dialer{LocalAddr: &net.UDPAddr{IP: from.AsSlice()}, Control: func(_, _ string, raw syscall.RawConn) error {
+		d := net.Dialer{LocalAddr: &net.UDPAddr{IP: from.AsSlice(), Zone: from.Zone()}, Control: func(_, _ string, raw syscall.RawConn) error {
 			return raw.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_IP, syscall.IP_TRANSPARENT, 1) })
 		}}
 		l.check(in(c.ns, func() error {
@@ -225,5 +231,38 @@ func (l *rangesLab) isRefused(ns string, to netip.Addr) {
 		if _, err := attempt(ns, p, netip.AddrPortFrom(to, taskPort+1)); !isRefusal(err) {
 			l.t.Fatalf("%s to %s over %s: %v, want a refusal", ns, to, p, err)
 		}
+	}
+}
+
+// testRemoval takes the ranges from one node after the other. Responses to the site must not leave by the nodes' default routes.
+func (l *rangesLab) testRemoval() {
+	l.restrict(nil)
+	l.batch(l.client, "addr add %s dev lo nodad", behind[1])
+	listen := func(ns string, a netip.Addr) (conn *net.UDPConn) {
+		l.check(in(ns, func() (err error) {
+			conn, err = net.ListenUDP("udp", &net.UDPAddr{IP: a.AsSlice(), Port: taskPort + 100})
+			return err
+		}))
+		l.t.Cleanup(func() { _ = conn.Close() })
+		l.check(conn.SetDeadline(deadline()))
+		return conn
+	}
+	send := func(from, to *net.UDPConn) {
+		_, err := from.WriteTo([]byte{1}, to.LocalAddr())
+		l.check(err)
+	}
+	arrivesFirst := func(from, to *net.UDPConn) {
+		send(from, to)
+		if _, got, err := to.ReadFrom(make([]byte, 1)); err != nil || got.String() != from.LocalAddr().String() {
+			l.t.Fatalf("%s got a datagram from %s (%v), want %s", to.LocalAddr(), got, err, from.LocalAddr())
+		}
+	}
+	c := l.tasks[0]
+	site, stranger, server := listen(l.site, behind[1]), listen(l.client, behind[1]), listen(c.ns, c.onUser()[1])
+	arrivesFirst(site, server)
+	for _, n := range []*node{l.router.node, c.node} {
+		l.ask(n, request{Overlay: new(l.overlayOf(n))})
+		send(server, site)
+		arrivesFirst(listen(n.ns, n.addrs()[1]), stranger)
 	}
 }

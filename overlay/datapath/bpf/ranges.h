@@ -38,6 +38,8 @@ static __noinline struct endpoint *router(__u32 vni, const struct mesh_addr *far
 {
 	struct range_key key = { .prefixlen = 64 + 128, .vni = vni, .v6 = !is_v4(far), .addr = *far };
 
+	if (link_local(far)) /* with such a source, the router of ::/0 could send router advertisements and redirects */
+		return NULL;
 	if (is_v4(far) != is_v4(near) || network_of(far) || network_of(near) != vni)
 		return NULL;
 	return bpf_map_lookup_elem(&mesh_ranges, &key);
