@@ -14,7 +14,8 @@ type step uint8
 
 const (
 	staying step = iota
-	// disowned connections are unknown to their task's node, or belong to an earlier holder there.
+	// disowned connections are unknown to their task's node, or belong to an earlier holder there. So are closing ones that
+	// the holder refuses, since their client usually has a new connection with the same ports.
 	disowned
 	adopted
 	// followed connections do not need this node any more.
@@ -77,7 +78,8 @@ func (d *drainer) obsolete(s *survey, movedAgain bool) (list []ipvs.Connection) 
 	}
 	s.balanced = slices.DeleteFunc(s.balanced, func(x ipvs.Connection) bool {
 		step, closing := d.drain.steps[x.Translation], x.Phase > ipvs.Open
-		over := step != adopted && (!alive(x) || closing && (movedAgain || step != staying) || step == followed && x.Idle > linkSettle)
+		ended := closing && (movedAgain || step == followed || step == disowned && x.Idle >= linkSettle)
+		over := step != adopted && (!alive(x) || ended || step == followed && x.Idle > linkSettle)
 		if over {
 			list = append(list, x)
 		}
@@ -155,6 +157,8 @@ func (d *drainer) record(sent, returned []ipvs.Connection, done, skipped step) (
 			if done == followed && x.Phase == ipvs.Open {
 				d.moved++
 			}
+		} else if x.Phase > ipvs.Open {
+			d.drain.steps[x.Translation] = disowned
 		}
 	}
 	return list
