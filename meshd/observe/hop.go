@@ -21,7 +21,7 @@ func (t *tracer) path(who string, p overlay.Path, e protocol.Endpoint, known boo
 		t.ok("endpoint", "%s is this node itself", who)
 		t.trace.Reaches = true
 	case overlay.PlaceNowhere:
-		advice := "docker service ps of its service shows whether it is running"
+		advice := "docker service ps of its service shows whether it is running; a second address needs the label mesh.ranges"
 		if known {
 			advice = "meshctl net check shows the differences; this node's log has the reason"
 		}

@@ -29,8 +29,8 @@ func (t *tracer) throughGateway(addr netip.Addr) bool {
 	}
 	switch {
 	case !exit.Node.IsValid() || own.Is4() != addr.Is4():
-		t.broken("egress", "compare the label with meshctl address ls and meshctl node ls",
-			"%s: no node has that name, or holds such an address of the IP version of %s: connections are refused", setting, addr)
+		t.broken("egress", "the label needs a name from meshctl node ls, or for each IP version an address from meshctl address ls",
+			"%s: there is no gateway for %s: connections are refused", setting, addr)
 	case gateway.Down:
 		t.broken("egress", "start that node, or change the label", "%s: node %s is down: packets are lost", setting, nodeName(gateway))
 	case !t.paths(mesh.VNI, own).Exit:

@@ -63,6 +63,9 @@ func Remove(ctx context.Context, dockerCLI command.Cli, addr string) error {
 	if err := json.Unmarshal(body, &result); err != nil {
 		return err
 	}
+	for _, service := range result.Publishers {
+		fmt.Fprintf(dockerCLI.Err(), "WARNING: service %s was published on %s, and no longer answers there\n", terminal.Printable(service), addr)
+	}
 	if len(result.Unconfirmed) > 0 {
 		return fmt.Errorf("%s was removed from the swarm, but %s has not confirmed that, and may answer for it until it reaches a manager",
 			addr, terminal.Printable(strings.Join(result.Unconfirmed, ", ")))

@@ -44,7 +44,11 @@ func (c *stackClient) NetworkCreate(ctx context.Context, name string, o client.N
 	if add != nil {
 		add(&o)
 	}
-	return c.APIClient.NetworkCreate(ctx, name, o)
+	created, err := c.APIClient.NetworkCreate(ctx, name, o)
+	for _, warning := range created.Warning {
+		fmt.Fprintln(c.warnings, terminal.Printable("Warning: network "+name+": "+warning))
+	}
+	return created, err
 }
 
 // SecretUpdate implements client.APIClient.

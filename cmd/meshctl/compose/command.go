@@ -98,6 +98,7 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		if err := it.checkPolicy(cmd.Context(), s.Cli.Client()); err != nil {
 			return source.addLocation(err)
 		}
+		it.warnOfOptions(cmd.Context(), s.Cli.Client(), s.Err())
 		if err := rollout.RequireHooks(cmd.Context(), s.Cli.Client(), it.anyHooks()); err != nil {
 			return err
 		}

@@ -29,8 +29,7 @@ func (r *stackConfig) checkPolicy(ctx context.Context, api client.APIClient) err
 			continue
 		}
 		all[label.Policy] = want
-		name, _ := mapAt(networks, key)["name"].(string)
-		name = cmp.Or(name, r.source.stack+"_"+key)
+		name := r.networkName(key)
 		existing, err := api.NetworkInspect(ctx, name, client.NetworkInspectOptions{Scope: "swarm"})
 		switch has := cmp.Or(existing.Network.Labels[label.Policy], "allow"); {
 		case errdefs.IsNotFound(err):

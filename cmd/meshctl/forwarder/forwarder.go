@@ -19,6 +19,9 @@ import (
 	"github.com/meshd/meshd/overlay/tick"
 )
 
+// noticeAfter is how long a connection waits before the user is told.
+const noticeAfter = 5 * time.Second
+
 // forwarder serves the connections of all ports.
 type forwarder struct {
 	session  session
@@ -74,7 +77,9 @@ func (f *forwarder) accept(ctx context.Context, l *net.TCPListener, to forward.T
 }
 
 func (f *forwarder) serve(ctx context.Context, socket *net.TCPConn, to forward.Target) {
+	notice := time.AfterFunc(noticeAfter, func() { f.report(ctx, to, "a connection waits for a healthy task or for the manager") })
 	stream, err := f.session.connect(ctx, to)
+	notice.Stop()
 	if err != nil {
 		f.report(ctx, to, err.Error())
 		_ = socket.SetLinger(0) // a reset, which does not look like an empty response

@@ -131,6 +131,20 @@ func checkUnused(v *store.View, addr netip.Addr) error {
 	return nil
 }
 
+// publishers returns the names of the services that restrict ports or routes to an address.
+func publishers(v *store.View, addr netip.Addr) (out []string) {
+	for _, s := range v.Services() {
+		for key, value := range s.Spec.Labels {
+			ofRoute := strings.HasPrefix(key, label.HTTP) && strings.HasSuffix(key, ".publish")
+			if (ofRoute || strings.HasPrefix(key, label.Publish)) && names(value, addr) {
+				out = append(out, s.Spec.Name)
+				break
+			}
+		}
+	}
+	return out
+}
+
 // checkHoldable returns an error if all nodes are known to be unable to hold an address.
 func checkHoldable(v *store.View, a *store.Address) error {
 	j := addresses.NewJudge(v, a)

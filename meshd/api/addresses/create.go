@@ -102,7 +102,9 @@ func (q request) undo(ctx context.Context, id string, cause error) error {
 
 func remove(w http.ResponseWriter, r *http.Request, q request) error {
 	var a *store.Address
+	var services []string
 	err := q.transact(r.Context(), func(tx *store.Tx) error {
+		services = publishers(tx.View, q.addr)
 		if a = tx.Address(q.addr); a == nil {
 			return q.notFound()
 		}
@@ -115,7 +117,7 @@ func remove(w http.ResponseWriter, r *http.Request, q request) error {
 	for began := time.Now(); ; {
 		left, worthWaiting := q.unreleased(r.Context(), a)
 		if !worthWaiting || time.Since(began) > releaseTimeout || !tick.Sleep(r.Context(), pollPause) {
-			wire.Reply(w, http.StatusOK, report.AddressRemoval{Unconfirmed: left})
+			wire.Reply(w, http.StatusOK, report.AddressRemoval{Unconfirmed: left, Publishers: services})
 			return nil
 		}
 	}

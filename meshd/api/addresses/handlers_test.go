@@ -156,7 +156,10 @@ func TestLifeOfAnAddress(t *testing.T) {
 		c.Create(c.t, s)
 		c.want("DELETE", one, "", "billing")
 		c.Change(c.t, func(tx *store.Tx) error { tx.Remove(tx.Service("id")); return nil })
-		c.want("DELETE", one, "", `"Unconfirmed":null`)
+		s = &store.Service{}
+		s.ID, s.Spec.Name, s.Spec.Labels = "other", "web", map[string]string{label.Publish: "192.0.2.10"}
+		c.Create(c.t, s)
+		c.want("DELETE", one, "", `"Unconfirmed":null,"Publishers":["web"]`)
 		c.set(func() {
 			if len(c.says["node1id"]) > 0 {
 				c.t.Error("the removal returned while the node had the address")

@@ -178,7 +178,7 @@ func Remaining(v *store.View, n *store.Node) (out []report.Remnant) {
 		case a.Last.Node == n.ID:
 			item.Reason = "moving to " + j.Successor().Hostname()
 		case (s.Holds || s.Draining) && placement.Reached(n):
-			item.Reason = "it has moved, and earlier connections are still open"
+			item.Reason = "it has moved, and the node waits for its last clients"
 		default:
 			continue
 		}

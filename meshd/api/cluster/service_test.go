@@ -30,7 +30,7 @@ func TestServiceLifecycle(t *testing.T) {
 		t.Fatalf("with defaults: %+v", full.Spec)
 	}
 	r.Do("POST", "/services/create", spectest.Web).Want(409, "service web already exists")
-	r.Do("POST", "/services/create", strings.Replace(spectest.Web, `"web"`, `"web2"`, 1)).Want(400, "port '8080' is already in use by service 'web' ("+id+") as an ingress port")
+	r.Do("POST", "/services/create", strings.Replace(spectest.Web, `"web"`, `"web2"`, 1)).Want(400, "port '8080' is already in use by service 'web' ("+id+") as an ingress port; to share it, both need the label mesh.publish")
 	r.Do("DELETE", "/services/web", nil).Want(200, "")
 	r.Do("GET", "/services/web", nil).Want(404, "service web not found")
 	r.Do("DELETE", "/services/web", nil).Want(404, "service web not found")

@@ -49,4 +49,6 @@ type AddressMove struct{ To string }
 type AddressRemoval struct {
 	// Unconfirmed names the nodes that may still answer for the address.
 	Unconfirmed []string
+	// Publishers names the services whose ports or routes were restricted to it.
+	Publishers []string
 }

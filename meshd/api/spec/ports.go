@@ -102,7 +102,7 @@ func checkConflict(v *store.View, p publishedPort, labels map[string]string, use
 	_, ours := publish.List(labels, p.port)
 	_, theirs := publish.List(other.Spec.Labels, p.port)
 	switch {
-	case !ours && !theirs:
+	case p.mode != used.mode && !ours && !theirs:
 	case p.mode != used.mode:
 		advice = "; only ports in mode ingress can be shared, on different addresses"
 	case overlaps(&other.Spec):
