@@ -6,6 +6,7 @@ package publish
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -32,10 +33,8 @@ func Disjoint(a, b string) bool {
 	first, errFirst := Parse(a)
 	second, errSecond := Parse(b)
 	for _, s := range first {
-		for _, o := range second {
-			if s.overlaps(o) {
-				return false
-			}
+		if slices.ContainsFunc(second, s.overlaps) {
+			return false
 		}
 	}
 	return errFirst == nil && errSecond == nil

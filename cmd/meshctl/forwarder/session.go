@@ -28,7 +28,8 @@ const (
 	loginTimeout = time.Minute
 )
 
-// session sends requests on one connection to a manager, which it replaces when needed.
+// session sends requests on one connection to a manager, which it replaces when needed. This transport is deprecated, but that of
+// net/http would dial, and so log in, once for each waiting request.
 type session struct{ *http2.Transport }
 
 func newSession(api meshapi.Dialer) session {
@@ -78,7 +79,7 @@ func (s session) request(ctx context.Context, method string, to forward.Target, 
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.RoundTrip(req)
+	resp, err := s.RoundTrip(req) //nolint:staticcheck // see session
 	if err != nil {
 		return nil, err
 	}

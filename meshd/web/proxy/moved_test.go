@@ -45,7 +45,7 @@ func (n *node) countingClient(version int, config *tls.Config, open *atomic.Int3
 			return conn, err
 		}}}
 	}
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: version == 2, Dial: func(network, _ string) (net.Conn, error) {
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, ForceAttemptHTTP2: version == 2, DialContext: func(_ context.Context, network, _ string) (net.Conn, error) {
 		conn, err := net.Dial(network, n.https)
 		open.Add(1)
 		return countedConn{conn, open}, err

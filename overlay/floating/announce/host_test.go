@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -249,7 +250,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(ping(s, s, token{1}, forRelay, false))
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		m := parse(frame[:len(frame):len(frame)])
+		m := parse(slices.Clip(frame))
 		if m.kind != irrelevant && m.about.IsValid() == m.from.addr.IsValid() {
 			t.Errorf("%+v: want either a subject or a sender", m)
 		}
