@@ -35,8 +35,11 @@ func TestConnectionsSurviveMoves(t *testing.T) {
 				busy = append(busy, l.stream(l.client, "tcp", l.at(published)))
 			}
 			l.toTasks("tcp")
-			l.toTasks("udp")
+			var flows []carried // a datagram can be lost while its entry is replaced, so they rest until the drain has ended
 			for i, to := range []*node{b, a, b, c} {
+				for to == c && len(flows) < len(l.tasks) {
+					flows = append(flows, l.connect("udp", "", l.at(published)))
+				}
 				l.open = append(l.open, l.connect("tcp", "", l.at(ownPort)))
 				l.move(to)
 				l.allWork(fmt.Sprint("after move ", i+1))
@@ -54,6 +57,7 @@ func TestConnectionsSurviveMoves(t *testing.T) {
 			if !l.do(b, "", nil) {
 				t.Error("the drain of the second node has ended, although it has connections")
 			}
+			l.open = append(l.open, flows...)
 			l.allWork("after the drain")
 			l.closeOn(l.tasks[0].ns)
 			l.sh("ip", "-n", a.ns, "link", "set", "eth0", "down")
