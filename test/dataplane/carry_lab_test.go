@@ -66,7 +66,7 @@ func newMovingLab(t *testing.T, setup string) *movingLab {
 	l.settle() // so that the tasks get the MTU of their network
 	for _, n := range l.nodes {
 		l.sh("ip", "netns", "exec", n.ns, "sysctl", "-q", "net.ipv4.conf.all.arp_announce=2")
-		l.sh("ip", "-n", n.ns, "addr", "add", l.addr.String(), "dev", "lo")
+		l.sh("ip", "-n", n.ns, "addr", "add", l.addr.String(), "dev", "lo", "nodad")
 		l.serveOn(n.ns, l.at(ownPort))
 		l.serveTask(l.task(n))
 	}
