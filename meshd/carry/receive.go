@@ -56,9 +56,12 @@ func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error 
 		delete(pulled.Former, c.cfg.Self)
 		for node, via := range pulled.Former {
 			if m.Relays[node] == nil {
-				m.Relays[node] = &relay{Device: at.Device, All: true, Began: first.Began}
+				m.Relays[node] = &relay{Device: at.Device, All: true, Began: first.Began, renewed: time.Now()}
 			}
-			m.Relays[node].renew(via)
+			// Earlier holders get packets once they ask for them. By then they have dropped ended connections whose ports are in use again.
+			if node == from {
+				first.renew(via)
+			}
 		}
 		if !first.Via.IsValid() && !first.Tunnel {
 			delete(m.Relays, from)
