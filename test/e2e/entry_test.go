@@ -115,7 +115,7 @@ func (d entryDrill) client(scheme, rest string, timeout time.Duration) probe.Spe
 	return probe.Spec{Node: lab.Client, Sample: filepath.Join(d.bin, "sample"), Target: scheme + "://" + d.addr + rest, Every: 50 * time.Millisecond, Timeout: timeout}
 }
 
-// lossless fails the test if a request fails during an event. If the tasks stay, their open connections must survive too.
+// lossless fails the test if a request fails during an event. If the tasks stay, their TCP connections must survive too.
 func (d entryDrill) lossless(tasksStay bool, event func()) {
 	d.t.Helper()
 	defer d.watchLink()()
@@ -128,7 +128,10 @@ func (d entryDrill) lossless(tasksStay bool, event func()) {
 	if tasksStay {
 		held := d.call()
 		held.start(d.client("http", ":8080/", 20*time.Second))
-		defer held.hold().none(from)
+		held.hold()
+		// A move may lose a datagram. test/dataplane checks that UDP flows keep their tasks.
+		held.probes = slices.DeleteFunc(held.probes, func(p *probe.Probe) bool { return strings.HasPrefix(p.Target, "udp:") && p.Stop() == nil })
+		defer held.none(from)
 	}
 	event()
 	k.callFor(2 * time.Second)
