@@ -49,7 +49,7 @@ func emptySwarm(t *testing.T) (string, createdObjects) {
 			fmt.Fprintf(w, "[%s]", strings.Join(all, ","))
 		case len(parts) == 1:
 			fmt.Fprint(w, "[]")
-		case kind == "networks":
+		case kind == "networks" && !strings.HasPrefix(last, "shop_"): // external ones exist
 			fmt.Fprintf(w, `{"Name":%q,"Scope":"swarm"}`, last)
 		default:
 			http.Error(w, `{"message":"none"}`, http.StatusNotFound)
