@@ -35,7 +35,7 @@ func newAddressBench(ctx context.Context, l *lab.Lab, o netOptions) *addressBenc
 	b.addrs = map[string]string{ourName: free.String(), keepalived: free.Next().String()}
 	b.step(func() error { return l.Load(ctx, "build/bench/keepalived.tar") })
 	for node, priority := range map[string]string{"node1": "150", "node2": "100", "node3": "50"} { // equal ones would take over at the same time
-		b.on(ctx, node, "docker", "run", "--detach", "--restart=always", "--network=host", "--privileged",
+		b.on(ctx, node, "docker", "run", "--detach", "--restart=always", "--network=host", "--cap-add=NET_ADMIN",
 			"--env=ADDRESS="+b.addrs[keepalived], "--env=PRIORITY="+priority, "bench/keepalived")
 	}
 	b.meshctl(ctx, "service", "create", "--name=web", "--mode=global", "--publish=8080:8080", benchImage)
