@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"net/netip"
 	"slices"
 	"sync"
 
@@ -42,7 +41,7 @@ func (b *Balancer) Set(s ipvs.State) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	rules := rulesOf(s)
-	print := fingerprint(rules, s.Subnets)
+	print := fingerprint(rules, s)
 	if b.state == nil || print != b.digest || !b.intact() {
 		if b.rules, err = put(rules, s, print); err != nil {
 			return err
@@ -88,7 +87,7 @@ func put(rules []rule, s ipvs.State, print string) (int, error) {
 		return 0, flush(c)
 	}
 	w := writer{c, commentOf(print), 0}
-	if err := w.write(rules, s.MeshAddr, s.Subnets); err != nil {
+	if err := w.write(rules, s); err != nil {
 		return 0, err
 	}
 	return w.rules, flush(c)
@@ -107,8 +106,8 @@ func (w *writer) rule(chain *nftables.Chain, exprs []expr.Any) {
 }
 
 // write adds chains, then maps that refer to chains, and then rules that refer to maps. Only processes of the node can use what is
-// published on the address own.
-func (w *writer) write(rules []rule, own netip.Addr, subnets []netip.Prefix) error {
+// published on s.MeshAddr.
+func (w *writer) write(rules []rule, s ipvs.State) error {
 	w.AddTable(table())
 	for i := range rules {
 		w.AddChain(serviceChain(i))
@@ -129,7 +128,7 @@ func (w *writer) write(rules []rule, own netip.Addr, subnets []netip.Prefix) err
 				w.rule(serviceChain(i), t.dnat(i, r))
 			}
 		}
-		ports, vips := t.find(subnets)
+		ports, vips := t.find(s.Subnets)
 		w.rule(chain[chainServices], ports)
 		for _, exprs := range vips {
 			w.rule(chain[chainServices], exprs)
@@ -143,8 +142,11 @@ func (w *writer) write(rules []rule, own netip.Addr, subnets []netip.Prefix) err
 			w.rule(chain[chainSelf], selves)
 		}
 	}
-	if own.IsValid() {
-		w.rule(chain[chainIn], notTo(own))
+	if s.MeshAddr.IsValid() {
+		w.rule(chain[chainIn], notTo(s.MeshAddr))
+		if s.TunnelAddr.Is4() {
+			w.rule(chain[chainSelf], leaveFrom(s.MeshAddr, s.TunnelAddr))
+		}
 	}
 	w.rule(chain[chainIn], []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: chainServices}})
 	return nil

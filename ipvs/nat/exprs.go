@@ -146,9 +146,11 @@ func (t tables) find(subnets []netip.Prefix) (ports []expr.Any, vips [][]expr.An
 	return ports, append(vips, to(t.vips))
 }
 
+// loopback is the index of lo.
+const loopback = 1
+
 // staysHere matches the node's packets to itself: oif lo.
 func staysHere() []expr.Any {
-	const loopback = 1
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyOIF, Register: first}, &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: number(loopback)}}
 }
 
@@ -177,6 +179,20 @@ func notTo(a netip.Addr) []expr.Any {
 		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: four.source + four.size, Len: four.size},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: a.AsSlice()},
 		&expr.Verdict{Kind: expr.VerdictReturn})
+}
+
+// leaveFrom gives port forwards to other nodes this node's address as their source. Every node has the mesh address, so one without eBPF
+// could not respond to it: ip saddr MESH ct original daddr MESH oif != lo oifname != "mv*" snat to NODE.
+func leaveFrom(mesh, node netip.Addr) []expr.Any {
+	four := versions()[0]
+	isMesh := &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: mesh.AsSlice()}
+	return append(four.isVersion(),
+		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: four.source, Len: four.size}, isMesh,
+		&expr.Ct{Register: first, Key: expr.CtKeyDST}, isMesh,
+		&expr.Meta{Key: expr.MetaKeyOIF, Register: first}, &expr.Cmp{Op: expr.CmpOpNeq, Register: first, Data: number(loopback)},
+		&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: first}, &expr.Cmp{Op: expr.CmpOpNeq, Register: first, Data: []byte("mv")},
+		&expr.Immediate{Register: first, Data: node.AsSlice()},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(four.proto), RegAddrMin: first})
 }
 
 func (v version) isVersion() []expr.Any {

@@ -1,7 +1,9 @@
 package nat
 
 import (
+	"fmt"
 	"net/netip"
+	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/ipvs"
@@ -11,7 +13,7 @@ import (
 func TestPortForwards(t *testing.T) {
 	r := newRig(t)
 	s := state(nil)
-	s.MeshAddr = netip.MustParseAddr("10.98.0.1")
+	s.MeshAddr, s.TunnelAddr = netip.MustParseAddr("10.98.0.1"), s.Loopback4()
 	r.sh("ip", "-n", r.node, "addr", "add", s.MeshAddr.String()+"/32", "dev", "lo")
 	forward := netip.AddrPortFrom(s.MeshAddr, 10001)
 	s.Services = append(s.Services, ipvs.Service{
@@ -24,8 +26,8 @@ func TestPortForwards(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if n, _, err := ask(c); n != lastBackend || err != nil {
-		t.Errorf("the node reached %d, %v", n, err)
+	if n, from, err := ask(c); n != lastBackend || !strings.HasPrefix(fmt.Sprint(from), s.TunnelAddr.String()) || err != nil {
+		t.Errorf("the node reached %d from %v, %v", n, from, err)
 	}
 	if n, _, err := r.call("tcp", forward); err == nil {
 		t.Errorf("a client reached %d through the node's forward", n)

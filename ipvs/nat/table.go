@@ -20,7 +20,7 @@ const (
 	chainServices = "services"    // finds the service of a connection
 	chainIn       = "prerouting"  // connections from outside and from containers
 	chainOwn      = "output"      // connections from processes of the node
-	chainSelf     = "postrouting" // backends that are their own clients
+	chainSelf     = "postrouting" // backends that are their own clients, and port forwards
 )
 
 func table() *nftables.Table {
@@ -116,9 +116,9 @@ func locals(rules []rule, v version) []netip.Addr {
 }
 
 // fingerprint returns a hash of the rules. It is the comment of each rule, by which Set recognizes its own.
-func fingerprint(rules []rule, subnets []netip.Prefix) string {
+func fingerprint(rules []rule, s ipvs.State) string {
 	h := fnv.New64a()
-	fmt.Fprintf(h, "%+v %v", rules, subnets)
+	fmt.Fprintf(h, "%+v %v %v", rules, s.Subnets, s.TunnelAddr)
 	return fmt.Sprintf("%x", h.Sum64())
 }
 

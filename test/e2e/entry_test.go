@@ -46,8 +46,8 @@ func TestEntry(t *testing.T) {
 		{"no quorum", false, entryDrill.cutTwo},
 		{"upgrade of every node", false, entryDrill.upgrade},
 	} {
-		if step.quick || *entryFaults {
-			t.Run(step.name, func(t *testing.T) { step.run(entryDrill{d.sub(t), d.addr, d.all}) })
+		if (step.quick || *entryFaults) && !t.Run(step.name, func(t *testing.T) { step.run(entryDrill{d.sub(t), d.addr, d.all}) }) {
+			return
 		}
 	}
 }
