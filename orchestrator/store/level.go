@@ -24,9 +24,11 @@ const (
 	LevelFirst Level = 1
 	// LevelKinds adds the report of versions, and the kinds file, block and volume.
 	LevelKinds Level = 2
+	// LevelMarks adds the marks of volumes. Earlier managers would forget a volume that is missing, and start its task empty.
+	LevelMarks Level = 3
 
 	// Capability is the level of this version of meshd.
-	Capability = LevelKinds
+	Capability = LevelMarks
 )
 
 // WithVersion returns the description of a node with the version and the capability of this meshd.
