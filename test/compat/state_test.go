@@ -75,13 +75,13 @@ func checkState(t *testing.T, s *store.Store, level store.Level) {
 	})
 }
 
-// openRaft runs the manager of the fixtures on the state in dir until stop is called.
-func openRaft(t *testing.T, dir string) (s *store.Store, raft *consensus.Node, stop func()) {
+// openRaft runs a manager on the state in dir until stop is called.
+func openRaft(t *testing.T, dir, node string) (s *store.Store, raft *consensus.Node, stop func()) {
 	t.Helper()
-	keeper := certstest.Keeper(t, must(certs.NewCA()), t.TempDir(), fixtureNode, certs.RoleManager)
+	keeper := certstest.Keeper(t, must(certs.NewCA()), t.TempDir(), node, certs.RoleManager)
 	s, log, client := store.New(), slog.New(slog.DiscardHandler), rpc.NewClient(keeper)
 	raft = must(consensus.Open(consensus.Config{
-		Dir: dir, NodeID: fixtureNode, Addr: "127.0.0.1:2377", Store: s, Server: rpc.NewServer(rpc.Config{Keeper: keeper, Logger: log}),
+		Dir: dir, NodeID: node, Addr: "127.0.0.1:2377", Store: s, Server: rpc.NewServer(rpc.Config{Keeper: keeper, Logger: log}),
 		Client: client, Fatal: func(err error) { t.Error(err) }, Logger: log,
 	}))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -109,7 +109,7 @@ func TestRaftStateOfLevelOne(t *testing.T) {
 	if err := os.CopyFS(dir, os.DirFS(fixtures+"raft")); err != nil {
 		t.Fatal(err)
 	}
-	s, raft, stop := openRaft(t, dir)
+	s, raft, stop := openRaft(t, dir, fixtureNode)
 	checkState(t, s, store.LevelFirst)
 	storetest.Do(t, s, raft, func(tx *store.Tx) {
 		next := *tx.Node(fixtureNode)
@@ -120,13 +120,13 @@ func TestRaftStateOfLevelOne(t *testing.T) {
 	checkState(t, s, store.Capability)
 
 	stop()
-	s, raft, stop = openRaft(t, dir) // replays the migration
+	s, raft, stop = openRaft(t, dir, fixtureNode) // replays the migration
 	checkState(t, s, store.Capability)
 	if err := raft.Snapshot(); err != nil {
 		t.Fatal(err)
 	}
 	stop()
-	s, _, _ = openRaft(t, dir)
+	s, _, _ = openRaft(t, dir, fixtureNode)
 	checkState(t, s, store.Capability)
 }
 
