@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
 // Change is what a service should become. It can be applied again if a transaction is repeated.
@@ -49,6 +50,9 @@ func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) err
 		return err
 	}
 	if err := order.Hold(tx.View, nil, s, ch.Restore, now); err != nil {
+		return err
+	}
+	if err := renames.Record(tx, nil, s, ch.Restore); err != nil {
 		return err
 	}
 	tx.Create(s)
@@ -92,6 +96,9 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 		next.PreviousSpec = old.PreviousSpec // a repeated deploy must not make the unfinished version the one to roll back to
 	}
 	if err := updateJob(&next, old, now); err != nil {
+		return err
+	}
+	if err := renames.Record(tx, old, &next, ch.Restore); err != nil {
 		return err
 	}
 	tx.Update(&next) // before its new Spec, so that a concurrent update causes ErrSequence and not ErrExists

@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
 // Book is the history of all stacks.
@@ -109,7 +110,7 @@ func (b Book) Close(ctx context.Context, id string, complete bool) error {
 func recordServices(tx *store.Tx, d *store.Deploy) bool {
 	d.Services, d.Networks = map[string]string{}, map[string]string{}
 	written := 0
-	for _, s := range Services(tx.View, d.Stack) {
+	for _, s := range renames.WithoutRivals(tx.View, d, Services(tx.View, d.Stack)) {
 		r, size := revisionOf(specAfter(tx.View, d, s))
 		if version := tx.Spec(s.ID, s.SpecVersion); version != nil {
 			r.RegistryAuth = version.RegistryAuth

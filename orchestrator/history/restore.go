@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
 // Target returns the deploy with a number. For zero, it returns the last deploy before the newest one that was rolled out.
@@ -84,7 +85,7 @@ func (b Book) Restore(ctx context.Context, to *store.Deploy, admit deploy.Admit)
 		}
 		names = refused
 	}
-	return nil
+	return store.Transact(ctx, b.Store, b.Proposer, func(tx *store.Tx) error { renames.Restored(tx, Services(tx.View, to.Stack)); return nil })
 }
 
 func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Admit) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
 // home is where the data of a task is, and where it must not be placed.
@@ -34,7 +35,12 @@ type home struct {
 // homesOf returns the homes of those tasks whose volumes matter, by task ID.
 func homesOf(v *store.View, tasks []*store.Task) map[string]home {
 	out, locator := map[string]home{}, volumes.NewLocator(v)
+	gate := renames.Gate(v)
 	for _, t := range tasks {
+		if why := gate(t); why != "" {
+			out[t.ID] = home{awaits: why, blocked: true}
+			continue
+		}
 		if h := homeOf(v, locator, t); len(h.Volumes) > 0 || len(h.barred) > 0 || h.resumesOn != "" || h.awaits != "" {
 			out[t.ID] = h
 		}

@@ -182,6 +182,10 @@ type Service struct {
 	// FileChanges has the Versions.Changes of the service's secrets and configs at its last update, by ID. It outlasts a rollback, so that
 	// the leader rolls out each change once.
 	FileChanges map[string]uint64 `json:",omitempty"`
+	// SentIn is the ID of the last deploy of its stack that had the service, or "" if that is unknown.
+	SentIn string `json:",omitempty"`
+	// Succeeds has the IDs of the services whose data a deploy has given to this one (package renames).
+	Succeeds []string `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
 }

@@ -25,6 +25,9 @@ func (s *stackCLI) deploy(cmd *cobra.Command, stack string, docker func() error)
 		for _, object := range done.NewData {
 			fmt.Fprintln(s.Out(), "Updated "+terminal.Printable(object))
 		}
+		for _, warning := range done.Warnings {
+			fmt.Fprintln(s.Err(), "Warning: "+terminal.Printable(warning))
+		}
 		return err
 	}
 	s.out = streams.NewOut(io.Discard)

@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -36,6 +37,9 @@ func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
 		if stored := v.ServiceByName(s.Name); stored != nil {
 			out = append(out, spec.ServiceWarnings(&stored.Spec)...)
 			out = append(out, access.Spec(&stored.Spec).Warnings(v)...)
+			if !c.Store().IsDraft() { // a draft is judged as a whole
+				out = append(out, renames.Warnings(v, stored, stored.PreviousSpec, stored.UpdatedAt)...)
+			}
 			out = append(out, order.Warnings(v, stored)...)
 			out = append(out, schedule.Warnings(v, stored)...)
 			out = append(out, volumes.Warnings(v, stored, services.Tasks(s.Mode, 0))...)

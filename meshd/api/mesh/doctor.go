@@ -102,7 +102,7 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	containers.addTo(reports)
 	return doctor.Reports{Reports: reports, Cluster: slices.Concat(
 		[]doctor.Finding{quorum(ctx, c, nodes), doctor.ClusterLevel(levelOf(c))}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), troubleFindings(c),
-		volumeFindings(c), imageFindings(c), deployFindings(c), labelFindings(c), policyFindings(ctx, c), addresses.Findings(ctx, c),
+		volumeFindings(c), imageFindings(c), deployFindings(c), renameFindings(c), labelFindings(c), policyFindings(ctx, c), addresses.Findings(ctx, c),
 		h.httpsFindings(ctx), connections, containers.summary(),
 	)}
 }

@@ -22,6 +22,8 @@ type Draft struct{ ID string }
 type Commit struct {
 	// NewData names the secrets and configs whose data has changed, such as "secret shop_key".
 	NewData []string `json:",omitempty"`
+	// Warnings are those that need the whole stack.
+	Warnings []string `json:",omitempty"`
 }
 
 // Deploy is an entry in the history of a stack. See store.Deploy for the fields.

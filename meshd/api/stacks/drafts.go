@@ -115,21 +115,30 @@ func (h *Handlers) serveDraft(w http.ResponseWriter, r *http.Request, id, path s
 }
 
 func (d *draft) servePlan(w http.ResponseWriter, r *http.Request) error {
+	warnings, err := d.checkRenames()
+	if err != nil {
+		return err
+	}
 	if err := d.finish(r.Context()); err != nil {
 		return err
 	}
 	plan, err := preview.Plan(r.Context(), d.before, d.state)
 	if err == nil {
+		plan.Warnings = append(plan.Warnings, warnings...)
 		wire.Reply(w, http.StatusOK, plan)
 	}
 	return err
 }
 
 func (d *draft) serveCommit(w http.ResponseWriter, r *http.Request, _ member.Control) error {
+	warnings, err := d.checkRenames()
+	if err != nil {
+		return err
+	}
 	if err := d.commit(r.Context()); err != nil {
 		return err
 	}
-	var out report.Commit
+	out := report.Commit{Warnings: warnings}
 	d.before.View(func(before *store.View) {
 		d.state.View(func(after *store.View) { out.NewData = history.ChangedFiles(before, after, d.deploy.Stack) })
 	})

@@ -64,6 +64,10 @@ func (h *Handlers) rollback(w http.ResponseWriter, r *http.Request, c member.Con
 	if err != nil {
 		return err
 	}
+	warnings, err := d.checkRenames()
+	if err != nil {
+		return err
+	}
 	out := report.Rollback{Number: d.deploy.Restores}
 	if req.DryRun {
 		out.Plan, err = preview.Plan(r.Context(), d.before, d.state)
@@ -72,6 +76,7 @@ func (h *Handlers) rollback(w http.ResponseWriter, r *http.Request, c member.Con
 		c.Store().View(func(v *store.View) { out.Services = unfinished(v, d.deploy.Stack, out.Plan) })
 	}
 	if err == nil {
+		out.Plan.Warnings = append(out.Plan.Warnings, warnings...)
 		wire.Reply(w, http.StatusOK, out)
 	}
 	return err

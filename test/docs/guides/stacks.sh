@@ -13,5 +13,7 @@ follow variables
 check "the exported variable counts" grep web:2.0 "$repo/build/manual/output/stacks.md#variables"
 check ".env alone does not count" grep web:1.0 <(meshctl stack config -c stack.yaml)
 node=$(running shop_cache Node)
+follow rename-a-service-a-volume-or-a-stack
+check "the renamed service runs with the volume" runs shop_redis 1 Node "$node"
 follow remove-a-stack
 check "the volume remains" on "$node" docker volume inspect shop_cache

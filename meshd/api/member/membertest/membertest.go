@@ -344,6 +344,11 @@ func RunningTask(s *store.Service, slot int) *store.Task {
 	return t
 }
 
+// OwnedVolume returns a volume on node1 with the data of a service.
+func OwnedVolume(name, service string) *store.Volume {
+	return &store.Volume{Name: name, NodeID: "node1id", Hostname: "node1", Services: []string{service}}
+}
+
 // PlanFor returns an attachment with an address on the ingress network and one on each of networks.
 func PlanFor(networks ...string) agent.AttachmentPlan {
 	p := agent.AttachmentPlan{Done: func() {}}

@@ -1,0 +1,45 @@
+package stacks
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
+)
+
+// checkRenames judges a draft that has the whole stack. It refuses a second writer, and warns of volumes that start empty.
+func (d *draft) checkRenames() (warnings []string, err error) {
+	err = lookup.View(d.state, func(v *store.View) error {
+		for _, s := range history.Services(v, d.deploy.Stack) {
+			if s.SentIn != d.deploy.ID {
+				continue
+			}
+			if all := renames.Conflicts(v, s); len(all) > 0 {
+				return d.refuse(all[0])
+			}
+			var before *swarm.ServiceSpec
+			d.before.View(func(v *store.View) {
+				if old := v.Service(s.ID); old != nil {
+					before = &old.Spec
+				}
+			})
+			warnings = append(warnings, renames.Warnings(v, s, before, time.Now())...)
+		}
+		return nil
+	})
+	return warnings, err
+}
+
+func (d *draft) refuse(c renames.Conflict) error {
+	if d.deploy.Restores != 0 {
+		return fault.New(http.StatusConflict, "cannot return to deploy %d, so nothing was changed: services %s and %s would both write to %s; "+
+			"choose another deploy, or deploy a stack file", d.deploy.Restores, c.Service.Spec.Name, c.Former.Spec.Name, c.Data)
+	}
+	return fault.New(http.StatusConflict, "%s: %s. The stack was not changed", c, c.Advice())
+}
