@@ -11,6 +11,8 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // simEngine is an engine with random delays and failures. It fails the test if two of its containers publish the same port of the
@@ -110,10 +112,13 @@ func (e *simEngine) stopTime(id string) time.Duration {
 }
 
 // checkWriters fails the test if a running container of the same service, or of a former one with its name, has a volume or a
-// directory of this one. No replicas share any on purpose.
+// directory of this one. Replicas that share any on purpose have a label.
 func (e *simEngine) checkWriters(id string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if e.tasks[id].Service.Labels[label.Volume] == volumes.Shared {
+		return
+	}
 	for other, t := range e.tasks {
 		for _, data := range agenttest.Writable(t) {
 			if other != id && t.ServiceName == e.tasks[id].ServiceName && e.State(t.Task.ID) == agent.ContainerRunning && slices.Contains(agenttest.Writable(e.tasks[id]), data) {

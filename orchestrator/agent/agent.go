@@ -25,6 +25,7 @@ type Agent struct {
 	reports   *reports
 	managers  *managerPool
 	leases    *leases
+	inventory *inventory
 	saves     chan struct{}
 	prunes    chan struct{}
 	desc      swarm.NodeDescription // set before the first worker starts
@@ -55,7 +56,7 @@ func New(cfg Config) *Agent {
 	return &Agent{
 		cfg: cfg, log: cfg.Logger,
 		cluster: newClusterView(nil, 0), reports: newReports(), managers: newManagerPool(cfg.Managers),
-		attaching: newAttachCalls(), leases: newLeases(cfg.Guard),
+		attaching: newAttachCalls(), leases: newLeases(cfg.Guard), inventory: newInventory(),
 		adopted: make(chan struct{}),
 		restart: make(chan struct{}, 1), saves: make(chan struct{}, 1), prunes: make(chan struct{}, 1),
 		workers: map[string]*worker{}, orphans: map[string]Container{},

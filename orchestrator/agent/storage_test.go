@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // writer returns a task of a service and a slot that writes to the volume "data".
@@ -97,6 +98,8 @@ func (g *gate) Admit(_ context.Context, volumes []protocol.TaskVolume, starting 
 	}
 	return nil
 }
+
+func (*gate) Mark(context.Context, string) mark.Mark { return "" }
 
 func (*gate) Report(context.Context, []protocol.Volume) (protocol.VolumeReport, error) {
 	return protocol.VolumeReport{}, nil

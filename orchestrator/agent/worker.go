@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // worker runs one task.
@@ -30,6 +31,7 @@ type worker struct {
 	// Only the worker's goroutine writes these.
 	status  swarm.TaskStatus
 	exposed []uint16 // ports of the container's image, once it runs
+	marks   mark.Set // of the volumes that the managers knew no mark of, once it starts
 
 	// removing is set while a container that has stopped is being removed.
 	removing atomic.Bool
@@ -126,7 +128,7 @@ func (w *worker) mayRun() bool {
 func (w *worker) update() protocol.StatusUpdate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return protocol.StatusUpdate{TaskID: w.id, Status: w.status, Exposed: w.exposed}
+	return protocol.StatusUpdate{TaskID: w.id, Status: w.status, Exposed: w.exposed, Marks: w.marks}
 }
 
 // run executes steps until there is nothing left to do, or ctx ends.

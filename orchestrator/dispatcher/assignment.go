@@ -103,6 +103,16 @@ type sentTask struct {
 	incomplete bool
 	// unfiltered is the result of session.unfiltered.
 	unfiltered bool
+	// volumes are those of a task that has yet to start.
+	volumes []protocol.TaskVolume
+}
+
+// awaitedVolumes returns the volumes of a task that its node has yet to check. A release or a restore changes them.
+func awaitedVolumes(v *store.View, t *store.Task) []protocol.TaskVolume {
+	if !tasklife.Before(t.Status.State, swarm.TaskStateStarting) {
+		return nil
+	}
+	return volumes.Assigned(v, t)
 }
 
 func (s sentTask) same(t *store.Task, svc *store.Service) bool {

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // changeSet lists what a commit changed, by node and by network. It may list too much, but never
@@ -141,6 +142,19 @@ func (c *changeSet) addServiceTasks(v *store.View, commit store.Commit) {
 			c.tasksByNode[t.NodeID] = append(c.tasksByNode[t.NodeID], t.ID)
 			if t.Hook() && live(t) { // feeds do not know the service of its endpoint
 				c.addEndpoints(t)
+			}
+		}
+	}
+}
+
+// addVolumeTasks adds the tasks that mount an owned volume which a commit changed, because assignments contain its mark.
+func (c *changeSet) addVolumeTasks(v *store.View, commit store.Commit) {
+	for _, e := range commit.Events {
+		for _, o := range []store.Object{e.Old, e.New} {
+			if vol, is := o.(*store.Volume); is && len(vol.Services) > 0 {
+				for _, t := range volumes.Users(v, vol.NodeID, []string{vol.Name}) {
+					c.tasksByNode[t.NodeID] = append(c.tasksByNode[t.NodeID], t.ID)
+				}
 			}
 		}
 	}

@@ -61,6 +61,7 @@ func (d *Dispatcher) applyCommit(c store.Commit, policies *policyTracker) {
 	changes := newChangeSet()
 	d.cfg.Store.View(func(v *store.View) {
 		changes.addServiceTasks(v, c)
+		changes.addVolumeTasks(v, c)
 		changes.addHeldServices(v, c)
 		policies.observe(v, c, changes)
 		d.liveness.Observe(v, c.Events)

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 const (
@@ -155,7 +156,7 @@ func (d *Dispatcher) store(ctx context.Context, batch []report) error {
 
 // applyReports merges the reports into one update per object.
 func applyReports(tx *store.Tx, batch []report, now time.Time) {
-	status, exposed := map[string]swarm.TaskStatus{}, map[string][]uint16{}
+	status, exposed, marks := map[string]swarm.TaskStatus{}, map[string][]uint16{}, map[string]mark.Set{}
 	var order []string
 	descriptions := map[string]report{}
 	for _, r := range batch {
@@ -178,7 +179,7 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 			if !seen {
 				order = append(order, t.ID)
 			}
-			status[t.ID] = u.Status
+			status[t.ID], marks[t.ID] = u.Status, u.Marks
 			if len(u.Exposed) > 0 {
 				exposed[t.ID] = exposedPorts(u)
 			}
@@ -197,6 +198,6 @@ func applyReports(tx *store.Tx, batch []report, now time.Time) {
 		}
 		tx.Update(&t)
 	}
-	volumes.Record(tx, started) // in the same batch, so that no client reaches a task whose volumes are not recorded
+	volumes.Record(tx, started, marks) // in the same batch, so that no client reaches a task whose volumes are not recorded
 	applyDescriptions(tx, descriptions)
 }

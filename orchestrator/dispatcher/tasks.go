@@ -41,8 +41,9 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 			}
 			continue
 		}
-		next := sentTask{task: t, service: v.Service(t.ServiceID), unfiltered: s.unfiltered(v, t)}
-		if sent.task == nil || sent.incomplete || sent.unfiltered != next.unfiltered || !sent.same(t, next.service) {
+		next := sentTask{task: t, service: v.Service(t.ServiceID), unfiltered: s.unfiltered(v, t), volumes: awaitedVolumes(v, t)}
+		otherData := next.volumes != nil && !slices.Equal(sent.volumes, next.volumes)
+		if sent.task == nil || sent.incomplete || sent.unfiltered != next.unfiltered || otherData || !sent.same(t, next.service) {
 			// A node stops tasks that it runs and that are not in a full set. Nodes of earlier
 			// versions reject new tasks whose files follow later.
 			mayWait := !out.Full || !s.acceptsParts && s.maxMessage <= rpc.MinMaxMessage && t.Status.State == swarm.TaskStateAssigned

@@ -99,6 +99,7 @@ func (j *Journal) record(c store.Commit) {
 	var entries []Entry
 	for _, e := range c.Events {
 		entries = append(entries, volumeEntries(e, c.Index, c.Time)...)
+		entries = append(entries, lossEntries(e, c.Index, c.Time)...)
 		entries = append(entries, addressEntries(e, c.Index, c.Time)...)
 		o := e.Object()
 		m, ok := newMessage(e, c.Time)

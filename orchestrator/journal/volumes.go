@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/events"
@@ -24,10 +25,33 @@ func volumeEntries(e store.Event, index uint64, at time.Time) (out []Entry) {
 				a[key] = value
 			}
 		}
-		out = append(out, Entry{index, events.Message{
-			Type: events.VolumeEventType, Action: events.Action(op.Action), Actor: events.Actor{ID: name, Attributes: a},
-			Scope: Scope, Time: at.Unix(), TimeNano: at.UnixNano(),
-		}})
+		out = append(out, volumeEntry(events.Action(op.Action), a, index, at))
 	}
 	return out
+}
+
+// lossEntries returns an event if the data of a service has gone missing, is back, or is no longer waited for.
+func lossEntries(e store.Event, index uint64, at time.Time) []Entry {
+	old, _ := e.Old.(*store.Volume)
+	var action events.Action
+	switch next, _ := e.New.(*store.Volume); {
+	case old == nil || len(old.Services) == 0:
+		return nil
+	case next == nil, next.Released, next.Appeared.After(old.Appeared):
+		action = "forget"
+	case next.Missing && !old.Missing:
+		action = "missing"
+	case old.Missing && !next.Missing && !next.Stale && old.Mark.Matches(next.Mark):
+		action = "found"
+	default:
+		return nil
+	}
+	return []Entry{volumeEntry(action, map[string]string{"name": old.Name, "node": old.NodeID, "service": strings.Join(old.Services, ",")}, index, at)}
+}
+
+func volumeEntry(action events.Action, attributes map[string]string, index uint64, at time.Time) Entry {
+	return Entry{index, events.Message{
+		Type: events.VolumeEventType, Action: action, Actor: events.Actor{ID: attributes["name"], Attributes: attributes},
+		Scope: Scope, Time: at.Unix(), TimeNano: at.UnixNano(),
+	}}
 }

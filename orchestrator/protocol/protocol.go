@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -329,6 +330,8 @@ type StatusUpdate struct {
 	Status swarm.TaskStatus
 	// Exposed are the TCP ports that the container's image names, the lowest first, at most MaxExposed. It is set once the task runs.
 	Exposed []uint16 `json:",omitempty"`
+	// Marks are those of the volumes that the task writes to, unless its assignment has them. They are set once it starts.
+	Marks mark.Set `json:",omitempty"`
 }
 
 // Ack has the revision of each network that the sender's kernel holds.

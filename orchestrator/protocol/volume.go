@@ -3,6 +3,8 @@ package protocol
 import (
 	"regexp"
 	"slices"
+
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // MaxVolumes limits the named volumes that a node reports.
@@ -13,12 +15,29 @@ type VolumeReport struct {
 	Volumes []Volume
 	// MovedAway names the volumes that the node has set aside because another one has the valid copy, or has lost with their disk, sorted.
 	MovedAway []string `json:",omitempty"`
+	// Marked says that the sender reports marks.
+	Marked bool `json:",omitempty"`
+	// Removed names the volumes that a user has asked to remove since the last report, sorted.
+	Removed []string `json:",omitempty"`
+}
+
+// VolumeReply answers a VolumeReport. Earlier versions leave it empty.
+type VolumeReply struct {
+	// Protected names the volumes that a prune must spare, and Unmarked those that need a mark.
+	Protected []string `json:",omitempty"`
+	Unmarked  []string `json:",omitempty"`
+	// Forgotten names those of the removed volumes whose records are gone now.
+	Forgotten []string `json:",omitempty"`
+	// Again asks for another report soon, because the records do not match this one.
+	Again bool `json:",omitempty"`
 }
 
 // TaskVolume says what the managers know of a named volume of a task.
 type TaskVolume struct {
 	Name   string
 	Writes bool `json:",omitempty"`
+	// Mark is that of the only data with which the task may start, or empty.
+	Mark mark.Mark `json:",omitempty"`
 	// Expected says that the node has the task's data, so that the task must not start with a new volume.
 	Expected bool `json:",omitempty"`
 	// Pinned says that the task waits for that data even if it was lost with the engine's directory.
@@ -35,22 +54,25 @@ type Volume struct {
 	// Remote says that the data is not on the node's own disk.
 	Remote bool `json:",omitempty"`
 	// Options is a checksum of the driver and its options, or zero if they are unknown. The options may contain passwords.
-	Options uint32 `json:",omitempty"`
+	Options uint32    `json:",omitempty"`
+	Mark    mark.Mark `json:",omitempty"`
 }
 
 // volumeName matches the names that the engine's own driver accepts.
 var volumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]*$`)
 
 // Valid reports whether a volume may be in a report.
-func (v Volume) Valid() bool { return len(v.Name) <= MaxName && volumeName.MatchString(v.Name) }
+func (v Volume) Valid() bool {
+	return len(v.Name) <= MaxName && volumeName.MatchString(v.Name) && v.Mark.Valid()
+}
 
 // Validate implements rpc.Validator.
 func (r VolumeReport) Validate() error {
-	if n := max(len(r.Volumes), len(r.MovedAway)); n > MaxVolumes {
+	if n := max(len(r.Volumes), len(r.MovedAway), len(r.Removed)); n > MaxVolumes {
 		return invalid("the node has %d named volumes, at most %d can be recorded", n, MaxVolumes)
 	}
 	if i := slices.IndexFunc(r.Volumes, func(v Volume) bool { return !v.Valid() }); i >= 0 {
-		return invalid("invalid name of a volume: %.100q", r.Volumes[i].Name)
+		return invalid("invalid name or mark of a volume: %.100q", r.Volumes[i].Name)
 	}
 	return nil
 }

@@ -51,7 +51,9 @@ type Loop struct {
 	unschedulable map[string]*store.Task
 	// homes holds where the data of the tasks in the current batch is, by task ID.
 	homes map[string]home
-	mover *mover
+	// founders holds the service of each company that has got a node in the current batch.
+	founders map[*volumes.Company]string
+	mover    *mover
 	// agesAt is when the age of a backup in the error of a task is no longer true, or zero.
 	agesAt time.Time
 	// batchSize is the maximum number of tasks in the next batch.
@@ -205,7 +207,7 @@ func (l *Loop) observeService(s *store.Service) {
 	l.observeEgress(s)
 	l.observeRanges(s)
 	l.observeRebalance(s)
-	l.retryUnschedulable = l.retryUnschedulable || len(volumes.Writable(&s.Spec.TaskTemplate)) > 0 // its label or its replicas decide where they belong
+	l.retryUnschedulable = l.retryUnschedulable || volumes.HasAny(&s.Spec.TaskTemplate) // its label or its replicas decide where they belong
 }
 
 func (l *Loop) observeTask(old, t *store.Task) {

@@ -71,7 +71,10 @@ func (l *Loop) hostPortsOf(v version) []swarm.PortConfig {
 }
 
 func (l *Loop) placeOne(t *store.Task, g *group) result {
-	if h, hasData := l.homes[t.ID]; hasData {
+	switch h, hasData := l.homes[t.ID]; {
+	case h.company != nil:
+		return l.placeInCompany(t, g, h)
+	case hasData:
 		return l.placeAtHome(t, g, h)
 	}
 	return l.placeAnywhere(t, g)

@@ -98,6 +98,9 @@ func (l *Loop) moveOne(ctx context.Context, id string, now time.Time) (again tim
 		if moving == nil {
 			return nil // the loop is behind the store, and the pending events trigger another check
 		}
+		if drawn(tx.View, moving) {
+			return nil
+		}
 		next := *moving
 		next.MovesTo = to.ID
 		tx.Update(&next)

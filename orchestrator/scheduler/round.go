@@ -66,6 +66,8 @@ type result struct {
 	node     string
 	generics []swarm.GenericResource
 	ports    []swarm.PortConfig
+	// postponed is set if the task has to be placed in a later batch.
+	postponed bool
 }
 
 // batch schedules the first of the pending tasks.
@@ -81,10 +83,16 @@ func (l *Loop) batch(ctx context.Context) error {
 	slices.SortFunc(tasks, byVersion)
 	now := time.Now().UTC()
 	l.cfg.Store.View(func(v *store.View) {
-		l.homes = homesOf(v, tasks)
+		l.homes, l.founders = homesOf(v, tasks), map[*volumes.Company]string{}
 		l.notePolicies(v, tasks...)
 	})
-	results := l.place(tasks, now)
+	var postponed []string
+	results := slices.DeleteFunc(l.place(tasks, now), func(r result) bool {
+		if r.postponed {
+			postponed = append(postponed, r.task.ID)
+		}
+		return r.postponed
+	})
 	err := l.propose(ctx, results, now)
 	tooLarge := errors.Is(err, store.ErrTooLarge) // many host-mode ports take much of a batch
 	if err != nil && !(tooLarge && len(tasks) == 1) {
@@ -101,7 +109,7 @@ func (l *Loop) batch(ctx context.Context) error {
 		l.cfg.Log.Warn("task cannot be placed", "task", tasks[0].ID, "error", err)
 	}
 	l.batchSize = min(2*l.batchSize, control.MaxBatch)
-	if l.queue = l.queue[taken:]; len(l.queue) == 0 {
+	if l.queue = append(l.queue[taken:], postponed...); len(l.queue) == 0 {
 		l.queue = nil // release the memory
 	}
 	l.confirm(results)

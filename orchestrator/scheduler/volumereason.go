@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // explainHome returns the error of a task that cannot run where its data is, with the ways out.
@@ -41,6 +42,20 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 	return fmt.Sprintf("%s (%s%s is on node %s, %s; %s, or %s)", NoNode, VolumeAway, c.Name, c.Hostname, why, remedy, otherwise)
 }
 
+// explainLoss returns the error of a task whose data is missing, and until when it is true. Both are zero if nothing is missing.
+func explainLoss(v *store.View, h volumes.Home) (reason string, until time.Time) {
+	i := slices.IndexFunc(h.Volumes, func(copies []*store.Volume) bool { return copies[0].Missing })
+	if i < 0 || !h.Pinned {
+		return "", until
+	}
+	c, backup := h.Volumes[i][0], ""
+	if b := volumes.NewestBackup(v, c); b.ID != "" {
+		backup, until = roughAge(b.Time, time.Now())
+		backup = "the newest backup, which is " + backup + " old"
+	}
+	return fmt.Sprintf("%s (%s; %s)", NoNode, volumes.Loss(c), volumes.LossAdvice(v, c, backup)), until
+}
+
 // explainNode returns why a node does not take a task, and what to do about it. n is nil if it was removed.
 func explainNode(n *node, req *requirements) (why, remedy string) {
 	switch {
@@ -58,31 +73,6 @@ func explainNode(n *node, req *requirements) (why, remedy string) {
 		return "", ""
 	}
 	return "which has no room: " + filters[req.firstFailed(n)].explain([]*node{n}, req), "make room there"
-}
-
-// newestBackup returns the last backup of the data in a copy, or the zero value if there is none.
-func newestBackup(v *store.View, c *store.Volume) (newest store.VolumeBackup) {
-	for _, r := range v.RepositoriesOf(c.Name) {
-		same := r.Newest.Lineage == c.Lineage() || r.Hostname == "" && slices.Contains(c.Services, r.Service)
-		if same && r.Newest.Time.After(newest.Time) {
-			newest = r.Newest
-		}
-	}
-	return newest
-}
-
-// movedFrom returns the hostname of the node from which a copy last came after a time, if that still has the old copy, or else "".
-func movedFrom(v *store.View, c *store.Volume, after time.Time) (host string) {
-	for _, op := range v.VolumeOpsOn(c.Name) {
-		n := v.Node(op.From)
-		if n == nil || op.Action != store.MoveVolumes || !op.Switched || op.To != c.NodeID || !op.CreatedAt.After(after) {
-			continue
-		}
-		if !op.Cleaned || slices.ContainsFunc(op.Kept, func(k store.KeptVolume) bool { return v.Volume(k.Name, n.ID) != nil }) {
-			host, after = n.Hostname(), op.CreatedAt
-		}
-	}
-	return host
 }
 
 // roughAge describes the time since a moment, and returns until when that text is true. Each new text has to be stored.

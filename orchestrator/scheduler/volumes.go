@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -30,6 +32,11 @@ type home struct {
 	backup store.VolumeBackup
 	// movedFrom is the hostname of a node with an old copy that is newer than the backup, or "".
 	movedFrom string
+	// loss describes a copy of the task that is missing, with the ways out, or is "". It is true until lossAges, unless that is zero.
+	loss     string
+	lossAges time.Time
+	// company is set if the task has a choice of nodes, and other services have to run on the same one.
+	company *volumes.Company
 }
 
 // homesOf returns the homes of those tasks whose volumes matter, by task ID.
@@ -41,7 +48,7 @@ func homesOf(v *store.View, tasks []*store.Task) map[string]home {
 			out[t.ID] = home{awaits: why, blocked: true}
 			continue
 		}
-		if h := homeOf(v, locator, t); len(h.Volumes) > 0 || len(h.barred) > 0 || h.resumesOn != "" || h.awaits != "" {
+		if h := homeOf(v, locator, t); len(h.Volumes)+len(h.Near)+len(h.barred) > 0 || h.company != nil || h.resumesOn != "" || h.awaits != "" {
 			out[t.ID] = h
 		}
 	}
@@ -62,17 +69,20 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 	id := t.Resumes
 	if len(h.Nodes) == 1 {
 		id = h.Nodes[0]
+	} else {
+		h.company = locator.CompanyOf(t)
 	}
 	if id != "" && h.Missing(id) == nil && mayResume(v, locator, volumes.On(t, id)) {
 		h.resumesOn = id
 	}
 	if len(h.Volumes) > 0 {
 		c := h.first()
-		if op := volumes.OpOn(v, c.Name, c.NodeID); volumes.Relocates(op) {
+		if op := volumes.OpOn(v, c.Name, c.NodeID); volumes.Relocates(op) || op != nil && c.Missing {
 			h.awaits = volumes.Awaiting(v, op, c.Name)
 		}
-		h.backup = newestBackup(v, c)
-		h.movedFrom = movedFrom(v, c, h.backup.Time)
+		h.backup = volumes.NewestBackup(v, c)
+		h.movedFrom = volumes.MovedFrom(v, c, h.backup.Time)
+		h.loss, h.lossAges = explainLoss(v, h.Home)
 	}
 	return h
 }
@@ -121,13 +131,17 @@ func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
 	g.ranking = nil // it is valid only as long as it makes all picks
 	req, barred := *g.requirements, h.barred[t.NodeID]
 	req.barred = h.barred
-	for _, id := range append([]string{h.resumesOn}, h.Nodes...) {
+	near := slices.DeleteFunc(slices.Clone(h.Near), func(id string) bool { return h.Missing(id) != nil })
+	for _, id := range slices.Concat([]string{h.resumesOn}, near, h.Nodes) {
 		req.resumes, barred = id == h.resumesOn, cmp.Or(barred, h.barred[id])
 		if n := l.nodes[id]; n != nil && req.fits(n) {
 			return l.assign(t, n, g)
 		}
 	}
 	switch req.resumes = false; {
+	case h.loss != "":
+		l.agesAt = control.Earlier(l.agesAt, h.lossAges)
+		return result{task: t, reason: cmp.Or(h.awaits, h.loss)}
 	case barred != "" && (t.NodeID != "" || len(h.Nodes) > 0):
 		return result{task: t, reason: barred}
 	case (h.Pinned || h.clearing) && h.awaits != "":
@@ -140,6 +154,30 @@ func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
 		r.reason = cmp.Or(h.awaits, r.reason)
 	} else if len(h.Volumes) > 0 {
 		l.cfg.Log.Warn("task placed without its volume", "task", t.ID, "volume", h.first().Name, "on", h.first().Hostname)
+	}
+	return r
+}
+
+// placeInCompany is like placeAtHome, but prefers a node that suits the other services, too. Their tasks wait for the next batch, in which
+// they see this one.
+func (l *Loop) placeInCompany(t *store.Task, g *group, h home) result {
+	if first, placed := l.founders[h.company]; placed && (first != t.ServiceID || len(h.company.Near) == 0) {
+		return result{task: t, postponed: true}
+	}
+	h.Near = slices.Concat(h.Near, h.company.Near)
+	together := h
+	together.barred = map[string]string{}
+	for id, n := range l.nodes {
+		if h.barred[id] != "" || !h.company.Allows(n.Node) {
+			together.barred[id] = "it does not suit all services"
+		}
+	}
+	r := l.placeAtHome(t, g, together)
+	if r.reason != "" {
+		r = l.placeAtHome(t, g, h)
+	}
+	if r.reason == "" {
+		l.founders[h.company] = t.ServiceID
 	}
 	return r
 }
@@ -165,4 +203,10 @@ func explainBarred(failed []*node, req *requirements) string {
 // hasVolumes reports whether the tasks of a service have volumes of their own.
 func hasVolumes(s *store.Service) bool {
 	return len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) > 0
+}
+
+// drawn reports whether the successor of a task would go to certain data.
+func drawn(v *store.View, t *store.Task) bool {
+	h := homeOf(v, volumes.NewLocator(v), t)
+	return len(h.Nodes)+len(h.Near) > 0 || h.company != nil
 }

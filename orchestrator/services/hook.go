@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // A hook is a task of its service with a template of its own and without a slot. It is prepared in the desired state ready. Until it is
@@ -86,7 +85,7 @@ func (g gate) hookLost(t *store.Task) bool {
 	switch {
 	case t.NodeID == "":
 		return false
-	case g.data.used && volumes.OnStale(g.view, t):
+	case g.data.used && g.data.locator.Misplaced(t):
 		return true
 	case n == nil, t.DesiredState == swarm.TaskStateReady:
 		return !placement.Usable(n)

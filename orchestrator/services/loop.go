@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Config holds the dependencies of the loop.
@@ -42,6 +43,8 @@ type Loop struct {
 	rules   rulesCache
 	// held has the services whose new version waits, with the IDs of the services that they wait for.
 	held map[string][]string
+	// volumes holds the names of the volumes that have changed, or whose owners have.
+	volumes map[string]bool
 }
 
 // New returns a service orchestrator.
@@ -57,7 +60,7 @@ func (l *Loop) Reset(v *store.View) {
 	l.dirty, l.nodes, l.wake = map[string]bool{}, map[string]bool{}, map[string]time.Time{}
 	l.pace = control.Pace{}
 	l.quota, l.limited = newQuota(limits.Tasks(v.Cluster())), map[string]bool{}
-	l.rules, l.held = rulesCache{}, map[string][]string{}
+	l.rules, l.held, l.volumes = rulesCache{}, map[string][]string{}, map[string]bool{}
 	for _, s := range v.Services() {
 		l.dirty[s.ID] = true
 		l.quota.set(s.ID, replicatedTasks(s))
@@ -77,6 +80,9 @@ func (l *Loop) Observe(e store.Event) {
 		}
 	case *store.Service:
 		l.dirty[o.ID] = true
+		for _, m := range volumes.Owned(o.Spec.Mode, &o.Spec.TaskTemplate) {
+			l.volumes[m.Source] = true
+		}
 		asked := 0
 		if e.New != nil {
 			asked = replicatedTasks(o)
@@ -169,6 +175,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 		}
 	}
 	l.markAffected()
+	l.cfg.Store.View(l.markMisplaced)
 	l.markDependents()
 	delete(l.dirty, "") // standalone tasks are not managed here
 	due, again := l.pace.Due(l.dirty, now)

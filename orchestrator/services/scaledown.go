@@ -9,12 +9,25 @@ import (
 
 // scaleDown divides slots, which are sorted by number, into those to keep and those to remove. Slots with volumes of their own are removed
 // from the end, so that the same slots, and so the same data, are in use after the service was removed and created again.
+// A slot that has the data of the whole service stays.
 func (c *cycle) scaleDown(slots []*slot, want int) (kept, surplus []*slot) {
-	if len(slots) > want && len(volumes.Owned(c.service.Spec.Mode, c.template)) > 0 {
+	if len(slots) <= want {
+		return slots, nil
+	}
+	owned := volumes.Owned(c.service.Spec.Mode, c.template)
+	if i := slices.IndexFunc(slots, c.data.inSlot); i >= 0 && want > 0 && !slices.ContainsFunc(owned, volumes.PerSlot) {
+		kept, surplus = split(slices.Delete(slices.Clone(slots), i, i+1), want-1)
+		kept = append(kept, slots[i])
+		slices.SortFunc(kept, byNumber)
+		return kept, surplus
+	}
+	if len(owned) > 0 {
 		return slots[:want], slots[want:]
 	}
 	return split(slots, want)
 }
+
+func byNumber(a, b *slot) int { return cmp.Compare(a.number, b.number) }
 
 // split divides slots into those to keep and those that a scale-down removes. It removes
 // slots that do not run first, and then, one by one, the highest slot number on the node
@@ -23,7 +36,7 @@ func split(slots []*slot, want int) (kept, surplus []*slot) {
 	if len(slots) <= want {
 		return slots, nil
 	}
-	order := slices.SortedFunc(slices.Values(slots), func(a, b *slot) int { return cmp.Compare(a.number, b.number) })
+	order := slices.SortedFunc(slices.Values(slots), byNumber)
 	// load is the number of slots on the node at the time this slot would be removed. The
 	// highest number is removed first, so the count covers this slot and those with lower
 	// numbers.

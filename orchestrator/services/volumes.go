@@ -25,7 +25,7 @@ import (
 const (
 	// stayPoll is how often a task is checked that stays only for its volumes. That depends on other services and on the swarm's labels.
 	stayPoll = 5 * time.Second
-	// pastOperation stands for the ID of an operation that has made a copy stale and has ended.
+	// pastOperation stands for the ID of an operation if a task is misplaced although none is running.
 	pastOperation = "past"
 )
 
@@ -36,10 +36,15 @@ type data struct {
 	used bool
 	// staying is set once stays has returned true.
 	staying bool
+	// locator is valid if used is set.
+	locator volumes.Locator
 }
 
 func newData(c *cycle) data {
-	return data{c: c, used: c.standbys && slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) })}
+	if !c.standbys || !slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) }) {
+		return data{c: c}
+	}
+	return data{c: c, used: true, locator: volumes.NewLocator(c.view)}
 }
 
 // stays reports whether a task would have to leave its node, but waits there until its volumes move.
@@ -50,15 +55,22 @@ func (x *data) stays(t *store.Task) bool {
 	return stays
 }
 
+// inSlot reports whether a task of a slot has the data that the service owns.
+func (x *data) inSlot(s *slot) bool {
+	return x.used && slices.ContainsFunc(s.tasks, func(t *store.Task) bool {
+		return (tasklife.Wanted(t) || tasklife.Stranded(t)) && volumes.HasData(x.c.view, t)
+	})
+}
+
 // heldBy returns the ID of the operation for which a task was stopped or has to be, or "".
 func (x *data) heldBy(t *store.Task) string {
 	if !x.used || t.HeldBy != "" || !tasklife.Placed(t) || tasklife.Ended(t) || t.AheadOf != "" {
 		return t.HeldBy
 	}
-	switch op, stale := volumes.OpOf(x.c.view, t), volumes.OnStale(x.c.view, t); {
-	case op != nil && (stale || op.Phase == store.OpHolding && !x.c.runsOnce()):
+	switch op, misplaced := volumes.OpOf(x.c.view, t), x.locator.Misplaced(t); {
+	case op != nil && (misplaced || op.Phase == store.OpHolding && !x.c.runsOnce()):
 		return op.ID
-	case stale:
+	case misplaced:
 		return pastOperation
 	}
 	return ""
@@ -94,7 +106,7 @@ func (x *data) actionFor(t *store.Task, s *slot) action {
 	case t.AheadOf != "" && tasklife.Ended(t), !waits && x.heldBy(t) != "":
 		return stopTask
 	case tasklife.Ended(t), !waits:
-	case t.AheadOf != "", tasklife.Placed(t) && volumes.OnStale(x.c.view, t), s.withData && x.relocation(s.incumbent) != nil:
+	case t.AheadOf != "", tasklife.Placed(t) && x.locator.Misplaced(t), s.withData && x.relocation(s.incumbent) != nil:
 		return withdrawTask
 	}
 	return keepTask
@@ -112,7 +124,7 @@ func (x *data) stillAhead(t *store.Task, s *slot) bool {
 	case op.Phase == store.OpHolding:
 		return true
 	}
-	return volumes.NewLocator(x.c.view).HomeOf(t).Missing(t.NodeID) == nil
+	return x.locator.HomeOf(t).Missing(t.NodeID) == nil
 }
 
 // successor returns the task that will replace the incumbent of a slot that moves with its data, or nil if it is too early.
@@ -179,7 +191,7 @@ func (l *Loop) observeVolumes(e store.Event) {
 	for _, o := range []store.Object{e.Old, e.New} {
 		switch o := o.(type) {
 		case *store.Volume:
-			if o.Stale {
+			if l.volumes[o.Name] = true; o.Stale {
 				l.nodes[o.NodeID] = true
 			}
 		case *store.VolumeOp:
@@ -189,4 +201,20 @@ func (l *Loop) observeVolumes(e store.Event) {
 			}
 		}
 	}
+}
+
+// markMisplaced marks the services whose tasks may have to leave a volume that has changed, or whose owner has.
+func (l *Loop) markMisplaced(v *store.View) {
+	for name := range l.volumes {
+		copies := v.VolumesNamed(name)
+		if !slices.ContainsFunc(copies, func(c *store.Volume) bool { return c.Missing || len(c.Services) > 0 && len(copies) > 1 }) {
+			continue
+		}
+		for _, c := range copies {
+			for _, t := range volumes.Users(v, c.NodeID, []string{name}) {
+				l.dirty[t.ServiceID] = true
+			}
+		}
+	}
+	clear(l.volumes)
 }

@@ -80,7 +80,7 @@ func (cl *dataCluster) recordStarts(tx *store.Tx) {
 			}
 		}
 	}
-	volumes.Record(tx, started)
+	volumes.Record(tx, started, nil)
 }
 
 func (cl *dataCluster) advanceOp(tx *store.Tx, op store.VolumeOp) {

@@ -3,8 +3,11 @@ package store
 import (
 	"cmp"
 	"strconv"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Volume is a named volume on one node. Nodes with a volume of the same name have separate copies.
@@ -26,11 +29,21 @@ type Volume struct {
 	Stale bool `json:",omitempty"`
 	// Origin is the lineage of the data that was moved or restored into this copy, if any was.
 	Origin string `json:",omitempty"`
+
+	// The fields below need LevelMarks.
+
+	// Mark identifies this copy on its node. It is empty until the node has reported one.
+	Mark mark.Mark `json:",omitempty"`
+	// Missing is set while the node does not have the data of Services, and Replaced if it has another volume with this name instead.
+	Missing  bool `json:",omitempty"`
+	Replaced bool `json:",omitempty"`
+	// Appeared is when the volume was first seen. It is zero if an operation has filled it, or if it is older than LevelMarks.
+	Appeared time.Time `json:",omitzero"`
 }
 
 // Lineage identifies the data through moves and restores. A volume that starts empty has a new one.
 func (o *Volume) Lineage() string {
-	return cmp.Or(o.Origin, o.NodeID+"-"+strconv.FormatInt(o.CreatedAt.UnixMilli(), 36))
+	return cmp.Or(o.Origin, o.NodeID+"-"+strconv.FormatInt(cmp.Or(o.Appeared, o.CreatedAt).UnixMilli(), 36))
 }
 
 // VolumeKey returns the key of a volume on a node.

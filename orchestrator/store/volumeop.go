@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // KindVolumeOp is the kind of VolumeOp.
@@ -62,6 +64,8 @@ type VolumeOp struct {
 	Service string `json:",omitempty"`
 	// From is the ID of the node with the valid copies. For a restore or an import it may be gone, empty, or the same as To.
 	From string `json:",omitempty"`
+	// Marks are those of the copies on From. The node reads no volume that has another.
+	Marks mark.Set `json:",omitempty"`
 	// To is the ID of the node that gets the data. It is empty for a backup, and until the scheduler has chosen one.
 	To string `json:",omitempty"`
 	// Rate limits the bytes per second while the tasks run. Zero means the default, and a negative value no limit.

@@ -8,6 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Assigned returns what the node of a task has to know of its volumes.
@@ -20,19 +21,16 @@ func Assigned(v *store.View, t *store.Task) (out []protocol.TaskVolume) {
 	for _, name := range Mounted(v, t) {
 		c, op := v.Volume(name, t.NodeID), v.VolumeOp(t.AheadOf)
 		incoming := op != nil && slices.Contains(op.Volumes, name)
+		var want mark.Mark
+		if bound(v, s) && irreplaceable(v, c) {
+			want = c.Mark
+		}
 		out = append(out, protocol.TaskVolume{
-			Name: name, Writes: slices.Contains(Written(v, t), name),
+			Name: name, Mark: want, Writes: slices.Contains(Written(v, t), name),
 			Expected: c != nil && len(c.Services) > 0 && s.Spec.Labels[label.Volume] != Anywhere,
 			Pinned:   isPinned(v, s) && slices.Contains(inEngine, name),
 			Incoming: incoming, Moving: incoming && op.Action == store.MoveVolumes,
 		})
 	}
 	return out
-}
-
-// misplaced reports whether a copy has owners although its node has lost it or passed it on, as after "swarm restore" of an earlier state. Its
-// record has to stay, or the tasks might start with an empty volume.
-func misplaced(c *store.Volume, report protocol.VolumeReport) bool {
-	_, moved := slices.BinarySearch(report.MovedAway, c.Name)
-	return moved && len(c.Services) > 0
 }

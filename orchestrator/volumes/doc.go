@@ -7,6 +7,11 @@
 // its service becomes the owner of the copies on that node (record.go). Owners are names of services, so that they outlive "stack rm". The
 // scheduler asks where the data of a task is (home.go).
 //
+// A name does not identify data, so each owned copy has a mark that its node checks. If the node reports none or another, the copy is
+// missing, and its tasks wait (identity.go) until a user restores, removes or releases it (release.go).
+//
+// Other services that mount a slot's volume run on its node (sharing.go), also before it exists (company.go).
+//
 // An operation (store.VolumeOp) works on a group of volumes that tasks use together (group.go). It bars tasks from their copies and
 // changes the owners (operation.go), and waits for the tasks between its phases (phases.go). leaving.go says what a drain or a
 // constraint moves.

@@ -162,6 +162,8 @@ func CheckSource(v *store.View, op *store.VolumeOp) error {
 			return notFound(name + " on node " + host)
 		case c.Stale:
 			return conflict("volume %s on node %s is an outdated copy", name, host)
+		case c.Missing:
+			return conflict("%s", Loss(c))
 		case c.Remote:
 			return conflict("volume %s is not on the disk of node %s", name, host)
 		}

@@ -20,6 +20,8 @@ type Home struct {
 	Nodes []string
 	// Pinned is set if the task must not run anywhere else.
 	Pinned bool
+	// Near are the IDs of nodes that the task prefers, although it would not wait for them.
+	Near []string
 }
 
 // Missing returns a copy of a volume that a node does not have, or nil if the node has them all.
@@ -61,11 +63,21 @@ type Locator struct {
 	previous map[string]map[int]*store.Task
 	// unsettled caches unsettledNodes.
 	unsettled map[string][]string
+	// owned caches ownedCopies, and companies CompanyOf by service ID.
+	owned     map[string][]*store.Volume
+	companies map[string]*Company
+	// holders caches holder, by service ID and node ID.
+	holders map[[2]string]int
+	// sharers returns the result of indexSharers.
+	sharers func() map[string][]*store.Service
 }
 
 // NewLocator returns a Locator that is valid as long as v is.
 func NewLocator(v *store.View) Locator {
-	return Locator{v, map[string]map[int]*store.Task{}, map[string][]string{}}
+	return Locator{
+		view: v, previous: map[string]map[int]*store.Task{}, unsettled: map[string][]string{}, owned: map[string][]*store.Volume{},
+		companies: map[string]*Company{}, holders: map[[2]string]int{}, sharers: sync.OnceValue(func() map[string][]*store.Service { return indexSharers(v) }),
+	}
 }
 
 // HomeOf returns where the data of a task is.
@@ -74,25 +86,69 @@ func (l Locator) HomeOf(t *store.Task) Home {
 	if s == nil || spec == nil {
 		return Home{}
 	}
-	var found []candidates
-	for _, name := range namesOf(s, &spec.Template, t.Slot) {
-		if c := l.candidates(name, s, t, &spec.Template); c.claim != noClaim {
+	var found, shared []candidates
+	names := namesOf(s, &spec.Template, t.Slot)
+	for _, name := range names {
+		c := l.candidates(name, s, t, &spec.Template)
+		if c.claim < ofOther {
+			if promised := l.promised(name, t); promised != nil {
+				c = candidates{ofOther, promised}
+			}
+		}
+		if c.claim == ofOther {
+			shared = append(shared, c)
+		} else if c.claim != noClaim {
 			found = append(found, c)
 		}
 	}
 	if len(found) == 0 {
-		return Home{}
-	}
-	// A volume that is shared with another service, such as one for backups, must not pull a task away from its own data.
-	if slices.ContainsFunc(found, func(c candidates) bool { return c.claim != ofOther }) {
-		found = slices.DeleteFunc(found, func(c candidates) bool { return c.claim == ofOther })
+		found, shared = shared, nil
 	}
 	slices.SortStableFunc(found, func(a, b candidates) int { return cmp.Compare(b.claim, a.claim) })
+	followed, near := l.followed(t, names)
+	// A volume that is shared with another service, such as one for backups, must not pull a task away from its own data.
+	for _, c := range append(shared, followed...) {
+		if with := append(slices.Clip(found), c); len(homeIn(with, false).Nodes) > 0 {
+			found = with
+		}
+	}
+	if len(found) == 0 {
+		return Home{Near: near}
+	}
 	h := homeIn(found, isPinned(l.view, s) || slices.ContainsFunc(found[0].copies, l.inTransit))
 	if len(h.Nodes) == 0 && !h.Pinned {
 		return homeIn(found[:1], false)
 	}
 	return h
+}
+
+// Misplaced reports whether a task that has a node must not run there: a copy there is stale or missing, or its data is on another node.
+func (l Locator) Misplaced(t *store.Task) bool {
+	elsewhere := false
+	for _, name := range Mounted(l.view, t) {
+		c := l.view.Volume(name, t.NodeID)
+		if c != nil && c.Stale || lostTo(l.view, t, c) {
+			return true
+		}
+		// The copy of a task that has started may be worth keeping, which only its record shows.
+		known := c != nil || !tasklife.Started(t)
+		elsewhere = elsewhere || known && slices.ContainsFunc(l.ownedCopies(name), func(o *store.Volume) bool { return o != c })
+	}
+	if s := l.view.Service(t.ServiceID); !elsewhere || !bound(l.view, s) || t.Hook() || Finite(s) && mayRun(t) {
+		return false
+	}
+	c := l.HomeOf(t).Missing(t.NodeID)
+	return c != nil && len(c.Services) > 0
+}
+
+// ownedCopies returns the copies of a volume that have the data of a service.
+func (l Locator) ownedCopies(name string) []*store.Volume {
+	copies, known := l.owned[name]
+	if !known {
+		copies = slices.DeleteFunc(l.view.VolumesNamed(name), func(c *store.Volume) bool { return len(c.Services) == 0 || c.Remote })
+		l.owned[name] = copies
+	}
+	return copies
 }
 
 // inTransit reports whether a copy is about to be moved or replaced. Even a task that may run anywhere waits for that.
@@ -146,12 +202,7 @@ func (l Locator) candidates(name string, s *store.Service, t *store.Task, templa
 		}
 		return best
 	}
-	rules := sync.OnceValues(func() (placement.Rules, error) { return placement.RulesOf(template) })
-	allowed := func(c *store.Volume) bool {
-		r, err := rules()
-		n := l.view.Node(c.NodeID)
-		return err == nil && n != nil && r.Allow(n)
-	}
+	allowed := allowedBy(l.view, template)
 	for _, c := range l.view.VolumesNamed(name) {
 		switch claim := l.claimOn(c, s, t, allowed); {
 		case claim > best.claim:
@@ -161,6 +212,19 @@ func (l Locator) candidates(name string, s *store.Service, t *store.Task, templa
 		}
 	}
 	return best
+}
+
+// allowedBy returns a function that reports whether the constraints of a template allow the node of a copy. Of a removed node, that is
+// known only if there are none.
+func allowedBy(v *store.View, template *swarm.TaskSpec) func(*store.Volume) bool {
+	rules := sync.OnceValues(func() (placement.Rules, error) { return placement.RulesOf(template) })
+	return func(c *store.Volume) bool {
+		r, err := rules()
+		if n := v.Node(c.NodeID); n != nil {
+			return err == nil && r.Allow(n)
+		}
+		return len(r.Constraints) == 0 && irreplaceable(v, c)
+	}
 }
 
 // claimOn returns the claim of a task on a copy. Weak claims count only on nodes that the task's constraints allow, because services that

@@ -2,29 +2,39 @@ package volumes
 
 import (
 	"net/http"
+	"reflect"
 	"slices"
+	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // A node may report this many volumes in a second, and all of them twice at once.
 const volumesPerSecond, volumesBurst = 500, 2 * protocol.MaxVolumes
 
+// reportDelay is how long after an operation a report from before its install may arrive.
+const reportDelay = 3 * time.Second
+
 // Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has.
 func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 	limit := rpc.NewRateLimiter(volumesPerSecond, volumesBurst)
-	handle := func(r *http.Request) error {
+	handle := func(r *http.Request) (reply protocol.VolumeReply, _ error) {
 		var report protocol.VolumeReport
 		if err := rpc.Read(r, &report); err != nil {
-			return err
+			return reply, err
 		}
 		ctx, node := r.Context(), rpc.Peer(r.Context()).NodeID
 		if err := limit.Wait(ctx, node, max(len(report.Volumes), control.MaxBatch/10)); err != nil {
-			return err
+			return reply, err
 		}
+		var recorded []string
+		s.View(func(v *store.View) {
+			recorded = slices.DeleteFunc(slices.Clone(report.Removed), func(name string) bool { return v.Volume(name, node) == nil })
+		})
 		for more := true; more; {
 			err := store.Transact(ctx, s, p, func(tx *store.Tx) error {
 				err := applyReport(tx, node, report)
@@ -32,18 +42,31 @@ func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 				return err
 			})
 			if err != nil {
-				return err
+				return reply, err
 			}
 		}
-		return nil
+		s.View(func(v *store.View) {
+			reply = replyTo(v, node, report)
+			reply.Forgotten = slices.DeleteFunc(recorded, func(name string) bool { return v.Volume(name, node) != nil })
+		})
+		return reply, nil
 	}
 	return func(w http.ResponseWriter, r *http.Request) {
-		if err := handle(r); err != nil {
+		reply, err := handle(r)
+		if err != nil {
 			rpc.Fail(w, err)
 			return
 		}
-		rpc.Reply(w, struct{}{})
+		rpc.Reply(w, reply)
 	}
+}
+
+func byName(report protocol.VolumeReport) map[string]*protocol.Volume {
+	out := make(map[string]*protocol.Volume, len(report.Volumes))
+	for _, v := range report.Volumes {
+		out[v.Name] = &v
+	}
+	return out
 }
 
 // applyReport makes the stored volumes of a node match those that it has, until the batch is full.
@@ -52,38 +75,94 @@ func applyReport(tx *store.Tx, nodeID string, report protocol.VolumeReport) erro
 	if err := tx.Require("recording volumes", store.Need{Level: store.LevelKinds}); err != nil || n == nil {
 		return err
 	}
-	exists := make(map[string]bool, len(report.Volumes))
-	for _, v := range report.Volumes {
-		if !exists[v.Name] && tx.Len() < control.MaxBatch {
-			save(tx, n, v)
+	found := byName(report)
+	for name, v := range found {
+		if tx.Volume(name, nodeID) == nil && tx.Len() < control.MaxBatch {
+			c := newCopy(tx.View, name, n, v.Mark)
+			// The container of a task that is prepared ahead of its data creates an empty volume.
+			c.Remote, c.Options, c.Stale = v.Remote, v.Options, arrives(tx.View, name, nodeID)
+			tx.Create(c)
 		}
-		exists[v.Name] = true
 	}
 	for _, c := range tx.VolumesOnNode(nodeID) {
-		// A task may have created the volume after the node listed them.
-		if !exists[c.Name] && tx.Len() < control.MaxBatch && !inUse(tx.View, c) && !reserved(tx.View, c) && !misplaced(c, report) {
+		switch next := reconcile(tx.View, *c, found[c.Name], report); {
+		case tx.Len() >= control.MaxBatch:
+			return nil
+		case next == nil:
 			tx.Remove(c)
+		case !reflect.DeepEqual(c, next):
+			tx.Update(next)
 		}
 	}
 	return nil
 }
 
+// reconcile returns the record of a copy after a report, or nil if the copy is forgotten. found is nil if no volume has its name.
+func reconcile(v *store.View, c store.Volume, found *protocol.Volume, report protocol.VolumeReport) *store.Volume {
+	marked := report.Marked && v.Level() >= store.LevelMarks
+	_, removed := slices.BinarySearch(report.Removed, c.Name)
+	switch {
+	case c.Missing && !marked: // the node was downgraded
+		return &c
+	case found != nil && !marked:
+	case isCopy(&c, found):
+		c.Mark, c.Missing, c.Replaced = found.Mark, false, false
+	case reserved(v, &c) && (!removed || c.Stale || OpOn(v, c.Name, c.NodeID) != nil), !removed && overtaken(v, &c, marked):
+		return &c
+	case !removed && marked && irreplaceable(v, &c):
+		c.Missing, c.Replaced = true, found != nil
+		return &c
+	case found != nil:
+		renew(v, &c, found.Mark)
+	case !removed && misplaced(&c, report):
+		return &c
+	default:
+		return nil
+	}
+	c.Remote, c.Options, c.Hostname = found.Remote, found.Options, nodeName(v, c.NodeID)
+	return &c
+}
+
+// isCopy reports whether a reported volume is the one that a record stands for. Without a mark, nothing proves that a missing one is back.
+func isCopy(c *store.Volume, found *protocol.Volume) bool {
+	return found != nil && c.Mark.Matches(found.Mark) && (c.Mark != "" || !c.Missing)
+}
+
+// overtaken reports whether a task may have created or marked a volume after its node listed them.
+func overtaken(v *store.View, c *store.Volume, marked bool) bool {
+	return slices.ContainsFunc(ownersAt(v, c), func(t *store.Task) bool { return !marked || tasklife.Started(t) && !tasklife.Ended(t) })
+}
+
+// misplaced reports whether a copy has owners although its node has lost it or passed it on, as after "swarm restore" of an earlier state. Its
+// record has to stay, or the tasks might start with an empty volume.
+func misplaced(c *store.Volume, report protocol.VolumeReport) bool {
+	_, moved := slices.BinarySearch(report.MovedAway, c.Name)
+	return moved && len(c.Services) > 0
+}
+
 // reserved reports whether an operation needs the record of a copy, which its node may not have yet or any more.
 func reserved(v *store.View, c *store.Volume) bool {
 	return slices.ContainsFunc(v.VolumeOpsOn(c.Name), func(op *store.VolumeOp) bool {
-		return op.To == c.NodeID && !op.Ended() || c.Stale && touches(op, c.NodeID) && !op.Cleaned
+		return op.To == c.NodeID && (!op.Ended() || op.Switched && time.Since(op.Since) < reportDelay) || c.Stale && touches(op, c.NodeID) && !op.Cleaned
 	})
 }
 
-// save stores a volume that a node has.
-func save(tx *store.Tx, n *store.Node, v protocol.Volume) {
-	if old := tx.Volume(v.Name, n.ID); old != nil {
-		if next := *old; next.Remote != v.Remote || next.Options != v.Options || next.Hostname != n.Hostname() {
-			next.Remote, next.Options, next.Hostname = v.Remote, v.Options, n.Hostname()
-			tx.Update(&next)
+// replyTo returns the answer to a report that was applied.
+func replyTo(v *store.View, nodeID string, report protocol.VolumeReport) (out protocol.VolumeReply) {
+	found := byName(report)
+	for _, c := range v.VolumesOnNode(nodeID) {
+		has, owned := found[c.Name], len(c.Services) > 0 && !c.Remote
+		installed := c.Origin != "" || has != nil && !has.Mark.InstalledAt().IsZero()
+		if owned || installed || c.Released || c.Stale || OpOn(v, c.Name, nodeID) != nil {
+			out.Protected = append(out.Protected, c.Name)
 		}
-		return
+		if !owned || !report.Marked {
+			continue
+		}
+		if isCopy(c, has) && has.Mark == "" {
+			out.Unmarked = append(out.Unmarked, c.Name)
+		}
+		out.Again = out.Again || !isCopy(c, has) || c.Mark == ""
 	}
-	// The container of a task that is prepared ahead of its data creates an empty volume.
-	tx.Create(&store.Volume{Name: v.Name, NodeID: n.ID, Hostname: n.Hostname(), Remote: v.Remote, Options: v.Options, Stale: arrives(tx.View, v.Name, n.ID)})
+	return out
 }

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
@@ -41,7 +42,10 @@ func Leaving(v *store.View, c *store.Volume) store.VolumeCause {
 
 // Unmoved returns why neither a drain nor a constraint moves a copy, or "" if they do.
 func Unmoved(v *store.View, c *store.Volume) string {
-	why := "it belongs to no replica of a service"
+	if c.Missing {
+		return `it is missing: restore it, or give it up with "meshctl volume release"`
+	}
+	why := `it has the data of ` + strings.Join(c.Services, ", ") + `, but belongs to no single replica now; "meshctl volume move" moves it`
 	for _, owner := range c.Services {
 		switch s := v.ServiceByName(owner); {
 		case s == nil || SlotVolumes(s, c.Name) == nil:
@@ -67,6 +71,6 @@ func Stays(v *store.View, t *store.Task) bool {
 	if s == nil || !placement.Reached(n) || n.Stopping || global(s) || Finite(s) || t.Hook() {
 		return false
 	}
-	names := mounted(v, t, func(m mount.Mount) bool { return single(s.Active().Mode) || PerSlot(m) })
+	names := mounted(v, t, func(m mount.Mount) bool { return single(s.Active().Mode) || PerSlot(m) || accompanies(v, s) })
 	return slices.ContainsFunc(names, func(name string) bool { return Leaving(v, v.Volume(name, n.ID)) != "" })
 }

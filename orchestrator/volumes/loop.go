@@ -112,7 +112,7 @@ func (l *Loop) Round(ctx context.Context) (time.Time, error) {
 					tasks = append(tasks, t)
 				}
 			}
-			Record(tx, tasks)
+			Record(tx, tasks, nil)
 			return nil
 		})
 		if err != nil {
@@ -163,13 +163,15 @@ func forgetRemoved(tx *store.Tx, nodes map[string]bool) bool {
 	return false
 }
 
-// inherit passes the owners of a copy on a removed node to the same machine, if it has joined again with a new ID. It reports whether it
-// did.
+// inherit passes the owners of a copy on a removed node to the same machine, if it has joined again with a new ID and the same data. It
+// reports whether it did.
 func inherit(tx *store.Tx, gone *store.Volume) bool {
 	copies := tx.VolumesNamed(gone.Name)
 	i := slices.IndexFunc(copies, func(c *store.Volume) bool {
 		n := tx.Node(c.NodeID)
-		return n != nil && n.Hostname() == gone.Hostname && len(c.Services) == 0 && !c.Released && !c.Stale && OpOn(tx.View, c.Name, c.NodeID) == nil
+		// Without a mark, only the name can tell. That is enough only for nodes that know no marks.
+		same := n != nil && gone.Mark.Matches(c.Mark) && (gone.Mark != "" || min(n.Capability(), tx.Level()) < store.LevelMarks)
+		return same && n.Hostname() == gone.Hostname && len(c.Services) == 0 && !c.Released && !c.Stale && OpOn(tx.View, c.Name, c.NodeID) == nil
 	})
 	if i < 0 || OpOn(tx.View, gone.Name, gone.NodeID) != nil {
 		return false

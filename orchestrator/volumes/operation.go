@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // OpOn returns the operation on a copy that has not ended, or nil if there is none.
@@ -74,11 +75,15 @@ func Create(tx *store.Tx, op *store.VolumeOp) error {
 	if err := Conflict(tx.View, op); err != nil {
 		return err
 	}
+	op.Marks = mark.Set{}
 	// Two transactions see each other only if they write the same object.
 	for _, name := range op.Volumes {
 		for _, c := range tx.VolumesNamed(name) {
 			if touches(op, c.NodeID) {
 				tx.Update(new(*c))
+			}
+			if c.NodeID == op.From && c.Mark != "" {
+				op.Marks[name] = c.Mark
 			}
 		}
 	}
@@ -116,6 +121,9 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 		case op.Action == store.MoveVolumes && from != nil:
 			next.Origin, next.Released = from.Lineage(), from.Released
 		}
+		if tx.Level() >= store.LevelMarks {
+			next.Mark = mark.OfInstall(op.CreatedAt)
+		}
 		if to == nil {
 			tx.Create(&next)
 		} else {
@@ -124,38 +132,32 @@ func Switch(tx *store.Tx, op *store.VolumeOp) error {
 		}
 		if from != nil && from != to {
 			old := *from
-			old.Services, old.Released, old.Stale = nil, false, true
+			old.Services, old.Stale, old.Released, old.Missing, old.Replaced = nil, true, false, false, false
 			tx.Update(&old)
 		}
 	}
 	return nil
 }
 
-// OnStale reports whether a task mounts a stale copy.
-func OnStale(v *store.View, t *store.Task) bool {
-	return slices.ContainsFunc(Mounted(v, t), func(name string) bool {
-		c := v.Volume(name, t.NodeID)
-		return c != nil && c.Stale
-	})
-}
-
 // Barred returns why a task must not start on its node now, or "" if it may.
 func Barred(v *store.View, t *store.Task) string {
 	for _, name := range Mounted(v, t) {
-		if why := barred(v, name, t.NodeID, true); why != "" {
+		if why := barred(v, t, name, t.NodeID, true); why != "" {
 			return why
 		}
 	}
 	return ""
 }
 
-// barred returns why no task may be prepared or, if starts is set, started with a copy. It returns "" if one may.
-func barred(v *store.View, name, nodeID string, starts bool) string {
+// barred returns why a task must not be prepared or, if starts is set, started with a copy. It returns "" if it may.
+func barred(v *store.View, t *store.Task, name, nodeID string, starts bool) string {
 	switch op, c := OpOn(v, name, nodeID), v.Volume(name, nodeID); {
 	case Relocates(op) && op.To == nodeID, op != nil && op.Phase == store.OpHolding && (starts || Relocates(op)):
 		return Awaiting(v, op, name)
 	case c != nil && c.Stale:
 		return fmt.Sprintf("the outdated copy of volume %s on node %s has to be removed first", name, c.Hostname)
+	case lostTo(v, t, c):
+		return Loss(c)
 	}
 	return ""
 }
@@ -176,7 +178,7 @@ func (l Locator) BarredNodes(t *store.Task) (out map[string]string) {
 	}
 	for _, name := range Mounted(l.view, t) {
 		for _, id := range l.unsettledNodes(name) {
-			if why := barred(l.view, name, id, t.DesiredState != swarm.TaskStateReady); why != "" {
+			if why := barred(l.view, t, name, id, t.DesiredState != swarm.TaskStateReady); why != "" {
 				if out == nil {
 					out = map[string]string{}
 				}
@@ -187,14 +189,14 @@ func (l Locator) BarredNodes(t *store.Task) (out map[string]string) {
 	return out
 }
 
-// unsettledNodes returns the IDs of the nodes whose copies of a volume are stale or in an operation.
+// unsettledNodes returns the IDs of the nodes whose copies of a volume are stale, missing or in an operation.
 func (l Locator) unsettledNodes(name string) []string {
 	ids, known := l.unsettled[name]
 	if known {
 		return ids
 	}
 	for _, c := range l.view.VolumesNamed(name) {
-		if c.Stale {
+		if c.Stale || c.Missing {
 			ids = append(ids, c.NodeID)
 		}
 	}

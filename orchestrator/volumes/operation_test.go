@@ -87,7 +87,7 @@ func TestStaleCopyGetsNoOwner(t *testing.T) {
 	storetest.Do(t, s, p, func(tx *store.Tx) { forgetRemoved(tx, map[string]bool{"gone": true}) })
 	storetest.Do(t, s, p, func(tx *store.Tx) {
 		r := newRecorder(tx)
-		r.own("db", []string{"data"}, "a")
+		r.own("db", []string{"data"}, "a", nil)
 		r.commit()
 	})
 	s.View(func(v *store.View) {

@@ -31,7 +31,7 @@ func (h Handlers) exportVolume(w http.ResponseWriter, r *http.Request, c member.
 		return err
 	}
 	out := &tarResponse{w: w}
-	from := archive.Source{Manager: h.Node.Status().NodeID, Node: vol.NodeID, Volume: vol.Name}
+	from := archive.Source{Manager: h.Node.Status().NodeID, Node: vol.NodeID, Volume: vol.Name, Mark: vol.Mark}
 	exported, err := h.Archives.Export(r.Context(), disk.Client{Nodes: c.Nodes()}, from, out)
 	switch {
 	case err == nil:
@@ -61,6 +61,9 @@ func exportSource(v *store.View, name, node string) (*store.Volume, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if vol.Missing {
+		return nil, fault.New(http.StatusConflict, "%s", volumes.Loss(vol))
 	}
 	if !placement.Reached(v.Node(vol.NodeID)) {
 		return nil, fault.New(http.StatusServiceUnavailable, "cannot export volume %s: node %s is down or was removed", name, vol.Hostname)

@@ -166,7 +166,11 @@ func (e *Engine) Prepare(ctx context.Context, t agent.Task) (string, error) {
 	defer e.mu.Unlock()
 	c := e.addLocked(t.Task.ID)
 	c.name, c.writable = agent.Name(t.Task, t.ServiceName), Writable(t)
-	for _, name := range c.writable {
+	mounted := slices.Clone(c.writable)
+	for _, v := range t.Volumes {
+		mounted = append(mounted, v.Name)
+	}
+	for _, name := range mounted {
 		if !e.volumes[name] {
 			e.volumes[name] = true
 			signal(e.newVolume)

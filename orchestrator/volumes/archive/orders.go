@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 	"github.com/meshd/meshd/orchestrator/volumes/mirror"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
 )
@@ -23,7 +24,10 @@ const (
 )
 
 // request names a volume, and a stream that a manager offers. The stream of an import has the ID of the operation.
-type request struct{ Manager, ID, Volume string }
+type request struct {
+	Manager, ID, Volume string
+	Mark                mark.Mark `json:",omitempty"`
+}
 
 // Exported says why an archive may not show a single moment. It is zero if it does.
 type Exported struct {
@@ -37,7 +41,7 @@ type Exported struct {
 func Import(c disk.Client) operations.Action {
 	return operations.Action{Copy: func(ctx context.Context, r *operations.Run) error {
 		op := r.Op()
-		size, err := importOrder.Give(ctx, c, op.To, request{op.Uploader, op.ID, op.Volumes[0]}, func(p disk.Progress) {
+		size, err := importOrder.Give(ctx, c, op.To, request{Manager: op.Uploader, ID: op.ID, Volume: op.Volumes[0]}, func(p disk.Progress) {
 			r.Report(operations.Progress{Step: "unpacking", Done: p.Done})
 		})
 		if err != nil {
@@ -80,7 +84,7 @@ func (n node) call(ctx context.Context, method string, in request, body io.Reade
 }
 
 func (n node) export(ctx context.Context, in request, _ func(disk.Progress)) (out Exported, _ error) {
-	v, err := n.disk.Open(ctx, in.Volume)
+	v, err := n.disk.OpenMarked(ctx, in.Volume, in.Mark)
 	if err != nil {
 		return out, err
 	}

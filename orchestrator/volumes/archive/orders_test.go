@@ -60,7 +60,7 @@ func TestExportSaysWhatHappenedMeanwhile(t *testing.T) {
 		{meanwhile: func() error { return os.RemoveAll(dir) }, fails: true},
 	} {
 		out := &hookedBuffer{before: c.meanwhile}
-		got, err := s.Export(t.Context(), m.Client, Source{"m", "n1", "data"}, out)
+		got, err := s.Export(t.Context(), m.Client, Source{"m", "n1", "data", ""}, out)
 		if read := extract(t.Context(), &out.data, 0, ignore); got != c.want || (err != nil) != c.fails || (read != nil) != c.fails {
 			t.Errorf("case %d: got %+v, %v; reading the archive: %v", i, got, err, read)
 		}
@@ -71,7 +71,7 @@ func TestOneNodeReadsAnUploadOnce(t *testing.T) {
 	m, s := newNode(t)
 	check(t, os.Chmod(m.Engine.Dir("data"), 0o710))
 	give := func() (int64, error) {
-		return importOrder.Give(t.Context(), m.Client, "n1", request{"m", "op", "data"}, nil)
+		return importOrder.Give(t.Context(), m.Client, "n1", request{"m", "op", "data", ""}, nil)
 	}
 	data := tarOf(tar.Header{Name: "a", Size: 5})
 	defer s.Upload("n2", "op", bytes.NewReader(data), 0)()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/bulk"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 const (
@@ -69,7 +70,10 @@ func (s *Streams) Upload(node, opID string, from io.Reader, strip int) (withdraw
 }
 
 // Source names a volume to export. Node has it, and Manager is the ID of the caller.
-type Source struct{ Manager, Node, Volume string }
+type Source struct {
+	Manager, Node, Volume string
+	Mark                  mark.Mark
+}
 
 // Export writes a volume as a tar file. After an error, the file lacks its end.
 func (s *Streams) Export(ctx context.Context, c disk.Client, from Source, to io.Writer) (Exported, error) {
@@ -79,7 +83,7 @@ func (s *Streams) Export(ctx context.Context, c disk.Client, from Source, to io.
 			panic(http.ErrAbortHandler)
 		}
 	})
-	out, err := exportOrder.Give(ctx, c, from.Node, request{from.Manager, id, from.Volume}, nil)
+	out, err := exportOrder.Give(ctx, c, from.Node, request{from.Manager, id, from.Volume, from.Mark}, nil)
 	withdraw()
 	if err := cmp.Or(err, received); err != nil {
 		return out, err

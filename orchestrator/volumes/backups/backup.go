@@ -143,12 +143,12 @@ func (j *job) addVolumes(v *store.View, op *store.VolumeOp) error {
 	groups := map[string][]string{}
 	for _, name := range op.Volumes {
 		c := v.Volume(name, op.From)
-		if c == nil || c.Stale {
+		if c == nil || c.Stale || c.Missing {
 			return fmt.Errorf("volume %s is not on node %s any more", name, operations.Hostname(v, op.From))
 		}
 		r := schedule.RepositoryOf(v, op.Service, c)
 		groups[r.Hostname] = append(groups[r.Hostname], r.Path)
-		j.order.Volumes = append(j.order.Volumes, snapshots.Volume{Name: name, Snapshot: r.Newest.ID})
+		j.order.Volumes = append(j.order.Volumes, snapshots.Volume{Name: name, Mark: c.Mark, Snapshot: r.Newest.ID})
 		j.entries = append(j.entries, vault.Backup{
 			VolumeBackup: store.VolumeBackup{Repository: r.Path, Lineage: c.Lineage()}, Volume: name, Service: r.Service, Hostname: r.Hostname, Node: c.Hostname,
 		})

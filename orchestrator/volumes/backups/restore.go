@@ -134,8 +134,10 @@ func Effects(v *store.View, op *store.VolumeOp) (out []string) {
 			}
 		}
 		for _, name := range op.Volumes {
-			switch {
-			case v.Volume(name, id) == nil:
+			switch c := v.Volume(name, id); {
+			case c == nil:
+			case c.Missing && !c.Replaced:
+				out = append(out, fmt.Sprintf("Volume %s, which is missing on node %s, is given up.", name, host))
 			case n == nil:
 				out = append(out, fmt.Sprintf("Volume %s on the removed node %s is given up.", name, host))
 			case !placement.Reached(n):

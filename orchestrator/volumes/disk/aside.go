@@ -13,10 +13,8 @@ import (
 
 	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
-
-// labelFormer marks a volume that was set aside. Its value is the former name.
-const labelFormer = "mesh.former-volume"
 
 func (n *Node) setAside(ctx context.Context, c call) (outcome, error) {
 	if err := n.finishInstall(ctx, c.ID, c.report); err != nil {
@@ -51,7 +49,7 @@ func (n *Node) retire(ctx context.Context, c call, name string) error {
 	if err := n.markAway(name); err != nil {
 		return err
 	}
-	if err := v.setReceipt(staleReceipt); err != nil {
+	if err := v.setMark(staleMark); err != nil {
 		return err
 	}
 	if err := n.keepStale(ctx, c.ID, v); err != nil {
@@ -134,7 +132,7 @@ func (n *Node) loosen(ctx context.Context, op string, v Volume) (string, error) 
 // keeper returns the volume for the former data of another one. Its name is stored in a list of the operation's record before the volume
 // exists, so that the next attempt finds it.
 func (n *Node) keeper(ctx context.Context, op, of string, options map[string]string, list func(*record) *map[string]string) (Volume, error) {
-	spec := Spec{Labels: map[string]string{labelFormer: of}, Options: options}
+	spec := Spec{Labels: map[string]string{volumes.LabelFormer: of}, Options: options}
 	if name := (*list(new(n.journal.record(op))))[of]; name != "" {
 		if v, err := n.ensure(ctx, name, spec); err != nil || v.bound() || empty(v.Dir) {
 			return v, err
@@ -171,7 +169,7 @@ func (n *Node) remove(ctx context.Context, name string, _ func(Progress)) (none 
 	if err != nil {
 		return none, ignoreNotFound(err)
 	}
-	if !strings.HasPrefix(name, keptPrefix(v.Labels[labelFormer])) || !v.installedAt().IsZero() {
+	if !strings.HasPrefix(name, keptPrefix(v.Labels[volumes.LabelFormer])) || !v.installedAt().IsZero() {
 		return none, rpc.Errorf(errdefs.ErrFailedPrecondition, "volume %s does not have the data that was set aside", name)
 	}
 	users, err := n.cfg.Engine.VolumeUsers(ctx, name, v.Dir)

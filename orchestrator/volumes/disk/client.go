@@ -11,6 +11,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // Client gives orders to nodes. All its calls may be repeated. Their errors have these classes of errdefs:
@@ -42,6 +43,7 @@ type request struct {
 	Created  time.Time
 	Volumes  []string
 	From, To string
+	Marks    mark.Set          `json:",omitempty"`
 	Pass     Pass              `json:",omitzero"`
 	Sources  map[string]source `json:",omitempty"`
 	Specs    map[string]Spec   `json:",omitempty"`
@@ -50,7 +52,7 @@ type request struct {
 }
 
 func requestOf(op *store.VolumeOp) request {
-	return request{ID: op.ID, Created: op.CreatedAt, Volumes: op.Volumes, From: op.From, To: op.To}
+	return request{ID: op.ID, Created: op.CreatedAt, Volumes: op.Volumes, From: op.From, To: op.To, Marks: op.Marks}
 }
 
 // source describes a volume before a pass.

@@ -31,7 +31,7 @@ func (n *Node) Admit(ctx context.Context, volumes []protocol.TaskVolume, startin
 		if err := n.checkArrived(ctx, v.Name); err != nil {
 			return err
 		}
-		if err := n.checkDisk(ctx, v); err != nil {
+		if err := n.checkMark(ctx, v); err != nil {
 			return err
 		}
 		if err := n.checkNotAway(ctx, v, starting); err != nil {
@@ -113,12 +113,16 @@ func (n *Node) remnant(ctx context.Context, name string) (bool, error) {
 	if errdefs.IsNotImplemented(err) {
 		return false, nil
 	}
-	return err == nil && v.receipt() == staleReceipt, ignoreNotFound(err)
+	return err == nil && v.storedMark() == staleMark, ignoreNotFound(err)
 }
 
 // Report implements agent.Volumes. It leaves out remnants, which would attract tasks.
 func (n *Node) Report(ctx context.Context, all []protocol.Volume) (out protocol.VolumeReport, err error) {
+	out.Marked = true
 	for _, v := range all {
+		if v.Mark, err = n.reportedMark(ctx, v); err != nil {
+			return out, err
+		}
 		if remnant, err := n.remnant(ctx, v.Name); err != nil {
 			return out, err
 		} else if !remnant {

@@ -15,17 +15,12 @@ import (
 
 	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 // An install first does all that may fail, without touching the volumes. Then it records the phase installing, after which there is no way
 // back. It takes the former data out of all volumes before it puts new data into any. The engine cannot start a container while the
 // directory of a volume is missing, so not even one that was started by hand sees a database's new tables with its old log.
-
-// receiptFile is beside the directory of an installed volume, and has the time of the operation. The engine removes it with the volume.
-const receiptFile = "meshd-receipt"
-
-// staleReceipt is in that file once the volume is being set aside.
-const staleReceipt = "stale"
 
 // exchange is a volume with its staging copy.
 type exchange struct{ live, staged Volume }
@@ -72,6 +67,8 @@ func (n *Node) beginInstall(ctx context.Context, c call) error {
 		}
 	}
 	n.pin(ctx, c)
+	n.marking.Lock() // Mark must not overwrite the mark of the new data
+	defer n.marking.Unlock()
 	return n.journal.save(c.ID, func(r *record) { r.Phase, r.Created, r.Ready = installing, c.Created, copies })
 }
 
@@ -193,28 +190,13 @@ func (n *Node) takeOut(ctx context.Context, op string, x exchange) error {
 
 // putIn makes the staging copy the data of the volume.
 func (x exchange) putIn(ctx context.Context, created time.Time, report func(Progress)) error {
-	if err := x.live.setReceipt(created.Format(time.RFC3339Nano)); err != nil {
+	if err := x.live.setMark(mark.OfInstall(created)); err != nil {
 		return err
 	}
 	if x.live.fixed() {
 		return x.overwrite(ctx, report)
 	}
 	return moveData(x.staged.Dir, x.live)
-}
-
-// installedAt returns the time of the operation that has installed a volume, or zero if none has.
-func (v Volume) installedAt() time.Time {
-	at, _ := time.Parse(time.RFC3339Nano, v.receipt())
-	return at
-}
-
-func (v Volume) receipt() string {
-	text, _ := os.ReadFile(filepath.Join(v.home, receiptFile))
-	return string(text)
-}
-
-func (v Volume) setReceipt(text string) error {
-	return durable.WriteFile(filepath.Join(v.home, receiptFile), []byte(text))
 }
 
 // moveData makes a directory that of a volume, whose own must be empty or missing.

@@ -31,7 +31,7 @@ type Node struct {
 	pins    sync.Map // the *func() that releases the newest pin of each group of volumes
 	// wake gets a value when there may be something to clean up later.
 	wake chan struct{}
-	// marking is held while the disk gets its ID.
+	// marking is held while a volume gets its first mark, or the disk its ID.
 	marking sync.Mutex
 
 	mu   sync.Mutex

@@ -15,8 +15,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
-// A volume that the user has removed may start afresh, but not one whose disk was replaced or is not mounted. To tell them apart, a
-// file among the engine's volumes has a random ID, and the journal says with which ID each volume was last seen.
+// Below store.LevelMarks, managers record no marks, and forget a volume that is gone. The node then at least notices a disk that was replaced
+// or is not mounted: a file among the engine's volumes has a random ID, and the journal says with which ID each volume was last seen.
 
 // diskID returns the ID of the engine's directory for volumes, and gives it one if necessary. It is "" if meshd cannot use that directory.
 func (n *Node) diskID(ctx context.Context) (string, error) {

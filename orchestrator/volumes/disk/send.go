@@ -81,7 +81,7 @@ func (n *Node) pin(ctx context.Context, c call) {
 
 // describe measures a volume that is to move. In the last pass, no container may run with it.
 func (n *Node) describe(ctx context.Context, c call, name string) (s source, err error) {
-	v, err := n.Open(ctx, name)
+	v, err := n.OpenMarked(ctx, name, c.Marks[name])
 	if err == nil {
 		err = v.checkMovable(name)
 	}

@@ -96,7 +96,7 @@ func (n *Node) Open(ctx context.Context, name string) (Volume, error) {
 	if _, err := os.Stat(v.Dir); err != nil {
 		return v, rpc.Errorf(errdefs.ErrFailedPrecondition, "meshd cannot see the data of volume %s: %v", name, err)
 	}
-	if v.receipt() == staleReceipt && empty(v.Dir) {
+	if v.storedMark() == staleMark && empty(v.Dir) {
 		return v, rpc.Errorf(errdefs.ErrNotFound, "the data of volume %s has moved to another node", name)
 	}
 	return v, nil

@@ -114,7 +114,7 @@ func (c *cluster) run(beats int) {
 					}
 				}
 			}
-			volumes.Record(tx, changed)
+			volumes.Record(tx, changed, nil)
 		})
 	}
 }

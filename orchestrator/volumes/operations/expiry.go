@@ -39,7 +39,7 @@ func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, now time.Time
 		switch c := successorOf(v, op, name); {
 		case busy(v, name):
 			return undecided
-		case c == nil || c.Stale || c.Released || v.Node(c.NodeID) == nil:
+		case c == nil || c.Stale || c.Released || c.Missing || v.Node(c.NodeID) == nil:
 			return leftToUser
 		case !ready(v.Node(c.NodeID)) || !serving(v, c.NodeID, op) || c.NodeID == op.To && volumes.Healthy(v, op) != "":
 			return undecided
@@ -53,14 +53,14 @@ func busy(v *store.View, name string) bool {
 }
 
 // successorOf returns the copy that a move has made, wherever later moves have taken it. It returns nil if that copy is gone, even if a
-// new volume has its name.
+// new or restored volume has its name.
 func successorOf(v *store.View, op *store.VolumeOp, name string) *store.Volume {
 	for _, later := range slices.SortedFunc(slices.Values(v.VolumeOpsOn(name)), oldestFirst) {
 		if later.Action == store.MoveVolumes && later.Phase == store.OpDone && later.From == op.To && later.CreatedAt.After(op.CreatedAt) {
 			op = later
 		}
 	}
-	if c := v.Volume(name, op.To); c != nil && !c.CreatedAt.After(op.Since) {
+	if c := v.Volume(name, op.To); c != nil && !c.CreatedAt.After(op.Since) && c.Appeared.IsZero() && (c.Mark == "" || c.Mark.InstalledAt().Equal(op.CreatedAt)) {
 		return c
 	}
 	return nil

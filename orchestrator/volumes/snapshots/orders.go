@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 	"github.com/meshd/meshd/orchestrator/volumes/restic"
 )
 
@@ -55,6 +56,8 @@ type Repository struct {
 type Volume struct {
 	Name       string
 	Repository Repository
+	// Mark is that of the volume to back up, or empty.
+	Mark mark.Mark `json:",omitempty"`
 	// Snapshot is the one to restore. For a backup, it is the newest accepted one, or empty.
 	Snapshot string
 	// Size is that of the snapshot to restore.

@@ -46,7 +46,7 @@ type localCopy struct {
 
 func (n Node) open(ctx context.Context, v Volume, report func(disk.Progress)) (s *source, err error) {
 	s = &source{restic: n.Restic, report: report, incomplete: errUnread, snapshot: Snapshot{ID: v.Snapshot}}
-	if s.Volume, err = n.Disk.Open(ctx, v.Name); err != nil {
+	if s.Volume, err = n.Disk.OpenMarked(ctx, v.Name, v.Mark); err != nil {
 		return nil, err
 	}
 	if s.repo, err = n.connect(v.Repository); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/control"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 const (
@@ -60,6 +61,9 @@ func (s Set) Obstacle(v *store.View) string {
 		return "node " + s.Copies[0].Hostname + " was removed"
 	case !placement.Reached(n):
 		return "node " + n.Hostname() + " is down"
+	}
+	if i := slices.IndexFunc(s.Copies, func(c *store.Volume) bool { return c.Missing }); i >= 0 {
+		return volumes.Loss(s.Copies[i])
 	}
 	return ""
 }

@@ -1,0 +1,148 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/overlay/tick"
+)
+
+// volumesRetry is the delay between attempts to report the volumes. They fail as long as a manager has an earlier version.
+var volumesRetry = tick.Backoff{Min: time.Second, Max: 15 * time.Second, Jitter: true}
+
+const (
+	// volumesTimeout limits an attempt. The engine waits 15 seconds for each plugin that does not respond.
+	volumesTimeout = time.Minute
+	// A prune waits pruneTimeout for the managers, and a removal removeTimeout.
+	pruneTimeout, removeTimeout = 20 * time.Second, 5 * time.Second
+)
+
+// inventory is the state of the reports of this node's volumes.
+type inventory struct {
+	// due gets a value when the managers need a new report.
+	due chan struct{}
+	// turn has a value while a report is under way, so that an older one cannot overtake a newer one.
+	turn chan struct{}
+
+	mu sync.Mutex
+	// removed has the volumes that users have asked to remove, until a manager knows. The value says whether the engine has done so.
+	removed map[string]bool
+}
+
+func newInventory() *inventory {
+	return &inventory{due: make(chan struct{}, 1), turn: make(chan struct{}, 1), removed: map[string]bool{}}
+}
+
+// withRemoved calls fn with the lock held.
+func (i *inventory) withRemoved(fn func(map[string]bool)) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	fn(i.removed)
+}
+
+// runVolumeReporter tells the manager of a session which named volumes this node has, and again after each change.
+func (a *Agent) runVolumeReporter(ctx context.Context, addr string) error {
+	for attempts := 0; ; {
+		reply, changed, err := a.reportVolumes(ctx, addr)
+		if attempts++; attempts == 1 && errdefs.IsInvalidArgument(err) {
+			a.log.Warn("volumes rejected by the manager", "error", err)
+		} else if err != nil {
+			a.log.Debug("cannot report volumes, retrying", "error", err)
+		}
+		var retry <-chan time.Time
+		if err != nil || reply.Again {
+			retry = time.After(volumesRetry.Delay(attempts))
+		} else {
+			attempts = 0
+		}
+		for _, name := range reply.Unmarked {
+			if a.cfg.Volumes.Mark(ctx, name) != "" {
+				retry = time.After(volumesRetry.Min)
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-changed:
+		case <-a.inventory.due:
+		case <-retry:
+		}
+	}
+}
+
+func (a *Agent) reportVolumes(ctx context.Context, addr string) (reply protocol.VolumeReply, changed <-chan struct{}, err error) {
+	ctx, cancel := context.WithTimeout(ctx, volumesTimeout)
+	defer cancel()
+	select {
+	case a.inventory.turn <- struct{}{}:
+		defer func() { <-a.inventory.turn }()
+	case <-ctx.Done():
+		return reply, nil, ctx.Err()
+	}
+	var done map[string]bool
+	a.inventory.withRemoved(func(removed map[string]bool) { done = maps.Clone(removed) })
+	list, changed, err := a.cfg.Engine.Volumes(ctx)
+	report := protocol.VolumeReport{Volumes: list}
+	if err == nil && a.cfg.Volumes != nil {
+		report, err = a.cfg.Volumes.Report(ctx, list)
+	}
+	if err != nil {
+		return reply, changed, err
+	}
+	a.inventory.withRemoved(func(removed map[string]bool) { report.Removed = slices.Sorted(maps.Keys(removed)) })
+	if err = a.cfg.Client.Call(ctx, addr, protocol.PathVolumes, report, &reply); err == nil || recordsNoVolumes(err) {
+		a.inventory.withRemoved(func(removed map[string]bool) {
+			maps.DeleteFunc(removed, func(name string, gone bool) bool { return gone && done[name] })
+		})
+	}
+	return reply, changed, err
+}
+
+// recordsNoVolumes reports whether a report has failed because the cluster is at its first level.
+func recordsNoVolumes(err error) bool {
+	return errdefs.IsNotImplemented(err) || errdefs.IsFailedPrecondition(err)
+}
+
+// reportNow sends a report for a user who waits.
+func (a *Agent) reportNow(ctx context.Context, timeout time.Duration) (protocol.VolumeReply, error) {
+	defer signal(a.inventory.due) // the reporter retries, and does what the reply asks for
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	addr := a.managers.current()
+	if addr == "" {
+		return protocol.VolumeReply{}, errNoManager
+	}
+	reply, _, err := a.reportVolumes(ctx, addr)
+	if recordsNoVolumes(err) {
+		err = nil
+	}
+	return reply, err
+}
+
+// ProtectedVolumes asks a manager which volumes a prune must spare.
+func (a *Agent) ProtectedVolumes(ctx context.Context) ([]string, error) {
+	reply, err := a.reportNow(ctx, pruneTimeout)
+	return reply.Protected, err
+}
+
+// GiveUpVolume calls remove, which reports whether the volume is gone. The managers then forget it, instead of taking it for lost. It
+// reports whether they still had a record of it.
+func (a *Agent) GiveUpVolume(ctx context.Context, name string, remove func() bool) bool {
+	a.inventory.withRemoved(func(removed map[string]bool) { removed[name] = false })
+	if !remove() {
+		a.inventory.withRemoved(func(removed map[string]bool) { delete(removed, name) })
+		return false
+	}
+	a.inventory.withRemoved(func(removed map[string]bool) { removed[name] = true })
+	reply, err := a.reportNow(ctx, removeTimeout)
+	if err != nil {
+		a.log.Warn("cannot report a removed volume, retrying", "volume", name, "error", err)
+	}
+	return slices.Contains(reply.Forgotten, name)
+}

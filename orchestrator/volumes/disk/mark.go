@@ -1,0 +1,109 @@
+package disk
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
+)
+
+// markFile is beside the directory of a volume, so containers do not see it, and the engine removes it with the volume. Versions of level 2
+// write the same file when they install data.
+const markFile = "meshd-receipt"
+
+// staleMark is in that file once the volume is being set aside.
+const staleMark mark.Mark = "stale"
+
+// storedMark returns the content of markFile, or "" if there is none.
+func (v Volume) storedMark() mark.Mark {
+	text, _ := os.ReadFile(filepath.Join(v.home, markFile))
+	return mark.Mark(text)
+}
+
+func (v Volume) setMark(m mark.Mark) error {
+	return durable.WriteFile(filepath.Join(v.home, markFile), []byte(m))
+}
+
+// installedAt returns the time of the operation that has installed a volume, or zero if none has.
+func (v Volume) installedAt() time.Time { return v.storedMark().InstalledAt() }
+
+// mark returns the mark of a volume, or "" if it has none. The identity of an external directory shows whether its disk is mounted.
+func (v Volume) mark() mark.Mark {
+	m := v.storedMark()
+	var dir unix.Statx_t
+	if v.external() && unix.Statx(unix.AT_FDCWD, v.Dir, 0, unix.STATX_INO|unix.STATX_BTIME, &dir) == nil {
+		m = m.In(dir.Ino, dir.Btime.Sec)
+	}
+	if !m.Valid() {
+		return ""
+	}
+	return m
+}
+
+// markOf returns the mark of a volume, or "" if it has none or does not exist.
+func (n *Node) markOf(ctx context.Context, name string) (mark.Mark, error) {
+	v, err := n.locate(ctx, name)
+	switch {
+	case errdefs.IsNotFound(err), errdefs.IsNotImplemented(err):
+		return "", nil
+	case err != nil:
+		return "", unavailable("cannot identify volume %s: %v", name, err)
+	}
+	return v.mark(), nil
+}
+
+// reportedMark is like markOf, but asks the engine only about volumes that may have a mark. A node may have thousands of others.
+func (n *Node) reportedMark(ctx context.Context, v protocol.Volume) (mark.Mark, error) {
+	root, _, _, err := n.cfg.Engine.DataRoot(ctx)
+	plain := v.Options == volumes.Checksum("local", nil)
+	if v.Remote || err == nil && plain && inode(filepath.Join(root, "volumes", v.Name, markFile)) == 0 {
+		return "", nil
+	}
+	return n.markOf(ctx, v.Name)
+}
+
+// Mark implements agent.Volumes.
+func (n *Node) Mark(ctx context.Context, name string) mark.Mark {
+	v, err := n.locate(ctx, name)
+	if err != nil {
+		return ""
+	}
+	n.marking.Lock()
+	defer n.marking.Unlock()
+	if inode(filepath.Join(v.home, markFile)) == 0 && n.journal.checkWhole(name) == nil {
+		if err := v.setMark(mark.New()); err != nil {
+			n.cfg.Logger.Warn("cannot mark volume", "volume", name, "error", err)
+			return ""
+		}
+	}
+	return v.mark()
+}
+
+// checkMark returns an error unless a volume has the data of a task. The managers learn of the loss with the next report.
+func (n *Node) checkMark(ctx context.Context, v protocol.TaskVolume) error {
+	if v.Mark == "" {
+		return n.checkDisk(ctx, v)
+	}
+	if found, err := n.markOf(ctx, v.Name); err != nil || v.Mark.Matches(found) {
+		return err
+	}
+	return unavailable(`volume %s is missing on this node: mount its disk, or run "meshctl volume restore %[1]s" or "meshctl volume release %[1]s"`, v.Name)
+}
+
+// OpenMarked is like Open, but returns an error if another volume has taken the name. want may be empty.
+func (n *Node) OpenMarked(ctx context.Context, name string, want mark.Mark) (Volume, error) {
+	v, err := n.Open(ctx, name)
+	if err == nil && !want.Matches(v.mark()) {
+		err = rpc.Errorf(errdefs.ErrFailedPrecondition, "volume %s is missing on its node, which has another volume with that name", name)
+	}
+	return v, err
+}

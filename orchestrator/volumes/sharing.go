@@ -1,0 +1,177 @@
+package volumes
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// A task follows the volumes that it mounts but cannot own, because it only reads them or is one of several replicas. It runs where a
+// single replica owns them.
+
+// firstDeploy is how long a new service may be taken from a new volume that it writes to. The docker client creates the services of a
+// stack one by one, so the owner of the volume may come last.
+const firstDeploy = 2 * time.Minute
+
+// accompanies reports whether the tasks of a service go to the volumes of others. They do not if they cannot all run on one node.
+func accompanies(v *store.View, s *store.Service) bool {
+	if !bound(v, s) {
+		return false
+	}
+	r, p, e := s.Spec.Mode.Replicated, s.Spec.TaskTemplate.Placement, s.Spec.EndpointSpec
+	if r == nil || single(s.Spec.Mode) {
+		return true
+	}
+	onHost := func(p swarm.PortConfig) bool {
+		return p.PublishMode == swarm.PortConfigPublishModeHost && p.PublishedPort != 0
+	}
+	hostNetwork := func(n swarm.NetworkAttachmentConfig) bool { return n.Target == network.NetworkHost }
+	return (p == nil || p.MaxReplicas == 0 || p.MaxReplicas >= *r.Replicas) && (e == nil || !slices.ContainsFunc(e.Ports, onHost)) &&
+		!slices.ContainsFunc(s.Spec.TaskTemplate.Networks, hostNetwork)
+}
+
+// firstTask returns a task like that in the first slot of a service's newest version. It is not stored.
+func firstTask(s *store.Service) *store.Task {
+	return &store.Task{Task: swarm.Task{ServiceID: s.ID, Slot: 1}, SpecVersion: s.SpecVersion}
+}
+
+// common returns the volumes that all tasks of a service mount.
+func common(v *store.View, s *store.Service) []string {
+	return mounted(v, firstTask(s), func(m mount.Mount) bool { return !mentions(m, ".Node") && !PerSlot(m) })
+}
+
+// indexSharers returns the bound services that mount each volume.
+func indexSharers(v *store.View) map[string][]*store.Service {
+	out := map[string][]*store.Service{}
+	for _, s := range v.Services() {
+		if HasAny(&s.Spec.TaskTemplate) && bound(v, s) {
+			for _, name := range common(v, s) {
+				out[name] = append(out[name], s)
+			}
+		}
+	}
+	return out
+}
+
+// claims reports whether a volume belongs to the single replica of a service, or will when that starts.
+func claims(v *store.View, s *store.Service, name string) bool {
+	return slices.Contains(namesOf(s, &s.Spec.TaskTemplate, 1), name) && !slices.ContainsFunc(v.VolumesNamed(name), func(c *store.Volume) bool { return c.Remote })
+}
+
+// anchors reports whether a copy keeps a replica on its node.
+func anchors(v *store.View, c *store.Volume) bool {
+	return slices.ContainsFunc(c.Services, func(owner string) bool {
+		s := v.ServiceByName(owner)
+		return bound(v, s) && SlotVolumes(s, c.Name) != nil
+	})
+}
+
+// followed returns the copies of others to which a task has to go, and the nodes that it prefers. It ignores the volumes in own.
+func (l Locator) followed(t *store.Task, own []string) (found []candidates, near []string) {
+	v, s := l.view, l.view.Service(t.ServiceID)
+	if global(s) {
+		return nil, nil
+	}
+	for _, name := range portable(v, t) {
+		if slices.Contains(own, name) {
+			continue
+		}
+		allowed := allowedBy(v, &v.Spec(s.ID, t.SpecVersion).Template)
+		copies := slices.DeleteFunc(slices.Clone(l.ownedCopies(name)), func(c *store.Volume) bool { return !allowed(c) })
+		copies = prefer(copies, func(c *store.Volume) bool { return slices.Contains(c.Services, s.Spec.Name) })
+		copies = prefer(copies, func(c *store.Volume) bool { return anchors(v, c) })
+		copies = prefer(copies, func(c *store.Volume) bool { return c.NodeID == l.previousNode(t) })
+		if len(copies) == 0 {
+			copies = l.promised(name, t)
+		}
+		if len(copies) == 0 {
+			continue
+		}
+		switch c := copies[0]; {
+		case accompanies(v, s) && (len(c.Services) == 0 || anchors(v, c)):
+			if l.keeps(t, name) {
+				near = append(near, l.previousNode(t))
+			} else {
+				found = append(found, candidates{ofOther, copies})
+			}
+		case bound(v, s) && single(s.Active().Mode), slices.Contains(c.Services, s.Spec.Name) && (t.Hook() || l.holder(s, c.NodeID) == t.Slot):
+			near = append(near, c.NodeID) // the owner was removed, or was scaled up
+		}
+	}
+	return found, near
+}
+
+// keeps reports whether the last task in a slot had a separate copy of a volume that may hold data.
+func (l Locator) keeps(t *store.Task, name string) bool {
+	c := l.view.Volume(name, l.previousNode(t))
+	if c == nil || c.Released || c.Stale || len(c.Services) > 0 {
+		return false
+	}
+	age := max(time.Since(c.Appeared), time.Since(l.view.Service(t.ServiceID).CreatedAt))
+	return c.Appeared.IsZero() || age > firstDeploy && slices.Contains(Written(l.view, t), name)
+}
+
+// promised returns the copy of a volume that the task of another service is about to own, if t may join it. The copy is not stored.
+func (l Locator) promised(name string, t *store.Task) []*store.Volume {
+	v := l.view
+	if !accompanies(v, v.Service(t.ServiceID)) {
+		return nil
+	}
+	allowed := allowedBy(v, &v.Spec(t.ServiceID, t.SpecVersion).Template)
+	for _, s := range l.sharers()[name] {
+		if s.ID == t.ServiceID || !claims(v, s, name) {
+			continue
+		}
+		for _, id := range nodesOf(v, s) {
+			if c := (&store.Volume{Name: name, NodeID: id, Hostname: nodeName(v, id)}); allowed(c) {
+				return []*store.Volume{c}
+			}
+		}
+	}
+	return nil
+}
+
+// nodesOf returns the nodes of those tasks of a service that run or are about to, the newest task first.
+func nodesOf(v *store.View, s *store.Service) (ids []string) {
+	tasks := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool { return !tasklife.Wanted(t) || !tasklife.Placed(t) || tasklife.Ended(t) })
+	slices.SortFunc(tasks, func(a, b *store.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
+	for _, t := range tasks {
+		ids = append(ids, t.NodeID)
+	}
+	return ids
+}
+
+// holder returns which of several replicas stays with the data that their service has on a node: one that is or was there, or else the
+// first one without a node.
+func (l Locator) holder(s *store.Service, nodeID string) int {
+	key := [2]string{s.ID, nodeID}
+	if _, known := l.holders[key]; !known {
+		distance := func(t *store.Task) int {
+			return slices.Index([]bool{t.NodeID == nodeID, t.NodeID == "" && l.previousNode(t) == nodeID, t.NodeID == "", true}, true)
+		}
+		tasks := slices.DeleteFunc(l.view.TasksOfService(s.ID), func(t *store.Task) bool { return !tasklife.Wanted(t) || t.Hook() })
+		if len(tasks) == 0 {
+			return 1
+		}
+		l.holders[key] = slices.MinFunc(tasks, func(a, b *store.Task) int {
+			return cmp.Or(cmp.Compare(distance(a), distance(b)), cmp.Compare(a.Slot, b.Slot))
+		}).Slot
+	}
+	return l.holders[key]
+}
+
+// HasData reports whether a task mounts a copy that its service owns.
+func HasData(v *store.View, t *store.Task) bool {
+	s := v.Service(t.ServiceID)
+	return s != nil && slices.ContainsFunc(Mounted(v, t), func(name string) bool {
+		c := v.Volume(name, t.NodeID)
+		return c != nil && !c.Remote && slices.Contains(c.Services, s.Spec.Name)
+	})
+}
