@@ -64,8 +64,8 @@ func releaseCommand(dockerCLI command.Cli) *cobra.Command {
 	var node string
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "release [OPTIONS] VOLUME", Short: "Let a task start on another node, without the data in its volume", Args: cli.ExactArgs(1),
-		Long: "Let a task that waits for the node with its volume start on another node, with an empty volume.\n" +
+		Use: "release [OPTIONS] VOLUME", Short: "Let a task start without the data in its volume", Args: cli.ExactArgs(1),
+		Long: "Let a task that waits for its volume, or for the node with it, start with an empty volume.\n" +
 			"The data stays on the old node. If another node has a volume of the same name, the task uses that one.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return volumes.Release(cmd.Context(), dockerCLI, args[0], node, yes)

@@ -84,6 +84,8 @@ type Config struct {
 	Images images.Store
 	// Archives passes exports and imports of volumes on to nodes. If it is nil, they fail.
 	Archives *archive.Streams
+	// Custodian keeps prunes from the data of services. It may be nil.
+	Custodian engine.Custodian
 	// View returns what this node knows of the swarm, also as a worker. It may be nil.
 	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
@@ -126,6 +128,7 @@ func New(c Config) *Server {
 		c.View = func() agent.View { return agent.View{} }
 	}
 	e := engine.New(c.Engine, c.Logger)
+	e.Custodian = c.Custodian
 	s := &Server{
 		engine: e, version: c.Version, log: c.Logger, bodyTimeout: wire.BodyTimeout, anyOrigin: c.AnyOrigin, trusts: c.Trusts, trustInterval: trustInterval,
 		forwardToNode: member.Streaming(c.Node, mesh.ForwardToNode),

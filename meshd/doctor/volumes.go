@@ -5,6 +5,16 @@ func WaitingForVolume(task, reason, advice string) Finding {
 	return problem("volumes", advice, "task %s waits: %s", task, reason)
 }
 
+// WrongData reports a volume that is missing or split. If that is harmless, it is only advice.
+func WrongData(says, advice string, harmless bool) Finding {
+	if !harmless {
+		return VolumeTrouble(says, advice)
+	}
+	f := passed("volumes", "%s", says)
+	f.Advice = advice
+	return f
+}
+
 // UnpinnedVolumes advises a swarm of an earlier version to keep the tasks of services with their volumes.
 func UnpinnedVolumes(services []string) Finding {
 	f := passed("volumes", "if their node is down or drained, tasks of %s start elsewhere with empty volumes", some(services))

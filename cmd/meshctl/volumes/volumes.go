@@ -44,6 +44,11 @@ func Print(dockerCLI command.Cli, format string, list []report.Volume) error {
 
 func volumeNotes(v report.Volume) string {
 	var notes []string
+	if v.Replaced {
+		notes = append(notes, "MISSING: another volume has its name")
+	} else if v.Missing {
+		notes = append(notes, "MISSING")
+	}
 	if v.NodeState != swarm.NodeStateReady {
 		notes = append(notes, "node is "+string(v.NodeState))
 	}
@@ -106,9 +111,14 @@ func Release(ctx context.Context, dockerCLI command.Cli, name, node string, yes 
 
 // releaseWarning says what happens if a copy is released.
 func releaseWarning(c report.Volume) string {
-	text := fmt.Sprintf("The data in volume %s stays on node %s (%s). Tasks of %s may then start with ",
-		c.Name, c.Hostname, c.NodeState, cmp.Or(strings.Join(c.Services, ", "), "any service"))
+	text := fmt.Sprintf("The data in volume %s stays on node %s (%s).", c.Name, c.Hostname, c.NodeState)
+	if c.Missing {
+		text = fmt.Sprintf("Volume %s is missing on node %s, and is given up. Its backups stay.", c.Name, c.Hostname)
+	}
+	text += fmt.Sprintf(" Tasks of %s may then start with ", cmp.Or(strings.Join(c.Services, ", "), "any service"))
 	switch {
+	case c.Replaced:
+		text += "the OTHER volume that now has its name there."
 	case len(c.Others) > 0:
 		text += "the separate copy on " + strings.Join(c.Others, " or ") + "."
 	case len(c.Stale) > 0:

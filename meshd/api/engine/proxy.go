@@ -28,6 +28,9 @@ import (
 // Engine is a client and a proxy for the node's Docker Engine. The proxy also supports upgraded connections,
 // such as those of exec, attach and builds.
 type Engine struct {
+	// Custodian is optional. Set it before the first request.
+	Custodian Custodian
+
 	path      string
 	transport *http.Transport
 	proxy     *httputil.ReverseProxy

@@ -12,5 +12,6 @@ func (e *Engine) Routes() []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(get, "/system/df", e.systemDF),
 		wire.NewRoute(post, "/volumes/create", e.volumeCreate), wire.NewRoute(post, "/volumes/prune", e.volumePrune), wire.NewRoute(http.MethodPut, "/volumes/**", clusterVolume),
+		wire.NewRoute(http.MethodDelete, "/volumes/*", e.volumeRemove),
 	}
 }

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path"
 	"time"
 
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // errClusterVolume is the error for cluster volumes, which need the engine's own swarm mode.
@@ -31,6 +33,37 @@ func (e *Engine) volumeCreate(w http.ResponseWriter, r *http.Request) error {
 		return errClusterVolume
 	}
 	return e.Forward(w, wire.WithBody(r, body))
+}
+
+// Custodian knows which volumes of this node have data of the cluster.
+type Custodian interface {
+	// ProtectedVolumes returns the names of those that a prune must spare.
+	ProtectedVolumes(ctx context.Context) ([]string, error)
+	// GiveUpVolume calls remove, which reports whether the volume is gone, and tells the managers that a user has asked for that. It
+	// reports whether they had a record of it.
+	GiveUpVolume(ctx context.Context, name string, remove func() bool) bool
+}
+
+// volumeRemove tells the cluster that the tasks of a volume may start afresh. That holds also if the volume is already gone.
+func (e *Engine) volumeRemove(w http.ResponseWriter, r *http.Request) (err error) {
+	name := path.Base(r.URL.Path)
+	if e.Custodian == nil || volumes.Anonymous(name) {
+		return e.Forward(w, r)
+	}
+	var status int
+	var header http.Header
+	var body []byte
+	known := e.Custodian.GiveUpVolume(r.Context(), name, func() bool {
+		status, header, body, err = e.Fetch(r)
+		return status == http.StatusNoContent || status == http.StatusNotFound
+	})
+	if err != nil {
+		return err
+	}
+	if known {
+		status, body = http.StatusNoContent, nil
+	}
+	return WriteResponse(w, status, header, body)
 }
 
 // clusterVolume handles updates of volumes, which Docker supports only for cluster volumes.

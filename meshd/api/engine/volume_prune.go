@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/moby/moby/api/types/volume"
@@ -21,14 +22,11 @@ var anonymousPrune = wire.V(1, 42)
 // shows that a volume is anonymous.
 const anonymousLabel = "com.docker.volume.anonymous"
 
-// volumePrune keeps named volumes on older engines if the client uses a version of the API that does so.
+// volumePrune spares the data of the cluster. On older engines, it keeps all named volumes if the client's version of the API does so.
 func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
 	older, err := e.olderThan(r, anonymousPrune)
 	if err != nil {
 		return err
-	}
-	if !older {
-		return e.Forward(w, wire.WithVersion(r))
 	}
 	// As in the engine, filters of a form in the body take precedence over those in the query.
 	r.Body = http.MaxBytesReader(w, r.Body, wire.MaxBody)
@@ -46,15 +44,23 @@ func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	delete(f, "all") // unknown to the older engine
-	if all {
-		return e.Forward(w, wire.WithQuery(wire.WithBody(r, nil), url.Values{"filters": {f.Encode()}}))
+	if v, versioned := wire.RequestVersion(r.Context()); versioned && v.Less(anonymousPrune) {
+		all = true
 	}
-	report, err := e.pruneAnonymous(r.Context(), f)
-	if err != nil {
-		return err
+	if older {
+		delete(f, "all") // unknown to that engine
 	}
-	wire.Reply(w, http.StatusOK, report)
+	var names []string
+	spared := false
+	if all || older {
+		if names, spared, err = e.prunable(r.Context(), f, all); err != nil {
+			return err
+		}
+	}
+	if !spared && (all || !older) {
+		return e.Forward(w, wire.WithVersion(wire.WithQuery(wire.WithBody(r, nil), url.Values{"filters": {f.Encode()}})))
+	}
+	wire.Reply(w, http.StatusOK, e.removeUnused(r.Context(), names))
 	return nil
 }
 
@@ -74,24 +80,38 @@ func includesNamed(f wire.Filters) (bool, error) {
 	}
 }
 
-// pruneAnonymous removes the unused anonymous volumes that match the filters. The engine does not remove a volume
-// that a container has started to use in the meantime.
-func (e *Engine) pruneAnonymous(ctx context.Context, f wire.Filters) (report volume.PruneReport, err error) {
+// prunable returns the unused volumes that a prune removes, and whether the node has any that it has to spare. Those that are in use
+// count, since they may be unused a moment later.
+func (e *Engine) prunable(ctx context.Context, f wire.Filters, named bool) (names []string, spared bool, err error) {
 	var unused struct{ Volumes []volume.Volume }
 	if err := e.Get(ctx, "/volumes?filters="+url.QueryEscape(`{"dangling":["true"]}`), &unused); err != nil {
-		return report, err
+		return nil, false, err
 	}
-	var names []string
+	var protected []string
+	if named && e.Custodian != nil {
+		if protected, err = e.Custodian.ProtectedVolumes(ctx); err != nil {
+			return nil, false, fault.New(http.StatusServiceUnavailable,
+				`nothing was pruned, because only a manager knows which volumes have the data of services (%v): try again, or use "docker volume rm"`, err)
+		}
+	}
 	for _, v := range unused.Volumes {
 		_, labelled := v.Labels[anonymousLabel]
-		anonymous := v.Driver == "local" && (labelled || volumes.Anonymous(v.Name))
-		excluded := len(f["label!"]) > 0 && f.MatchLabels("label!", v.Labels)
-		if anonymous && !excluded && f.MatchLabels("label", v.Labels) {
+		excluded := len(f["label!"]) > 0 && f.MatchLabels("label!", v.Labels) || !f.MatchLabels("label", v.Labels)
+		switch {
+		case v.Labels[volumes.LabelFormer] != "" || slices.Contains(protected, v.Name):
+			spared = true
+		case excluded || v.Driver != "local" || len(v.Options) > 0: // as in the engine
+		case named || labelled || volumes.Anonymous(v.Name):
 			names = append(names, v.Name)
 		}
 	}
+	return names, spared || len(protected) > 0, nil
+}
+
+// removeUnused removes volumes, except for those that a container has started to use in the meantime.
+func (e *Engine) removeUnused(ctx context.Context, names []string) (report volume.PruneReport) {
 	if len(names) == 0 {
-		return report, nil
+		return report
 	}
 	sizes, err := e.VolumeSizes(ctx)
 	if err != nil {
@@ -105,5 +125,5 @@ func (e *Engine) pruneAnonymous(ctx context.Context, f wire.Filters) (report vol
 		report.VolumesDeleted = append(report.VolumesDeleted, name)
 		report.SpaceReclaimed += sizes[name]
 	}
-	return report, nil
+	return report
 }

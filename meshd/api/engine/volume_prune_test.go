@@ -1,6 +1,8 @@
 package engine_test
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"net/url"
 	"slices"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/moby/moby/api/types/volume"
 
+	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
@@ -75,5 +78,58 @@ func TestVolumePruneReport(t *testing.T) {
 	r.Do("POST", "/v1.52/volumes/prune", form, "Content-Type", "application/x-www-form-urlencoded").Want(200, "")
 	if len(r.Engine.Volumes) != 1 {
 		t.Error("the filters in the form were ignored")
+	}
+}
+
+// custodian protects the volume "data", or fails.
+type custodian struct {
+	err     error
+	givenUp chan string
+}
+
+func (c custodian) ProtectedVolumes(context.Context) ([]string, error) {
+	return []string{"data"}, c.err
+}
+
+func (c custodian) GiveUpVolume(_ context.Context, name string, remove func() bool) bool {
+	if remove() {
+		c.givenUp <- name
+	}
+	return false
+}
+
+func TestVolumePruneSparesTheDataOfServices(t *testing.T) {
+	all := "/v1.52/volumes/prune?filters=" + url.QueryEscape(`{"all":["true"]}`)
+	for _, c := range []struct {
+		path   string
+		err    error
+		status int
+		left   string
+	}{
+		{all, nil, 200, "data data.old"},
+		{"/v1.41/volumes/prune", nil, 200, "data data.old"},
+		{all, errors.New("no manager"), 503, "data data.old junk"},
+		{"/v1.52/volumes/prune", errors.New("no manager"), 200, "data data.old junk"},
+	} {
+		for _, version := range []wire.Version{{}, wire.V(1, 51)} {
+			r := apitest.New(t, func(cfg *api.Config) { cfg.Custodian = custodian{err: c.err} })
+			r.Engine.Version = version
+			r.Engine.Volumes = map[string]map[string]string{"data": {}, "data.old": {"mesh.former-volume": "data"}, "junk": {}}
+			r.Do("POST", c.path, nil).Want(c.status, "")
+			if left := strings.Join(slices.Sorted(maps.Keys(r.Engine.Volumes)), " "); left != c.left {
+				t.Errorf("%s on %v: %q are left, want %q", c.path, version, left, c.left)
+			}
+		}
+	}
+}
+
+func TestOnlyARemovedVolumeIsGivenUp(t *testing.T) {
+	c := custodian{givenUp: make(chan string, 2)}
+	r := apitest.New(t, func(cfg *api.Config) { cfg.Custodian = c })
+	r.Engine.Volumes = map[string]map[string]string{"data": {}, "used": {"busy": "1"}}
+	r.Do("DELETE", "/volumes/used", nil).Want(409, "in use")
+	r.Do("DELETE", "/volumes/data", nil).Want(204, "")
+	if len(c.givenUp) != 1 || <-c.givenUp != "data" {
+		t.Error("want only the volume data to be given up")
 	}
 }

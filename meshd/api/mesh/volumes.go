@@ -48,7 +48,7 @@ func volumeOf(v *store.View, c *store.Volume, copies []*store.Volume) Volume {
 		out.NodeState = n.Status.State
 	}
 	out.Removed = slices.DeleteFunc(slices.Clone(c.Services), func(name string) bool { return v.ServiceByName(name) != nil })
-	out.Invalid = c.Stale
+	out.Invalid, out.Missing, out.Replaced = c.Stale, c.Missing, volumes.TakesReplacement(v, c)
 	if op := volumes.OpOn(v, c.Name, c.NodeID); op != nil {
 		out.Operation = string(op.Action)
 	}
@@ -64,7 +64,7 @@ func hostsOf(copies []*store.Volume, match func(*store.Volume) bool) (out []stri
 		if len(out) == maxOthers {
 			break
 		}
-		if !c.Remote && !c.Stale && match(c) {
+		if !c.Remote && !c.Stale && !c.Missing && match(c) {
 			out = append(out, c.Hostname)
 		}
 	}
@@ -204,7 +204,8 @@ func (h *Handlers) adoptVolumes(w http.ResponseWriter, r *http.Request, c member
 	return nil
 }
 
-// volumeFindings returns a finding for each task that waits for its volume, and one if tasks may lose theirs because of the swarm's age.
+// volumeFindings returns a finding for each volume that is missing or split, for each task that waits for its volume, and one if tasks may
+// lose theirs because of the swarm's age.
 func volumeFindings(c member.Control) (out []doctor.Finding) {
 	c.Store().View(func(v *store.View) {
 		for _, n := range v.Nodes() {
@@ -212,19 +213,25 @@ func volumeFindings(c member.Control) (out []doctor.Finding) {
 				out = append(out, doctor.FullDisk(n.Hostname(), why))
 			}
 		}
+		problems := volumes.Problems(v)
+		for _, p := range problems {
+			out = append(out, doctor.WrongData(p.Says, p.Advice, p.Harmless))
+		}
 		var unprotected []string
 		for _, s := range v.Services() {
 			for _, reason := range volumes.IgnoredOptions(v, s, services.Tasks(s.Spec.Mode, 0)) {
 				out = append(out, doctor.IgnoredVolumeOptions(s.Spec.Name, reason, volumes.OptionsAdvice))
 			}
-			if len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) == 0 {
+			if !volumes.HasAny(&s.Spec.TaskTemplate) {
 				continue
 			}
-			if value := s.Spec.Labels[label.Volume]; value != volumes.Pinned && value != volumes.Anywhere {
+			if value := s.Spec.Labels[label.Volume]; value != volumes.Pinned && value != volumes.Anywhere && len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) > 0 {
 				unprotected = append(unprotected, s.Spec.Name)
 			}
 			for _, t := range v.TasksOfService(s.ID) {
-				if reason, advice := scheduler.WaitsForVolume(t.Status.Err); reason != "" && tasklife.Wanted(t) && !tasklife.Placed(t) {
+				reason, advice := scheduler.WaitsForVolume(t.Status.Err)
+				reported := slices.ContainsFunc(problems, func(p volumes.Problem) bool { return !p.Harmless && strings.HasPrefix(p.Says, reason) })
+				if reason != "" && !reported && tasklife.Wanted(t) && !tasklife.Placed(t) {
 					out = append(out, doctor.WaitingForVolume(strings.TrimSuffix(lookup.TaskName(v, t), "."+t.ID), reason, advice))
 				}
 			}

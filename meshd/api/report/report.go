@@ -41,6 +41,9 @@ type Volume struct {
 	// Invalid is set if no task may start on this copy. Operation is the action of the operation that works on it, if there is one.
 	Invalid   bool   `json:",omitempty"`
 	Operation string `json:",omitempty"`
+	// Missing is set if the node no longer has the data, and Replaced if a release gives the tasks another volume of this name there.
+	Missing  bool `json:",omitempty"`
+	Replaced bool `json:",omitempty"`
 	// KeptBy is the action that has set this former data aside, as long as its operation is listed.
 	KeptBy string `json:",omitempty"`
 	// Expires is when this old copy of a moved volume is removed.
