@@ -60,7 +60,7 @@ func explainLoss(v *store.View, h volumes.Home) (reason string, until time.Time)
 func explainNode(n *node, req *requirements) (why, remedy string) {
 	switch {
 	case n == nil:
-		return "which was removed from the swarm", "let the machine join again"
+		return "which was removed from the swarm", "let the machine join again with its old disk"
 	case !up(n.Node):
 		return "which " + unavailable(n.Node), "bring the node back"
 	case !placement.Open(n.Node):

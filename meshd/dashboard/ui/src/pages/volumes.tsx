@@ -22,6 +22,7 @@ export interface Volume {
   Remote?: boolean
   Released?: boolean
   Invalid?: boolean
+  Missing?: boolean
   Operation?: string
   /** Others are nodes with a separate volume of the same name. */
   Others?: string[] | null
@@ -34,6 +35,7 @@ export interface Volume {
 const keyOf = (v: Volume) => `${v.NodeID} ${v.Name}`
 
 function healthOf(v: Volume): Health {
+  if (v.Missing) return { level: "error", says: "missing" }
   if (v.Released) return { level: "idle", says: "released" }
   if (v.Invalid) return { level: "idle", says: "not the valid copy" }
   if (v.Remote) return { level: "ok", says: "remote storage" }
