@@ -61,11 +61,17 @@ func (s Shift) value(x Xattr, mapped func(id, root uint32) uint32) []byte {
 	return v
 }
 
-// ofHost reports whether an attribute belongs to the host or its file system. XFS shows ACLs a second time as trusted.SGI_ACL_*.
-// NFSv4 shows an ACL on every file, which can neither be removed nor stored on a local disk.
+// HostAttributes returns patterns for the attributes that belong to the host or its file system. XFS shows ACLs a second time as
+// trusted.SGI_ACL_*. NFSv4 shows an ACL on every file, which can neither be removed nor stored on a local disk.
+func HostAttributes() []string {
+	return []string{"security.selinux", "security.evm", "system.nfs4_acl", "system.nfs4_dacl", "system.nfs4_sacl", "btrfs.*", "trusted.SGI_ACL_*"}
+}
+
 func ofHost(name string) bool {
-	return slices.Contains([]string{"security.selinux", "security.evm", "system.nfs4_acl", "system.nfs4_dacl", "system.nfs4_sacl"}, name) ||
-		strings.HasPrefix(name, "btrfs.") || strings.HasPrefix(name, "trusted.SGI_ACL_")
+	return slices.ContainsFunc(HostAttributes(), func(pattern string) bool {
+		prefix, wildcard := strings.CutSuffix(pattern, "*")
+		return name == pattern || wildcard && strings.HasPrefix(name, prefix)
+	})
 }
 
 // xattrNames returns the sorted names of the attributes that are copied.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/orchestrator/volumes/mirror"
 )
 
 // maxStall ends a backup that makes no progress.
@@ -87,6 +89,10 @@ func (p Program) Restore(ctx context.Context, repo Repository, id, dir string, p
 	}
 	// restic does not restore the attributes of the target itself, so the volume is below it.
 	args := []string{"restore", id, "--target=/", "--include=" + dataDir, "--sparse", "--verify", "--no-lock"}
+	// restic removes the attributes that the snapshot lacks, and SELinux lets nobody remove a label.
+	for _, pattern := range mirror.HostAttributes() {
+		args = append(args, "--exclude-xattr="+pattern)
+	}
 	m, err := p.follow(ctx, repo, command{args: args, volume: dir, restore: true, urgent: true}, progress)
 	if err == nil && m.Entries == 0 {
 		return fmt.Errorf("snapshot %.8s has no directory %s", id, dataDir)

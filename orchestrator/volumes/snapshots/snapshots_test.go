@@ -18,6 +18,8 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/mirror"
+	"github.com/meshd/meshd/orchestrator/volumes/restic"
+	"github.com/meshd/meshd/orchestrator/volumes/restic/restictest"
 )
 
 func (r *rig) describe(dir string) string {
@@ -52,6 +54,20 @@ func TestExact(t *testing.T) {
 				t.Errorf("%s: got\n%swant\n%s", mode, got, want)
 			}
 		}
+	}
+}
+
+func TestRestoreLeavesLabelsToTheHost(t *testing.T) {
+	r := newRig(t)
+	const name, label = "security.selinux", "system_u:object_r:container_file_t:s0\x00"
+	r.write("a", "text")
+	r.must(r.backUp(Backup{Mode: Live}, "a"))
+	dir := t.TempDir()
+	r.must(unix.Setxattr(dir, name, []byte(label), 0))
+	repo := restic.Repository{Handler: r, Password: "test"}
+	r.must(restictest.Program(t).Restore(t.Context(), repo, r.volume("a").Snapshot, dir, func(int64, int64) {}))
+	if _, err := unix.Getxattr(dir, name, nil); err != nil {
+		t.Errorf("the restore has removed the label: %v", err)
 	}
 }
 
