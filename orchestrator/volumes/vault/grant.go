@@ -88,7 +88,7 @@ func (v *Vault) Grant(ctx context.Context, path, node string, access Access) (*G
 	ctx, end := context.WithCancelCause(ctx)
 	g := &Grant{
 		Password: rand.Text(), repository: repository{t, path, v.keyOf(t).derive("repository " + path)},
-		vault: v, node: node, token: rand.Text(), access: access, memory: semaphore.NewWeighted(maxFile),
+		vault: v, node: node, token: rand.Text(), access: access, memory: semaphore.NewWeighted(grantMemory),
 		end: end, cause: func() error { return context.Cause(ctx) }, onEnd: func(f func()) func() bool { return context.AfterFunc(ctx, f) },
 		closed: make(chan struct{}), snapshots: map[string][]byte{}, mended: mended,
 	}

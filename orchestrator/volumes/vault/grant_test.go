@@ -88,6 +88,32 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
+func TestLargeUploads(t *testing.T) {
+	t.Parallel()
+	r := inFolder(t)
+	g := r.give(Append)
+	r.upload(g, "data", make([]byte, grantMemory+1))
+	announce := func(size int64) int {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		w, req := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
+		req.ContentLength = size
+		g.serve(w, req, "data/"+hash(nil))
+		return w.Code
+	}
+	if !r.large.TryAcquire(maxFile) {
+		t.Fatal("the upload has kept its memory")
+	}
+	if announce(maxFile) == http.StatusBadRequest {
+		t.Error("a body was read while other uploads had all memory")
+	}
+	r.upload(g, "data", []byte("small"))
+	if code := announce(maxFile + 1); code != http.StatusForbidden {
+		t.Errorf("status %d, want one at which restic gives up", code)
+	}
+	wantError(t, g.Err(), "too many files")
+}
+
 func TestStalledUploadEndsWithGrant(t *testing.T) {
 	t.Parallel()
 	g := inFolder(t).give(Append)
@@ -98,8 +124,8 @@ func TestStalledUploadEndsWithGrant(t *testing.T) {
 	defer conn.Close()
 	fmt.Fprintf(conn, "POST /data/%s HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n", hash(nil))
 	idle := func() (free bool) {
-		if free = g.memory.TryAcquire(maxFile); free {
-			g.memory.Release(maxFile)
+		if free = g.memory.TryAcquire(grantMemory); free {
+			g.memory.Release(grantMemory)
 		}
 		return free
 	}

@@ -18,8 +18,13 @@ import (
 )
 
 const (
-	// maxFile limits a file, and all uploads of a grant in progress, in bytes. Those of restic have about 16 MiB.
-	maxFile = 64 << 20
+	// maxFile limits a file in bytes, and the sum of those in progress that exceed grantMemory. restic never splits the listing of a
+	// directory, which has about 80 bytes for each entry.
+	maxFile = 256 << 20
+	// largeTimeout limits the upload of such a file, because other nodes may be waiting for its memory.
+	largeTimeout = 20 * time.Minute
+	// grantMemory limits the other uploads of a grant in progress, in bytes. Those of restic have about 16 MiB.
+	grantMemory = 64 << 20
 	// minRequest is what each request counts towards that limit.
 	minRequest = 1 << 20
 	// maxFiles limits the files that are listed or uploaded, which allows 30 TB in a repository.
@@ -27,6 +32,8 @@ const (
 	// maxSnapshots limits the snapshots of a grant.
 	maxSnapshots = 16
 )
+
+var errTooLarge = fmt.Errorf("a directory of the volume has too many files, since its listing exceeds %d MiB: spread them over subdirectories", maxFile>>20)
 
 // refusal is the status for a wrong request. restic does not repeat requests that are forbidden.
 type refusal int
@@ -84,17 +91,17 @@ func (g *Grant) failed(err error) refusal {
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		return http.StatusInsufficientStorage
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS), errors.Is(err, errLockLost):
+	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS), errors.Is(err, errLockLost), errors.Is(err, errTooLarge):
 		return errForbidden
 	}
 	return http.StatusBadGateway
 }
 
 func (g *Grant) route(w http.ResponseWriter, r *http.Request, file string) error {
-	if g.cause() != nil || r.ContentLength > maxFile {
+	if g.cause() != nil {
 		return errForbidden
 	}
-	weight := max(r.ContentLength, minRequest)
+	weight := min(max(r.ContentLength, minRequest), grantMemory)
 	if err := g.memory.Acquire(r.Context(), weight); err != nil {
 		return err
 	}
@@ -114,7 +121,7 @@ func (g *Grant) route(w http.ResponseWriter, r *http.Request, file string) error
 	case kind == "locks": // the grant has its own
 		return nil
 	case r.Method == http.MethodPost && kind != "keys" && (g.access == Append || g.access.exclusive()):
-		return g.put(r, kind, id)
+		return g.put(w, r, kind, id)
 	case r.Method == http.MethodDelete && (kind == "data" || kind == "index") && g.access.exclusive():
 		return g.remove(r.Context(), kind, id)
 	}
@@ -228,9 +235,20 @@ func parseRange(header string) (offset, length int64, err error) {
 }
 
 // put stores a file if its name is its hash. So a file can be replaced only by itself.
-func (g *Grant) put(r *http.Request, kind, id string) error {
+func (g *Grant) put(w http.ResponseWriter, r *http.Request, kind, id string) error {
 	if r.ContentLength <= 0 || kind == "snapshots" && r.ContentLength > maxSmall {
 		return errForbidden
+	}
+	if r.ContentLength > maxFile {
+		_, _ = io.Copy(io.Discard, r.Body) // restic would repeat an upload that breaks off
+		return errTooLarge
+	}
+	if r.ContentLength > grantMemory {
+		if err := g.vault.large.Acquire(r.Context(), r.ContentLength); err != nil {
+			return err
+		}
+		defer g.vault.large.Release(r.ContentLength)
+		http.NewResponseController(w).SetReadDeadline(time.Now().Add(largeTimeout))
 	}
 	data := make([]byte, r.ContentLength)
 	if _, err := io.ReadFull(r.Body, data); err != nil || hash(data) != id {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/meshd/meshd/orchestrator/filestore"
 	"github.com/meshd/meshd/orchestrator/rpc"
@@ -43,6 +44,8 @@ type Vault struct {
 	cfg Config
 	// writing counts the bytes of the uploads that are being stored.
 	writing atomic.Int64
+	// large limits the bytes of the uploads that exceed grantMemory.
+	large *semaphore.Weighted
 	// repaired has the time of the last check whose findings are repaired, by path.
 	repaired sync.Map
 
@@ -59,7 +62,7 @@ type Vault struct {
 
 // New returns a Vault.
 func New(cfg Config) *Vault {
-	return &Vault{cfg: cfg, grants: map[string]*Grant{}, lists: map[string]map[string]entry{}}
+	return &Vault{cfg: cfg, large: semaphore.NewWeighted(maxFile), grants: map[string]*Grant{}, lists: map[string]map[string]entry{}}
 }
 
 // target is an open target.
