@@ -64,6 +64,7 @@ func targetSetCommand(dockerCLI command.Cli) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.PasswordFile, "password-file", "", `File with the password, or "-" (default: the present one, or a random one)`)
 	cmd.Flags().BoolVarP(&o.Force, "force", "f", false, forgetPasswordHelp)
+	cmd.Flags().BoolVar(&o.New, "new", false, "Start an empty target in the place of one that is lost")
 	addS3Flags(cmd.Flags(), &o.S3)
 	return cmd
 }

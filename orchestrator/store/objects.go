@@ -89,6 +89,8 @@ type Cluster struct {
 	Backups []BackupSchedule `json:",omitempty"`
 	// BackupTarget is where volumes are backed up, or nil. It needs LevelKinds.
 	BackupTarget *BackupTarget `json:",omitempty"`
+	// FormerTargets are the places of the last targets that had backups when the cluster left them.
+	FormerTargets []string `json:",omitempty"`
 	// Restored is when the cluster was restored from a backup, or zero if it was not.
 	Restored time.Time `json:",omitzero"`
 }

@@ -24,12 +24,12 @@ import (
 // TargetOptions contains the flags for a new backup target.
 type TargetOptions struct {
 	PasswordFile string
-	Force        bool
+	Force, New   bool
 	S3           backups.S3Options
 }
 
 func (o TargetOptions) request(place string, stdin io.Reader) (req report.SetBackupTarget, err error) {
-	req.Force = o.Force
+	req.Force, req.New = o.Force, o.New
 	if bucket, ok := strings.CutPrefix(place, backups.S3Scheme); ok {
 		req.S3, err = o.S3.Folder(bucket)
 	} else if req.Folder = place; o.S3 != (backups.S3Options{}) {

@@ -38,6 +38,8 @@ type SetBackupTarget struct {
 	Password string `json:",omitempty"`
 	// Force allows the swarm to forget the password of its present backups.
 	Force bool `json:",omitempty"`
+	// New allows an empty target in a place where the swarm has had one.
+	New bool `json:",omitempty"`
 }
 
 // ForgetBackups is the request to remove backups. It has exactly one of IDs, Before and All.

@@ -21,7 +21,7 @@ func setTarget(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	if err := wire.DecodeBody(w, r, &req); err != nil {
 		return err
 	}
-	setting, err := c.Vault().Set(r.Context(), store.BackupTarget{Folder: req.Folder, S3: req.S3, Password: req.Password}, req.Force)
+	setting, err := c.Vault().Set(r.Context(), store.BackupTarget{Folder: req.Folder, S3: req.S3, Password: req.Password}, vault.Consent{Force: req.Force, New: req.New})
 	if err != nil {
 		return err
 	}

@@ -152,7 +152,7 @@ func TestTargetMovesDuringBackup(t *testing.T) {
 	r, moved := inFolder(t), t.TempDir()
 	must(t, os.CopyFS(moved, os.DirFS(r.target.Folder)))
 	g := r.give(Append)
-	_, err := r.Set(t.Context(), store.BackupTarget{Folder: moved}, false)
+	_, err := r.Set(t.Context(), store.BackupTarget{Folder: moved}, Consent{})
 	must(t, err)
 	wantError(t, g.Accept(t.Context(), backupOf(r.upload(g, "snapshots", g.master.seal("x")), "")), "has changed")
 }

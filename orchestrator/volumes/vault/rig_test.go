@@ -60,7 +60,7 @@ func newCluster(t testing.TB) *Vault {
 func newRig(t testing.TB, target store.BackupTarget) rig {
 	target.Password = password
 	r := rig{newCluster(t), t, target}
-	_, err := r.Set(t.Context(), target, false)
+	_, err := r.Set(t.Context(), target, Consent{})
 	must(t, err)
 	return r
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
 	"unicode"
@@ -27,6 +28,8 @@ const (
 	maxSmall = 64 << 10
 	// Limits of a password in bytes.
 	minPassword, maxPassword = 12, 1024
+	// maxFormer limits store.Cluster.FormerTargets.
+	maxFormer = 16
 )
 
 // marker is the content of markerFile.
@@ -64,9 +67,17 @@ type Setting struct {
 	Warnings  []string
 }
 
+// Consent is what a user allows Set to do.
+type Consent struct {
+	// Force lets it lose the password of existing backups.
+	Force bool
+	// New lets it start an empty target where the cluster has had one.
+	New bool
+}
+
 // Set tests a target from all managers, makes it that of the cluster, and reads which backups it has. Without a password, it keeps the
-// present one or generates the first. force allows it to lose the password of existing backups.
-func (v *Vault) Set(ctx context.Context, wanted store.BackupTarget, force bool) (s Setting, err error) {
+// present one or generates the first.
+func (v *Vault) Set(ctx context.Context, wanted store.BackupTarget, may Consent) (s Setting, err error) {
 	old, _ := v.current()
 	s.Generated = wanted.Password == "" && old.Password == ""
 	wanted.Password = cmp.Or(wanted.Password, old.Password, rand.Text())
@@ -78,7 +89,13 @@ func (v *Vault) Set(ctx context.Context, wanted store.BackupTarget, force bool) 
 	if err != nil {
 		return s, rpc.Errorf(errdefs.ErrInvalidArgument, "%v", err)
 	}
-	v.cfg.Store.View(func(view *store.View) { err = mayReplace(view, t.BackupTarget, force) })
+	if !exists && !may.New && v.knows(t, old) {
+		return s, rpc.Errorf(errdefs.ErrConflict, "the backup target that was in %s is not mounted or was emptied: bring it back, or add --new to start without its backups", t.place())
+	}
+	var leaves bool
+	v.cfg.Store.View(func(view *store.View) {
+		leaves, err = t.ID != old.ID && hasBackups(view), mayReplace(view, t.BackupTarget, may.Force)
+	})
 	if err != nil {
 		return s, err
 	}
@@ -88,13 +105,24 @@ func (v *Vault) Set(ctx context.Context, wanted store.BackupTarget, force bool) 
 	if err != nil {
 		return s, rpc.Errorf(errdefs.ErrInvalidArgument, "the target does not work: %v", err)
 	}
-	if err := v.replace(ctx, old, t.BackupTarget, force); err != nil {
+	if err := v.replace(ctx, old, t.BackupTarget, may.Force); err != nil {
 		return s, err
+	}
+	if leaves {
+		s.Warnings = append(s.Warnings, "this is another target, so the swarm no longer sees the backups that it had in "+old.place())
 	}
 	if err := v.Refresh(ctx); err != nil {
 		s.Warnings = append(s.Warnings, "not all of its backups could be listed: "+err.Error())
 	}
 	return s, nil
+}
+
+// knows reports whether t is in the place of the present target, or of a former one with backups.
+func (v *Vault) knows(t, present target) (known bool) {
+	resolved, _ := filepath.EvalSymlinks(t.Folder) // empty after an error
+	same := func(place string) bool { return place == t.place() || t.S3 == nil && place == resolved }
+	v.cfg.Store.View(func(view *store.View) { known = slices.ContainsFunc(view.Cluster().FormerTargets, same) })
+	return known || same(present.place())
 }
 
 // checkPassword refuses what restic would read differently from a file, which it trims.
@@ -125,7 +153,7 @@ func (v *Vault) identify(ctx context.Context, t *target, old target) (m marker, 
 	if err = t.files.List(ctx, listsDir, 1, func(string, int64) { used = true }); used {
 		err = fmt.Errorf("the target has backups, but its file %s is missing: bring that back, or use another folder", markerFile)
 	} else if t.S3 == nil && errors.Is(err, fs.ErrNotExist) {
-		err = fmt.Errorf("folder %q does not exist on this manager: create it on a file system that all managers share", t.Folder)
+		err = fmt.Errorf("folder %q does not exist on this manager: mount it, or create it on a file system that all managers share", t.Folder)
 	}
 	return m, false, err
 }
@@ -149,6 +177,11 @@ func (v *Vault) replace(ctx context.Context, old target, t store.BackupTarget, f
 			return err
 		}
 		next := *tx.Cluster()
+		former := slices.DeleteFunc(slices.Clone(next.FormerTargets), func(place string) bool { return place == old.place() })
+		if old.ID != "" && hasBackups(tx.View) {
+			former = append(former, old.place())
+		}
+		next.FormerTargets = former[max(len(former)-maxFormer, 0):]
 		if next.BackupTarget = &t; t.ID == "" {
 			next.BackupTarget = nil
 		}
@@ -162,8 +195,12 @@ func mayReplace(view *store.View, t store.BackupTarget, force bool) error {
 		return err
 	}
 	old := view.Cluster().BackupTarget
-	if force || old == nil || old.Password == t.Password || !slices.ContainsFunc(view.Repositories(), func(r *store.Repository) bool { return r.Newest.ID != "" }) {
+	if force || old == nil || old.Password == t.Password || !hasBackups(view) {
 		return nil
 	}
 	return rpc.Errorf(errdefs.ErrConflict, `the swarm would forget the password of its present backups: save it with "meshctl volume target password", then add --force`)
+}
+
+func hasBackups(view *store.View) bool {
+	return slices.ContainsFunc(view.Repositories(), func(r *store.Repository) bool { return r.Newest.ID != "" })
 }

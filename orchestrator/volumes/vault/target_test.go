@@ -10,6 +10,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/filestore/filestoretest"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/volumes/retention"
@@ -20,7 +21,7 @@ func TestSet(t *testing.T) {
 	r, ctx := inFolder(t), t.Context()
 	id, dir, empty := r.add(""), r.target.Folder, t.TempDir()
 	set := func(folder, password string) error {
-		_, err := r.Set(ctx, store.BackupTarget{Folder: folder, Password: password}, false)
+		_, err := r.Set(ctx, store.BackupTarget{Folder: folder, Password: password}, Consent{})
 		return err
 	}
 	wantError(t, set("relative", ""), "absolute")
@@ -48,6 +49,29 @@ func TestSet(t *testing.T) {
 	wantError(t, set(dir, ""), "is missing")
 }
 
+func TestSetWhileNotMounted(t *testing.T) {
+	t.Parallel()
+	for _, place := range []store.BackupTarget{{Folder: t.TempDir()}, {S3: new(filestoretest.Bucket(t))}} {
+		r, ctx, files := newRig(t, place), t.Context(), newTarget(place)
+		r.add("")
+		names, err := files.names(ctx, ownDir, maxFiles)
+		must(t, err)
+		for _, name := range names {
+			must(t, files.files.Remove(ctx, name))
+		}
+		if place.S3 == nil {
+			place.Folder += "/"
+		}
+		_, err = r.Set(ctx, place, Consent{Force: true})
+		wantError(t, err, "not mounted")
+		must(t, r.Unset(ctx, true))
+		_, err = r.Set(ctx, place, Consent{})
+		wantError(t, err, "not mounted")
+		_, err = r.Set(ctx, place, Consent{New: true})
+		must(t, err)
+	}
+}
+
 func TestOtherManagers(t *testing.T) {
 	t.Parallel()
 	v, n := newCluster(t), &store.Node{}
@@ -58,10 +82,10 @@ func TestOtherManagers(t *testing.T) {
 		*out.(*store.Attempt) = attempt(probeRequest{Folder: ownFolder, ID: in.(probeRequest).ID}.try(ctx))
 		return nil
 	}
-	_, err := v.Set(t.Context(), target, false)
+	_, err := v.Set(t.Context(), target, Consent{})
 	wantError(t, err, "does not see the same files")
 	v.cfg.Call = func(context.Context, string, string, any, any) error { return errors.New("no route") }
-	if s, err := v.Set(t.Context(), target, false); err != nil || len(s.Warnings) != 1 || !s.Generated {
+	if s, err := v.Set(t.Context(), target, Consent{}); err != nil || len(s.Warnings) != 1 || !s.Generated {
 		t.Errorf("%+v, %v, want a warning and a new password", s, err)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"path"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -94,11 +95,11 @@ func newTarget(t store.BackupTarget) target {
 }
 
 // place returns where the files are. A copy of a target has the same ID, but another place.
-func (t target) place() [3]string {
+func (t target) place() string {
 	if t.S3 != nil {
-		return [3]string{t.S3.Endpoint, t.S3.Bucket, t.S3.Folder}
+		return strings.TrimSuffix(t.S3.Endpoint, "/") + path.Join("/", t.S3.Bucket, t.S3.Folder)
 	}
-	return [3]string{t.Folder}
+	return path.Clean(t.Folder)
 }
 
 // open returns the target of the cluster, if this manager reaches it.

@@ -36,5 +36,7 @@ follow all-machines-2
 check "the old nodes are removed" remove_old_nodes
 for node in node2 node3; do on "$node" meshctl swarm join --token "$(meshctl swarm join-token -q manager)" "$(address node1)" >/dev/null; done
 follow all-machines-3
+meshctl service rm shop_db >/dev/null
+within meshctl volume forget shop_pgdata --all --yes >/dev/null # another guide starts a target in the same folder
 meshctl volume target rm --force >/dev/null
-rm -r /mnt/volumes
+within rm -r /mnt/volumes

@@ -14,5 +14,7 @@ check "the table is back" meshctl service exec shop_db psql -U postgres -c 'TABL
 follow consistency
 follow restore-without-meshd
 check "the backup has the dump" grep teapot restored/data/dump.sql
+meshctl service rm shop_db >/dev/null
+within meshctl volume forget shop_pgdata --all --yes >/dev/null # another guide starts a target in the same folder
 meshctl volume target rm --force >/dev/null
-rm -r /mnt/volumes
+within rm -r /mnt/volumes
