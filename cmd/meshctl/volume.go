@@ -18,7 +18,7 @@ import (
 // extendVolume adds the cluster's view of volumes to Docker's commands, which see only one node.
 func extendVolume(dockerCLI command.Cli, commands []*cobra.Command) {
 	volume := dockercmd.Find(commands, "volume")
-	volume.AddCommand(targetCommand(dockerCLI), volumeCheckCommand(dockerCLI), volumeForgetCommand(dockerCLI))
+	volume.AddCommand(targetCommand(dockerCLI), volumeCheckCommand(dockerCLI), volumeForgetCommand(dockerCLI), volumeAcceptCommand(dockerCLI))
 	volume.AddCommand(releaseCommand(dockerCLI), volumeExportCommand(dockerCLI), volumeImportCommand(dockerCLI))
 	volume.AddCommand(volumeBackupCommand(dockerCLI), volumeBackupsCommand(dockerCLI), volumeRestoreCommand(dockerCLI))
 	volume.AddCommand(moveCommands(dockerCLI)...)

@@ -93,3 +93,18 @@ func volumeForgetCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not ask for confirmation")
 	return cmd
 }
+
+func volumeAcceptCommand(dockerCLI command.Cli) *cobra.Command {
+	var what report.AcceptChange
+	var yes bool
+	cmd := &cobra.Command{
+		Use: "accept [OPTIONS] VOLUME", Short: "Let backups expire after a volume has shrunk or its retention has changed", Args: cli.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return volumes.Accept(cmd.Context(), dockerCLI, args[0], what, yes)
+		},
+	}
+	cmd.Flags().BoolVar(&what.Size, "size", false, "Accept that the volume has shrunk")
+	cmd.Flags().BoolVar(&what.Retention, "retention", false, "Apply a stricter mesh.backup.keep now")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not ask for confirmation")
+	return cmd
+}

@@ -140,6 +140,21 @@ groups:
           summary: A check has found damaged backups of volumes
           description: '"meshctl doctor" names the volume. Save its data with "meshctl volume export", and examine the storage of the target.'
 
+      - alert: MeshdVolumeShrunk
+        expr: max by (service) (meshd_volume_problems{kind="backup_shrunk"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A volume of service {{ $labels.service }} may have lost its data
+          description: '"meshctl doctor" names the volume and its last good backup.'
+
+      - alert: MeshdVolumeRetentionStricter
+        expr: max by (service) (meshd_volume_problems{kind="retention_stricter"}) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Service {{ $labels.service }} will soon keep fewer backups
+          description: '"meshctl doctor" says how to undo or confirm that.'
+
       - alert: MeshdVolumeBackupMaintenanceFails
         expr: max(meshd_volume_problems{kind=~"check_failed|check_overdue|prune_failed"}) > 0
         for: 1h

@@ -152,6 +152,8 @@ const (
 	BackupMode = "mesh.backup.mode"
 	// BackupMaxPause is how long that may take before the backup is given up.
 	BackupMaxPause = "mesh.backup.max-pause"
+	// BackupMayShrink is "true" if it is normal for the volumes to lose most of their data.
+	BackupMayShrink = "mesh.backup.may-shrink"
 )
 
 // Labels of containers that request more than Swarm offers. They are not service labels, because a change of them must update the tasks.

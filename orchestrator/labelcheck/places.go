@@ -35,6 +35,7 @@ var known = map[place][]string{
 		label.Balance, label.Affinity, label.Locality, label.Weight, label.Eject, label.EjectFor, label.Publish, label.Ingress, label.Egress, label.Ranges,
 		label.VIP, label.StableIP, label.DNSTTL, label.Fence, label.History, label.Reload, label.Rebalance, label.Volume,
 		label.VolumeMove, label.VolumeRate, label.VolumeKeep, label.Backup, label.BackupKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause,
+		label.BackupMayShrink,
 		label.After, label.PreStart, label.Once, label.AllowFrom, label.AllowTo, label.Policy,
 		label.Schedule, label.ScheduleTimezone, label.ScheduleConcurrency, label.ScheduleMissed, label.ScheduleHistory,
 		label.HTTPHost, label.HTTPPath, label.HTTPPort, label.HTTPTLS, label.HTTPAuth, label.HTTPAllow, label.HTTPUsers, label.HTTPForwardAuth,

@@ -33,6 +33,28 @@ type VolumeBackup struct {
 	Lineage string `json:",omitempty"`
 	// Group has the repositories of all volumes that were backed up together, separated by spaces.
 	Group string `json:",omitempty"`
+	// Loss is set from a backup that has shrunk drastically until a user restores the volume or accepts that. It is unknown without Compared.
+	Loss     Loss `json:",omitzero"`
+	Compared bool `json:",omitempty"`
+	// Keep is the retention at the time of the backup. Earlier versions did not record it.
+	Keep Retention `json:",omitzero"`
+}
+
+// Loss says that a volume has probably lost its data between two backups.
+type Loss struct {
+	// Before and After are the IDs of these backups, and From and To their sizes.
+	Before, After string
+	From, To      int64
+	// Time is that of Before.
+	Time time.Time
+}
+
+// Retention has values of the label mesh.backup.keep.
+type Retention struct {
+	// Rules are in force. Next is a stricter value that replaces them at Due, or empty.
+	Rules string
+	Next  string    `json:",omitempty"`
+	Due   time.Time `json:",omitzero"`
 }
 
 // Repository sums up the backups of one volume. The target has their list, since this state may come from an older backup itself.
@@ -46,6 +68,11 @@ type Repository struct {
 	Hostname string `json:",omitempty"`
 	// Newest is zero until there is a backup.
 	Newest VolumeBackup `json:",omitzero"`
+	// Restored is the backup that the volume last got back, and RestoredAfter the ID that Newest had then.
+	Restored      VolumeBackup `json:",omitzero"`
+	RestoredAfter string       `json:",omitempty"`
+	// Accepted is After of the last Loss that a user has accepted.
+	Accepted string `json:",omitempty"`
 	// Backup, Prune and Check are the last attempts to add a backup, to remove old ones, and to read them.
 	Backup Attempt `json:",omitzero"`
 	Prune  Attempt `json:",omitzero"`
@@ -56,6 +83,18 @@ type Repository struct {
 	Damaged bool `json:",omitempty"`
 	// CheckAsked and PruneAsked count the requests of users that the leader has yet to carry out.
 	CheckAsked, PruneAsked int `json:",omitempty"`
+}
+
+// Current returns the backup that is closest to the present data of the volume. It has no Loss that was accepted.
+func (o *Repository) Current() VolumeBackup {
+	b := o.Newest
+	if o.RestoredAfter == b.ID && b.ID != "" {
+		b = o.Restored
+	}
+	if b.Loss.After == o.Accepted {
+		b.Loss = Loss{}
+	}
+	return b
 }
 
 // Attempt says when something was tried, and why it failed if it did.

@@ -171,7 +171,23 @@ tests:
       - {series: 'meshd_volume_problems{service="wiki", kind="backup_damaged"}', values: 1x70}
       - {series: 'meshd_volume_problems{service="mail", kind="check_overdue"}', values: 1x70}
       - {series: 'meshd_volume_problems{service="git", kind="move_failed"}', values: 1x70}
+      - {series: 'meshd_volume_problems{service="shop", kind="backup_shrunk"}', values: 1x70}
+      - {series: 'meshd_volume_problems{service="shop", kind="retention_stricter"}', values: 1x70}
     alert_rule_test:
+      - eval_time: 1m
+        alertname: MeshdVolumeShrunk
+        exp_alerts:
+          - exp_labels: {severity: critical, service: shop}
+            exp_annotations:
+              summary: A volume of service shop may have lost its data
+              description: '"meshctl doctor" names the volume and its last good backup.'
+      - eval_time: 61m
+        alertname: MeshdVolumeRetentionStricter
+        exp_alerts:
+          - exp_labels: {severity: warning, service: shop}
+            exp_annotations:
+              summary: Service shop will soon keep fewer backups
+              description: '"meshctl doctor" says how to undo or confirm that.'
       - {eval_time: 5m, alertname: MeshdVolumeBackupFails, exp_alerts: []}
       - eval_time: 16m
         alertname: MeshdVolumeBackupFails

@@ -66,6 +66,9 @@ func BackUp(ctx context.Context, dockerCLI command.Cli, name, node string, detac
 	if op, err = Follow(ctx, dockerCLI, op.ID); err != nil {
 		return err
 	}
+	for _, warning := range op.Warnings {
+		fmt.Fprintln(dockerCLI.Err(), "Warning:", terminal.Printable(warning))
+	}
 	held := ""
 	if op.Held > 0 {
 		held = ", with a pause of " + op.Held.Round(time.Millisecond).String()

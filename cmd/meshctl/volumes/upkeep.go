@@ -99,3 +99,24 @@ func Forget(ctx context.Context, dockerCLI command.Cli, name string, which repor
 	}
 	return mesh.Post(ctx, path, seen, &chosen)
 }
+
+// Accept lets the backups of a volume expire that are held back, after a confirmation.
+func Accept(ctx context.Context, dockerCLI command.Cli, name string, what report.AcceptChange, yes bool) error {
+	mesh, path := meshapi.New(dockerCLI.Client()), report.BackupTargetPath+"/accept/"+name
+	var changes []string
+	what.DryRun = true
+	if err := mesh.Post(ctx, path, what, &changes); err != nil {
+		return err
+	}
+	fmt.Fprintln(dockerCLI.Out(), "Older backups can expire for good, because you accept that:")
+	for _, change := range changes {
+		fmt.Fprintln(dockerCLI.Out(), " ", terminal.Printable(change))
+	}
+	if !yes {
+		if err := terminal.Confirm(dockerCLI); err != nil {
+			return err
+		}
+	}
+	what.DryRun = false
+	return mesh.Post(ctx, path, what, &changes)
+}

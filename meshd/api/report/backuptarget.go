@@ -58,3 +58,9 @@ type ForgottenBackup struct {
 	// Foreign is set if another swarm has made it, or this one before it was restored.
 	Foreign bool `json:",omitempty"`
 }
+
+// AcceptChange is the request to let backups expire that are held back after a change.
+type AcceptChange struct {
+	// Size accepts that the volume has shrunk, and Retention a stricter mesh.backup.keep.
+	Size, Retention, DryRun bool `json:",omitempty"`
+}

@@ -23,6 +23,8 @@ type VolumeOp struct {
 	Bytes int64         `json:",omitempty"`
 	Held  time.Duration `json:",omitempty"`
 	Kept  []KeptVolume  `json:",omitempty"`
+	// Warnings are about a backup that may lack data.
+	Warnings []string `json:",omitempty"`
 }
 
 // Failed reports whether the operation has ended without success.

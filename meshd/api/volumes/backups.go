@@ -3,6 +3,7 @@ package volumes
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
@@ -129,6 +131,9 @@ func allBackups(ctx context.Context, c member.Control, summary report.VolumeBack
 		if len(rows) == 0 {
 			row.Notes = summary.Notes
 		}
+		if b.ID != summary.ID && retention.Shrunk(b.VolumeBackup) {
+			row.Notes = append(row.Notes, "shrunk")
+		}
 		if i > 0 && b.Lineage != all[i-1].Lineage {
 			row.Notes = append(row.Notes, "first after the volume was replaced")
 		}
@@ -166,6 +171,9 @@ func backupNotes(r *store.Repository, s schedule.Status) (notes []string) {
 	failed := cmp.Or(s.Failed, r.Backup.Error)
 	note(r.Newest.ID == "", "no backup yet")
 	note(s.Volume == "", "no schedule")
+	open := r.Current().Loss
+	note(open.After != "", fmt.Sprintf(`shrunk after backup %.8s, see "meshctl doctor"`, open.Before))
+	note(open.After == "" && retention.Shrunk(r.Newest) && r.Newest.Loss.After != r.Accepted, "shrunk")
 	note(s.Overdue, "overdue")
 	note(s.Waits != "" && s.Waits != failed, s.Waits)
 	note(failed != "", "last attempt failed: "+failed)

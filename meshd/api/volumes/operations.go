@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
+	"github.com/meshd/meshd/orchestrator/volumes/trouble"
 )
 
 // longPoll is how long a request with the parameter wait waits for the end of an operation.
@@ -25,6 +26,13 @@ func describe(v *store.View, op *store.VolumeOp) report.VolumeOp {
 		ID: op.ID, Action: string(op.Action), Cause: string(op.Cause), Volumes: op.Volumes, Service: op.Service,
 		From: operations.Hostname(v, op.From), To: operations.Hostname(v, op.To),
 		Phase: string(op.Phase), Created: op.CreatedAt, Since: op.Since, Error: op.Error, Bytes: op.Bytes, Held: op.Held,
+	}
+	for _, name := range op.Volumes {
+		if b := op.Backups[name]; op.Action == store.BackUpVolumes && b.Loss.After != "" {
+			if t := trouble.OfLoss(v, v.Repository(b.Repository)); t.Kind != "" {
+				out.Warnings = append(out.Warnings, t.Says+"; "+t.Advice)
+			}
+		}
 	}
 	for _, k := range op.Kept {
 		out.Kept = append(out.Kept, report.KeptVolume{Name: k.Name, Hostname: operations.Hostname(v, k.NodeID), Until: k.Until})

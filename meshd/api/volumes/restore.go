@@ -58,7 +58,9 @@ func (x *restoration) choose(ctx context.Context, c member.Control, name string)
 	x.request = backups.Request{Volume: name, At: x.body.At, ID: x.body.ID, From: x.body.From, As: x.body.As}
 	repositories, err := knownRepositories(ctx, c, name)
 	if err == nil {
-		x.group, err = backups.Choose(ctx, c.Vault().List, repositories, x.request)
+		var owned []string
+		c.Store().View(func(v *store.View) { owned = backups.Lineages(v, name) })
+		x.group, err = backups.Choose(ctx, c.Vault().List, repositories, x.request, owned...)
 	}
 	return err
 }

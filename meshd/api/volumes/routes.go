@@ -32,6 +32,7 @@ func (h Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/check", member.OnManager(h.Node, checkBackups)),
 		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/check/*", member.OnManager(h.Node, checkBackups)),
 		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/forget/*", member.Streaming(h.Node, forgetBackups)),
+		wire.NewRoute(http.MethodPost, report.BackupTargetPath+"/accept/*", member.Streaming(h.Node, acceptChange)),
 		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/move", member.OnManager(h.Node, moveVolume)),
 		wire.NewRoute(http.MethodGet, report.RemainsPath+"*", member.OnManager(h.Node, listRemains)),
 		wire.NewRoute(http.MethodGet, containersPath, h.ownContainers),

@@ -33,7 +33,7 @@ func TestTarget(t *testing.T) {
 	}
 
 	for day := 1; day <= 3; day++ {
-		entry := fmt.Appendf(nil, `{"Volume":"data","Time":"2026-12-%02dT12:00:00Z"}`, day)
+		entry := fmt.Appendf(nil, `{"Volume":"data","Time":"2026-12-%02dT12:00:00Z","Size":%d}`, day, 3-day)
 		if err := filestore.Folder(set.Folder).Put(t.Context(), fmt.Sprintf("_meshd/backups/data+db/%010d-a%d%062d", day, day, 0), entry); err != nil {
 			t.Fatal(err)
 		}
@@ -50,6 +50,13 @@ func TestTarget(t *testing.T) {
 		t.Errorf("got %+v, want three backups, and the failure in the first row", listed)
 	}
 	r.Do(http.MethodGet, report.VolumeBackupsPath+"?volume=dta", nil).Want(http.StatusNotFound, "neither")
+	accept := func(req report.AcceptChange) apitest.Response { return r.Do(post, path+"/accept/data", req) }
+	r.Do(post, "/mesh/volumes/data/restore", report.VolumeRestoreRequest{Replace: true}).Want(http.StatusConflict, "--id a2")
+	accept(report.AcceptChange{}).Want(http.StatusBadRequest, "either")
+	accept(report.AcceptChange{Retention: true}).Want(http.StatusConflict, "nothing to accept")
+	accept(report.AcceptChange{Size: true, DryRun: true}).Want(http.StatusOK, "")
+	accept(report.AcceptChange{Size: true}).Want(http.StatusOK, "")
+	accept(report.AcceptChange{Size: true}).Want(http.StatusConflict, "nothing to accept")
 	forget := func(req report.ForgetBackups) apitest.Response { return r.Do(post, path+"/forget/data", req) }
 	forget(report.ForgetBackups{}).Want(http.StatusBadRequest, "one way")
 	forget(report.ForgetBackups{IDs: []string{"a1"}, All: true}).Want(http.StatusBadRequest, "one way")

@@ -61,10 +61,10 @@ func (a Actions) BackUp() operations.Action {
 
 // job is one attempt of a backup. entries and grants have the order of order.Volumes.
 type job struct {
-	order   snapshots.Backup
-	entries []vault.Backup
-	grants  []*vault.Grant
-	keep    retention.Policy
+	order     snapshots.Backup
+	entries   []vault.Backup
+	grants    []*vault.Grant
+	mayShrink bool
 }
 
 func (a Actions) backUp(ctx context.Context, r *operations.Run) error {
@@ -84,15 +84,16 @@ func (a Actions) backUp(ctx context.Context, r *operations.Run) error {
 		defer g.Close()
 		j.grants, j.order.Volumes[i].Repository = append(j.grants, g), snapshots.Repository{URL: g.URL, Password: g.Password}
 	}
+	a.Store.View(j.setAges)
 	result, err := a.give(ctx, r, j.order)
 	if err != nil {
 		return withCause(err, j.grants...)
 	}
-	if err := j.accept(ctx, r, result); err != nil {
+	if err := a.accept(ctx, r, &j, result); err != nil {
 		return err
 	}
 	for _, e := range j.entries {
-		_ = a.Vault.Expire(ctx, e.Repository, j.keep) // it stores its failure, and the backup is good
+		_ = a.Vault.Expire(ctx, e.Repository, retention.PolicyOf(e.Keep)) // it stores its failure, and the backup is good
 	}
 	return nil
 }
@@ -123,7 +124,7 @@ func (j *job) prepare(v *store.View, op *store.VolumeOp) (waitsFor string, err e
 	if err != nil {
 		return "", err
 	}
-	*j = job{keep: settings.Keep, order: snapshots.Backup{Op: op.ID, Mode: snapshots.Mode(settings.Mode), MaxPause: settings.MaxPause}}
+	*j = job{mayShrink: settings.MayShrink, order: snapshots.Backup{Op: op.ID, Mode: snapshots.Mode(settings.Mode), MaxPause: settings.MaxPause}}
 	if err := j.addVolumes(v, op); err != nil {
 		return "", err
 	}
@@ -244,12 +245,25 @@ func withCause(err error, grants ...*vault.Grant) error {
 }
 
 // accept adds the snapshots to the lists of backups.
-func (j *job) accept(ctx context.Context, r *operations.Run, result snapshots.Result) error {
+func (a Actions) accept(ctx context.Context, r *operations.Run, j *job, result snapshots.Result) error {
 	moment, made, size := time.Now().UTC().Add(-result.Age), map[string]store.VolumeBackup{}, int64(0)
-	for i, e := range j.entries {
+	service := r.Op().Service
+	for i := range j.entries {
+		e := &j.entries[i]
 		s := result.Snapshots[e.Volume]
 		e.ID, e.Time, e.Size, e.Added = s.ID, moment, s.Size, s.Added
-		if err := j.grants[i].Accept(ctx, e); err != nil {
+		earlier, err := a.Vault.List(ctx, e.Repository)
+		if err != nil {
+			return err
+		}
+		a.Store.View(func(v *store.View) {
+			summary := cmp.Or(v.Repository(e.Repository), &store.Repository{})
+			e.Keep, e.Compared = retentionOf(v.ServiceByName(service), summary, earlier), true
+			if !j.mayShrink {
+				e.Loss = retention.LossOf(predecessor(summary, earlier, e.Lineage), e.VolumeBackup, slices.Contains(result.Renewed, e.Volume))
+			}
+		})
+		if err := j.grants[i].Accept(ctx, *e); err != nil {
 			return err
 		}
 		made[e.Volume], size = e.VolumeBackup, size+s.Size

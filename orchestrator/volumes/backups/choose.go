@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
@@ -31,9 +32,19 @@ type Request struct {
 	As string
 }
 
+// Lineages returns those of the copies of a volume that services own.
+func Lineages(v *store.View, name string) (out []string) {
+	for _, c := range v.VolumesNamed(name) {
+		if len(c.Services) > 0 && !c.Released {
+			out = append(out, c.Lineage())
+		}
+	}
+	return out
+}
+
 // Choose returns the backup that a request means, followed by those of the other volumes from the same moment. repositories are those
-// of the requested volume.
-func Choose(ctx context.Context, list Lister, repositories []*store.Repository, q Request) ([]vault.Backup, error) {
+// of the requested volume, and owned is the result of Lineages.
+func Choose(ctx context.Context, list Lister, repositories []*store.Repository, q Request, owned ...string) ([]vault.Backup, error) {
 	var found []vault.Backup
 	lists := map[string][]vault.Backup{}
 	for _, r := range repositories {
@@ -45,19 +56,37 @@ func Choose(ctx context.Context, list Lister, repositories []*store.Repository, 
 			return nil, err
 		}
 		lists[r.Path] = all
+		if own := ofLineages(all, owned...); q.ID == "" && len(q.matches(own)) > 0 {
+			all = own
+		}
 		for _, b := range q.matches(all) {
 			b.Service = r.Service // it may have a new name
 			found = append(found, b)
 		}
 	}
 	b, err := q.only(found)
-	if err == nil && q.At.IsZero() && q.ID == "" {
-		err = checkNewest(lists[b.Repository], b)
+	if err == nil && q.ID == "" {
+		err = q.checkNewest(lists[b.Repository], b)
 	}
-	if err != nil || q.As != "" {
-		return []vault.Backup{b}, err
+	group := []vault.Backup{b}
+	if err == nil && q.As == "" {
+		group, err = withGroup(ctx, list, b)
 	}
-	return withGroup(ctx, list, b)
+	if err == nil && q.ID == "" {
+		err = checkSizes(group)
+	}
+	return group, err
+}
+
+// checkSizes returns an error if one of the backups is probably of a volume that was emptied.
+func checkSizes(group []vault.Backup) error {
+	for _, b := range group {
+		if retention.Shrunk(b.VolumeBackup) {
+			return conflict(`%s: run "meshctl volume restore %s" with --id %.8s for the earlier data, or with --id %.8s for the smaller backup`,
+				retention.DescribeLoss(b.Volume, b.Loss), b.Volume, b.Loss.Before, b.ID)
+		}
+	}
+	return nil
 }
 
 // matches returns the backups of one repository that have the requested ID, or else the newest up to the requested time.
@@ -95,13 +124,23 @@ func (q Request) only(found []vault.Backup) (vault.Backup, error) {
 }
 
 // checkNewest returns an error if the newest backup is probably of an empty volume that has replaced a lost one.
-func checkNewest(all []vault.Backup, newest vault.Backup) error {
+func (q Request) checkNewest(all []vault.Backup, newest vault.Backup) error {
 	first := slices.IndexFunc(all, func(b vault.Backup) bool { return b.Lineage == newest.Lineage })
-	if first == 0 || newest.Size > all[first-1].Size && time.Since(all[first].Time) > suspicion {
+	// The volume may have been empty several times in a row.
+	var earlier vault.Backup
+	seen := map[string]bool{}
+	for _, b := range slices.Backward(all[:first]) {
+		if !seen[b.Lineage] && !retention.Shrunk(b.VolumeBackup) {
+			if seen[b.Lineage] = true; earlier.ID == "" || b.Size > 2*earlier.Size {
+				earlier = b
+			}
+		}
+	}
+	if earlier.ID == "" || newest.Size > earlier.Size && (!q.At.IsZero() || time.Since(all[first].Time) > suspicion) {
 		return nil
 	}
 	return conflict("volume %s was replaced by an empty or different one after %s: add --id %.8s for the last backup of the earlier data, or --id %.8s for the newest",
-		newest.Volume, all[first-1].Time.Format(time.RFC3339), all[first-1].ID, newest.ID)
+		newest.Volume, earlier.Time.Format(time.RFC3339), earlier.ID, newest.ID)
 }
 
 // withGroup returns b and the backups that were made with it.

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/snapshots"
 	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
@@ -153,13 +154,22 @@ func Effects(v *store.View, op *store.VolumeOp) (out []string) {
 	return out
 }
 
-// Warnings names the data that a user may expect a restore to replace, although it does not, and the earlier restores that it undoes.
+// Warnings names the data that a user may expect a restore to replace, although it does not, and the signs of a wrong choice of backup.
 func Warnings(v *store.View, op *store.VolumeOp) (out []string) {
 	for _, name := range leftOut(v, op) {
 		out = append(out, fmt.Sprintf("volume %s of the same task keeps its present data", name))
 	}
 	for _, c := range ownedElsewhere(v, op) {
 		out = append(out, fmt.Sprintf("service %s keeps using its own volume %s on node %s", c.Services[0], c.Name, c.Hostname))
+	}
+	for _, name := range op.Volumes {
+		b := op.Backups[name]
+		if b.Loss.After != "" {
+			out = append(out, "this backup may lack data: "+retention.DescribeLoss(name, b.Loss))
+		}
+		if r := v.Repository(b.Repository); r != nil && r.Newest.Lineage != b.Lineage {
+			out = append(out, fmt.Sprintf("the newest backup, %.8s, is of another volume with the name %s", r.Newest.ID, r.Volume))
+		}
 	}
 	return append(out, undoneRestores(v, op)...)
 }
@@ -187,7 +197,7 @@ func ownedElsewhere(v *store.View, op *store.VolumeOp) (out []*store.Volume) {
 
 // Restore returns the action for store.RestoreVolumes.
 func (a Actions) Restore() operations.Action {
-	return operations.Action{Copy: a.restore, Finish: func(ctx context.Context, r *operations.Run) error { return r.Await(ctx, stillWanted) }}
+	return operations.Action{Copy: a.restore, Ended: recordRestore, Finish: func(ctx context.Context, r *operations.Run) error { return r.Await(ctx, stillWanted) }}
 }
 
 func (a Actions) restore(ctx context.Context, r *operations.Run) error {

@@ -15,6 +15,9 @@ import (
 // Default is the policy without a label. Its first rule lets a backup that a user has asked for outlast the next one.
 const Default = "1d,daily=7,weekly=4,monthly=6"
 
+// All is the policy that removes nothing.
+const All = "all"
+
 // maxCount limits each number of a policy.
 const maxCount = 10000
 
@@ -37,7 +40,7 @@ type Policy struct {
 
 // Parse returns the policy of a label: "all", or a list of rules such as "10", "30d" and "daily=7". An empty text means Default.
 func Parse(text string) (p Policy, err error) {
-	if text == "all" {
+	if text == All {
 		return p, nil
 	}
 	for rule := range strings.SplitSeq(cmp.Or(text, Default), ",") {

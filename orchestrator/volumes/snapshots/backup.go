@@ -40,6 +40,7 @@ func (n Node) backUp(ctx context.Context, order Backup, report func(disk.Progres
 	if !slices.Contains([]Mode{Pause, Stop, Live}, order.Mode) {
 		return Result{}, errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf("unknown mode of a backup %q", order.Mode))
 	}
+	began := time.Now()
 	if order.Before != "" {
 		report(disk.Progress{Step: StepBefore})
 		ctx, cancel := context.WithTimeoutCause(ctx, maxBefore, fmt.Errorf("it has not ended within %v", maxBefore))
@@ -59,13 +60,17 @@ func (n Node) backUp(ctx context.Context, order Backup, report func(disk.Progres
 	if err := b.run(ctx); err != nil {
 		return Result{}, err
 	}
-	result := Result{Snapshots: map[string]Snapshot{}, Held: b.held, Age: time.Since(b.moment)}
-	for _, s := range b.sources {
+	result := Result{Snapshots: map[string]Snapshot{}, Held: b.held}
+	for i, s := range b.sources {
 		if s.incomplete != nil {
 			return Result{}, fmt.Errorf("volume %s: %w", s.Name, s.incomplete)
 		}
 		result.Snapshots[s.Name] = s.snapshot
+		if age := order.Volumes[i].Age; age > 0 && s.renewedSince(ctx, began.Add(-age)) {
+			result.Renewed = append(result.Renewed, s.Name)
+		}
 	}
+	result.Age = time.Since(b.moment)
 	return result, nil
 }
 

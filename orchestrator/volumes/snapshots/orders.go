@@ -62,6 +62,8 @@ type Volume struct {
 	Snapshot string
 	// Size is that of the snapshot to restore.
 	Size int64
+	// Age is that of the backup that is closest to the present data, or zero if there is none.
+	Age time.Duration
 }
 
 // Backup is the order to back up volumes together.
@@ -82,6 +84,8 @@ type Snapshot = restic.Snapshot
 type Result struct {
 	// Snapshots are by the name of the volume.
 	Snapshots map[string]Snapshot
+	// Renewed names the volumes that have many files, but none that is older than Volume.Age.
+	Renewed []string
 	// Held is how long containers were paused or stopped, and Age how long ago the volumes had this data.
 	Held, Age time.Duration
 }

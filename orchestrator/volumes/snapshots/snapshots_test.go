@@ -71,6 +71,19 @@ func TestRestoreLeavesLabelsToTheHost(t *testing.T) {
 	}
 }
 
+func TestRenewed(t *testing.T) {
+	r := newRig(t)
+	for i := range manyFiles {
+		r.must(errors.Join(os.WriteFile(r.path("a", fmt.Sprint(i)), nil, 0o600), os.WriteFile(r.path("b", fmt.Sprint(i)), nil, 0o600)))
+	}
+	r.must(os.Chtimes(r.path("b", "7"), time.Time{}, time.Now().Add(-2*time.Hour)))
+	a, b := r.volume("a"), r.volume("b")
+	a.Age, b.Age = time.Hour, time.Hour
+	if r.must(r.backUp(Backup{Mode: Live, Volumes: []Volume{a, b}})); !slices.Equal(r.last.Renewed, []string{"a"}) {
+		t.Errorf("%v count as renewed, want a", r.last.Renewed)
+	}
+}
+
 func TestIdleVolumeNeedsNoPause(t *testing.T) {
 	r := newRig(t)
 	r.write("a", "1")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
 )
 
 // Kind is a class of trouble. Its values are labels of a metric.
@@ -21,14 +22,16 @@ type Kind string
 
 // The kinds.
 const (
-	BackupDamaged  Kind = "backup_damaged"
-	BackupFailed   Kind = "backup_failed"
-	BackupOverdue  Kind = "backup_overdue"
-	CheckFailed    Kind = "check_failed"
-	CheckOverdue   Kind = "check_overdue"
-	PruneFailed    Kind = "prune_failed"
-	MoveFailed     Kind = "move_failed"
-	OperationStuck Kind = "operation_stuck"
+	BackupDamaged     Kind = "backup_damaged"
+	BackupFailed      Kind = "backup_failed"
+	BackupOverdue     Kind = "backup_overdue"
+	BackupShrunk      Kind = "backup_shrunk"
+	CheckFailed       Kind = "check_failed"
+	CheckOverdue      Kind = "check_overdue"
+	PruneFailed       Kind = "prune_failed"
+	RetentionStricter Kind = "retention_stricter"
+	MoveFailed        Kind = "move_failed"
+	OperationStuck    Kind = "operation_stuck"
 )
 
 const (
@@ -65,6 +68,14 @@ func Find(v *store.View, now time.Time) (out []Trouble) {
 		if t := ofRepository(r, now); t.Kind != "" && schedule.HasTarget(v) {
 			out = append(out, t)
 		}
+		if t := OfLoss(v, r); t.Kind != "" {
+			out = append(out, t)
+		}
+	}
+	for _, s := range v.Services() {
+		for _, t := range schedule.Tightenings(v, s, now) {
+			out = append(out, Trouble{RetentionStricter, s.Spec.Name, t.Repository.Path, t.String(), t.Advice(v)})
+		}
 	}
 	for _, op := range v.VolumeOps() {
 		if t := ofOperation(v, op, now); t.Kind != "" {
@@ -73,6 +84,16 @@ func Find(v *store.View, now time.Time) (out []Trouble) {
 	}
 	slices.SortStableFunc(out, func(a, b Trouble) int { return cmp.Compare(a.Kind, b.Kind) })
 	return out
+}
+
+// OfLoss returns the trouble with a volume that has shrunk, or zero if there is none. r may be nil.
+func OfLoss(v *store.View, r *store.Repository) Trouble {
+	if r == nil || r.Current().Loss.After == "" {
+		return Trouble{}
+	}
+	loss := r.Current().Loss
+	return Trouble{BackupShrunk, r.Service, r.Path, retention.DescribeLoss(r.Volume, loss) + ", so none of its backups expire",
+		fmt.Sprintf("if data is lost: meshctl volume restore --id %.8s %s; if not: meshctl volume accept --size %s", loss.Before, r.Volume, schedule.NameOf(v, r))}
 }
 
 func ofRepository(r *store.Repository, now time.Time) Trouble {

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
 )
 
 func TestFind(t *testing.T) {
@@ -27,6 +28,10 @@ func TestFind(t *testing.T) {
 		{BackupFailed, func(r *repo, _ *op) { r.Backup = failed }},
 		{BackupOverdue, func(r *repo, _ *op) { r.Newest.Time = old }},
 		{BackupDamaged, func(r *repo, _ *op) { r.Check, r.Damaged = failed, true }},
+		{BackupShrunk, func(r *repo, _ *op) { r.Newest.Loss.After = "a" }},
+		{"", func(r *repo, _ *op) { r.Newest.Loss.After, r.Accepted = "a", "a" }},
+		{"", func(r *repo, _ *op) { r.Newest.Loss.After, r.RestoredAfter = "a", "b" }},
+		{RetentionStricter, func(r *repo, _ *op) { r.Newest.Keep = store.Retention{Rules: "all", Next: retention.Default, Due: now} }},
 		{CheckFailed, func(r *repo, _ *op) { r.Check = failed }},
 		{CheckOverdue, func(r *repo, _ *op) { r.Check.At = old }},
 		{PruneFailed, func(r *repo, _ *op) { r.Prune = failed }},

@@ -16,15 +16,18 @@ import (
 )
 
 // Expire removes the backups that a policy does not keep, among those of this cluster with the lineage of its newest one. It removes
-// none from a damaged repository, where an old one may be the last that works. It records a failure in the summary.
+// none from a damaged repository, where an old one may be the last that works, and none while a loss waits for the user.
+// It records a failure in the summary.
 func (v *Vault) Expire(ctx context.Context, path string, keep retention.Policy) error {
 	t, err := v.current()
 	if err != nil || v.summary(path).Damaged {
 		return err
 	}
 	entries, err := v.entries(ctx, t, path)
-	for _, e := range t.surplus(entries, keep) {
-		if !v.inUse(e.ID) {
+	shrunk, open, failure := v.shrunkMoments(ctx, t, path, entries)
+	err = cmp.Or(err, failure)
+	for _, e := range t.surplus(entries, keep, shrunk) {
+		if !open && !v.inUse(e.ID) {
 			err = cmp.Or(err, t.removeEntry(ctx, e))
 		}
 	}
@@ -34,19 +37,21 @@ func (v *Vault) Expire(ctx context.Context, path string, keep retention.Policy) 
 	return err
 }
 
-func (t target) surplus(entries []entry, keep retention.Policy) (out []entry) {
+// surplus returns the entries that expire. Those from the moments in shrunk take no place from the others.
+func (t target) surplus(entries []entry, keep retention.Policy, shrunk map[int64]bool) []entry {
 	newest, _ := Newest(t.backups(entries))
 	entries = slices.DeleteFunc(entries, func(e entry) bool { return e.damaged || e.Writer != t.writer || e.Lineage != newest.Lineage })
-	var times []time.Time
-	for _, e := range entries {
-		times = append(times, e.Time)
-	}
-	for i, kept := range keep.Keeps(times) {
-		if !kept {
-			out = append(out, entries[i])
+	kept, whole := map[string]bool{}, slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return shrunk[e.Time.UnixNano()] })
+	for _, series := range [][]entry{entries, whole} {
+		var times []time.Time
+		for _, e := range series {
+			times = append(times, e.Time)
+		}
+		for i, keeps := range keep.Keeps(times) {
+			kept[series[i].ID] = kept[series[i].ID] || keeps
 		}
 	}
-	return out
+	return slices.DeleteFunc(entries, func(e entry) bool { return kept[e.ID] })
 }
 
 // inUse reports whether a restore that has not ended needs a backup.

@@ -135,6 +135,7 @@ func (v *Vault) entries(ctx context.Context, t target, path string) ([]entry, er
 	for _, e := range entries {
 		cached[e.file] = e
 	}
+	compare(entries, v.summary(path).Accepted)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.lists[path] = cached

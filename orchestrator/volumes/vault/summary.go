@@ -34,7 +34,7 @@ func (v *Vault) Refresh(ctx context.Context) error {
 	var updates errgroup.Group
 	updates.SetLimit(parallelReads)
 	for path, e := range last {
-		if t.ID == "" || e.ID != v.summary(path).Newest.ID {
+		if known := v.summary(path).Newest; t.ID == "" || e.ID != known.ID || known.ID != "" && !known.Compared {
 			updates.Go(func() error { return v.summarize(ctx, t, path) })
 		}
 	}
@@ -61,7 +61,7 @@ func (v *Vault) summarize(ctx context.Context, t target, path string) (err error
 				return errOutdated
 			case t.ID == "" || len(entries) == 0 && old.PruneAsked == 0:
 				tx.Remove(old)
-			case old.Newest.ID != newest.ID:
+			case old.Newest.ID != newest.ID || old.Newest.Compared != newest.Compared:
 				next := *old
 				next.Newest = newest.VolumeBackup
 				tx.Update(&next)

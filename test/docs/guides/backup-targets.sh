@@ -8,6 +8,7 @@ follow set-a-target-3
 
 meshctl service create --quiet --name web --init --mount src=uploads,dst=/data busybox sh -c 'echo picture >/data/file; exec sleep 1d' >/dev/null
 check "a backup" meshctl volume backup uploads
+follow a-stricter-retention
 follow checks
 follow checks-2
 follow repair

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -37,8 +38,7 @@ type Settings struct {
 	Next         func(time.Time) time.Time
 	Before, Mode string
 	MaxPause     time.Duration
-	// Keep keeps all backups if the service has neither a schedule nor a label for that.
-	Keep retention.Policy
+	MayShrink    bool
 }
 
 // SettingsOf parses the labels of a service. Errors name the label.
@@ -52,10 +52,11 @@ func SettingsOf(labels map[string]string) (s Settings, err error) {
 	if !slices.Contains([]string{Pause, Stop, Live}, s.Mode) {
 		return Settings{}, fmt.Errorf("label %s: invalid value %q, must be %s, %s or %s", label.BackupMode, s.Mode, Pause, Stop, Live)
 	}
-	if keep := labels[label.BackupKeep]; keep != "" || s.Next != nil {
-		if s.Keep, err = retention.Parse(keep); err != nil {
-			return Settings{}, fmt.Errorf("label %s: %w", label.BackupKeep, err)
-		}
+	if _, err = retention.Parse(rulesOf(labels)); err != nil {
+		return Settings{}, fmt.Errorf("label %s: %w", label.BackupKeep, err)
+	}
+	if s.MayShrink, err = strconv.ParseBool(cmp.Or(labels[label.BackupMayShrink], "false")); err != nil {
+		return Settings{}, fmt.Errorf("label %s: invalid value %q, must be true or false", label.BackupMayShrink, labels[label.BackupMayShrink])
 	}
 	text := cmp.Or(labels[label.BackupMaxPause], "1m")
 	if s.MaxPause, err = time.ParseDuration(text); err != nil || s.MaxPause < time.Second || s.MaxPause > 24*time.Hour {
@@ -76,15 +77,18 @@ func Check(spec *swarm.ServiceSpec) error {
 // Scheduled reports whether a service asks for regular backups.
 func Scheduled(s *store.Service) bool { return s.Spec.Labels[label.Backup] != "" }
 
-// Warnings says which data of a service is not backed up, although its labels suggest so.
+// Warnings says which data of a service is not backed up, although its labels suggest so, and which backups are about to expire.
 func Warnings(v *store.View, s *store.Service) (out []string) {
+	for _, t := range Tightenings(v, s, time.Now()) {
+		out = append(out, t.String()+"; "+t.Advice(v))
+	}
 	if !Scheduled(s) {
 		for _, key := range []string{label.BackupKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause} {
 			if s.Spec.Labels[key] != "" {
-				return []string{fmt.Sprintf("label %s alone makes no regular backups: add a schedule such as %s=@daily", key, label.Backup)}
+				return append(out, fmt.Sprintf("label %s alone makes no regular backups: add a schedule such as %s=@daily", key, label.Backup))
 			}
 		}
-		return nil
+		return out
 	}
 	if err := v.Require("label "+label.Backup, store.Need{Level: store.LevelKinds}); err != nil {
 		out = append(out, "nothing is backed up yet: "+err.Error())

@@ -1,0 +1,92 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/retention"
+	"github.com/meshd/meshd/orchestrator/volumes/vault"
+)
+
+func TestChooseAfterMistakes(t *testing.T) {
+	now, lists := time.Now(), map[string][]vault.Backup{}
+	add := func(name, id, lineage string, size int64) *vault.Backup {
+		b := store.VolumeBackup{Repository: name, ID: id, Time: now.Add(time.Duration(len(lists[name])-90) * day), Lineage: lineage, Size: size}
+		lists[name] = append(lists[name], vault.Backup{VolumeBackup: b, Volume: name})
+		return &lists[name][len(lists[name])-1]
+	}
+	add("data", "good", "x", 100)
+	add("data", "empty", "x", 0).Loss = store.Loss{Before: "good", After: "empty", From: 100}
+	add("log", "l1", "y", 1)
+	add("log", "l2", "y", 1).Group = "data log"
+	add("lost", "good", "x", 100)
+	add("lost", "e1", "y", 10)
+	add("lost", "e2", "z", 11)
+	for _, c := range []struct {
+		q           Request
+		owned, want string
+	}{
+		{Request{Volume: "data"}, "x", "--id good"},
+		{Request{Volume: "data", At: now, As: "copy"}, "x", "--id good"},
+		{Request{Volume: "data", At: now.Add(-90 * day)}, "x", "good <nil>"},
+		{Request{Volume: "data", ID: "empty"}, "x", "empty <nil>"},
+		{Request{Volume: "log"}, "y", `restore data" with --id good`},
+		{Request{Volume: "lost"}, "x", "good <nil>"},
+		{Request{Volume: "lost", ID: "e2"}, "x", "e2 <nil>"},
+		{Request{Volume: "lost"}, "", "--id good"},
+		{Request{Volume: "lost", At: now}, "z", "--id good"},
+	} {
+		list := func(_ context.Context, path string) ([]vault.Backup, error) { return lists[path], nil }
+		group, err := Choose(t.Context(), list, []*store.Repository{{Path: c.q.Volume}}, c.q, c.owned)
+		if got := fmt.Sprintf("%s %v", group[0].ID, err); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestStricterRetentionWaits(t *testing.T) {
+	for _, service := range []string{"db", "renamed"} {
+		inWorld(t, func(w world) {
+			w.volume("data", "a", "db")
+			w.create(&store.Repository{Path: "data+db", Volume: "data", Service: "db", Newest: store.VolumeBackup{
+				ID: "b", Lineage: "first", Keep: store.Retention{Rules: retention.All},
+			}})
+			time.Sleep(30 * day)
+			w.service(service, replicas(1), "data")
+			w.store.View(func(v *store.View) {
+				s := v.ServiceByName(service)
+				if got := fmt.Sprint(schedule.Warnings(v, s)); !strings.Contains(got, "mesh.backup.keep=all") {
+					w.Errorf("%s: the warnings are %s, want the former label", service, got)
+				}
+				for after, want := range map[time.Duration]string{6 * day: retention.All, 8 * day: retention.Default} {
+					if got := schedule.RetentionOf(s, v.Repository("data+db"), time.Now().Add(after)); got.Rules != want {
+						w.Errorf("%s after %v: got %+v, want %s", service, after, got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestRetentionOfEarlierVersion(t *testing.T) {
+	s, r := &store.Service{}, &store.Repository{Newest: store.VolumeBackup{ID: "b"}}
+	s.Spec.Labels, s.UpdatedAt = map[string]string{label.BackupKeep: "2"}, time.Now()
+	want := func(backups int, rules string) {
+		t.Helper()
+		if got := retentionOf(s, r, make([]vault.Backup, backups)); got.Rules != rules {
+			t.Errorf("with %d backups: got %+v, want %s in force", backups, got, rules)
+		}
+	}
+	want(2, "2")
+	want(3, retention.All)
+	s.PreviousSpec = &swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{label.BackupKeep: "9"}}}
+	want(2, "9")
+}
