@@ -61,6 +61,9 @@ func recordRestore(tx *store.Tx, op *store.VolumeOp) {
 			continue
 		}
 		if r := cmp.Or(tx.Repository(schedule.RepositoryOf(tx.View, op.Service, c).Path), tx.Repository(b.Repository)); r != nil && r.Volume == name {
+			if last := r.Current(); last.Lineage == b.Lineage && 2*b.Size < last.Loss.From { // it may be from before the volume had data
+				b.Loss = last.Loss
+			}
 			next := *r
 			next.Restored, next.RestoredAfter = b, r.Newest.ID
 			tx.Update(&next)

@@ -90,3 +90,23 @@ func TestRetentionOfEarlierVersion(t *testing.T) {
 	s.PreviousSpec = &swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{label.BackupKeep: "9"}}}
 	want(2, "9")
 }
+
+func TestOnlyTheLostDataEndsALoss(t *testing.T) {
+	inWorld(t, func(w world) {
+		w.volume("data", "a", "db")
+		w.create(&store.Repository{Path: "data+db", Volume: "data", Service: "db", Newest: store.VolumeBackup{ID: "b", Loss: store.Loss{After: "b", From: 100}}})
+		restore := func(size int64, switched bool, want string) {
+			w.Helper()
+			op := &store.VolumeOp{Volumes: []string{"data"}, Service: "db", To: "a", Switched: switched, Backups: map[string]store.VolumeBackup{"data": {Size: size}}}
+			w.do(func(tx *store.Tx) { recordRestore(tx, op) })
+			w.store.View(func(v *store.View) {
+				if got := v.Repository("data+db").Current().Loss; got.After != want {
+					w.Errorf("got %+v, want the loss %q", got, want)
+				}
+			})
+		}
+		restore(100, false, "b")
+		restore(1, true, "b")
+		restore(100, true, "")
+	})
+}
