@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/orchestrator/scheduler"
-	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // wantedLabel matches a node label constraint whose label needs no shell quoting.
@@ -26,9 +25,6 @@ func placementSymptoms() []symptom {
 				return sentence(f.err), "See `docker service ps --no-trunc " + f.service + "`"
 			}
 			return "The task waits for its data: " + reason + ".", strings.TrimSuffix(sentence(remedy), ".") + ": `" + command + "`"
-		}},
-		{anyOf(tasklife.WaitingFor), func(f failure) (string, string) {
-			return sentence(f.err), fmt.Sprintf("It starts by itself afterwards. If that takes longer than the grace period, see what the old task does: `docker service logs %s`", f.service)
 		}},
 		{anyOf(scheduler.DiskFull), func(f failure) (string, string) {
 			return f.unschedulable(), "Make room on these nodes: `docker node ls --filter label=mesh.disk-full`"

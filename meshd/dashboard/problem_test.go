@@ -53,7 +53,6 @@ func TestTaskProblems(t *testing.T) {
 		{"pending", "no suitable node (3 nodes not available for new tasks)", 0, "3 nodes not available", "meshctl task explain"},
 		{"pending", "no suitable node (volume data is on node n2, which is down; bring the node back, or start with an empty volume: meshctl volume release data)", 0,
 			"waits for its data: volume data is on node n2, which is down.", "Bring the node back|`meshctl volume release data`"},
-		{"ready", "waiting for task web0.1.x to stop: it still has volume data", 0, "it still has volume data.", "starts by itself"},
 		{"rejected", "No such image: ngnix:1: pull access denied for ngnix, repository does not exist or may require 'docker login': denied: requested access to the resource is denied (--with-registry-auth passes credentials on)", 0,
 			"image nginx:1|needs a login", "--with-registry-auth"},
 		{"rejected", "No such image: nginx:nope: manifest for nginx:nope not found: manifest unknown: manifest unknown", 0, "nginx:1 does not exist", "docker service update --image"},
@@ -234,4 +233,12 @@ func TestLabelProblems(t *testing.T) {
 	if p := s.problemOf("service/service0", 0); !p.Logs || len(p.Also) != 1 || !strings.Contains(p.Also[0], "mesh.publish") {
 		t.Errorf("got %+v, want a crash with logs, and the misspelled label", p)
 	}
+}
+
+func TestWaitBecomesAProblem(t *testing.T) {
+	s, task := newSource(t, 1, 1, 1), runningTask(0, 0, 0, 0)
+	task.Status.State, task.Status.Err = swarm.TaskStateReady, tasklife.WaitingFor+"`x` to stop: it still has volume data"
+	s.set(task)
+	s.problemOf("service/service0", 0).want(t, "", "", "")
+	s.problemOf("service/service0", time.Minute).want(t, LevelError, "host0|'x'|it still has volume data.", "starts by itself")
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/services"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -44,9 +45,12 @@ type slotFailures struct {
 	final   bool        // no replacement task will be started
 }
 
-// serviceProblem returns the most important problem of a service, or nil. In order of priority, these are a failed slot, a stopped
-// update, a slot that keeps crashing, and a task that is slow to start.
+// serviceProblem returns the most important problem of a service, or nil. In order of priority, these are a task that is stuck on its
+// node, a failed slot, a stopped update, a slot that keeps crashing, and a task that is slow to start.
 func (r Reader) serviceProblem(s *store.Service, tasks []*store.Task) *Problem {
+	if p := r.stuckTask(tasks); p != nil {
+		return p
+	}
 	found := r.failuresBySlot(s, tasks)
 	running, wanted := map[slot]bool{}, map[slot]bool{}
 	if len(found) > 0 {
@@ -135,7 +139,7 @@ func isFailing(s *store.Service, t *store.Task) bool {
 	if tasklife.Ended(t) {
 		return tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete && !isHealthy(s, t)
 	}
-	return tasklife.Problem(t.Status) != "" && tasklife.Wanted(t)
+	return tasklife.Problem(t.Status) != "" && tasklife.Wanted(t) && !tasklife.AwaitsStop(t.Status)
 }
 
 // updateStopped returns the problem of an update that was paused or rolled back, or nil.
@@ -166,12 +170,23 @@ func updateStopped(s *store.Service) *Problem {
 	return p
 }
 
+// stuckTask returns a problem for the first task that is stuck on its node, or nil if none is.
+func (r Reader) stuckTask(tasks []*store.Task) *Problem {
+	for _, t := range tasks {
+		if f, stuck := doctor.StuckTask(r.View, t, r.Now); stuck {
+			says := "A task " + strings.ReplaceAll(f.Says, "`", "'") // a node must not suggest commands
+			return &Problem{Level: LevelError, Task: t.ID, Since: t.UpdatedAt, Message: sentence(says), Advice: sentence(f.Advice)}
+		}
+	}
+	return nil
+}
+
 // slowTask returns a problem for the task that has been starting for the longest time, or nil if none is slow.
 func (r Reader) slowTask(s *store.Service, tasks []*store.Task) *Problem {
 	var slow *store.Task
 	for _, t := range tasks {
 		if tasklife.Before(t.Status.State, swarm.TaskStateRunning) && t.DesiredState == swarm.TaskStateRunning && r.Now.Sub(t.UpdatedAt) > slowStart &&
-			(slow == nil || t.UpdatedAt.Before(slow.UpdatedAt)) {
+			!tasklife.AwaitsStop(t.Status) && (slow == nil || t.UpdatedAt.Before(slow.UpdatedAt)) {
 			slow = t
 		}
 	}

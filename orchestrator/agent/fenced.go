@@ -25,13 +25,16 @@ func (w *worker) fenced() bool {
 
 // awaitLease returns when the task has its lease, or needs none. Until then, its status says what it waits for.
 func (w *worker) awaitLease(ctx context.Context) error {
-	const waiting = "waiting for the lease"
-	for {
+	const waiting = tasklife.AwaitsLease
+	for began := time.Now(); ; {
 		fenced := w.fenced()
 		if fenced {
 			w.agent.leases.request(w.id, w.container.ID, false)
 		}
 		held, lapsed, reason := w.agent.leases.state(w.id)
+		if reason == "" && time.Since(began) > explainAfter {
+			reason = "the leader has not granted it yet"
+		}
 		switch text := waiting + ": " + reason; {
 		case lapsed:
 			return errLapsed

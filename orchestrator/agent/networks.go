@@ -1,22 +1,27 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/containerd/errdefs"
+
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 // complete adds the networks to an assignment. It waits for networks that the managers have not
-// sent yet.
+// sent yet, and returns a temporary error if that takes long.
 func (a *Agent) complete(ctx context.Context, t protocol.Assignment) (Task, error) {
+	limit, cancel := context.WithTimeout(ctx, explainAfter)
+	defer cancel()
 	out := Task{Assignment: t, Node: a.desc}
 	for _, att := range t.Task.NetworksAttachments {
-		n, err := a.await(ctx, att.Network.ID, func(protocol.Network) bool { return true })
+		n, err := a.await(limit, att.Network.ID, func(protocol.Network) bool { return true })
 		if err != nil {
-			return Task{}, err
+			return Task{}, cmp.Or(ctx.Err(), fmt.Errorf("network %s has not arrived from a manager yet: %w", att.Network.Spec.Name, errdefs.ErrUnavailable))
 		}
 		out.Attachments = append(out.Attachments, Attachment{Network: n, Addrs: att.Addresses})
 	}

@@ -42,8 +42,10 @@ type Runner interface {
 	Remove(ctx context.Context, id string) error
 	// List returns the containers of this node's tasks, including those that have ended.
 	List(ctx context.Context) ([]Container, error)
-	// Sharers returns the containers of other tasks that have not exited and can write to a volume or a directory that this one can write to.
+	// Sharers returns the containers of other tasks that may not have exited and can write to a volume or a directory that this one can write to.
 	Sharers(ctx context.Context, id string) ([]Sharer, error)
+	// MayRun reports whether the process of a container runs, or the engine does not tell.
+	MayRun(ctx context.Context, id string) bool
 }
 
 // Engine is the part of the container engine that is not about the containers of tasks.

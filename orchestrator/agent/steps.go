@@ -102,7 +102,7 @@ func (w *worker) checkExclusive() error {
 		return nil
 	}
 	if old := w.agent.unassignedRunning(); old != "" {
-		return fmt.Errorf("the container of removed task %s has not stopped yet: %w", old, errdefs.ErrUnavailable)
+		return fmt.Errorf("the container of removed task %s %s: %w", old, tasklife.NotStopped, errdefs.ErrUnavailable)
 	}
 	return nil
 }

@@ -22,11 +22,9 @@ const storagePoll = 200 * time.Millisecond
 
 // Sharer is the container of another task that can write to the same data as a given one.
 type Sharer struct {
-	TaskID string
+	ID, TaskID string
 	// Name is the name of the task.
 	Name string
-	// Running is false if the container was only created.
-	Running bool
 	// Data describes what both can write to, such as "volume pgdata".
 	Data string
 }
@@ -53,7 +51,7 @@ func (w *worker) claimStorage(ctx context.Context) (bool, error) {
 			return false, err
 		}
 		for _, s := range sharers {
-			if message := w.waitsFor(s); message != "" {
+			if message := w.waitsFor(s); message != "" && w.agent.mayWrite(ctx, s) {
 				reason := fmt.Sprintf("%s%s to stop: it still has %s", tasklife.WaitingFor, s.Name, s.Data)
 				if w.status.Message != message || w.status.Err != reason {
 					w.publish(func(s *swarm.TaskStatus) { s.Message, s.Err = message, reason })
@@ -66,7 +64,13 @@ func (w *worker) claimStorage(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// waitsFor returns the status message of a task that has to wait for a container, or "" if both may run.
+// mayWrite reports whether a container runs or is about to start.
+func (a *Agent) mayWrite(ctx context.Context, s Sharer) bool {
+	other := a.worker(s.TaskID)
+	return other != nil && other.current().State == swarm.TaskStateStarting || a.cfg.Runner.MayRun(ctx, s.ID)
+}
+
+// waitsFor returns the status message of a task that has to wait while a container runs, or "" if both may run.
 //
 //	the other task                      waits
 //	is of the same replica, and stops   always
@@ -75,21 +79,18 @@ func (w *worker) claimStorage(ctx context.Context) (bool, error) {
 //	all others                          never, they share the data on purpose
 func (w *worker) waitsFor(s Sharer) string {
 	const stopping = "waiting for the previous task to stop"
-	goal, starts := target{Gone: true}, false
+	goal := target{Gone: true}
 	if other := w.agent.worker(s.TaskID); other != nil {
 		if other.assignment().Task.Labels[label.PreStart] != "" {
 			return "" // a hook is not a replica, although it is named like that of a global service
 		}
-		state := other.current().State // it may have started since the engine was asked
-		goal, starts = other.target(), state == swarm.TaskStateStarting || state == swarm.TaskStateRunning
+		goal = other.target()
 	}
 	t := w.assignment()
 	replaced := t.Task
 	replaced.ID = s.TaskID
 	sameReplica := s.Name == Name(replaced, t.ServiceName)
 	switch {
-	case !s.Running && !starts:
-		return ""
 	case sameReplica && goal.interrupts():
 		return stopping
 	case sameReplica && t.Exclusive:

@@ -130,3 +130,20 @@ func TestPrunedSuccessorIsCreatedAgain(t *testing.T) {
 	r.send(full(db))
 	r.waitForState("db", swarm.TaskStateRunning)
 }
+
+func TestWaitsAreExplained(t *testing.T) {
+	r, db := newRig(t), writer("db", "db", 1, true)
+	db.Task.DesiredState = swarm.TaskStateReady
+	r.start()
+	r.send(full(db, mesh(task("web", swarm.TaskStateAssigned, swarm.TaskStateRunning))))
+	r.waitForState("db", swarm.TaskStateReady)
+	r.engine.SetDown(true)
+	db.Task.DesiredState = swarm.TaskStateRunning
+	r.send(change(db))
+	r.waitFor("a task says that the engine is down", func() bool { return r.managers.Status("db").Err != "" })
+	r.waitFor("a task says that its network is missing", func() bool { return strings.Contains(r.managers.Status("web").Err, "has not arrived") })
+	r.engine.SetDown(false)
+	if s := r.waitForState("db", swarm.TaskStateRunning); s.Err != "" {
+		t.Errorf("the running task has the error %q", s.Err)
+	}
+}

@@ -182,7 +182,7 @@ func (w *worker) interruptible(ctx context.Context, s step) error {
 	}
 }
 
-// explainAfter is how long a task is kept from being prepared until its status says why. The containers of a removed stack can hold its
+// explainAfter is how long a task is kept from starting until its status says why. The containers of a removed stack can hold its
 // ports and networks for their whole grace period.
 const explainAfter = 2 * time.Second
 
@@ -198,7 +198,7 @@ func (w *worker) handleResult(ctx context.Context, s step, err error) {
 		if w.retries++; w.retries == 1 {
 			w.retryBegan = time.Now()
 		}
-		if s == stepPrepare && time.Since(w.retryBegan) > explainAfter && w.status.Err != protocol.Truncate(err.Error(), protocol.MaxStatusText) {
+		if (s == stepPrepare || s == stepStart) && time.Since(w.retryBegan) > explainAfter && w.status.Err != protocol.Truncate(err.Error(), protocol.MaxStatusText) {
 			w.publish(func(s *swarm.TaskStatus) { s.Err = err.Error() })
 		}
 		w.waitForRetry(ctx, w.agent.cfg.Backoff.Delay(w.retries), err)

@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -150,7 +151,7 @@ func (r *Runner) removeFormer(ctx context.Context, n protocol.Network, former ne
 	case err == nil, errdefs.IsNotFound(err):
 		return nil
 	case errdefs.IsPermissionDenied(err), errdefs.IsConflict(err):
-		return errdefs.ErrUnavailable.WithMessage(fmt.Sprintf("network %s conflicts with the removed network %s (%.12s), whose containers have not exited yet: %v",
+		return errdefs.ErrUnavailable.WithMessage(fmt.Sprintf("network %s conflicts with the removed network %s (%.12s), whose containers "+tasklife.NotExited+": %v",
 			n.Name, former.Name, former.Labels[netopt.Network], convertError(err)))
 	}
 	return fmt.Errorf("cannot remove conflicting network %s of the removed cluster network %s: %w", former.Name, former.Labels[netopt.Network], convertError(err))

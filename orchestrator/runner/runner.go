@@ -300,6 +300,9 @@ func (r *Runner) List(ctx context.Context) ([]agent.Container, error) {
 	for _, c := range own {
 		tasks[c.Labels[labelTaskID]] = true
 		r.setTask(c.ID, c.Labels[labelTaskID])
+		if c.State != container.StateExited { // a task runs only once
+			c.State = r.confirmState(ctx, c.ID, c.State)
+		}
 		out = append(out, agent.Container{ID: c.ID, TaskID: c.Labels[labelTaskID], State: stateOf(c.State)})
 	}
 	r.removeStaleFiles(tasks)

@@ -26,9 +26,7 @@ func (r *Runner) Sharers(ctx context.Context, id string) ([]agent.Sharer, error)
 	}
 	var out []agent.Sharer
 	for _, c := range list.Items {
-		// The engine kills a container that is being removed, which takes a moment.
-		running := stateOf(c.State) == agent.ContainerRunning || c.State == container.StateRemoving
-		if c.ID == id || !running && c.State != container.StateCreated {
+		if c.ID == id || c.State == container.StateExited || c.State == container.StateDead {
 			continue
 		}
 		data := sharedData(own.Container.Mounts, c.Mounts)
@@ -40,7 +38,7 @@ func (r *Runner) Sharers(ctx context.Context, id string) ([]agent.Sharer, error)
 			return nil, err
 		}
 		if is {
-			out = append(out, agent.Sharer{TaskID: c.Labels[labelTaskID], Name: c.Labels[labelTaskName], Running: running, Data: data})
+			out = append(out, agent.Sharer{ID: c.ID, TaskID: c.Labels[labelTaskID], Name: c.Labels[labelTaskName], Data: data})
 		}
 	}
 	return out, nil

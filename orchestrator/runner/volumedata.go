@@ -78,6 +78,8 @@ func (r *Runner) VolumeUsers(ctx context.Context, name, dir string) (out []disk.
 		} else if is {
 			u.TaskID = c.Labels[labelTaskID]
 		}
+		state := r.confirmState(ctx, c.ID, c.State) // it is running also during "docker rm --force", until its process has ended
+		u.Running, u.Paused = stateOf(state) == agent.ContainerRunning, state == container.StatePaused
 		out = append(out, u)
 	}
 	return out, nil
@@ -85,8 +87,7 @@ func (r *Runner) VolumeUsers(ctx context.Context, name, dir string) (out []disk.
 
 // userOf describes how a container uses a volume or its directory.
 func userOf(c container.Summary, name, dir string) (u disk.User, uses bool) {
-	u = disk.User{ID: c.ID, Name: c.ID, Paused: c.State == container.StatePaused, Bound: true}
-	u.Running = stateOf(c.State) == agent.ContainerRunning // also during "docker rm --force", until its process has ended
+	u = disk.User{ID: c.ID, Name: c.ID, Bound: true}
 	if len(c.Names) > 0 {
 		u.Name = strings.TrimPrefix(c.Names[0], "/")
 	}

@@ -110,7 +110,17 @@ const (
 	// NeedsStopFirst is the message if the other task is its predecessor and is not being stopped. Nodes send it to the leader, so it must
 	// not change.
 	NeedsStopFirst = "cannot start beside the previous task"
+	// AwaitsLease begins the error of a fenced task without its lease.
+	AwaitsLease = "waiting for the lease"
 )
+
+// Parts of the errors of a task whose ports or networks are still used by removed tasks.
+const NotStopped, NotExited = "has not stopped yet", "have not exited yet"
+
+// AwaitsStop reports whether a status says that the task waits for other containers to stop.
+func AwaitsStop(s swarm.TaskStatus) bool {
+	return strings.HasPrefix(s.Err, WaitingFor) || strings.Contains(s.Err, NotStopped) || strings.Contains(s.Err, NotExited)
+}
 
 // Beginnings of texts in Status.Err that are not failures. They are there because "service ps" shows no other text of a task.
 const (

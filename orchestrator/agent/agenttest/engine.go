@@ -211,11 +211,19 @@ func (e *Engine) Sharers(_ context.Context, id string) (out []agent.Sharer, err 
 	}
 	for _, c := range e.containers {
 		i := slices.IndexFunc(c.writable, func(name string) bool { return slices.Contains(e.containers[id].writable, name) })
-		if i >= 0 && c.ID != id && c.State != agent.ContainerExited {
-			out = append(out, agent.Sharer{TaskID: c.TaskID, Name: c.name, Running: c.State == agent.ContainerRunning, Data: "volume " + c.writable[i]})
+		if i >= 0 && c.ID != id { // an engine whose disk was full also lists containers that have exited
+			out = append(out, agent.Sharer{ID: c.ID, TaskID: c.TaskID, Name: c.name, Data: "volume " + c.writable[i]})
 		}
 	}
 	return out, nil
+}
+
+// MayRun implements agent.Runner.
+func (e *Engine) MayRun(_ context.Context, id string) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c := e.containers[id]
+	return e.down || c != nil && c.State == agent.ContainerRunning
 }
 
 // Start implements agent.Runner.
