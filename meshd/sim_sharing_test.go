@@ -149,3 +149,18 @@ func TestSplitVolume(t *testing.T) {
 		})
 	}
 }
+
+func TestSharersFollowAChangedMount(t *testing.T) {
+	runDataCluster(t, func(c dataCluster) {
+		filled := func(s *swarm.ServiceSpec) { s.TaskTemplate.ContainerSpec.Mounts[0].Source = "filled" }
+		c.create("app")
+		c.create("cron")
+		home, _ := c.runs("app")
+		c.gathered(home, "app", "cron")
+		c.create("filler", filled, asReader, on(c.other(home)))
+		c.runs("filler")
+		c.forceUpdate("app", filled)
+		c.forceUpdate("cron", filled)
+		c.gathered(c.other(home), "app", "cron")
+	})
+}

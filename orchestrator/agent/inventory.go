@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -95,7 +96,11 @@ func (a *Agent) reportVolumes(ctx context.Context, addr string) (reply protocol.
 	if err != nil {
 		return reply, changed, err
 	}
-	a.inventory.withRemoved(func(removed map[string]bool) { report.Removed = slices.Sorted(maps.Keys(removed)) })
+	a.inventory.withRemoved(func(removed map[string]bool) {
+		report.Removed = slices.DeleteFunc(slices.Sorted(maps.Keys(removed)), func(name string) bool { // the engine may yet refuse
+			return !removed[name] && slices.ContainsFunc(list, func(v protocol.Volume) bool { return v.Name == name })
+		})
+	})
 	if err = a.cfg.Client.Call(ctx, addr, protocol.PathVolumes, report, &reply); err == nil || recordsNoVolumes(err) {
 		a.inventory.withRemoved(func(removed map[string]bool) {
 			maps.DeleteFunc(removed, func(name string, gone bool) bool { return gone && done[name] })
@@ -120,7 +125,7 @@ func (a *Agent) reportNow(ctx context.Context, timeout time.Duration) (protocol.
 	}
 	reply, _, err := a.reportVolumes(ctx, addr)
 	if recordsNoVolumes(err) {
-		err = nil
+		return protocol.VolumeReply{Protects: true}, nil
 	}
 	return reply, err
 }
@@ -128,6 +133,9 @@ func (a *Agent) reportNow(ctx context.Context, timeout time.Duration) (protocol.
 // ProtectedVolumes asks a manager which volumes a prune must spare.
 func (a *Agent) ProtectedVolumes(ctx context.Context) ([]string, error) {
 	reply, err := a.reportNow(ctx, pruneTimeout)
+	if err == nil && !reply.Protects {
+		err = errors.New("the manager of this node has an earlier version")
+	}
 	return reply.Protected, err
 }
 

@@ -23,6 +23,8 @@ type VolumeReport struct {
 
 // VolumeReply answers a VolumeReport. Earlier versions leave it empty.
 type VolumeReply struct {
+	// Protects is always set.
+	Protects bool
 	// Protected names the volumes that a prune must spare, and Unmarked those that need a mark.
 	Protected []string `json:",omitempty"`
 	Unmarked  []string `json:",omitempty"`

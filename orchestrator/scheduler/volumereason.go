@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -20,6 +21,12 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 	why, remedy := explainNode(n, req)
 	const empty = "start with an empty volume: meshctl volume release "
 	otherwise := empty + c.Name
+	if h.guest && n != nil && up(n.Node) { // a release would take the data from its owner
+		otherwise = "give this service a separate copy with the label " + label.Volume + "=" + volumes.Anywhere
+	}
+	if n == nil && h.backup.ID != "" {
+		remedy += ", give the data up with meshctl volume release " + c.Name
+	}
 	if h.movedFrom != "" && (n == nil || !up(n.Node)) {
 		remedy += ", import the old copy that its recent move left on node " + h.movedFrom
 	}

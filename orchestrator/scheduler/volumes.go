@@ -32,6 +32,8 @@ type home struct {
 	backup store.VolumeBackup
 	// movedFrom is the hostname of a node with an old copy that is newer than the backup, or "".
 	movedFrom string
+	// guest is set if the first volume belongs only to other services.
+	guest bool
 	// loss describes a copy of the task that is missing, with the ways out, or is "". It is true until lossAges, unless that is zero.
 	loss     string
 	lossAges time.Time
@@ -82,6 +84,7 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 		}
 		h.backup = volumes.NewestBackup(v, c)
 		h.movedFrom = volumes.MovedFrom(v, c, h.backup.Time)
+		h.guest = !volumes.HasData(v, volumes.On(t, c.NodeID)) && slices.ContainsFunc(c.Services, func(owner string) bool { return v.ServiceByName(owner) != nil })
 		h.loss, h.lossAges = explainLoss(v, h.Home)
 	}
 	return h

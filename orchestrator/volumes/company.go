@@ -66,7 +66,7 @@ func (l Locator) newCompany(members []*store.Service) *Company {
 	var running []string
 	for _, s := range members {
 		rules, _ := placement.RulesOf(&s.Spec.TaskTemplate) // the API has checked them
-		c.rules, running = append(c.rules, rules), append(running, nodesOf(l.view, s)...)
+		c.rules, running = append(c.rules, rules), append(running, nodesOf(l.view, s, common(l.view, s))...)
 		if h := l.HomeOf(firstTask(s)); len(h.Nodes) == 1 {
 			c.Near = append(c.Near, h.Nodes[0])
 		}

@@ -242,6 +242,8 @@ func (l Locator) claimOn(c *store.Volume, s *store.Service, t *store.Task, allow
 		return ofRemoved
 	case !allowed(c):
 		return noClaim
+	case slices.ContainsFunc(c.Services, func(owner string) bool { return l.view.ServiceByName(owner) == nil }):
+		return ofRemoved
 	case owned:
 		return ofOther
 	}

@@ -128,7 +128,9 @@ func TestOnlyTheSameDiskInherits(t *testing.T) {
 		mark mark.Mark
 		want string
 	}{{"", "n1 A first"}, {"B", "n1 A first"}, {"A", "n2 A first"}} {
-		r.report("n2", c.mark)
+		if reply := r.report("n2", c.mark); len(reply.Protected) == 0 {
+			t.Error("a prune may remove the volume of the machine that has joined again")
+		}
 		r.do(func(tx *store.Tx) { forgetRemoved(tx, map[string]bool{"n1": true}) })
 		r.expect("with the mark "+string(c.mark), c.want)
 	}

@@ -105,6 +105,8 @@ func reconcile(v *store.View, c store.Volume, found *protocol.Volume, report pro
 	case c.Missing && !marked: // the node was downgraded
 		return &c
 	case found != nil && !marked:
+	case found != nil && found.Remote && (c.Remote || overtaken(v, &c, marked)):
+		c.Mark = "" // a node does not look at such a volume for a report, because its server may hang
 	case isCopy(&c, found):
 		c.Mark, c.Missing, c.Replaced = found.Mark, false, false
 	case reserved(v, &c) && (!removed || c.Stale || OpOn(v, c.Name, c.NodeID) != nil), !removed && overtaken(v, &c, marked):
@@ -150,10 +152,13 @@ func reserved(v *store.View, c *store.Volume) bool {
 // replyTo returns the answer to a report that was applied.
 func replyTo(v *store.View, nodeID string, report protocol.VolumeReport) (out protocol.VolumeReply) {
 	found := byName(report)
+	out.Protects = true
 	for _, c := range v.VolumesOnNode(nodeID) {
 		has, owned := found[c.Name], len(c.Services) > 0 && !c.Remote
 		installed := c.Origin != "" || has != nil && !has.Mark.InstalledAt().IsZero()
-		if owned || installed || c.Released || c.Stale || OpOn(v, c.Name, nodeID) != nil {
+		// A copy without an owner may be the other half of a split volume, or be on a machine that has joined again.
+		wanted := slices.ContainsFunc(v.VolumesNamed(c.Name), func(o *store.Volume) bool { return len(o.Services) > 0 })
+		if wanted || installed || c.Released || c.Stale || OpOn(v, c.Name, nodeID) != nil {
 			out.Protected = append(out.Protected, c.Name)
 		}
 		if !owned || !report.Marked {

@@ -93,7 +93,7 @@ func (r recorder) own(service string, names []string, nodeID string, marks mark.
 func (r recorder) identify(c *store.Volume, m mark.Mark) {
 	v := r.tx.View
 	switch {
-	case m == "" || !m.Valid() || v.Level() < store.LevelMarks:
+	case m == "" || !m.Valid() || c.Remote || v.Level() < store.LevelMarks:
 	case c.Mark.Matches(m) && !c.Missing:
 		c.Mark = m
 	case !irreplaceable(v, v.Volume(c.Name, c.NodeID)) || !irreplaceable(v, c):

@@ -16,7 +16,7 @@ import (
 // A task follows the volumes that it mounts but cannot own, because it only reads them or is one of several replicas. It runs where a
 // single replica owns them.
 
-// firstDeploy is how long a new service may be taken from a new volume that it writes to. The docker client creates the services of a
+// firstDeploy is how long a new service may be taken from a volume that it writes to. The docker client creates the services of a
 // stack one by one, so the owner of the volume may come last.
 const firstDeploy = 2 * time.Minute
 
@@ -101,8 +101,12 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 			} else {
 				found = append(found, candidates{ofOther, copies})
 			}
-		case bound(v, s) && single(s.Active().Mode), slices.Contains(c.Services, s.Spec.Name) && (t.Hook() || l.holder(s, c.NodeID) == t.Slot):
-			near = append(near, c.NodeID) // the owner was removed, or was scaled up
+		case slices.Contains(c.Services, s.Spec.Name): // it was scaled up, or only reads now
+			if t.Hook() || l.holder(s, c.NodeID) == t.Slot {
+				near = append(near, c.NodeID)
+			}
+		case bound(v, s) && (single(s.Active().Mode) || l.previousNode(t) == c.NodeID): // the owner was scaled up, or removed
+			near = append(near, c.NodeID)
 		}
 	}
 	return found, near
@@ -114,7 +118,7 @@ func (l Locator) keeps(t *store.Task, name string) bool {
 	if c == nil || c.Released || c.Stale || len(c.Services) > 0 {
 		return false
 	}
-	age := max(time.Since(c.Appeared), time.Since(l.view.Service(t.ServiceID).CreatedAt))
+	age := time.Since(l.view.Service(t.ServiceID).CreatedAt)
 	return c.Appeared.IsZero() || age > firstDeploy && slices.Contains(Written(l.view, t), name)
 }
 
@@ -129,7 +133,7 @@ func (l Locator) promised(name string, t *store.Task) []*store.Volume {
 		if s.ID == t.ServiceID || !claims(v, s, name) {
 			continue
 		}
-		for _, id := range nodesOf(v, s) {
+		for _, id := range nodesOf(v, s, []string{name}) {
 			if c := (&store.Volume{Name: name, NodeID: id, Hostname: nodeName(v, id)}); allowed(c) {
 				return []*store.Volume{c}
 			}
@@ -138,9 +142,11 @@ func (l Locator) promised(name string, t *store.Task) []*store.Volume {
 	return nil
 }
 
-// nodesOf returns the nodes of those tasks of a service that run or are about to, the newest task first.
-func nodesOf(v *store.View, s *store.Service) (ids []string) {
-	tasks := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool { return !tasklife.Wanted(t) || !tasklife.Placed(t) || tasklife.Ended(t) })
+// nodesOf returns the nodes of those tasks of a service that run with one of the volumes or are about to, the newest task first.
+func nodesOf(v *store.View, s *store.Service, names []string) (ids []string) {
+	tasks := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
+		return !tasklife.Wanted(t) || !tasklife.Placed(t) || tasklife.Ended(t) || !overlap(Mounted(v, t), names)
+	})
 	slices.SortFunc(tasks, func(a, b *store.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
 	for _, t := range tasks {
 		ids = append(ids, t.NodeID)

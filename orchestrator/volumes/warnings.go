@@ -91,7 +91,7 @@ func (l Locator) meet(a, b *store.Service) bool {
 				ids = append(ids, n.ID)
 			}
 		}
-		if placed := nodesOf(l.view, s); single(s.Spec.Mode) && overlap(placed, ids) && len(namesOf(s, &s.Spec.TaskTemplate, 1)) > 0 {
+		if placed := nodesOf(l.view, s, namesOf(s, &s.Spec.TaskTemplate, 1)); overlap(placed, ids) {
 			return placed // it is about to own its volumes there
 		}
 		return ids

@@ -23,6 +23,9 @@ const markFile = "meshd-receipt"
 // staleMark is in that file once the volume is being set aside.
 const staleMark mark.Mark = "stale"
 
+// deviceMark is that of all volumes that are file systems of their own. The engine starts no container if it cannot mount one.
+const deviceMark mark.Mark = "device"
+
 // storedMark returns the content of markFile, or "" if there is none.
 func (v Volume) storedMark() mark.Mark {
 	text, _ := os.ReadFile(filepath.Join(v.home, markFile))
@@ -53,8 +56,10 @@ func (v Volume) mark() mark.Mark {
 func (n *Node) markOf(ctx context.Context, name string) (mark.Mark, error) {
 	v, err := n.locate(ctx, name)
 	switch {
-	case errdefs.IsNotFound(err), errdefs.IsNotImplemented(err):
+	case errdefs.IsNotFound(err):
 		return "", nil
+	case errdefs.IsNotImplemented(err):
+		return deviceMark, nil
 	case err != nil:
 		return "", unavailable("cannot identify volume %s: %v", name, err)
 	}
@@ -74,7 +79,9 @@ func (n *Node) reportedMark(ctx context.Context, v protocol.Volume) (mark.Mark, 
 // Mark implements agent.Volumes.
 func (n *Node) Mark(ctx context.Context, name string) mark.Mark {
 	v, err := n.locate(ctx, name)
-	if err != nil {
+	if errdefs.IsNotImplemented(err) {
+		return deviceMark
+	} else if err != nil {
 		return ""
 	}
 	n.marking.Lock()
