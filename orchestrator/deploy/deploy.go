@@ -24,6 +24,8 @@ type Change struct {
 	Rollback bool
 	// Restore says that Spec is from the history of its stack. It names its image, secrets and configs exactly.
 	Restore bool
+	// Alone says that an update does not come from a stack file, even if its stack is being deployed.
+	Alone bool
 	// Auth holds registry credentials. If it is empty, Update keeps those of the current spec, or with PreviousAuth those of the previous one.
 	Auth         string
 	PreviousAuth bool
@@ -98,7 +100,12 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 	if err := updateJob(&next, old, now); err != nil {
 		return err
 	}
-	if err := renames.Record(tx, old, &next, ch.Restore); err != nil {
+	if ch.Alone {
+		err = renames.RefuseComeback(tx.View, old, &next)
+	} else {
+		err = renames.Record(tx, old, &next, ch.Restore)
+	}
+	if err != nil {
 		return err
 	}
 	tx.Update(&next) // before its new Spec, so that a concurrent update causes ErrSequence and not ErrExists

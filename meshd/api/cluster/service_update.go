@@ -23,6 +23,7 @@ type serviceChange struct {
 }
 
 func readServiceChange(w http.ResponseWriter, r *http.Request) (ch serviceChange, err error) {
+	ch.Alone = !member.InDeploy(r.Context())
 	if ch.base, err = wire.BaseVersion(r); err != nil {
 		return ch, err
 	}

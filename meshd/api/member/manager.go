@@ -75,10 +75,13 @@ func Barrier(ctx context.Context, c Control) error {
 
 type controlKey struct{}
 
-// WithControl returns a context whose requests work on c, such as the draft of a deploy, instead of the node's control plane.
+// WithControl returns a context for the requests of a stack's deploy. They work on c, which may be a draft.
 func WithControl(ctx context.Context, c Control) context.Context {
 	return context.WithValue(ctx, controlKey{}, c)
 }
+
+// InDeploy reports whether a request is a part of a stack's deploy.
+func InDeploy(ctx context.Context) bool { return ctx.Value(controlKey{}) != nil }
 
 // ManagerOf returns the control plane for a request, or false on workers and outside a swarm.
 func ManagerOf(ctx context.Context, n Node) (Control, bool) {

@@ -171,7 +171,10 @@ func (t *sessions) write(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 			s.conn = nil
 		}
 	})()
-	err = member.OnManager(t.Node, func(_ http.ResponseWriter, r *http.Request, c member.Control) error { return t.open(r, c, s) })(w, r)
+	err = member.OnManager(t.Node, func(_ http.ResponseWriter, opening *http.Request, c member.Control) error {
+		r = r.WithContext(member.WithControl(r.Context(), c))
+		return t.open(opening, c, s)
+	})(w, r)
 	if err == nil {
 		err = t.Route(w, r)
 	}

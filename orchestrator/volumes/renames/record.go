@@ -17,7 +17,7 @@ import (
 func Record(tx *store.Tx, old, next *store.Service, restored bool) error {
 	own, gained, deploy := wanted(next), gainedBy(old, next), openDeploy(tx.View, next.Stack())
 	if deploy == "" {
-		return refuseComeback(tx.View, next, gained)
+		return RefuseComeback(tx.View, old, next)
 	}
 	next.SentIn = deploy
 	next.Succeeds = slices.DeleteFunc(slices.Clone(next.Succeeds), func(id string) bool { return tx.Service(id) == nil })
@@ -52,9 +52,10 @@ func idle(s *store.Service) bool {
 	return r != nil && r.Replicas != nil && *r.Replicas == 0
 }
 
-// refuseComeback returns an error if a change outside a deploy starts a service beside itself under another name. A file may once have had
+// RefuseComeback returns an error if a change outside a deploy starts a service beside itself under another name. A file may once have had
 // both, one without replicas.
-func refuseComeback(v *store.View, s *store.Service, gained []data) error {
+func RefuseComeback(v *store.View, old, s *store.Service) error {
+	gained := gainedBy(old, s)
 	if s.Stack() == "" || len(gained) == 0 || idle(s) {
 		return nil
 	}
