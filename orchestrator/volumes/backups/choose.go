@@ -82,7 +82,7 @@ func Choose(ctx context.Context, list Lister, repositories []*store.Repository, 
 func checkSizes(group []vault.Backup) error {
 	for _, b := range group {
 		if retention.Shrunk(b.VolumeBackup) {
-			return conflict(`%s: run "meshctl volume restore %s" with --id %.8s for the earlier data, or with --id %.8s for the smaller backup`,
+			return conflict(`%s: run "meshctl volume restore %s" with --id %.8s for the earlier data, or with --id %.8s for the later`,
 				retention.DescribeLoss(b.Volume, b.Loss), b.Volume, b.Loss.Before, b.ID)
 		}
 	}

@@ -37,8 +37,8 @@ func TestLoss(t *testing.T) {
 	}{
 		"emptied":        {[]int64{900 * mb, 40 * mb, 41 * mb, 0, 800 * mb}, 0, ".sssg", "0"},
 		"twice":          {[]int64{900 * mb, 0, 800 * mb, 0}, 0, ".sgs", "2"},
-		"small database": {[]int64{42 * mb, 40 * mb, 43 * mb}, 1, ".ss", "0"},
-		"rewritten":      {[]int64{40 * mb, 41 * mb}, 1, "..", ""},
+		"small database": {[]int64{40 * mb, 40 * mb, 43 * mb}, 1, ".ss", "0"},
+		"rewritten":      {[]int64{40 * mb, 50 * mb}, 1, "..", ""},
 		"slow decline":   {[]int64{90 * mb, 60 * mb, 40 * mb}, 0, "...", ""},
 		"tiny":           {[]int64{0, 0, 12, 4, 1, 0}, 0, ".....s", "4"},
 	} {
