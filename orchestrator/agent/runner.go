@@ -37,7 +37,7 @@ type Runner interface {
 	Reload(ctx context.Context, id string, t Task, signal string) error
 	// StopSignal returns the signal with which Stop asks the process to end.
 	StopSignal(ctx context.Context, id string) (syscall.Signal, error)
-	// Remove removes the container and its anonymous volumes, even if it runs. It returns nil
+	// Remove removes the container and its disposable anonymous volumes, even if it runs. It returns nil
 	// if there is no such container.
 	Remove(ctx context.Context, id string) error
 	// List returns the containers of this node's tasks, including those that have ended.
@@ -121,6 +121,8 @@ type Process struct {
 	PID int
 	// Exposed are the TCP ports that the image or the service names, sorted.
 	Exposed []uint16
+	// Volumes are the paths that the image declares as volumes.
+	Volumes map[string]struct{}
 }
 
 // Exit is the result of a container's process.

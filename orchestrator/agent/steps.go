@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 func (w *worker) execute(ctx context.Context, s step) error {
@@ -156,8 +157,18 @@ func (w *worker) start(ctx context.Context) error {
 		s.ContainerStatus = &swarm.ContainerStatus{ContainerID: w.container.ID, PID: process.PID}
 		s.PortStatus.Ports = HostPorts(w.task.Endpoint)
 	})
-	w.report(swarm.TaskStateRunning, "started")
+	w.report(swarm.TaskStateRunning, startedMessage(process, w.assignment().Task.Spec.ContainerSpec))
 	return nil
+}
+
+// startedMessage returns the status message of a running task. It warns of mistyped mounts, because managers may not have the image.
+func startedMessage(p Process, spec *swarm.ContainerSpec) string {
+	if spec != nil {
+		if warning := unmounted.Warning(p.Volumes, spec.Mounts); warning != "" {
+			return unmounted.Started + warning
+		}
+	}
+	return "started"
 }
 
 func (w *worker) wait(ctx context.Context) error {

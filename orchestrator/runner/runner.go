@@ -259,7 +259,7 @@ func (r *Runner) Kill(ctx context.Context, id string) error {
 
 // Remove implements agent.Runner.
 func (r *Runner) Remove(ctx context.Context, id string) error {
-	_, err := r.engine().ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: true, RemoveVolumes: true})
+	err := r.removeContainer(ctx, id, true)
 	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) { // conflict: being removed
 		return convertError(err)
 	}

@@ -41,6 +41,7 @@ func TestEngine(t *testing.T) {
 	t.Run("adopt existing", f.testAdoptExisting)
 	t.Run("list", f.testList)
 	t.Run("copied labels", f.testCopiedLabels)
+	t.Run("unmounted", f.testUnmounted)
 	t.Run("spec", f.testSpec)
 	t.Run("secrets and configs", f.testFiles)
 	t.Run("grace period", f.testGrace)

@@ -62,6 +62,9 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 		return process, true, exitOf(state).Err()
 	}
 	process = agent.Process{PID: state.Pid, Exposed: slices.Sorted(maps.Keys(tcpPorts(config)))}
+	if config != nil {
+		process.Volumes = config.Volumes
+	}
 	switch healthOf(config, state) {
 	case container.Unhealthy:
 		w.reportUnhealthy()

@@ -51,7 +51,7 @@ func (r *Runner) RemoveVolume(ctx context.Context, name string) error {
 		if u.TaskID == "" || u.Running {
 			continue
 		}
-		if _, err := r.engine().ContainerRemove(ctx, u.ID, client.ContainerRemoveOptions{RemoveVolumes: true}); err != nil && !errdefs.IsNotFound(err) {
+		if err := r.removeContainer(ctx, u.ID, false); err != nil && !errdefs.IsNotFound(err) {
 			return convertError(err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 const (
@@ -48,7 +49,7 @@ type watch struct {
 	answered  time.Time
 	printed   string
 	printedAt time.Time
-	warned    map[string]bool // by node
+	warned    map[string]bool // by node, and unmounted.Started
 	err       error           // the report of the failure
 }
 
@@ -175,12 +176,16 @@ func (w Waiter) observe(ctx context.Context, id string) (observation, error) {
 	return observation{now: now, service: found.Service, current: current.Items, all: all.Items}, err
 }
 
-// warn names each node that could not pull the image, once.
+// warn names each node that could not pull the image, and a task whose mounts miss the volumes of its image, once.
 func (w Waiter) warn(s *watch, o observation) {
 	for _, t := range o.current {
 		if strings.HasPrefix(t.Status.Err, tasklife.LocalImage) && !s.warned[t.NodeID] {
 			s.warned[t.NodeID] = true
 			w.Warn(o.name(t) + ": " + t.Status.Err)
+		}
+		if strings.HasPrefix(t.Status.Message, unmounted.Started) && !s.warned[unmounted.Started] {
+			s.warned[unmounted.Started] = true
+			w.Warn(o.name(t) + " " + t.Status.Message)
 		}
 	}
 }

@@ -111,6 +111,7 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
+	notes = append(notes, h.Images.MountWarnings(r.Context(), c, &want)...)
 	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(c, &want), notes, imageWarnings(&want, failed))})
 	return nil
 }

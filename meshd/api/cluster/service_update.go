@@ -90,6 +90,9 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
+	if !ch.Rollback {
+		notes = append(notes, h.Images.MountWarnings(r.Context(), c, &ch.Spec)...)
+	}
 	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(c, &ch.Spec), notes, imageWarnings(&ch.Spec, failed))})
 	return nil
 }

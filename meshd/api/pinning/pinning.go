@@ -42,6 +42,8 @@ type Pinner struct {
 
 	mu      sync.Mutex
 	choices map[catalog.Name]choice
+	// declared has the volumes of inspected images, by digest.
+	declared map[string]map[string]struct{}
 }
 
 // New returns a Pinner.

@@ -64,6 +64,9 @@ func New(ctx context.Context, cfg Config) *Examiner {
 	return &Examiner{cfg: cfg, log: cfg.Logger, ctx: ctx}
 }
 
+// dataTimeout keeps an engine that hangs from delaying the other findings.
+const dataTimeout = 5 * time.Second
+
 // Examine implements api.Examiner.
 func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	r := doctor.Report{RealPath: true}
@@ -81,8 +84,16 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		r.Findings = doctor.Machine(ctx, c)
 		return nil
 	})
+	var data []doctor.Finding
 	if n != nil {
 		r.Node, r.GossipPort = n.Record().NodeID, n.Ports().Gossip
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, dataTimeout)
+			defer cancel()
+			all, err := e.cfg.Runner.UnmountedData(ctx)
+			data = doctor.UnmountedData(r.Node, all, err)
+			return nil
+		})
 		group.Go(func() error {
 			var err error
 			r.Ways, err = e.checkPeers(ctx, n)
@@ -102,7 +113,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		uses, _ := machine.Uses() // after an error, fewer collisions are found
 		r.Findings = append(r.Findings, doctor.Subnets(networks, uses)...)
 		encrypts := slices.ContainsFunc(networks, func(n protocol.Network) bool { return n.Encrypted })
-		r.Findings = slices.Concat(r.Findings, doctor.OwnPorts(n.Ports(), encrypts), doctor.Advertised(n.Record().Foreign(), r.Ways))
+		r.Findings = slices.Concat(r.Findings, data, doctor.OwnPorts(n.Ports(), encrypts), doctor.Advertised(n.Record().Foreign(), r.Ways))
 		r.Findings = append(r.Findings, doctor.Encryption(e.sessions(), r.Time)...)
 		r.Findings = append(r.Findings, doctor.Certificate(n.Keeper.NotAfter(), r.Time), doctor.Root(n.Keeper.RootNotAfter(), r.Time))
 	}
