@@ -5,10 +5,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/tick"
@@ -22,6 +25,8 @@ const (
 	volumesTimeout = time.Minute
 	// A prune waits pruneTimeout for the managers, and a removal removeTimeout.
 	pruneTimeout, removeTimeout = 20 * time.Second, 5 * time.Second
+	// A removal waits newsDelay to learn that the tasks with its volume were removed, and then up to stopDelay for their containers.
+	newsDelay, stopDelay = time.Second, 5 * time.Minute
 )
 
 // inventory is the state of the reports of this node's volumes.
@@ -139,13 +144,19 @@ func (a *Agent) ProtectedVolumes(ctx context.Context) ([]string, error) {
 	return reply.Protected, err
 }
 
-// GiveUpVolume calls remove, which reports whether the volume is gone. The managers then forget it, instead of taking it for lost. It
-// reports whether they still had a record of it.
+// GiveUpVolume calls remove, which reports whether the volume is gone, and repeats that while tasks with the volume are being removed.
+// The managers then forget it, instead of taking it for lost. It reports whether they still had a record of it.
 func (a *Agent) GiveUpVolume(ctx context.Context, name string, remove func() bool) bool {
 	a.inventory.withRemoved(func(removed map[string]bool) { removed[name] = false })
-	if !remove() {
-		a.inventory.withRemoved(func(removed map[string]bool) { delete(removed, name) })
-		return false
+	for began := time.Now(); ; {
+		patience := a.patienceFor(name) // first, because the last container may go while the engine refuses
+		if remove() {
+			break
+		}
+		if time.Since(began) >= patience || !tick.Sleep(ctx, storagePoll) {
+			a.inventory.withRemoved(func(removed map[string]bool) { delete(removed, name) })
+			return false
+		}
 	}
 	a.inventory.withRemoved(func(removed map[string]bool) { removed[name] = true })
 	reply, err := a.reportNow(ctx, removeTimeout)
@@ -153,4 +164,22 @@ func (a *Agent) GiveUpVolume(ctx context.Context, name string, remove func() boo
 		a.log.Warn("cannot report a removed volume, retrying", "volume", name, "error", err)
 	}
 	return slices.Contains(reply.Forgotten, name)
+}
+
+// patienceFor returns how long it may take until the containers of tasks give a volume up, as after "stack rm".
+func (a *Agent) patienceFor(name string) (patience time.Duration) {
+	a.mu.Lock()
+	workers := slices.Collect(maps.Values(a.workers))
+	a.mu.Unlock()
+	for _, w := range workers {
+		spec := w.assignment().Task.Spec.ContainerSpec
+		if spec == nil || !slices.ContainsFunc(spec.Mounts, func(m mount.Mount) bool { return m.Source == name || strings.Contains(m.Source, "{{") }) {
+			continue
+		}
+		if goal := w.target(); goal.Gone || goal.Desired == swarm.TaskStateRemove {
+			return stopDelay
+		}
+		patience = newsDelay
+	}
+	return patience
 }

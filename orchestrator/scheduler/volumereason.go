@@ -27,8 +27,8 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 	if n == nil && h.backup.ID != "" {
 		remedy += ", give the data up with meshctl volume release " + c.Name
 	}
-	if h.movedFrom != "" && (n == nil || !up(n.Node)) {
-		remedy += ", import the old copy that its recent move left on node " + h.movedFrom
+	if h.oldCopy != "" && (n == nil || !up(n.Node)) {
+		remedy += ", " + h.oldCopy
 	}
 	switch wait, leaving := l.mover.delays[c.NodeID][c.Name]; {
 	case other != nil:

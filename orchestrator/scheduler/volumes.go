@@ -30,8 +30,8 @@ type home struct {
 	blocked bool
 	// backup is the newest one of the first volume, if it has any.
 	backup store.VolumeBackup
-	// movedFrom is the hostname of a node with an old copy that is newer than the backup, or "".
-	movedFrom string
+	// oldCopy says how to get an old copy that is newer than the backup, or is "".
+	oldCopy string
 	// guest is set if the first volume belongs only to other services.
 	guest bool
 	// loss describes a copy of the task that is missing, with the ways out, or is "". It is true until lossAges, unless that is zero.
@@ -83,7 +83,7 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 			h.awaits = volumes.Awaiting(v, op, c.Name)
 		}
 		h.backup = volumes.NewestBackup(v, c)
-		h.movedFrom = volumes.MovedFrom(v, c, h.backup.Time)
+		h.oldCopy = volumes.OldCopyAdvice(v, c, h.backup.Time)
 		h.guest = !volumes.HasData(v, volumes.On(t, c.NodeID)) && slices.ContainsFunc(c.Services, func(owner string) bool { return v.ServiceByName(owner) != nil })
 		h.loss, h.lossAges = explainLoss(v, h.Home)
 	}

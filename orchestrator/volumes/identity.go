@@ -3,8 +3,10 @@ package volumes
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
@@ -46,7 +48,9 @@ func newCopy(v *store.View, name string, n *store.Node, m mark.Mark) *store.Volu
 // Loss describes a copy that is missing.
 func Loss(c *store.Volume) string {
 	text := fmt.Sprintf("volume %s is missing on node %s", c.Name, c.Hostname)
-	if c.Replaced {
+	if c.Replaced && c.Mark.External() {
+		text += ", where it now leads to another directory, such as a bare mount point"
+	} else if c.Replaced {
 		text += ", which now has another volume with that name"
 	}
 	return text
@@ -55,14 +59,14 @@ func Loss(c *store.Volume) string {
 // LossAdvice lists the ways to go on after the loss of a copy. backup describes its newest backup, or is "" if it has none.
 func LossAdvice(v *store.View, c *store.Volume, backup string) string {
 	advice, instead := "if its disk is not mounted, mount it and restart the engine", "an EMPTY volume"
+	if how := OldCopyAdvice(v, c, NewestBackup(v, c).Time); how != "" {
+		advice += ", or " + how
+	}
 	if backup != "" {
 		advice += fmt.Sprintf(", or go back to %s (meshctl volume restore %s)", backup, c.Name)
 	}
-	if host := MovedFrom(v, c, NewestBackup(v, c).Time); host != "" {
-		advice += ", or import the old copy that its last move left on node " + host
-	}
 	if TakesReplacement(v, c) {
-		instead = "that other volume"
+		instead = "what is there now, which may be EMPTY"
 	}
 	return fmt.Sprintf("%s, or start with %s: meshctl volume release %s", advice, instead, c.Name)
 }
@@ -78,16 +82,22 @@ func NewestBackup(v *store.View, c *store.Volume) (newest store.VolumeBackup) {
 	return newest
 }
 
-// MovedFrom returns the hostname of the node from which a copy last came after a time, if that still has the old copy, or else "".
-func MovedFrom(v *store.View, c *store.Volume, after time.Time) (host string) {
+// OldCopyAdvice says how to get back what the last move of a copy has left behind, if that is newer than a time. Otherwise it returns "".
+func OldCopyAdvice(v *store.View, c *store.Volume, after time.Time) (advice string) {
 	for _, op := range v.VolumeOpsOn(c.Name) {
 		n := v.Node(op.From)
 		if n == nil || op.Action != store.MoveVolumes || !op.Switched || op.To != c.NodeID || !op.CreatedAt.After(after) {
 			continue
 		}
-		if !op.Cleaned || slices.ContainsFunc(op.Kept, func(k store.KeptVolume) bool { return v.Volume(k.Name, n.ID) != nil }) {
-			host, after = n.Hostname(), op.CreatedAt
+		i := slices.IndexFunc(op.Kept, func(k store.KeptVolume) bool {
+			return strings.HasPrefix(k.Name, c.Name+".") && v.Volume(k.Name, n.ID) != nil
+		})
+		if i >= 0 || !op.Cleaned {
+			advice, after = "import the old copy that its recent move left on node "+n.Hostname(), op.CreatedAt
+		}
+		if i >= 0 && placement.Reached(v.Node(c.NodeID)) {
+			advice += fmt.Sprintf(" (meshctl volume export --node %s %s | meshctl volume import --yes %s -)", n.Hostname(), op.Kept[i].Name, c.Name)
 		}
 	}
-	return host
+	return advice
 }

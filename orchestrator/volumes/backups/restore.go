@@ -164,6 +164,14 @@ func Warnings(v *store.View, op *store.VolumeOp) (out []string) {
 	}
 	for _, name := range op.Volumes {
 		b := op.Backups[name]
+		if c := v.Volume(name, op.From); c != nil && (c.Missing || !placement.Reached(v.Node(c.NodeID))) {
+			if how := volumes.OldCopyAdvice(v, c, b.Time); how != "" {
+				out = append(out, fmt.Sprintf("there is newer data of volume %s than this backup: %s", name, how))
+			}
+			if c.Missing && op.To == op.From {
+				out = append(out, fmt.Sprintf("if the disk of volume %s is only not mounted, mount it instead: it would later hide the restored data", name))
+			}
+		}
 		if b.Loss.After != "" {
 			out = append(out, "this backup may lack data: "+retention.DescribeLoss(name, b.Loss))
 		}

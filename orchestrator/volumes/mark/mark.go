@@ -31,6 +31,9 @@ func (m Mark) InstalledAt() time.Time {
 // In returns the mark of a volume whose data is in a directory of the administrator.
 func (m Mark) In(inode uint64, born int64) Mark { return Mark(fmt.Sprintf("%s@%d.%d", m, inode, born)) }
 
+// External reports whether m is a result of In.
+func (m Mark) External() bool { return strings.Contains(string(m), "@") }
+
 // Matches reports whether a volume with the mark found has the data that m stands for. A directory of the administrator outlives its
 // volume, so it decides alone. An empty m matches all marks.
 func (m Mark) Matches(found Mark) bool {

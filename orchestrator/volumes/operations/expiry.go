@@ -25,6 +25,13 @@ const (
 
 // fateOf decides about a kept volume. It is removed only while a task runs on the data that has replaced it.
 func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, now time.Time) fate {
+	lost := func(name string) bool {
+		c := successorOf(v, op, name)
+		return !busy(v, name) && (c == nil || c.Missing)
+	}
+	if !k.Until.IsZero() && slices.ContainsFunc(op.Volumes, lost) {
+		return leftToUser
+	}
 	if k.Until.IsZero() || k.Until.After(now) {
 		return undecided
 	}
@@ -39,7 +46,7 @@ func fateOf(v *store.View, op *store.VolumeOp, k store.KeptVolume, now time.Time
 		switch c := successorOf(v, op, name); {
 		case busy(v, name):
 			return undecided
-		case c == nil || c.Stale || c.Released || c.Missing || v.Node(c.NodeID) == nil:
+		case c == nil || c.Stale || c.Released || v.Node(c.NodeID) == nil:
 			return leftToUser
 		case !ready(v.Node(c.NodeID)) || !serving(v, c.NodeID, op) || c.NodeID == op.To && volumes.Healthy(v, op) != "":
 			return undecided

@@ -28,7 +28,7 @@ func Warnings(v *store.View, s *store.Service, before *swarm.ServiceSpec, change
 		} else {
 			former = replaced(v, s, before, m)
 		}
-		former = slices.DeleteFunc(former, func(c *store.Volume) bool { return !filled(c) || c.Released || mounts(s, c.Name) })
+		former = slices.DeleteFunc(former, func(c *store.Volume) bool { return !filled(c) || c.Released || c.Missing || mounts(s, c.Name) })
 		if len(former) == 0 {
 			continue
 		}
