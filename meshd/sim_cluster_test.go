@@ -61,6 +61,7 @@ type simNode struct {
 	engine *simEngine
 	guard  *agenttest.Guard
 	api    *api.Server
+	host   *simHost // nil if the node's volumes have no files
 
 	mu      sync.Mutex       // guards the following fields
 	manager *manager.Manager // nil on workers and while the daemon is down
@@ -191,12 +192,18 @@ func (n *simNode) start() {
 		g.Go(func() error { return watchLives(ctx, s.TB, mgr.Store()) })
 	}
 	s.must(os.MkdirAll(filepath.Join(n.dir, "agent"), 0o700))
-	calls := tunnel.NewNode(tunnel.NodeConfig{Dial: client.DialTunnel, Handler: http.NotFoundHandler(), Logger: log})
-	a := agent.New(agent.Config{
+	cfg := agent.Config{
 		NodeID: n.id, DataAddr: n.addr.Addr(), StateDir: filepath.Join(n.dir, "agent"), Managers: s.managers(),
 		Client: agent.Remote(client), Runner: n.engine, Engine: n.engine, Dataplane: agenttest.NewDataplane(),
-		Guard: n.guard, Tunnels: calls.Accept, Logger: log, Now: n.now,
-	})
+		Guard: n.guard, Logger: log, Now: n.now,
+	}
+	orders := http.NotFoundHandler()
+	if n.host != nil {
+		orders = n.startVolumes(ctx, g, client, &cfg)
+	}
+	calls := tunnel.NewNode(tunnel.NodeConfig{Dial: client.DialTunnel, Handler: orders, Logger: log})
+	cfg.Tunnels = calls.Accept
+	a := agent.New(cfg)
 	g.Go(func() error { return calls.Run(ctx) })
 	g.Go(func() error { return a.Run(ctx) })
 	n.up, n.agent, n.client = true, a, client
@@ -257,7 +264,7 @@ func (n *simNode) Manager() (api.Control, bool) {
 
 // call sends a request to the node's Engine API. out may be nil. The status is 0 if the daemon is down or stopped before it answered.
 func (n *simNode) call(ctx context.Context, method, path string, in, out any) (status int, message string) {
-	if n.control() == nil {
+	if n.control() == nil && (n.host == nil || !n.isUp()) {
 		return 0, "down"
 	}
 	body, err := json.Marshal(in)
