@@ -57,6 +57,20 @@ func dataOf(s *store.Service, template *swarm.TaskSpec) (out []data) {
 	return out
 }
 
+// writtenBy is like dataOf, whatever the number of replicas. A database that was scaled by mistake is still a database.
+func writtenBy(s *store.Service, template *swarm.TaskSpec) []data {
+	one := *s
+	if one.Spec.Mode.Replicated != nil {
+		one.Spec.Mode.Replicated = &swarm.ReplicatedService{}
+	}
+	return append(dataOf(s, template), dataOf(&one, template)...)
+}
+
+// shared returns the data that the current versions of two services both write to.
+func shared(a, b *store.Service) []data {
+	return common(writtenBy(a, &a.Spec.TaskTemplate), writtenBy(b, &b.Spec.TaskTemplate))
+}
+
 // wanted returns the data of the current version of a service.
 func wanted(s *store.Service) []data { return dataOf(s, &s.Spec.TaskTemplate) }
 

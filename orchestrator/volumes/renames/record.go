@@ -15,23 +15,24 @@ import (
 // Clients send a stack in any order. So next succeeds the services that have not arrived yet, until they do. A stack from the history has
 // no file: set restored, and call Restored at the end.
 func Record(tx *store.Tx, old, next *store.Service, restored bool) error {
-	own, gained, deploy := wanted(next), gainedBy(old, next), openDeploy(tx.View, next.Stack())
+	gained, deploy := gainedBy(old, next), openDeploy(tx.View, next.Stack())
 	if deploy == "" {
 		return RefuseComeback(tx.View, old, next)
 	}
 	next.SentIn = deploy
 	next.Succeeds = slices.DeleteFunc(slices.Clone(next.Succeeds), func(id string) bool { return tx.Service(id) == nil })
-	if len(own) == 0 {
+	if len(writtenBy(next, &next.Spec.TaskTemplate)) == 0 {
 		return nil
 	}
 	for _, o := range tx.Services() {
 		switch {
 		case o.ID == next.ID, o.Stack() != next.Stack() && !alike(o, next):
-		case !restored && o.SentIn == deploy && len(common(own, wanted(o))) > 0:
+		case !restored && o.SentIn == deploy && len(shared(next, o)) > 0:
 			next.Succeeds = slices.DeleteFunc(next.Succeeds, func(id string) bool { return id == o.ID })
 			forget(tx, o, func(id string) bool { return id == next.ID })
 		case len(gained) == 0, slices.Contains(o.Succeeds, next.ID), slices.Contains(next.Succeeds, o.ID):
-		case slices.ContainsFunc(templatesOf(tx.View, o, true), func(t *swarm.TaskSpec) bool { return len(common(gained, dataOf(o, t))) > 0 }):
+		case slices.ContainsFunc(templatesOf(tx.View, o, true), func(t *swarm.TaskSpec) bool { return len(common(gained, dataOf(o, t))) > 0 }),
+			alike(o, next) && len(common(gained, shared(next, o))) > 0:
 			next.Succeeds = append(next.Succeeds, o.ID)
 		}
 	}
@@ -63,7 +64,7 @@ func RefuseComeback(v *store.View, old, s *store.Service) error {
 		if o.Stack() != s.Stack() || o.SentIn == s.SentIn || idle(o) || !alike(o, s) || slices.Contains(o.Succeeds, s.ID) {
 			continue
 		}
-		if what := contested(v, common(gained, wanted(o)), &s.Spec.TaskTemplate, &o.Spec.TaskTemplate); what != "" {
+		if what := contested(v, common(gained, shared(s, o)), &s.Spec.TaskTemplate, &o.Spec.TaskTemplate); what != "" {
 			return errdefs.ErrConflict.WithMessage(fmt.Sprintf("services %s and %s would both write to %s: remove the one that has left the stack file; %s",
 				s.Spec.Name, o.Spec.Name, what, adviceToShare))
 		}
@@ -77,7 +78,7 @@ func Restored(tx *store.Tx, stack []*store.Service) {
 	for _, s := range stack {
 		forget(tx, s, func(id string) bool {
 			o := tx.Service(id)
-			return o != nil && o.Stack() == s.Stack() && !alike(o, s) && len(common(wanted(s), wanted(o))) > 0
+			return o != nil && o.Stack() == s.Stack() && !alike(o, s) && len(shared(s, o)) > 0
 		})
 	}
 }

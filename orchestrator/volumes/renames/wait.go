@@ -41,7 +41,7 @@ func (c Conflict) Advice() string {
 func Conflicts(v *store.View, s *store.Service) (out []Conflict) {
 	for _, id := range s.Succeeds {
 		if o := v.Service(id); o != nil {
-			if what := contested(v, common(wanted(s), wanted(o)), &s.Spec.TaskTemplate, &o.Spec.TaskTemplate); what != "" {
+			if what := contested(v, shared(s, o), &s.Spec.TaskTemplate, &o.Spec.TaskTemplate); what != "" {
 				out = append(out, Conflict{s, o, what})
 			}
 		}
@@ -80,7 +80,7 @@ func Gate(v *store.View) func(*store.Task) string {
 // waitsFor returns the status of a task of s that has to wait for the service o, or "".
 func waitsFor(v *store.View, s *store.Service, template *swarm.TaskSpec, o *store.Service) string {
 	for _, other := range templatesOf(v, o, slices.Contains(s.Succeeds, o.ID)) {
-		switch what := contested(v, common(dataOf(s, template), dataOf(o, other)), template, other); {
+		switch what := contested(v, common(writtenBy(s, template), writtenBy(o, other)), template, other); {
 		case what == "":
 		case other == &o.Spec.TaskTemplate:
 			return fmt.Sprintf("service %s still has %s: %s", o.Spec.Name, what, Conflict{s, o, what}.Advice())

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
 
-// step applies "SERVICE=VOLUME", or one of the actions "SERVICE=run", "SERVICE=stop" and "SERVICE=rm".
+// step applies "SERVICE=VOLUME", or one of the actions "SERVICE=run", "SERVICE=stop", "SERVICE=scale" and "SERVICE=rm".
 func step(tx *store.Tx, text string) error {
 	name, action, _ := strings.Cut(text, "=")
 	old := tx.Service(name)
@@ -26,6 +26,10 @@ func step(tx *store.Tx, text string) error {
 		tx.Remove(old)
 	case "stop":
 		tx.Remove(tx.Task(name))
+	case "scale":
+		next := *old
+		next.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(2))}
+		tx.Update(&next)
 	case "run":
 		tx.Create(taskOf(old))
 	default:
@@ -53,6 +57,8 @@ func TestDeploysRequestByRequest(t *testing.T) {
 		{"a=x | b=x", "b", "b", ""},
 		{"a=x | b=x | b=x", "b", "b", ""},
 		{"a=x | b=x | a=x", "b", "a", ""},
+		{"a=x a=scale | b=x", "b", "b", ""},
+		{"a=x | b=x a=scale b=scale", "b", "b", ""},
 		{"a=x | b=x a=rm", "", "b", ""},
 		{"a=x | b=x a=x a=run b=run", "", "ab", ""},
 		{"a=x | a=x b=x", "", "ab", ""},
