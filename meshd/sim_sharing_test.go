@@ -164,3 +164,19 @@ func TestSharersFollowAChangedMount(t *testing.T) {
 		c.gathered(c.other(home), "app", "cron")
 	})
 }
+
+func TestScalingKeepsTheDataOfAFormerName(t *testing.T) {
+	runDataCluster(t, func(c dataCluster) {
+		c.create("db")
+		home, _ := c.runs("db")
+		home.crash()
+		c.waits("db", "which is down")
+		c.expect(http.StatusOK, http.MethodDelete, "/services/db", nil, nil)
+		c.create("renamed", withReplicas(2))
+		c.runs("renamed")
+		c.scaleTo("renamed", 1)
+		c.waits("renamed", "which is down")
+		home.start()
+		c.runsOn("renamed", home)
+	})
+}

@@ -236,9 +236,9 @@ func (l Locator) claimOn(c *store.Volume, s *store.Service, t *store.Task, allow
 		return noClaim
 	case slices.Contains(c.Services, s.Spec.Name):
 		return own
-	case !owned && l.previousNode(t) == c.NodeID:
+	case !owned && l.previousNode(t) == c.NodeID && !stray(l.view, s, c.Name, c):
 		return ofPredecessor
-	case owned && !slices.ContainsFunc(c.Services, func(owner string) bool { return l.view.ServiceByName(owner) != nil }):
+	case orphaned(l.view, c):
 		return ofRemoved
 	case !allowed(c):
 		return noClaim

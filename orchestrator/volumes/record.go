@@ -32,7 +32,24 @@ func leaves(v *store.View, s *store.Service, name, nodeID string) bool {
 		return c.NodeID != nodeID && isPinned(v, s)
 	}
 	here := v.Volume(name, nodeID)
-	return here != nil && here.Released && JoinTarget(v, here) != nil
+	return here != nil && here.Released && JoinTarget(v, here) != nil || stray(v, s, name, here)
+}
+
+// stray reports whether a copy is only that of a further replica, while a service has its data from a former name. c may be nil.
+func stray(v *store.View, s *store.Service, name string, c *store.Volume) bool {
+	isNew := c == nil && v.Level() >= store.LevelMarks || c != nil && len(c.Services) == 0 && !c.Appeared.IsZero()
+	return isNew && slices.ContainsFunc(v.VolumesNamed(name), func(o *store.Volume) bool { return belongsTo(v, s, o) })
+}
+
+// belongsTo reports whether a service owns a copy, or is going to take it over from a removed service.
+func belongsTo(v *store.View, s *store.Service, c *store.Volume) bool {
+	return !c.Remote && (slices.Contains(c.Services, s.Spec.Name) ||
+		orphaned(v, c) && isPinned(v, s) && ownedBy(v, s, c.Name) == nil && allowedBy(v, &s.Spec.TaskTemplate)(c))
+}
+
+// orphaned reports whether a copy has owners, all of which were removed.
+func orphaned(v *store.View, c *store.Volume) bool {
+	return len(c.Services) > 0 && !slices.ContainsFunc(c.Services, func(owner string) bool { return v.ServiceByName(owner) != nil })
 }
 
 // ownedBy returns the copy of a volume with the data of a service, or nil if there is none.

@@ -107,6 +107,8 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 			}
 		case bound(v, s) && (single(s.Active().Mode) || l.previousNode(t) == c.NodeID): // the owner was scaled up, or removed
 			near = append(near, c.NodeID)
+		case belongsTo(v, s, c) && l.holder(s, c.NodeID) == t.Slot: // it was renamed and scaled up
+			near = append(near, c.NodeID)
 		}
 	}
 	return found, near
@@ -178,6 +180,6 @@ func HasData(v *store.View, t *store.Task) bool {
 	s := v.Service(t.ServiceID)
 	return s != nil && slices.ContainsFunc(Mounted(v, t), func(name string) bool {
 		c := v.Volume(name, t.NodeID)
-		return c != nil && !c.Remote && slices.Contains(c.Services, s.Spec.Name)
+		return c != nil && belongsTo(v, s, c)
 	})
 }
