@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/network"
@@ -34,9 +37,25 @@ type creator struct {
 	engines []*client.Client
 }
 
-// benchCreate prints a table with a row for each number of replicas: the medians of both methods, and the median
+// benchCreate prints a table for each of the figures, which are separated by commas.
+func benchCreate(ctx context.Context, l *lab.Lab, o netOptions, figures string) (err error) {
+	for name := range strings.SplitSeq(cmp.Or(figures, "volume,replicas"), ",") { // the builds are compared while both clusters are new
+		switch name {
+		case "replicas":
+			err = errors.Join(err, benchReplicas(ctx, l, o.rounds))
+		case "volume":
+			err = errors.Join(err, benchVolumeStart(ctx, l, o))
+		default:
+			return fmt.Errorf("unknown figures %q: use replicas or volume", name)
+		}
+		fmt.Println()
+	}
+	return err
+}
+
+// benchReplicas prints a table with a row for each number of replicas: the medians of both methods, and the median
 // of the ratios. Each ratio is that of two measurements in the same round.
-func benchCreate(ctx context.Context, l *lab.Lab, rounds int) error {
+func benchReplicas(ctx context.Context, l *lab.Lab, rounds int) error {
 	c, err := newCreator(ctx, l)
 	if err != nil {
 		return err

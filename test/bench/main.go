@@ -6,7 +6,8 @@
 //	                keepalived
 //	bench steady    false moves of both addresses while all processors are busy
 //	bench create    service create --replicas N until all tasks run, against N
-//	                containers started straight through the engines' API
+//	                containers started straight through the engines' API; and the
+//	                first start and the restart of a task with a volume
 //	bench deploy    from a finished build until all nodes serve it: Docker Swarm
 //	                with a registry, and meshd without
 //	bench net       throughput, round trips and new connections between containers,
@@ -27,7 +28,7 @@
 //	bench volumes   moves against rsync and against a restart in place, and
 //	                backups against restic alone
 //
-// With -base, swarm and net also measure another build of meshd, and fail if this
+// With -base, create, swarm and net also measure another build of meshd, and fail if this
 // one is worse by more than the noise of the run.
 package main
 
@@ -39,6 +40,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -77,12 +79,12 @@ type benchmark struct {
 func run(ctx context.Context) error {
 	rounds := flag.Int("rounds", 7, "number of measurements per figure")
 	meshd := flag.String("meshd", "bin/meshd", "path of the daemon to measure")
-	base := flag.String("base", "", "swarm, net: directory with meshd and meshd-http of a build to compare with")
+	base := flag.String("base", "", "create, swarm, net: directory with meshd and meshd-http of a build to compare with")
 	image := flag.String("image", "build/sample.tar", "image of the containers")
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
 	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
-	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup; all if empty")
+	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup; create: replicas, volume; all if empty")
 	nodes := flag.Int("nodes", 3, "deploy, swarm, turnover: number of nodes of each cluster")
 	updates := flag.Int("updates", 50, "turnover: number of rolling updates")
 	scaleDowns := flag.Int("scaledowns", 20, "turnover: number of times that the service loses most of its tasks")
@@ -93,7 +95,7 @@ func run(ctx context.Context) error {
 	measure, ok := map[string]benchmark{
 		"address":    {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchAddress(ctx, l, options) }},
 		"steady":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchSteady(ctx, l, options) }},
-		"create":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchCreate(ctx, l, *rounds) }},
+		"create":     {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchCreate(ctx, l, options, *figures) }},
 		"deploy":     {*nodes, 1, func(ctx context.Context, l *lab.Lab) error { return benchDeploy(ctx, l, options, *registry) }},
 		"net":        {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchNet(ctx, l, options) }},
 		"encryption": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchEncryption(ctx, l, options) }},
@@ -117,8 +119,8 @@ func run(ctx context.Context) error {
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
 	}
-	if flag.Arg(0) != "swarm" && flag.Arg(0) != "net" || *rounds < minRounds {
-		return fmt.Errorf("-base needs the benchmark swarm or net, and at least %d rounds", minRounds)
+	if !slices.Contains([]string{"create", "swarm", "net"}, flag.Arg(0)) || *rounds < minRounds {
+		return fmt.Errorf("-base needs the benchmark create, swarm or net, and at least %d rounds", minRounds)
 	}
 	return measure.inLab(ctx, "benchbase", filepath.Join(*base, "meshd"), *image, func(ctx context.Context, l *lab.Lab) error {
 		options.base = l
