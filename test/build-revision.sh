@@ -14,4 +14,5 @@ if [ ! -x "$dir/meshd" ] || [ ! -x "$dir/meshd-http" ]; then
 	git archive "$commit" | tar -x -C "$source"
 	CGO_ENABLED=0 go build -C "$source" -o "$dir/" ./cmd/meshd ./cmd/meshd-http
 fi
+ln -sf ../restic/restic "$dir/meshd-restic" # of make restic
 echo "$dir"

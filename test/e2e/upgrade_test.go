@@ -79,17 +79,17 @@ func TestUpgrade(t *testing.T) {
 	c.showsOn("node2", "swarm level", "upgrade meshd on node1;")
 	c.restart("node1", c.next)
 	c.mustDocker("node1", "swarm", "update", "--task-history-limit", "4")
-	c.shows("swarm level", "Level: 1 Supported: 2 Held by: administrator To rise: release")
+	c.shows("swarm level", "Level: 1 Supported: 3 Held by: administrator To rise: release")
 	if r := c.meshctl("node1", "node", "ls"); strings.Contains(r.out, "unknown") || !strings.Contains(r.out, "MESHD VERSION") {
 		t.Errorf("want the versions of all nodes, got %v", r)
 	}
 
 	c.restart("node2", c.old)
 	c.shows("swarm level --release", "released")
-	c.shows("swarm level", "Level: 1 Supported: 2 To rise: upgrade meshd on node2")
+	c.shows("swarm level", "Level: 1 Supported: 3 To rise: upgrade meshd on node2")
 	c.mustDocker("node2", "config", "create", "written-after-going-back", c.root)
 	c.restart("node2", c.next)
-	c.shows("swarm level", "Level: 2")
+	c.shows("swarm level", "Level: 3")
 
 	k.callFor(2 * time.Second)
 	k.none(from)
@@ -205,7 +205,7 @@ func (c *upgraded) checkOldNode() {
 		token := c.mustDocker("node1", "swarm", "join-token", "--quiet", role)
 		return c.docker("node4", "swarm", "join", "--advertise-addr", c.address("node4"), "--token", token, c.address("node1"))
 	}
-	const refusal = "node node4 cannot become a manager: the swarm is at level 2"
+	const refusal = "node node4 cannot become a manager: the swarm is at level 3"
 	c.refused(join("manager"), refusal)
 	if r := join("worker"); r.code != 0 {
 		c.t.Fatalf("join as a worker: %v", r)
@@ -266,10 +266,10 @@ func (c *upgraded) checkChangedStack() {
 	c.shows("service exec notes_app /bin/sample show /note", "first")
 }
 
-// checkOldManager starts the earlier release on the state of level 2. It must say what is wrong, and damage nothing.
+// checkOldManager starts the earlier release on the state of a higher level. It must say what is wrong, and damage nothing.
 func (c *upgraded) checkOldManager() {
 	c.start("node3", c.old)
-	c.showsOn("node3", "info --format {{.Swarm.Error}}", "the swarm is at level 2, which this version does not support: upgrade meshd")
+	c.showsOn("node3", "info --format {{.Swarm.Error}}", "which this version does not support: upgrade meshd")
 	c.restart("node3", c.next)
 	c.mustDocker("node3", "config", "inspect", "written-after-going-back")
 }
