@@ -32,6 +32,7 @@ vm      virtiofsd            virtiofsd         shares this machine's files with 
 vm      modprobe             kmod              finds the modules of other kernels
 vm      xz                   xz-utils          unpacks the modules of other kernels
 hosts   systemd-nspawn       systemd-container boots test machines
+disks   mkfs.ext4            e2fsprogs         the drills fill and unmount small disks
 rsync   rsync                rsync             moves of volumes are compared with it
 debian  debootstrap          debootstrap       installs Debian in a directory
 "

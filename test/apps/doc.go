@@ -14,5 +14,15 @@
 // database must keep every acknowledged key. After a restore, those that are newer than the backup must be in the copy that was set aside. At the end, all
 // machines are replaced with new ones, and the database comes back from its backup.
 //
+// TestOperator runs MariaDB and SQLite on two workers, while an operator makes the mistakes in mistakes_test.go and disks_test.go in an order that a seed
+// determines. After each step it checks that:
+//
+//   - Each database has every acknowledged row. Only if the step has destroyed its volume may the task wait instead. Then doctor reports it, and the commands
+//     that the task names work.
+//   - No two containers used a volume at the same time, and no task started on an empty volume unless the operator asked for that.
+//   - The last good backup exists. At the end, it is restored.
+//
+// $MESHD and $MESHCTL select other programs than those in bin.
+//
 // A power cut in a lab ends all processes of a node, but keeps the page cache. So the drills do not test whether a database syncs its files.
 package apps

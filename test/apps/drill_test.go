@@ -33,7 +33,8 @@ type drill struct {
 	lab      *lab.Lab
 	nodes    map[string]node
 	services []service
-	ledgers  string // directory in which the clients record acknowledged keys
+	images   []string // archives below build
+	ledgers  string   // directory in which the clients record acknowledged keys
 
 	shutdowns []shutdown     // the slow shutdowns of this round
 	resuming  sync.WaitGroup // goroutines that end them
@@ -47,19 +48,24 @@ type node struct {
 	meshd, engine *client.Client
 }
 
-// newDrill starts a lab with the meshd in $MESHD or bin, and removes it at the end of the test.
+// newDrill starts a lab of three managers for the stacks in examples.
 func newDrill(t *testing.T, services ...service) *drill {
-	d := &drill{t: t, services: services, nodes: map[string]node{}, ledgers: t.TempDir(), emptyStarts: map[string]string{}}
-	name := labname.Of("apps")
-	d.must(labname.Clear(t.Context(), name))
-	t.Cleanup(func() {
+	d := &drill{t: t, services: services, ledgers: t.TempDir(), emptyStarts: map[string]string{}}
+	d.start(lab.Options{}, "apps/databases.tar", "apps/client.tar", "sample.tar")
+	return d
+}
+
+// start starts a lab with the meshd in $MESHD or bin, and removes it at the end of the test.
+func (d *drill) start(o lab.Options, images ...string) {
+	o.Name, d.images, d.nodes = labname.Of("apps"), images, map[string]node{}
+	d.must(labname.Clear(d.t.Context(), o.Name))
+	d.t.Cleanup(func() {
 		d.resuming.Wait()
-		if err := lab.Down(context.Background(), name, nil); err != nil {
-			t.Error(err)
+		if err := lab.Down(context.Background(), o.Name, nil); err != nil {
+			d.t.Error(err)
 		}
 	})
-	d.up(lab.Options{Name: name})
-	return d
+	d.up(o)
 }
 
 // up starts the machines, and loads the images into their engines.
@@ -78,7 +84,7 @@ func (d *drill) up(o lab.Options) {
 		d.must(err)
 		d.nodes[n.Name] = n
 	}
-	for _, image := range []string{"apps/databases.tar", "apps/client.tar", "sample.tar"} {
+	for _, image := range d.images {
 		if err := d.lab.Load(d.t.Context(), filepath.Join(root, "build", image)); err != nil {
 			d.t.Fatalf("%v; run make build apps-images", err)
 		}
@@ -120,13 +126,21 @@ func (d *drill) require(what string, check func(context.Context) error) {
 // meshctl runs a command that has to succeed at the first attempt, and returns its output.
 func (d *drill) meshctl(args ...string) string {
 	d.t.Helper()
+	out, err := d.try(args...)
+	d.must(err)
+	return out
+}
+
+// try runs a command of the meshctl in $MESHCTL or bin, and returns its output.
+func (d *drill) try(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, root+"/bin/meshctl", append([]string{"--host", "unix://" + d.nodes[nodes[0]].Socket}, args...)...).CombinedOutput()
+	program := cmp.Or(os.Getenv("MESHCTL"), root+"/bin/meshctl")
+	out, err := exec.CommandContext(ctx, program, append([]string{"--host", "unix://" + d.nodes[nodes[0]].Socket}, args...)...).CombinedOutput()
 	if err != nil {
-		d.t.Fatalf("meshctl %s: %v:\n%s", strings.Join(args, " "), err, out)
+		err = fmt.Errorf("meshctl %s: %w:\n%s", strings.Join(args, " "), err, out)
 	}
-	return string(out)
+	return string(out), err
 }
 
 // docker runs the official client against a socket and returns its output.
