@@ -62,8 +62,8 @@ build/guestbook/bases.tar: test/demo/bases.sh examples/voting/postgres.sh test/i
 	@echo "making images of Python and PostgreSQL, $@"
 	@test/demo/bases.sh $@
 
-# The images of the drills, test/apps: their client, and PostgreSQL, Redis and etcd from this distribution's packages.
-apps-images: build/apps/client.tar build/apps/databases.tar
+# The images of the drills, test/apps: their client, and PostgreSQL, Redis, etcd, MariaDB and SQLite from this distribution's packages.
+apps-images: build/apps/client.tar build/apps/databases.tar build/apps/sql.tar
 
 build/apps/client.tar: $(wildcard test/apps/client/*.go) test/apps/images.sh test/images.sh | go-is-there
 	@echo "building the client of the drills, $@"
@@ -73,6 +73,10 @@ build/apps/client.tar: $(wildcard test/apps/client/*.go) test/apps/images.sh tes
 build/apps/databases.tar: test/apps/images.sh test/apps/witness.sh test/images.sh test/unpack.sh | go-is-there
 	@echo "making an image of PostgreSQL, Redis and etcd, $@ (the first time takes a minute or two)"
 	@test/apps/images.sh databases $@
+
+build/apps/sql.tar: test/apps/images.sh test/apps/sql.sh test/apps/witness.sh test/images.sh test/unpack.sh | go-is-there
+	@echo "making an image of MariaDB and SQLite, $@"
+	@test/apps/images.sh sql $@
 
 # Debian's docker-registry for the tests, unpacked only: the package would run it as a service of this machine.
 registry: build/registry/usr/bin/docker-registry
@@ -151,9 +155,11 @@ GOALS ?= demo demo-down test
 test-fresh: go-is-there
 	@test/fresh.sh make $(GOALS)
 
-# PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults, and in power cuts during transfers of volumes: about an hour. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
+# PostgreSQL, Redis and etcd lose no acknowledged write in 200 faults, and in power cuts during transfers of volumes. MariaDB and SQLite survive
+# 60 steps of a tired operator. That takes about an hour and a half. ARGS="-apps.seed=7 -apps.faults=50" repeats the start of a run.
 test-apps: setup build apps-images
-	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 -apps.every-cut $(ARGS)
+	@test/setup.sh disks
+	go test ./test/apps -count=1 -v -timeout 3h -apps.faults=200 -apps.every-cut -apps.steps=60 $(ARGS)
 
 # Tests the code that calls the kernel on Debian's 6.12, 6.1 and 5.10, in a quarter of an hour. make test runs a part of it. For one package: go run ./test/vm -kernel 6.1 ./overlay -run TestX
 test-vm: setup build
@@ -168,7 +174,7 @@ test-race: setup build object-store acme-server
 test-race-e2e: setup build engine voting-images registry prometheus object-store acme-server
 	@test/e2e/race.sh $(ARGS)
 
-# Upgrades a cluster of the release 8b1f74e5 node by node under load. The first run builds that release from the history of this repository.
+# Upgrades a cluster of the release 8b1f74e5 node by node under load, and one of d37aca29 with volumes and backups. The first run builds these releases from the history of this repository.
 test-upgrade: setup build
 	go test ./test/e2e -count=1 -timeout 20m -v -run TestUpgrade -e2e.upgrade
 
@@ -250,13 +256,13 @@ fuzz: go-is-there
 vulncheck: go-is-there
 	@test/vulncheck/run.sh
 
-bench: setup build
-	go run ./test/bench create
-
-# bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
+# bench, bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
 BASE ?= $(shell git describe --tags --abbrev=0 --match 'v*' 2>/dev/null || echo 8b1f74e5)
 ROUNDS ?= 8
 COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
+
+bench: setup build
+	go run ./test/bench $(COMPARE) create
 
 bench-net: setup build bench-policy
 	go run ./test/bench $(COMPARE) net
