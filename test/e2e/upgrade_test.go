@@ -192,7 +192,7 @@ func (c *upgraded) checkVolume() {
 	c.shows("volume ls --all-nodes", "data node3 6B db")
 	c.shows("doctor", "tasks of db start elsewhere with empty volumes -> let them wait for their data: meshctl swarm update --volumes pinned")
 	c.shows("swarm update --volumes pinned", "Swarm updated")
-	c.mustDocker("node1", "service", "update", "-d", "--constraint-rm", "node.hostname==node3", "--constraint-add", "node.hostname==node2", "db")
+	c.mustDocker("node1", "service", "update", "-d", "--label-add", "mesh.volume.move=false", "--constraint-rm", "node.hostname==node3", "--constraint-add", "node.hostname==node2", "db")
 	c.taskError("db", "volume data is on node node3")
 }
 
