@@ -64,6 +64,9 @@ func Choose(ctx context.Context, list Lister, repositories []*store.Repository, 
 			found = append(found, b)
 		}
 	}
+	if q.ID == "" {
+		found = withoutReplicas(found, owned)
+	}
 	b, err := q.only(found)
 	if err == nil && q.ID == "" {
 		err = q.checkNewest(lists[b.Repository], b)
@@ -76,6 +79,14 @@ func Choose(ctx context.Context, list Lister, repositories []*store.Repository, 
 		err = checkSizes(group)
 	}
 	return group, err
+}
+
+// withoutReplicas removes the backups of the copies that further replicas had on their nodes, if the data of the single replica has one.
+func withoutReplicas(found []vault.Backup, owned []string) []vault.Backup {
+	if !slices.ContainsFunc(ofLineages(found, owned...), func(b vault.Backup) bool { return b.Hostname == "" }) {
+		return found
+	}
+	return slices.DeleteFunc(found, func(b vault.Backup) bool { return b.Hostname != "" && !slices.Contains(owned, b.Lineage) })
 }
 
 // checkSizes returns an error if one of the backups is probably of a volume that was emptied.

@@ -52,6 +52,20 @@ func TestChooseAfterMistakes(t *testing.T) {
 	}
 }
 
+func TestChooseAfterScaling(t *testing.T) {
+	repositories := []*store.Repository{{Path: "own"}, {Path: "second", Hostname: "b"}}
+	list := func(_ context.Context, path string) ([]vault.Backup, error) {
+		b := store.VolumeBackup{Repository: path, ID: path, Lineage: path, Time: time.Now()}
+		return []vault.Backup{{VolumeBackup: b, Hostname: map[string]string{"second": "b"}[path]}}, nil
+	}
+	for _, c := range []struct{ from, owned, want string }{{"", "own", "own <nil>"}, {"b", "own", "second <nil>"}, {"", "second", "--id"}, {"", "", "--id"}} {
+		group, err := Choose(t.Context(), list, repositories, Request{From: c.from}, c.owned)
+		if got := fmt.Sprintf("%s %v", group[0].ID, err); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
 func TestStricterRetentionWaits(t *testing.T) {
 	for _, service := range []string{"db", "renamed"} {
 		inWorld(t, func(w world) {
