@@ -68,7 +68,9 @@ func Choose(ctx context.Context, list Lister, repositories []*store.Repository, 
 		found = withoutReplicas(found, owned)
 	}
 	b, err := q.only(found)
-	if err == nil && q.ID == "" {
+	// Data that a restore has brought back may be older than all of its remaining backups.
+	restored := slices.Contains(owned, b.Lineage) && slices.ContainsFunc(repositories, func(r *store.Repository) bool { return r.Restored.Lineage == b.Lineage })
+	if err == nil && q.ID == "" && !restored {
 		err = q.checkNewest(lists[b.Repository], b)
 	}
 	group := []vault.Backup{b}

@@ -30,6 +30,8 @@ func TestChooseAfterMistakes(t *testing.T) {
 	add("lost", "good", "x", 100)
 	add("lost", "e1", "y", 10)
 	add("lost", "e2", "z", 11)
+	add("back", "empty", "y", 10)
+	add("back", "good", "restored", 10)
 	for _, c := range []struct {
 		q           Request
 		owned, want string
@@ -43,9 +45,10 @@ func TestChooseAfterMistakes(t *testing.T) {
 		{Request{Volume: "lost", ID: "e2"}, "x", "e2 <nil>"},
 		{Request{Volume: "lost"}, "", "--id good"},
 		{Request{Volume: "lost", At: now}, "z", "--id good"},
+		{Request{Volume: "back"}, "restored", "good <nil>"},
 	} {
 		list := func(_ context.Context, path string) ([]vault.Backup, error) { return lists[path], nil }
-		group, err := Choose(t.Context(), list, []*store.Repository{{Path: c.q.Volume}}, c.q, c.owned)
+		group, err := Choose(t.Context(), list, []*store.Repository{{Path: c.q.Volume, Restored: store.VolumeBackup{Lineage: "restored"}}}, c.q, c.owned)
 		if got := fmt.Sprintf("%s %v", group[0].ID, err); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s", c, got)
 		}
