@@ -6,20 +6,24 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/membership"
+	"github.com/meshd/meshd/orchestrator/runner"
 )
 
 // custodian connects the removals of volumes through the API with the agent, which exists only while the node is in a swarm.
-type custodian struct{ membership *membership.Membership }
+type custodian struct {
+	membership *membership.Membership
+	runner     *runner.Runner
+}
 
 // ProtectedVolumes implements engine.Custodian.
-func (c custodian) ProtectedVolumes(ctx context.Context) ([]string, error) {
-	if n := c.membership.Node(); n != nil {
-		return n.Agent.ProtectedVolumes(ctx)
+func (c custodian) ProtectedVolumes(ctx context.Context, named bool) (names []string, err error) {
+	switch n, state := c.membership.Node(), c.membership.Status().State; {
+	case named && n != nil:
+		names, err = n.Agent.ProtectedVolumes(ctx)
+	case named && member.InSwarm(state):
+		err = fmt.Errorf("the state of this node is %q", state)
 	}
-	if state := c.membership.Status().State; member.InSwarm(state) {
-		return nil, fmt.Errorf("the state of this node is %q", state)
-	}
-	return nil, nil
+	return append(names, c.runner.SparedVolumes(ctx)...), err
 }
 
 // GiveUpVolume implements engine.Custodian.

@@ -276,7 +276,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 	}
 	return api.New(api.Config{
 		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(), View: d.data.View, Images: engine.Images(),
-		Credentials: d.credentials, Archives: &d.archives, Custodian: custodian{d.Membership},
+		Credentials: d.credentials, Archives: &d.archives, Custodian: custodian{d.Membership, engine},
 		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
 			return machine.FreeMeshSubnet(cfg.MeshSubnet, pools)

@@ -52,7 +52,7 @@ func (r *Runner) UnmountedData(ctx context.Context) (out []unmounted.Data, err e
 		}
 		out = append(out, unmountedData(res.Container)...)
 	}
-	for _, s := range r.sparedVolumes(ctx) {
+	for _, s := range r.sparedRecords(ctx) {
 		out = append(out, s.Data)
 	}
 	return out, nil
@@ -122,7 +122,7 @@ func (r *Runner) spare(ctx context.Context, s spared) {
 	if err = errors.Join(err, os.MkdirAll(filepath.Dir(file), 0o700), durable.WriteFile(file, data)); err != nil {
 		r.log.Warn("cannot record anonymous volume", "volume", s.Volume, "error", err)
 	}
-	same := slices.DeleteFunc(r.sparedVolumes(ctx), func(o spared) bool { return o.Replica != s.Replica || o.Path != s.Path })
+	same := slices.DeleteFunc(r.sparedRecords(ctx), func(o spared) bool { return o.Replica != s.Replica || o.Path != s.Path })
 	slices.SortFunc(same, func(a, b spared) int { return cmp.Compare(b.Ran, a.Ran) })
 	for _, o := range same[min(len(same), maxSpared):] {
 		r.log.Warn("too many anonymous volumes kept, removing one", "volume", o.Volume, "task", o.Replica)
@@ -136,8 +136,16 @@ func (r *Runner) removeAnonymous(ctx context.Context, name string) {
 	}
 }
 
-// sparedVolumes returns the records, and removes those whose volumes are gone.
-func (r *Runner) sparedVolumes(ctx context.Context) (out []spared) {
+// SparedVolumes returns the names of the anonymous volumes that were kept for their data.
+func (r *Runner) SparedVolumes(ctx context.Context) (names []string) {
+	for _, s := range r.sparedRecords(ctx) {
+		names = append(names, s.Volume)
+	}
+	return names
+}
+
+// sparedRecords returns the records, and removes those whose volumes are gone.
+func (r *Runner) sparedRecords(ctx context.Context) (out []spared) {
 	files, _ := filepath.Glob(r.sparedFile("*")) // the pattern is valid
 	for _, file := range files {
 		var s spared

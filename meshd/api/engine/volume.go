@@ -37,8 +37,8 @@ func (e *Engine) volumeCreate(w http.ResponseWriter, r *http.Request) error {
 
 // Custodian knows which volumes of this node have data of the cluster.
 type Custodian interface {
-	// ProtectedVolumes returns the names of those that a prune must spare.
-	ProtectedVolumes(ctx context.Context) ([]string, error)
+	// ProtectedVolumes returns the names of those that a prune must spare. Only the named ones need a manager.
+	ProtectedVolumes(ctx context.Context, named bool) ([]string, error)
 	// GiveUpVolume calls remove, which reports whether the volume is gone, and tells the managers that a user has asked for that. It
 	// reports whether they had a record of it.
 	GiveUpVolume(ctx context.Context, name string, remove func() bool) bool

@@ -50,12 +50,9 @@ func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
 	if older {
 		delete(f, "all") // unknown to that engine
 	}
-	var names []string
-	spared := false
-	if all || older {
-		if names, spared, err = e.prunable(r.Context(), f, all); err != nil {
-			return err
-		}
+	names, spared, err := e.prunable(r.Context(), f, all, older)
+	if err != nil {
+		return err
 	}
 	if !spared && (all || !older) {
 		return e.Forward(w, wire.WithVersion(wire.WithQuery(wire.WithBody(r, nil), url.Values{"filters": {f.Encode()}})))
@@ -82,14 +79,14 @@ func includesNamed(f wire.Filters) (bool, error) {
 
 // prunable returns the unused volumes that a prune removes, and whether the node has any that it has to spare. Those that are in use
 // count, since they may be unused a moment later.
-func (e *Engine) prunable(ctx context.Context, f wire.Filters, named bool) (names []string, spared bool, err error) {
+func (e *Engine) prunable(ctx context.Context, f wire.Filters, named, older bool) (names []string, spared bool, err error) {
 	var unused struct{ Volumes []volume.Volume }
 	if err := e.Get(ctx, "/volumes?filters="+url.QueryEscape(`{"dangling":["true"]}`), &unused); err != nil {
 		return nil, false, err
 	}
 	var protected []string
-	if named && e.Custodian != nil {
-		if protected, err = e.Custodian.ProtectedVolumes(ctx); err != nil {
+	if e.Custodian != nil {
+		if protected, err = e.Custodian.ProtectedVolumes(ctx, named); err != nil {
 			return nil, false, fault.New(http.StatusServiceUnavailable,
 				`nothing was pruned, because only a manager knows which volumes have the data of services (%v): try again, or use "docker volume rm"`, err)
 		}
@@ -99,9 +96,9 @@ func (e *Engine) prunable(ctx context.Context, f wire.Filters, named bool) (name
 		excluded := len(f["label!"]) > 0 && f.MatchLabels("label!", v.Labels) || !f.MatchLabels("label", v.Labels)
 		switch {
 		case v.Labels[volumes.LabelFormer] != "" || slices.Contains(protected, v.Name):
-			spared = true
+			spared = spared || named
 		case excluded || v.Driver != "local" || len(v.Options) > 0: // as in the engine
-		case named || labelled || volumes.Anonymous(v.Name):
+		case named || labelled || older && volumes.Anonymous(v.Name):
 			names = append(names, v.Name)
 		}
 	}

@@ -81,14 +81,17 @@ func TestVolumePruneReport(t *testing.T) {
 	}
 }
 
-// custodian protects the volume "data", or fails.
+// custodian protects an anonymous volume and the volume "data", or fails.
 type custodian struct {
 	err     error
 	givenUp chan string
 }
 
-func (c custodian) ProtectedVolumes(context.Context) ([]string, error) {
-	return []string{"data"}, c.err
+func (c custodian) ProtectedVolumes(_ context.Context, named bool) ([]string, error) {
+	if !named {
+		return []string{anonymousA}, nil
+	}
+	return []string{anonymousA, "data"}, c.err
 }
 
 func (c custodian) GiveUpVolume(_ context.Context, name string, remove func() bool) bool {
@@ -114,9 +117,9 @@ func TestVolumePruneSparesTheDataOfServices(t *testing.T) {
 		for _, version := range []wire.Version{{}, wire.V(1, 51)} {
 			r := apitest.New(t, func(cfg *api.Config) { cfg.Custodian = custodian{err: c.err} })
 			r.Engine.Version = version
-			r.Engine.Volumes = map[string]map[string]string{"data": {}, "data.old": {"mesh.former-volume": "data"}, "junk": {}}
+			r.Engine.Volumes = map[string]map[string]string{"data": {}, "data.old": {"mesh.former-volume": "data"}, "junk": {}, anonymousA: {"com.docker.volume.anonymous": ""}}
 			r.Do("POST", c.path, nil).Want(c.status, "")
-			if left := strings.Join(slices.Sorted(maps.Keys(r.Engine.Volumes)), " "); left != c.left {
+			if left := strings.Join(slices.Sorted(maps.Keys(r.Engine.Volumes)), " "); left != anonymousA+" "+c.left {
 				t.Errorf("%s on %v: %q are left, want %q", c.path, version, left, c.left)
 			}
 		}
