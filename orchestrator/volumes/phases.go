@@ -117,8 +117,9 @@ func excluded(v *store.View, op *store.VolumeOp, n *store.Node) error {
 
 // Overtaken returns an error if the volumes have to leave op.To again, and no task is starting there. Their next move waits for op to end.
 func Overtaken(v *store.View, op *store.VolumeOp) error {
+	starting := slices.ContainsFunc(Users(v, op.To, op.Volumes), func(t *store.Task) bool { return t.Status.State != swarm.TaskStateRunning })
 	for _, name := range op.Volumes {
-		if cause := Leaving(v, v.Volume(name, op.To)); cause != "" && op.From != op.To && len(Users(v, op.To, op.Volumes)) == 0 {
+		if cause := Leaving(v, v.Volume(name, op.To)); cause != "" && op.From != op.To && !starting {
 			return conflict("volume %s has to move on because of a %s", name, cause)
 		}
 	}
