@@ -176,7 +176,9 @@ func TestScalingKeepsTheDataOfAFormerName(t *testing.T) {
 		c.runs("renamed")
 		c.scaleTo("renamed", 1)
 		c.waits("renamed", "which is down")
+		c.create("web", asReader, withReplicas(2))
+		c.waits("web", "which is down")
 		home.start()
-		c.runsOn("renamed", home)
+		c.gathered(home, "renamed", "web")
 	})
 }

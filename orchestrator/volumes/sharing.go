@@ -73,6 +73,15 @@ func anchors(v *store.View, c *store.Volume) bool {
 	})
 }
 
+// hasHeir reports whether a single replica is going to take over a copy from a removed service, as after a rename.
+func (l Locator) hasHeir(c *store.Volume) bool {
+	v := l.view
+	return slices.ContainsFunc(c.Services, func(owner string) bool { return v.ServiceByName(owner) == nil }) &&
+		slices.ContainsFunc(l.sharers()[c.Name], func(s *store.Service) bool {
+			return claims(v, s, c.Name) && ownedBy(v, s, c.Name) == nil && allowedBy(v, &s.Spec.TaskTemplate)(c)
+		})
+}
+
 // followed returns the copies of others to which a task has to go, and the nodes that it prefers. It ignores the volumes in own.
 func (l Locator) followed(t *store.Task, own []string) (found []candidates, near []string) {
 	v, s := l.view, l.view.Service(t.ServiceID)
@@ -95,7 +104,7 @@ func (l Locator) followed(t *store.Task, own []string) (found []candidates, near
 			continue
 		}
 		switch c := copies[0]; {
-		case accompanies(v, s) && (len(c.Services) == 0 || anchors(v, c)):
+		case accompanies(v, s) && (len(c.Services) == 0 || anchors(v, c) || l.hasHeir(c)):
 			if l.keeps(t, name) {
 				near = append(near, l.previousNode(t))
 			} else {
