@@ -3,11 +3,14 @@ package agent
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/tick"
@@ -76,6 +79,7 @@ func (a *Agent) mayWrite(ctx context.Context, s Sharer) bool {
 //	is of the same replica, and stops   always
 //	is of the same replica              if the data is exclusive; the leader then stops the other task
 //	was removed                         if the data is exclusive: the service may have a new name, or another slot
+//	is of a removed service             also if it has the data of a single replica, which was renamed and scaled up
 //	all others                          never, they share the data on purpose
 func (w *worker) waitsFor(s Sharer) string {
 	const stopping = "waiting for the previous task to stop"
@@ -90,12 +94,14 @@ func (w *worker) waitsFor(s Sharer) string {
 	replaced := t.Task
 	replaced.ID = s.TaskID
 	sameReplica := s.Name == Name(replaced, t.ServiceName)
+	inherits := !strings.HasPrefix(s.Name, t.ServiceName+".") && t.Service.Labels[label.Volume] != volumes.Shared &&
+		slices.ContainsFunc(t.Volumes, func(v protocol.TaskVolume) bool { return v.Writes && v.Expected })
 	switch {
 	case sameReplica && goal.interrupts():
 		return stopping
 	case sameReplica && t.Exclusive:
 		return tasklife.NeedsStopFirst
-	case t.Exclusive && (goal.Gone || goal.Desired == swarm.TaskStateRemove):
+	case (t.Exclusive || inherits) && (goal.Gone || goal.Desired == swarm.TaskStateRemove):
 		return stopping
 	}
 	return ""

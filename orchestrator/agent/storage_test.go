@@ -26,6 +26,8 @@ func writer(id, service string, slot int, exclusive bool) protocol.Assignment {
 
 func TestOneWriter(t *testing.T) {
 	const unassigned = swarm.TaskState("")
+	scaled := writer("new", "postgres", 2, false)
+	scaled.Volumes = []protocol.TaskVolume{{Name: "data", Writes: true, Expected: true}}
 	for _, tc := range []struct {
 		name    string
 		old     swarm.TaskState // desired state of the task db.1.old
@@ -38,6 +40,7 @@ func TestOneWriter(t *testing.T) {
 		{"start-first", swarm.TaskStateRunning, writer("new", "db", 1, true), false, true},
 		{"the service was removed and created again", unassigned, writer("new", "db", 1, true), false, true},
 		{"the service has a new name", swarm.TaskStateRemove, writer("new", "postgres", 1, true), false, true},
+		{"it has a new name and several replicas", swarm.TaskStateRemove, scaled, false, true},
 		{"the only replica has another slot", swarm.TaskStateRemove, writer("new", "db", 2, true), false, true},
 		{"the agent restarts", unassigned, writer("new", "db", 1, true), true, true},
 		{"start-first with a volume for all replicas", swarm.TaskStateRunning, writer("new", "db", 1, false), false, false},
