@@ -14,6 +14,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/orchestrator/agent"
 )
 
@@ -132,7 +133,7 @@ func (o *operator) account(name string) {
 		}
 	}
 	i := slices.IndexFunc(o.workers(), func(n *simNode) bool {
-		return o.ledger.isIn(n.host.root(), name) || o.ledger.isIn(n.host.hidden(), name)
+		return (o.ledger.isIn(n.host.root(), name) || o.ledger.isIn(n.host.hidden(), name)) && !o.superseded(n, name)
 	})
 	if i >= 0 {
 		if !o.exists[name] || i != o.lastHome[name] {
@@ -245,11 +246,19 @@ func (o *operator) reasons(s swarm.Service) (out string) {
 // holder returns the node whose engine has the data of a volume, or nil.
 func (o *operator) holder(name string) *simNode {
 	for _, n := range append([]*simNode{o.home(name)}, o.workers()...) {
-		if o.ledger.isIn(n.host.root(), name) {
+		if o.ledger.isIn(n.host.root(), name) && !o.superseded(n, name) {
 			return n
 		}
 	}
 	return nil
+}
+
+// superseded reports whether meshd says that a move has replaced a copy. Until the next write, both have the same token. If it says so
+// of the only one, the data counts as deleted.
+func (o *operator) superseded(n *simNode, name string) bool {
+	var all []api.Volume
+	o.expect(http.StatusOK, http.MethodGet, "/mesh/volumes", nil, &all)
+	return slices.ContainsFunc(all, func(v api.Volume) bool { return v.Name == name && v.NodeID == n.id && v.Invalid })
 }
 
 // home returns the machine that last had the data of a volume, or its replacement.
