@@ -299,7 +299,7 @@ func (o *operator) move(name string) {
 // sendTo sends a request to the API of a worker.
 func (o *operator) sendTo(n *simNode, method, path string) bool {
 	o.socket.host.Store(n.host)
-	n.api = api.New(api.Config{Node: n, Engine: o.socket.path, Custodian: n.agent, Logger: o.log})
+	n.api = api.New(api.Config{Node: n, Engine: o.socket.path, Custodian: simCustodian{n.agent}, Logger: o.log})
 	defer nudge(n.host.changed)
 	return o.accepted(n.call(o.ctx(), method, path, nil, nil))
 }

@@ -1,6 +1,7 @@
 package meshd
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/agent"
 )
 
 // simSocket is the engine's socket behind the API of the node on which the operator is logged in.
@@ -71,4 +73,12 @@ func (s *simSocket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		wire.Reply(w, http.StatusOK, out)
 	}
+}
+
+// simCustodian is the custodian of a node without anonymous volumes.
+type simCustodian struct{ *agent.Agent }
+
+// ProtectedVolumes implements engine.Custodian.
+func (c simCustodian) ProtectedVolumes(ctx context.Context, _ bool) ([]string, error) {
+	return c.Agent.ProtectedVolumes(ctx)
 }
