@@ -269,6 +269,9 @@ func (n *simNode) call(ctx context.Context, method, path string, in, out any) (s
 	}
 	body, err := json.Marshal(in)
 	n.sim.must(err)
+	if method == http.MethodDelete {
+		body = nil
+	}
 	r := httptest.NewRequest(method, path, bytes.NewReader(body)).WithContext(ctx)
 	r.Header.Set("Content-Type", "application/json")
 	w := httptest.NewRecorder()

@@ -175,10 +175,14 @@ func (o *operator) verify(name string) error {
 
 var errSplit = errors.New("split")
 
-// owned reports whether a volume has data of a single replica.
+// owned reports whether a volume has data of a single replica. A service that waits for its former name to be removed has none.
 func (o *operator) owned(name string) bool {
-	return slices.ContainsFunc(o.usersOf(name), func(s swarm.Service) bool {
-		return ownsData(s) && (o.ledger.token(name) != "" || len(o.runningOn(s)) > 0)
+	users := o.usersOf(name)
+	return slices.ContainsFunc(users, func(s swarm.Service) bool {
+		waits := slices.ContainsFunc(users, func(r swarm.Service) bool {
+			return r.CreatedAt.Before(s.CreatedAt) && programOf(r.Spec.TaskTemplate) == programOf(s.Spec.TaskTemplate)
+		})
+		return ownsData(s) && (o.ledger.token(name) != "" && !waits || len(o.runningOn(s)) > 0)
 	})
 }
 
