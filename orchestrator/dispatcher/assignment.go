@@ -27,6 +27,9 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 		if t.Hook() {
 			out.Service, out.Endpoint, out.Exclusive = s.Spec.Annotations, nil, false
 		}
+	} else if t.ServiceID != "" && len(volumes.Writable(&out.Task.Spec)) > 0 {
+		// The leader stores this a moment later. By then, a task of the service's new name could have started on the same data.
+		out.Task.DesiredState = swarm.TaskStateRemove
 	}
 	if t.Attached() && len(t.Status.PortStatus.Ports) > 0 {
 		out.Endpoint = &swarm.EndpointSpec{Ports: t.Status.PortStatus.Ports}
@@ -126,8 +129,8 @@ func (s sentTask) same(t *store.Task, svc *store.Service) bool {
 		}
 	}
 	if s.service == svc || s.service == nil || svc == nil {
-		// If a service was removed, its tasks keep its name until they are removed, too.
-		return s.service == svc || svc == nil
+		// If a service was removed, its tasks keep its name until they are removed, too. Those with data are removed at once.
+		return s.service == svc || svc == nil && len(volumes.Writable(&s.service.Active().TaskTemplate)) == 0
 	}
 	return sameService(s.service, svc)
 }
