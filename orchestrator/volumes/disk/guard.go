@@ -94,6 +94,7 @@ func (n *Node) checkNotAway(ctx context.Context, v protocol.TaskVolume, starting
 	switch remnant, err := n.remnant(ctx, v.Name); {
 	case err != nil || !n.journal.movedAway(v.Name):
 		return err
+	case v.Mark != "" && !v.Mark.External(): // the mark has matched, so the disk was only not mounted
 	case v.Expected:
 		return unavailable("the data of volume %s is no longer on this node: if \"meshctl volume ls --all-nodes\" shows it on another, "+
 			"scale the service to 0, run \"meshctl volume release %[1]s\", and scale it up again; otherwise restore it", v.Name)

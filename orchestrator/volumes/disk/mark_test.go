@@ -2,6 +2,7 @@ package disk_test
 
 import (
 	"cmp"
+	"context"
 	"os"
 	"path/filepath"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/disk/disktest"
+	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
 
 func TestOnlyTheMarkedVolumeIsUsed(t *testing.T) {
@@ -42,4 +44,16 @@ func TestOnlyTheMarkedVolumeIsUsed(t *testing.T) {
 			t.Errorf("report: %v, %v; want the mark %s", got, err, want)
 		}
 	}
+}
+
+func TestDiskReturnsAfterAnInstall(t *testing.T) {
+	m, ctx := disktest.New(t), t.Context()
+	op := operation("op1", "", "b", "data")
+	must(t, m.Node.Fill(ctx, op.ID, "data", disk.Size{}, func(context.Context, disk.Volume) error { return nil }))
+	must(t, errorOf(m.Client.Install(ctx, op, nil, nil)))
+	home := filepath.Dir(m.Engine.Dir("data"))
+	must(t, os.Rename(home, home+".away"))
+	must(t, errorOf(m.Client.Discard(ctx, op, "b")))
+	must(t, os.Rename(home+".away", home))
+	must(t, m.Node.Admit(ctx, []protocol.TaskVolume{{Name: "data", Mark: mark.OfInstall(op.CreatedAt), Expected: true}}, true))
 }
