@@ -115,7 +115,7 @@ func allCalls() []call {
 		{"POST /containers/create", `{"Image":"i"}`, 201, "newid"}, {"GET /containers/json", "", 200, "c1"}, {"GET /containers/c1/json", "", 200, "ingressid"},
 		{"POST /build?networkmode=host", "", 404, "page not found"}, // the fake engine does not support builds
 		{"POST /volumes/create", `{"Name":"v"}`, 201, "/volumes/create 12"}, {"POST /volumes/create", `{"Name":"v","ClusterVolumeSpec":{}}`, 501, "cluster volumes"},
-		{"PUT /volumes/v?version=1", `{}`, 501, "cluster volumes"}, {"POST /volumes/prune", "", 200, "SpaceReclaimed"},
+		{"PUT /volumes/v?version=1", `{}`, 501, "cluster volumes"}, {"POST /volumes/prune", "", 200, "SpaceReclaimed"}, {"DELETE /volumes/v", "", 204, ""},
 
 		{"DELETE /services/web", "", 200, ""}, {"DELETE /services/web", "", 404, "not found"},
 	}
