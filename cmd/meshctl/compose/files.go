@@ -18,6 +18,9 @@ import (
 
 // readNamed reads a file that a Compose file refers to.
 func (s *composeSource) readNamed(path string) ([]byte, error) {
+	if s.files == nil {
+		s.files = map[string]func() ([]byte, error){}
+	}
 	if s.files[path] == nil {
 		s.files[path] = sync.OnceValues(func() ([]byte, error) { return input.ReadFile(path) })
 	}

@@ -35,6 +35,7 @@ type composeSource struct {
 	stack string
 	raw   bool // do not substitute variables
 	dir   string
+	env   types.Mapping
 	texts []*composeText
 	// included contains the Compose files that the files above refer to.
 	included []*composeText
@@ -54,7 +55,7 @@ func (s *composeSource) read(stdin io.Reader) error {
 	if s.dir, err = filepath.Abs(first); err != nil {
 		return err
 	}
-	s.files = map[string]func() ([]byte, error){}
+	s.env = environ()
 	for _, name := range s.names {
 		var data []byte
 		if name == "-" {
@@ -190,13 +191,18 @@ func (s *composeSource) isVersion3() bool {
 	return err == nil && strings.HasPrefix(version, "3")
 }
 
-// project loads the files according to the Compose Specification.
-func (s *composeSource) project(ctx context.Context, more ...func(*loader.Options)) (*types.Project, error) {
-	details := types.ConfigDetails{WorkingDir: s.dir, Environment: environ()}
+// details returns the input of compose-go's loader.
+func (s *composeSource) details() types.ConfigDetails {
+	details := types.ConfigDetails{WorkingDir: s.dir, Environment: s.env.Clone()}
 	for _, text := range s.texts {
 		details.ConfigFiles = append(details.ConfigFiles, types.ConfigFile{Filename: text.name, Content: text.text})
 	}
-	p, err := loadProject(ctx, details, func(o *loader.Options) {
+	return details
+}
+
+// project loads the files according to the Compose Specification.
+func (s *composeSource) project(ctx context.Context, more ...func(*loader.Options)) (*types.Project, error) {
+	p, err := loadProject(ctx, s.details(), func(o *loader.Options) {
 		o.SetProjectName(loader.NormalizeProjectName("stack"+s.stack), true)
 		o.SkipNormalization, o.SkipInterpolation = true, s.raw // Swarm chooses its own defaults
 		o.SkipConsistencyCheck = true                          // it checks requirements that only Compose has

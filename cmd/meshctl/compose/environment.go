@@ -1,0 +1,89 @@
+package compose
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"sync"
+
+	"github.com/compose-spec/compose-go/v2/cli"
+	"github.com/compose-spec/compose-go/v2/dotenv"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/docker/cli/pkg/kvfile"
+
+	"github.com/meshd/meshd/cmd/meshctl/input"
+)
+
+// Formats of env_file. Both accept all encodings of input.DecodeText.
+const (
+	dotEnvFormat = "dotenv"
+	rawFormat    = "raw"
+)
+
+var registerFormats = sync.OnceFunc(func() {
+	for _, format := range []string{dotEnvFormat, rawFormat} {
+		dotenv.RegisterFormat(format, func(r io.Reader, name string, vars map[string]string, lookup func(string) (string, bool)) error {
+			data, err := input.ReadAtMost(r, name, input.MaxFile)
+			if err != nil {
+				return err
+			}
+			return parseVariables(format, name, data, vars, lookup)
+		})
+	}
+})
+
+// parseVariables adds the variables of a file to vars.
+func parseVariables(format, name string, data []byte, vars map[string]string, lookup func(string) (string, bool)) error {
+	text, err := input.DecodeText(name, data)
+	if err != nil {
+		return err
+	}
+	r := bytes.NewReader(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))) // also within quotes
+	if format == dotEnvFormat {
+		return dotenv.ParseWithFormat(r, name, vars, lookup, dotenv.DotEnv)
+	}
+	lines, err := kvfile.ParseFromReader(r, lookup)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	maps.Copy(vars, types.NewMapping(lines))
+	return nil
+}
+
+// readDotEnv is like cli.WithDotEnv, which reads only UTF-8.
+func (s *composeSource) readDotEnv(o *cli.ProjectOptions) error {
+	vars := types.Mapping{}
+	for _, file := range o.EnvFiles {
+		data, err := s.readNamed(file)
+		if err != nil {
+			return err
+		}
+		if err := parseVariables(dotEnvFormat, file, data, vars, o.Environment.Resolve); err != nil {
+			return err
+		}
+	}
+	o.Environment.Merge(vars)
+	return nil
+}
+
+// resolveFiles returns the project with the contents of env_file and label_file.
+func (s *composeSource) resolveFiles(p *types.Project) (*types.Project, error) {
+	registerFormats()
+	setFormat := func(files []types.EnvFile) {
+		for i := range files {
+			files[i].Format = cmp.Or(files[i].Format, dotEnvFormat)
+		}
+	}
+	for _, service := range p.Services {
+		setFormat(service.EnvFiles)
+		for _, step := range service.PreStart {
+			setFormat(step.EnvFiles)
+		}
+	}
+	if err := s.addLabels(p); err != nil {
+		return nil, s.addLocation(err)
+	}
+	return p.WithServicesEnvironmentResolved(true)
+}

@@ -1,0 +1,126 @@
+package compose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/cli"
+	"github.com/compose-spec/compose-go/v2/consts"
+	"github.com/compose-spec/compose-go/v2/loader"
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/compose-spec/compose-go/v2/utils"
+	"github.com/spf13/pflag"
+)
+
+// ErrNoFile means that no Compose file was named or found.
+var ErrNoFile = errors.New("there is no compose.yaml or docker-compose.yml in this directory or above it; name the file with -f")
+
+// Options selects a project as the flags of `docker compose` do.
+type Options struct {
+	Files, EnvFiles, Profiles []string
+	ProjectName, Directory    string
+	// Stdin returns the file "-".
+	Stdin func() io.Reader
+
+	raw    bool           // do not substitute variables
+	source *composeSource // read once, because a file may be a pipe
+}
+
+// AddFlags declares the flags.
+func (o *Options) AddFlags(flags *pflag.FlagSet) {
+	flags.StringArrayVarP(&o.Files, "file", "f", nil, `Compose file, or "-" for the standard input`)
+	flags.StringVarP(&o.ProjectName, "project-name", "p", "", "Name of the project and of its stack")
+	flags.StringVar(&o.Directory, "project-directory", "", "Base of relative paths (default: the directory of the first file)")
+	flags.StringArrayVar(&o.EnvFiles, "env-file", nil, "Read this file instead of .env")
+	flags.StringArrayVar(&o.Profiles, "profile", nil, "Enable a profile")
+}
+
+// Name returns the name of the project. It needs no file if a flag or a variable has the name.
+func (o *Options) Name(ctx context.Context) (string, error) {
+	name := cmp.Or(o.ProjectName, os.Getenv(consts.ComposeProjectName))
+	if name != "" {
+		return name, cli.WithName(name)(&cli.ProjectOptions{})
+	}
+	p, err := o.load(ctx, nil)
+	if err != nil {
+		return "", err
+	}
+	return p.Name, nil
+}
+
+// Load returns the project as Compose loads it. The profiles of the named services are enabled too.
+func (o *Options) Load(ctx context.Context, services ...string) (*types.Project, error) {
+	p, err := o.load(ctx, services)
+	if err != nil {
+		return nil, err
+	}
+	return o.source.resolveFiles(p)
+}
+
+// load is like Load, but does not read env_file and label_file.
+func (o *Options) load(ctx context.Context, services []string) (*types.Project, error) {
+	if err := o.read(); err != nil {
+		return nil, err
+	}
+	p, err := loadProject(ctx, o.source.details(), o.configure)
+	if err != nil {
+		return nil, o.source.addLocation(err)
+	}
+	o.source.stack, p.ComposeFiles = p.Name, o.source.names
+	return p.WithServicesEnabled(services...)
+}
+
+// read finds and reads the files. The .env of the working directory may name them, and that of their directory comes second.
+func (o *Options) read() error {
+	if o.source != nil {
+		return nil
+	}
+	s, envFiles := &composeSource{raw: o.raw}, o.EnvFiles
+	if len(envFiles) == 0 {
+		envFiles = strings.FieldsFunc(os.Getenv("COMPOSE_ENV_FILES"), func(r rune) bool { return r == ',' })
+	}
+	pwd, err := os.Getwd()
+	if err != nil {
+		return err
+	}
+	found, err := cli.NewProjectOptions(o.Files, cli.WithName(o.ProjectName), cli.WithWorkingDirectory(o.Directory),
+		cli.WithEnv([]string{"PWD=" + pwd}), cli.WithOsEnv, cli.WithEnvFiles(envFiles...), s.readDotEnv,
+		cli.WithConfigFileEnv, cli.WithDefaultConfigPath, cli.WithEnvFiles(envFiles...), s.readDotEnv)
+	if err != nil {
+		return err
+	}
+	if len(found.ConfigPaths) == 0 {
+		return ErrNoFile
+	}
+	for _, path := range found.ConfigPaths {
+		s.names = append(s.names, strings.TrimPrefix(path, pwd+string(filepath.Separator)))
+	}
+	var stdin io.Reader = os.Stdin
+	if o.Stdin != nil {
+		stdin = o.Stdin()
+	}
+	if err := s.read(stdin); err != nil {
+		return err
+	}
+	s.env, o.source = found.Environment, s
+	s.dir, err = found.GetWorkingDir()
+	return err
+}
+
+// configure sets the options that cli.ProjectOptions.LoadProject would set. That method cannot take decoded files.
+func (o *Options) configure(l *loader.Options) {
+	s := o.source
+	name := cmp.Or(o.ProjectName, s.env[consts.ComposeProjectName])
+	l.SetProjectName(cmp.Or(name, loader.NormalizeProjectName(filepath.Base(s.dir))), name != "")
+	if l.Profiles = o.Profiles; len(o.Profiles) == 0 {
+		l.Profiles = strings.Fields(strings.ReplaceAll(s.env[consts.ComposeProfiles], ",", " "))
+	}
+	l.ConvertWindowsPaths = utils.StringToBool(s.env["COMPOSE_CONVERT_WINDOWS_PATHS"])
+	l.SkipInterpolation, l.SkipResolveEnvironment, l.SkipResolveLabels = s.raw, true, true
+	l.ResourceLoaders = []loader.ResourceLoader{&includes{source: s, uses: map[string]int{}}}
+}
