@@ -158,7 +158,7 @@ const (
 
 // Labels of containers that request more than Swarm offers. They are not service labels, because a change of them must update the tasks.
 const (
-	// Privileged runs the tasks privileged.
+	// Privileged runs the tasks privileged, or lists namespaces of the node that they share.
 	Privileged = "mesh.privileged"
 	// Devices gives the tasks devices of the node.
 	Devices = "mesh.devices"
@@ -211,3 +211,6 @@ const (
 	// Traefik makes labels of services for Traefik count like those for HTTP: on, all to include those without traefik.enable, or off.
 	Traefik = "mesh.traefik"
 )
+
+// Directory marks a volume that stands for a directory of a Compose project. Its value is the relative path.
+const Directory = "mesh.directory"

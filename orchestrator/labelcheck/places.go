@@ -42,6 +42,7 @@ var known = map[place][]string{
 	},
 	onTask:      {label.Privileged, label.Devices, label.EngineSocket, label.Files},
 	onContainer: {label.AllowFrom, label.AllowTo, label.Policy, netopt.Task}, // tools that copy a container also copy the last
+	onVolume:    {label.Directory},
 	onNetwork:   {label.Policy},
 	onNode:      {label.NodeWeight, label.MaxAttachments, label.DiskFull, label.SSH},
 	onEngine:    {label.Version, label.Capability, label.Networks, label.DiskFull, placement.LabelAllowed},

@@ -192,7 +192,8 @@ func arch(name string) string {
 type Rules struct {
 	Constraints []Constraint
 	Platforms   []swarm.Platform
-	Privileged  bool // only on nodes that allow privileged tasks
+	Privileged  bool        // only on nodes that allow privileged tasks
+	Capability  store.Level // that a node needs for these privileges
 }
 
 // RulesOf returns the rules of a template, or an error if a constraint or a label cannot be
@@ -203,7 +204,7 @@ func RulesOf(template *swarm.TaskSpec) (Rules, error) {
 	if err != nil {
 		return rules, err
 	}
-	rules.Privileged = power.Any()
+	rules.Privileged, rules.Capability = power.Any(), power.capability()
 	if p := template.Placement; p != nil {
 		rules.Platforms = p.Platforms
 		if rules.Constraints, err = ParseConstraints(p.Constraints); err != nil {

@@ -3,9 +3,12 @@ package placement
 import (
 	"fmt"
 	"path"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/moby/moby/api/types/container"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
@@ -17,7 +20,7 @@ const LabelAllowed = "mesh.allow-privileged"
 
 // Permitted reports whether the node allows the privileges that the tasks request.
 func (r Rules) Permitted(n *store.Node) bool {
-	return !r.Privileged || n.Description.Engine.Labels[LabelAllowed] == "true"
+	return !r.Privileged || n.Description.Engine.Labels[LabelAllowed] == "true" && n.Capability() >= r.Capability
 }
 
 // Device is a device of the node that is passed to a container.
@@ -31,13 +34,25 @@ type Device struct {
 type Power struct {
 	Privileged bool
 	Devices    []Device
+	// Requests are the devices that the engine finds, such as GPUs.
+	Requests []container.DeviceRequest
+	// Namespaces maps the namespaces that the container shares with its node to "host".
+	Namespaces map[string]string
 	// EngineSocket is set if a mount of /var/run/docker.sock should be the engine's own
 	// socket.
 	EngineSocket bool
 }
 
 // Any reports whether the task needs a node that allows privileged tasks.
-func (p Power) Any() bool { return p.Privileged || len(p.Devices) > 0 }
+func (p Power) Any() bool { return p.Privileged || len(p.Devices) > 0 || p.capability() > 0 }
+
+// capability returns the level that a node must support, or zero for any. Earlier nodes reject these values of the labels.
+func (p Power) capability() store.Level {
+	if len(p.Requests)+len(p.Namespaces) > 0 {
+		return store.LevelMarks
+	}
+	return 0
+}
 
 // PowerOf parses the labels of a container. Errors name the label.
 func PowerOf(c *swarm.ContainerSpec) (Power, error) {
@@ -46,7 +61,7 @@ func PowerOf(c *swarm.ContainerSpec) (Power, error) {
 		return p, nil
 	}
 	var err error
-	if p.Privileged, err = boolLabel(c, label.Privileged); err != nil {
+	if err = p.parsePrivileged(c.Labels); err != nil {
 		return p, err
 	}
 	if p.EngineSocket, err = boolLabel(c, label.EngineSocket); err != nil {
@@ -57,13 +72,81 @@ func PowerOf(c *swarm.ContainerSpec) (Power, error) {
 		return p, nil
 	}
 	for text := range strings.SplitSeq(v, ",") {
-		d, err := parseDevice(strings.TrimSpace(text))
-		if err != nil {
+		if err := p.addDevice(strings.TrimSpace(text)); err != nil {
 			return p, fmt.Errorf("container label %s: %w", label.Devices, err)
 		}
-		p.Devices = append(p.Devices, d)
 	}
 	return p, nil
+}
+
+// namespaces lists those that a container can share with its node.
+var namespaces = []string{"cgroup", "ipc", "pid", "userns", "uts"}
+
+func (p *Power) parsePrivileged(labels map[string]string) (err error) {
+	value, found := labels[label.Privileged]
+	if !found {
+		return nil
+	}
+	for item := range strings.SplitSeq(value, ",") {
+		if slices.Contains(namespaces, item) {
+			if p.Namespaces == nil {
+				p.Namespaces = map[string]string{}
+			}
+			p.Namespaces[item] = "host"
+		} else if p.Privileged, err = strconv.ParseBool(item); err != nil {
+			return fmt.Errorf("container label %s: %q is neither true nor false, nor one of %s", label.Privileged, item, strings.Join(namespaces, ", "))
+		}
+	}
+	return nil
+}
+
+// cdiName matches names of the Container Device Interface, such as nvidia.com/gpu=all.
+var cdiName = regexp.MustCompile(`^[a-zA-Z][\w.-]*/[\w.-]+=[\w.:-]+$`)
+
+func (p *Power) addDevice(text string) error {
+	switch {
+	case cdiName.MatchString(text):
+		p.Requests = append(p.Requests, container.DeviceRequest{Driver: "cdi", DeviceIDs: []string{text}})
+		return nil
+	case strings.HasPrefix(text, "gpu"):
+		r, err := parseGPUs(text)
+		p.Requests = append(p.Requests, r)
+		return err
+	}
+	d, err := parseDevice(text)
+	p.Devices = append(p.Devices, d)
+	return err
+}
+
+// parseGPUs parses a request such as "gpus=2 driver=nvidia".
+func parseGPUs(text string) (container.DeviceRequest, error) {
+	r := container.DeviceRequest{Options: map[string]string{}}
+	var capabilities []string
+	for field := range strings.FieldsSeq(text) {
+		key, value, _ := strings.Cut(field, "=")
+		switch count, _ := strconv.Atoi(value); {
+		case field == "gpus=all":
+			r.Count = -1
+		case key == "gpus" && count > 0:
+			r.Count = count
+		case key == "gpu" && value != "":
+			r.DeviceIDs = append(r.DeviceIDs, value)
+		case key == "driver":
+			r.Driver = value
+		case key == "capability":
+			capabilities = append(capabilities, value)
+		case key == "option":
+			name, setting, _ := strings.Cut(value, "=")
+			r.Options[name] = setting
+		default:
+			return r, fmt.Errorf("%q is not gpus=all, gpus=COUNT, gpu=ID, driver=NAME, capability=NAME or option=NAME=VALUE", field)
+		}
+	}
+	if capabilities == nil {
+		capabilities = []string{"gpu"}
+	}
+	r.Capabilities = [][]string{capabilities}
+	return r, nil
 }
 
 // boolLabel parses a boolean label. It returns false if the label is missing.

@@ -76,7 +76,8 @@ func (r *Runner) prepare(ctx context.Context, t agent.Task) (string, error) {
 // not support it.
 func (r *Runner) checkAllowed(ctx context.Context, p plan) error {
 	h := p.Create.HostConfig
-	if (h.Privileged || len(h.Devices) > 0) && !r.cfg.AllowPrivileged {
+	shares := h.PidMode.IsHost() || h.IpcMode.IsHost() || h.UTSMode.IsHost() || h.CgroupnsMode.IsHost() || h.UsernsMode.IsHost()
+	if (h.Privileged || shares || len(h.Devices)+len(h.DeviceRequests) > 0) && !r.cfg.AllowPrivileged {
 		return fmt.Errorf("this node does not allow tasks with %s or %s; start its meshd with --allow-privileged", label.Privileged, label.Devices)
 	}
 	needed := requirements(p)

@@ -111,7 +111,10 @@ func hostConfig(t agent.Task, s swarm.ContainerSpec) (*container.HostConfig, err
 	if err != nil {
 		return nil, err
 	}
-	h.Privileged = power.Privileged
+	h.Privileged, h.DeviceRequests = power.Privileged, power.Requests
+	ns := power.Namespaces
+	h.PidMode, h.IpcMode, h.UTSMode = container.PidMode(ns["pid"]), container.IpcMode(ns["ipc"]), container.UTSMode(ns["uts"])
+	h.CgroupnsMode, h.UsernsMode = container.CgroupnsMode(ns["cgroup"]), container.UsernsMode(ns["userns"])
 	for _, d := range power.Devices {
 		h.Devices = append(h.Devices, container.DeviceMapping{
 			PathOnHost: d.Host, PathInContainer: d.Container, CgroupPermissions: d.Access,

@@ -73,7 +73,9 @@ func (req *requirements) reasons(n *node) []string {
 			out = append(out, "constraint "+c.String()+" does not hold")
 		}
 	}
-	if !req.rules.Permitted(n.Node) {
+	if n.Capability() < req.rules.Capability {
+		out = append(out, "its meshd is too old for GPUs, CDI devices and namespaces of the host")
+	} else if !req.rules.Permitted(n.Node) {
 		out = append(out, fmt.Sprintf("does not allow %s and %s, because its meshd runs without --allow-privileged", label.Privileged, label.Devices))
 	}
 	if p := n.Description.Platform; !placement.OnPlatform(req.rules.Platforms, n.Node) {

@@ -15,6 +15,8 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/compose-spec/compose-go/v2/utils"
 	"github.com/spf13/pflag"
+
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 )
 
 // ErrNoFile means that no Compose file was named or found.
@@ -67,10 +69,15 @@ func (o *Options) load(ctx context.Context, services []string) (*types.Project, 
 	if err := o.read(); err != nil {
 		return nil, err
 	}
-	p, err := loadProject(ctx, o.source.details(), o.configure)
+	sources := translate.Sources{}
+	p, err := loadProject(ctx, o.source.details(), func(l *loader.Options) {
+		o.configure(l)
+		sources.Record(l)
+	})
 	if err != nil {
 		return nil, o.source.addLocation(err)
 	}
+	sources.Attach(p)
 	o.source.stack, p.ComposeFiles = p.Name, o.source.names
 	return p.WithServicesEnabled(services...)
 }

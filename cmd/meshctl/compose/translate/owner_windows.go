@@ -1,0 +1,5 @@
+package translate
+
+import "io/fs"
+
+func ownerOf(fs.FileInfo) (uid, gid string) { return "", "" }

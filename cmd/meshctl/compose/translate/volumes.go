@@ -1,0 +1,170 @@
+package translate
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+var (
+	// placeholders are files that only keep a directory in version control, or that a file manager leaves behind.
+	placeholders = []string{".gitkeep", ".keep", ".gitignore", ".empty", ".placeholder", ".DS_Store"}
+	// fileName matches paths that are plainly not directories.
+	fileName  = regexp.MustCompile(`(?i)([^/]\.(conf|cnf|cfg|ini|json|ya?ml|toml|xml|properties|sql|sqlite3?|sh|py|php|html|txt|pem|crt|key|template)|\.env|/Caddyfile)$`)
+	notInName = regexp.MustCompile(`[^a-zA-Z0-9]+`)
+)
+
+// nameFor returns the key of the object that stands for a path. The hash keeps it apart from similar paths and from the project's own
+// keys. Volumes are found by this name, so it must never change.
+func (p *project) nameFor(shown string) string {
+	const room = 64 - len("_-01234567") // the limit for secrets and configs
+	name := notInName.ReplaceAllString(shown, "-")
+	name = strings.Trim(name[max(0, len(name)-max(0, room-len(p.Name))):], "-")
+	sum := sha256.Sum256([]byte(shown))
+	return strings.TrimPrefix(fmt.Sprintf("%s-%x", name, sum[:4]), "-")
+}
+
+// isEmpty reports whether a path is missing, or a directory without files of its own.
+func isEmpty(dir string) bool {
+	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+		_, err := os.Lstat(dir) // a broken link may lead to a disk that is not mounted
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	entries, err := os.ReadDir(dir)
+	return err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return !slices.Contains(placeholders, e.Name()) && (!e.IsDir() || !isEmpty(filepath.Join(dir, e.Name())))
+	})
+}
+
+// findDirectories finds the directories that become volumes. It includes inactive services, so that profiles do not change where data is.
+func (p *project) findDirectories() {
+	for _, s := range p.AllServices() {
+		for _, v := range s.Volumes {
+			if p.isLocal(v) && isEmpty(v.Source) && !mustExist(v) {
+				add(&p.directories, filepath.Clean(v.Source), p.nameFor(p.shown(v.Source)))
+			}
+		}
+	}
+}
+
+// mustExist reports whether the source of a mount is missing, and a new directory cannot be what the project means.
+func mustExist(v types.ServiceVolumeConfig) bool {
+	_, err := os.Stat(v.Source)
+	return err != nil && (v.Bind != nil && !bool(v.Bind.CreateHostPath) || fileName.MatchString(filepath.ToSlash(v.Source)) || fileName.MatchString(v.Target))
+}
+
+// mounts translates the bind mounts.
+func (s *service) mounts() {
+	written := s.Volumes
+	s.Volumes = slices.DeleteFunc(slices.Clone(written), s.p.isLocal)
+	order := make([]int, len(written))
+	for i := range order {
+		order[i] = i
+	}
+	// Inner mounts come first, because they hide parts of outer ones.
+	slices.SortStableFunc(order, func(a, b int) int {
+		return strings.Count(written[b].Target, "/") - strings.Count(written[a].Target, "/")
+	})
+	for _, i := range order {
+		if key, v := fmt.Sprint("volumes.", i), written[i]; s.p.isLocal(v) {
+			s.localPath(key, v)
+		} else if v.Type == types.VolumeTypeBind {
+			s.nodePath(key, v)
+		}
+	}
+}
+
+func (s *service) localPath(key string, v types.ServiceVolumeConfig) {
+	source, shown := filepath.Clean(v.Source), s.p.shown(v.Source)
+	for _, dir := range slices.Backward(sorted(s.p.directories)) {
+		if rest, inside := below(source, dir); inside && (rest == "." || !s.mounted(path.Join(v.Target, rest))) {
+			s.directoryVolume(key, dir, path.Join(v.Target, rest), v.ReadOnly)
+		}
+	}
+	switch info, err := os.Stat(source); {
+	case s.p.directories[source] != "":
+	case errors.Is(err, fs.ErrNotExist):
+		s.refuse(key, "%s does not exist: create the file, or an empty directory to get a volume", shown)
+	case err != nil:
+		s.refuse(key, "%v", err)
+	case info.IsDir() && !v.ReadOnly:
+		s.refuse(key, "%s has files and is writable, but the nodes cannot write to this machine: add :ro to send a copy with each deploy, "+
+			"or use a named volume and fill it with `meshctl volume import`", shown)
+	default:
+		if !v.ReadOnly {
+			s.note(key, "%s is mounted read-only, because tasks get a copy: add :ro, or use a volume if the service writes to it", shown)
+		} else if strings.HasPrefix(shown, "~") {
+			s.note(key, "%s is copied from this machine to the cluster", shown)
+		}
+		s.send(parcel{key: key, source: source, target: v.Target})
+	}
+}
+
+func (s *service) directoryVolume(key, dir, target string, readOnly bool) {
+	name, shown := s.p.directories[dir], s.p.shown(dir)
+	add(&s.p.Volumes, name, types.VolumeConfig{Labels: types.Labels{label.Directory: shown}})
+	// A writer lets the engine copy from the image, which also gives the volume the owner that the image expects.
+	s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{
+		Type: types.VolumeTypeVolume, Source: name, Target: target, ReadOnly: readOnly, Volume: &types.ServiceVolumeVolume{NoCopy: readOnly},
+	})
+	s.note(key, "%s is the volume %s_%s in the cluster", shown, s.p.Name, name)
+}
+
+// mounted reports whether the service already has something at a path.
+func (s *service) mounted(target string) bool {
+	return slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Target == target }) ||
+		slices.ContainsFunc(s.Tmpfs, func(entry string) bool { return path.Clean(strings.Split(entry, ":")[0]) == target }) ||
+		slices.ContainsFunc(s.Configs, func(c types.ServiceConfigObjConfig) bool { return c.Target == target }) ||
+		slices.ContainsFunc(s.Secrets, func(c types.ServiceSecretConfig) bool { return c.Target == target })
+}
+
+// inheritVolumes names anonymous volumes, which Compose keeps when it replaces a container, and resolves volumes_from.
+func (p *project) inheritVolumes() {
+	p.each(func(s *service) {
+		for i, v := range s.Volumes {
+			switch {
+			case v.Type != types.VolumeTypeVolume || v.Source != "":
+			case s.single():
+				s.Volumes[i].Source = p.nameFor(s.Name + ":" + v.Target)
+				add(&p.Volumes, s.Volumes[i].Source, types.VolumeConfig{})
+			default:
+				s.note(fmt.Sprint("volumes.", i), "each new task gets an empty volume at %s: to keep data, use a volume with {{.Task.Slot}} in its name", v.Target)
+			}
+		}
+	})
+	p.each(func(s *service) {
+		s.inherit(s.VolumesFrom, false)
+		s.VolumesFrom = nil
+	})
+}
+
+// inherit adds the mounts of other services. The loader has refused cycles.
+func (s *service) inherit(from []string, readOnly bool) {
+	for _, entry := range slices.Backward(from) {
+		name, mode, _ := strings.Cut(entry, ":")
+		other := s.p.Services[name]
+		if len(other.Volumes)+len(other.VolumesFrom) == 0 {
+			s.refuse("volumes_from", "%q is no active service with the key volumes: mount a named volume in both", entry)
+			continue
+		}
+		s.note("volumes_from", "shares the mounts that the project lists for %s, but no other VOLUME of its image", name)
+		for _, v := range other.Volumes {
+			if v.Type != types.VolumeTypeTmpfs && !s.mounted(v.Target) {
+				v.ReadOnly = v.ReadOnly || readOnly || mode == "ro"
+				s.Volumes = append(s.Volumes, v)
+			}
+		}
+		s.inherit(other.VolumesFrom, readOnly || mode == "ro")
+	}
+}
