@@ -124,6 +124,8 @@ func placeAdvice(at place, key string) string {
 		return "set it on the containers of a service, with --container-label or under labels (not deploy.labels) in a stack file"
 	case onNode.takes(key):
 		return "set it on a node, with docker node update --label-add"
+	case onVolume.takes(key):
+		return "set it on a volume"
 	case onCluster.takes(key):
 		return "it is a setting of the whole cluster; see docs/reference.md"
 	case onEngine.takes(key):

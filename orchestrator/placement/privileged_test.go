@@ -23,11 +23,12 @@ func TestPowerOf(t *testing.T) {
 		{label.Devices, "/dev/a:/dev/b:r, /dev/c:/dev/d", "{false [{/dev/a /dev/b r} {/dev/c /dev/d rwm}] false}"},
 		{label.Devices, "", "is not HOST-PATH"},
 		{label.Devices, "fuse", "is not HOST-PATH"},
+		{label.Devices, "gpus=0", "is not gpus=all"},
 		{label.Devices, "/dev/a:/dev/b:x", "must consist of"},
 		{label.Devices, "/dev/a:/dev/b:r:w", "is not HOST-PATH"},
 	} {
 		p, err := PowerOf(&swarm.ContainerSpec{Labels: map[string]string{tc.label: tc.value}})
-		got := fmt.Sprint(p)
+		got := fmt.Sprintf("{%v %v %v}", p.Privileged, p.Devices, p.EngineSocket)
 		if err != nil {
 			got = err.Error()
 		}

@@ -209,3 +209,27 @@ func TestPrivilegedTasksNeedPermission(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestGPUsAndNamespacesNeedPermission(t *testing.T) {
+	for text, want := range map[string]string{
+		"mesh.devices=gpus=all": `"Count":-1,"DeviceIDs":null,"Capabilities":[["gpu"]]`,
+		"mesh.devices=gpu=0 gpu=2 driver=nvidia capability=video option=a=b": `{"Driver":"nvidia","Count":0,"DeviceIDs":["0","2"],"Capabilities":[["video"]],"Options":{"a":"b"}}`,
+		"mesh.devices=example.com/gpu=0:1":                                   `"Driver":"cdi","Count":0,"DeviceIDs":["example.com/gpu=0:1"]`,
+		"mesh.privileged=pid":                                                `"PidMode":"host","Privileged":false`,
+		"mesh.privileged=ipc":                                                `"IpcMode":"host"`,
+		"mesh.privileged=uts":                                                `"UTSMode":"host"`,
+		"mesh.privileged=cgroup":                                             `"CgroupnsMode":"host"`,
+		"mesh.privileged=userns":                                             `"UsernsMode":"host"`,
+	} {
+		task := testTask("t")
+		key, value, _ := strings.Cut(text, "=")
+		task.Task.Spec.ContainerSpec.Labels = map[string]string{key: value}
+		p, err := makePlan(task)
+		if got, _ := json.Marshal(p.Create.HostConfig); !strings.Contains(string(got), want) {
+			t.Fatalf("%s: got %s, %v, want %s", text, got, err, want)
+		}
+		if (&Runner{}).checkAllowed(t.Context(), p) == nil {
+			t.Errorf("%s runs without the node's consent", text)
+		}
+	}
+}

@@ -25,8 +25,6 @@ type Result struct {
 	Notes []Note
 	// Specs complete the specs of the services, after all other conversions.
 	Specs map[string]func(*swarm.ServiceSpec)
-	// Configs has the data of generated configs.
-	Configs map[string][]byte
 }
 
 // project is a project during its translation.
