@@ -13,5 +13,6 @@ func composeCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd := &cobra.Command{Use: "compose", Short: "Run a Compose project as a stack", Args: cli.NoArgs, RunE: command.ShowHelp(dockerCLI.Err())}
 	project := &compose.Options{Stdin: cmd.InOrStdin}
 	project.AddFlags(cmd.Flags()) // they precede the subcommand, because "logs -f" and "run -p" mean other things
+	cmd.AddCommand(composeUpCommand(dockerCLI, project), composeConfigCommand(dockerCLI, project))
 	return cmd
 }

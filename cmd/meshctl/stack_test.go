@@ -75,7 +75,13 @@ func (s shop) want(status int, command string, texts ...string) {
 	if strings.HasPrefix(command, "d") {
 		command += " --resolve-image never -c stack.yaml shop"
 	}
-	out, errs, err := meshctlHere(s.t, "", strings.Fields("stack "+command)...)
+	s.wantOf(status, "stack "+command, texts...)
+}
+
+// wantOf is like want, for any command.
+func (s shop) wantOf(status int, command string, texts ...string) {
+	s.t.Helper()
+	out, errs, err := meshctlHere(s.t, "", strings.Fields(command)...)
 	out += errs + errorText(err)
 	if exitCode(err) != status {
 		s.t.Fatalf("%s: status %d, want %d:\n%s", command, exitCode(err), status, out)

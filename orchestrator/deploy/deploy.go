@@ -92,6 +92,7 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 	if next.FileChanges, err = pinFiles(tx.View, &want, old, ch.Restore || ch.Rollback); err != nil {
 		return err
 	}
+	want.TaskTemplate = keepUnlimitedAttempts(want.TaskTemplate, old.Spec.TaskTemplate)
 	previous := old.Spec
 	next.Spec, next.PreviousSpec = want, &previous
 	if u := old.UpdateStatus; u != nil && u.CompletedAt == nil && equalJSON(want, old.Spec) {

@@ -48,6 +48,22 @@ func sameTasks(a, b *swarm.ServiceSpec) bool {
 		(!protocol.OnBridge(b.TaskTemplate) || protocol.UsesIngress(a.EndpointSpec) == protocol.UsesIngress(b.EndpointSpec))
 }
 
+// keepUnlimitedAttempts returns old if want differs only in how it says that restarts are unlimited, and otherwise want. For
+// "restart: on-failure", some versions of Docker's client send 0 attempts, and others send none.
+func keepUnlimitedAttempts(want, old swarm.TaskSpec) swarm.TaskSpec {
+	normal := func(t swarm.TaskSpec) swarm.TaskSpec {
+		if p := t.RestartPolicy; p != nil && p.MaxAttempts == nil {
+			t.RestartPolicy = new(*p)
+			t.RestartPolicy.MaxAttempts = new(uint64(0))
+		}
+		return t
+	}
+	if equalJSON(normal(want), normal(old)) {
+		return old
+	}
+	return want
+}
+
 // interruptedVersion returns the version that an unfinished update was replacing, if want returns to it. Its tasks can then stay.
 // Otherwise it returns nil.
 func interruptedVersion(v *store.View, s *store.Service, want *swarm.ServiceSpec) *store.Spec {

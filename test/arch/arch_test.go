@@ -42,7 +42,7 @@ func folderRules() []folderRule {
 		{"meshd/api/view", []string{"meshd/api/lookup", "meshd/api/spec", "meshd/api/wire", "orchestrator", "overlay"}, "responses are composed by pure functions"},
 		{"meshd", []string{"orchestrator", "overlay", "dns", "ipvs", "certs"}, "the daemon may use every part, but no main package and no test code"},
 		{"cmd/meshctl/rollout", []string{"orchestrator"}, "a deploy is judged by the control plane's own rules for tasks and nodes"},
-		{"cmd/meshctl/compose", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/order"}, "depends_on and pre_start become labels in the format that the leader parses"},
+		{"cmd/meshctl/compose", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/order", "orchestrator/publish", "orchestrator/volumes"}, "depends_on and pre_start become labels in the format that the leader parses"},
 		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/api/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
 		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward", "overlay/tick"}, "a laptop passes connections on in the same form as a node"},
 		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},

@@ -44,7 +44,7 @@ func newStackBuild(cli command.Cli, cmd *cobra.Command, stack *stackConfig) (_ *
 	b := &stackBuild{cli: cli, stack: stack, quiet: flag("quiet"), dryRun: flag("dry-run")}
 	all := services(stack.config)
 	maps.DeleteFunc(all, func(_ string, service map[string]any) bool { return service["build"] == nil })
-	if len(all) == 0 || cmd.Name() == "config" {
+	if len(all) == 0 {
 		return b, nil
 	}
 	names := slices.Sorted(maps.Keys(all))
@@ -102,13 +102,18 @@ func (b *stackBuild) run(ctx context.Context, text []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for name, service := range services(b.stack.config) { // also those that only name the image
-		if ref := refs[b.stack.imageOf(name)]; ref != "" {
+	b.stack.pinImages(refs)
+	return b.stack.yaml(false) // it has been escaped
+}
+
+// pinImages replaces the images that are in refs, also in services that only name them.
+func (r *stackConfig) pinImages(refs map[string]string) {
+	for name, service := range services(r.config) {
+		if ref := refs[r.imageOf(name)]; ref != "" {
 			service["image"] = ref
 		}
 	}
-	b.stack.pinHooks(refs)
-	return b.stack.yaml(false) // it has been escaped
+	r.pinHooks(refs)
 }
 
 // buildAll returns the IDs of the images by name. It builds one at a time, because the manager has other work.

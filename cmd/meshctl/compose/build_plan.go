@@ -40,8 +40,13 @@ func (r *stackConfig) planBuilds(ctx context.Context) ([]plannedBuild, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.planBuildsOf(project, project.ServiceNames())
+}
+
+// planBuildsOf returns the builds of some services, and of those that they may refer to.
+func (r *stackConfig) planBuildsOf(project *types.Project, names []string) ([]plannedBuild, error) {
 	p := buildPlanner{stack: r, project: project, done: map[string]bool{}}
-	for _, name := range project.ServiceNames() {
+	for _, name := range names {
 		if err := p.add(name); err != nil {
 			return nil, err
 		}

@@ -47,7 +47,7 @@ func (r *stackConfig) convertBuild(p *types.Project, s types.ServiceConfig) (bui
 		"cache_from": len(b.CacheFrom) > 0, "cache_to": len(b.CacheTo) > 0, "isolation": b.Isolation != "", "provenance": b.Provenance != "", "sbom": b.SBOM != "",
 	} {
 		if set {
-			r.ignored = append(r.ignored, "build."+key)
+			r.ignore(s.Name, "build."+key)
 		}
 	}
 	return image, nil
@@ -90,7 +90,7 @@ func buildOptions(s types.ServiceConfig) map[string]string {
 func (r *stackConfig) buildSecret(name string, secret types.SecretConfig) ([]byte, error) {
 	switch {
 	case secret.Environment != "":
-		return []byte(os.Getenv(secret.Environment)), nil // loading has checked that it is set
+		return []byte(r.source.env[secret.Environment]), nil // loading has checked that it is set
 	case secret.File != "":
 		return r.source.readNamed(secret.File)
 	}

@@ -18,17 +18,22 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/input"
 )
 
+// reload loads the text of a stack as Docker's command will.
+func (s *composeSource) reload(text []byte) (*dockertypes.Config, error) {
+	config, err := dockerloader.ParseYAML(text)
+	if err != nil {
+		return nil, err
+	}
+	return dockerloader.Load(dockertypes.ConfigDetails{
+		Version: schema.Version(config), WorkingDir: s.dir, Environment: environ(),
+		ConfigFiles: []dockertypes.ConfigFile{{Config: config}},
+	}, func(o *dockerloader.Options) { o.SkipInterpolation = s.raw })
+}
+
 // check finds errors that would otherwise only appear after a part of the stack has been created,
 // and settings that Docker's command silently drops.
 func (s *composeSource) check(text []byte) error {
-	config, err := dockerloader.ParseYAML(text)
-	if err != nil {
-		return err
-	}
-	stack, err := dockerloader.Load(dockertypes.ConfigDetails{
-		Version: schema.Version(config), WorkingDir: s.dir, Environment: environ(),
-		ConfigFiles: []dockertypes.ConfigFile{{Config: config}},
-	})
+	stack, err := s.reload(text)
 	if err != nil {
 		return err
 	}

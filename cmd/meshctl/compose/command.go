@@ -2,6 +2,7 @@ package compose
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -40,6 +41,8 @@ type stackCLI struct {
 	dockercmd.CLI
 	in  *streams.In
 	out *streams.Out
+	// unsent is report.DraftRequest.Unsent.
+	unsent []string
 }
 
 // In implements command.Cli.
@@ -77,59 +80,70 @@ func (s *stackCLI) run(cmd *cobra.Command, args []string, docker func(*cobra.Com
 		return source.addLocation(err)
 	}
 	defer it.close()
+	if cmd.Name() == "config" {
+		source.warn(s.Err(), it.ignored)
+		return source.addLocation(it.print(s.Out()))
+	}
 	build, err := newStackBuild(s.Cli, cmd, it)
+	if err == nil {
+		err = it.pruneForSwarm()
+	}
 	if err != nil {
 		return source.addLocation(err)
 	}
-	if cmd.Name() != "config" {
-		if err := it.pruneForSwarm(); err != nil {
-			return source.addLocation(err)
-		}
-	}
 	source.warn(s.Err(), it.ignored)
-	text, err := it.yaml(!source.raw)
+	it.printDifferences(s.Err())
+	return s.apply(cmd, it, build, func() error { return docker(cmd, args) })
+}
+
+// apply checks a stack, builds its images, and deploys it with Docker's command.
+func (s *stackCLI) apply(cmd *cobra.Command, it *stackConfig, build *stackBuild, docker func() error) error {
+	ctx, api, source := cmd.Context(), s.Cli.Client(), it.source
+	text, err := it.yaml(true)
 	if err != nil {
 		return err
 	}
-	if cmd.Name() != "config" {
-		if err := source.check(text); err != nil {
-			return source.addLocation(err)
-		}
-		if err := it.checkPolicy(cmd.Context(), s.Cli.Client()); err != nil {
-			return source.addLocation(err)
-		}
-		it.warnOfOptions(cmd.Context(), s.Cli.Client(), s.Err())
-		if err := rollout.RequireHooks(cmd.Context(), s.Cli.Client(), it.anyHooks()); err != nil {
-			return err
-		}
+	if err := source.check(text); err != nil {
+		return source.addLocation(err)
 	}
-	if text, err = build.run(cmd.Context(), text); err != nil {
+	if err := cmp.Or(it.checkPolicy(ctx, api), it.checkHostPorts(ctx, api)); err != nil {
+		return source.addLocation(err)
+	}
+	it.warnOfOptions(ctx, api, s.Err())
+	if err := rollout.RequireHooks(ctx, api, it.anyHooks()); err != nil {
 		return err
 	}
-	if err := files.Replace([]string{"-"}); err != nil {
+	if text, err = build.run(ctx, text); err != nil {
+		return err
+	}
+	if err := cmd.Flags().Lookup("compose-file").Value.(pflag.SliceValue).Replace([]string{"-"}); err != nil {
 		return err
 	}
 	s.in = streams.NewIn(io.NopCloser(bytes.NewReader(text)))
-	s.API = &stackClient{APIClient: s.Cli.Client(), stack: source.stack, more: it.additions, warnings: s.Err()}
-	if cmd.Name() != "config" {
-		return s.deploy(cmd, source.stack, func() error { return source.addLocation(docker(cmd, args)) })
-	}
-	var out bytes.Buffer
-	s.out = streams.NewOut(&out)
-	if err := docker(cmd, args); err != nil {
+	s.API = &stackClient{APIClient: api, stack: source.stack, more: it.additions, warnings: s.Err()}
+	return s.deploy(cmd, source.stack, func() error { return source.addLocation(docker()) })
+}
+
+// print writes the stack as `docker stack config` does, but so that a deploy of the output gives the same stack.
+func (r *stackConfig) print(w io.Writer) error {
+	text, err := r.yaml(!r.source.raw)
+	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(s.Cli.Out(), it.restoreOrigins(out.String()))
+	stack, err := r.source.reload(text)
+	if err != nil {
+		return err
+	}
+	out, err := readableYAML(stack, !r.source.raw)
+	if err == nil {
+		_, err = io.WriteString(w, r.restoreOrigins(out))
+	}
 	return err
 }
 
 // warn prints warnings about settings that have no effect or change.
 func (s *composeSource) warn(w io.Writer, ignored []string) {
-	for _, text := range s.allFiles() {
-		for _, warning := range text.warnings {
-			fmt.Fprintln(w, "Warning: "+terminal.Printable(warning))
-		}
-	}
+	s.warnOfValues(w)
 	if names := s.onlyInDotEnv(); len(names) > 0 {
 		fmt.Fprintf(w, "Warning: unlike Compose, a stack does not read .env; export these variables to use them: %s\n", terminal.Printable(strings.Join(names, ", ")))
 	}

@@ -10,11 +10,12 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/api/report"
 )
 
 // deploy runs Docker's command on a draft, which is then stored or only shown.
-func (s *stackCLI) deploy(cmd *cobra.Command, stack string, docker func() error) error {
-	ctx := cmd.Context()
+func (s *stackCLI) deploy(cmd *cobra.Command, name string, docker func() error) error {
+	ctx, stack := cmd.Context(), report.DraftRequest{Name: name, Unsent: s.unsent}
 	send := func(drafting context.Context) error {
 		cmd.SetContext(drafting)
 		defer cmd.SetContext(ctx)

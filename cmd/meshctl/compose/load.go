@@ -8,7 +8,7 @@
 package compose
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,7 +24,6 @@ import (
 	dockertypes "github.com/docker/cli/cli/compose/types"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/meshd/meshd/cmd/meshctl/input"
 )
@@ -80,6 +79,9 @@ func (s *composeSource) read(stdin io.Reader) error {
 func (s *composeSource) load(ctx context.Context) (*stackConfig, error) {
 	r, err := s.loadWithDocker()
 	if err == nil {
+		if err := r.restrictPorts(); err != nil {
+			return nil, errors.Join(err, r.close())
+		}
 		return r, nil
 	}
 	if !errors.Is(err, errLosesKeys) {
@@ -105,7 +107,7 @@ func (s *composeSource) loadWithDocker() (_ *stackConfig, err error) {
 		if losesKeys(config) {
 			return nil, errLosesKeys
 		}
-		if err := r.decodeEnvFiles(config, s.resolve); err != nil {
+		if err := cmp.Or(s.keepAddresses(config), r.decodeEnvFiles(config, s.resolve)); err != nil {
 			return nil, err
 		}
 		details.ConfigFiles = append(details.ConfigFiles, dockertypes.ConfigFile{Filename: text.name, Config: config})
@@ -115,11 +117,7 @@ func (s *composeSource) loadWithDocker() (_ *stackConfig, err error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := yaml.Marshal(config)
-	if err != nil {
-		return nil, err
-	}
-	if r.config, err = dockerloader.ParseYAML(text); err != nil {
+	if r.config, err = toMap(config); err != nil {
 		return nil, err
 	}
 	for _, service := range services(r.config) {
@@ -140,7 +138,7 @@ func (s *composeSource) loadWithDocker() (_ *stackConfig, err error) {
 		}
 	}
 	for _, file := range details.ConfigFiles {
-		r.ignored = append(r.ignored, prune(file.Config)...)
+		r.prune(file.Config)
 	}
 	return r, nil
 }
@@ -229,19 +227,27 @@ var errWrongType = errors.New("a value has a wrong type")
 
 // loadProject calls the library's loader, which panics for some values of a wrong type.
 func loadProject(ctx context.Context, details types.ConfigDetails, options func(*loader.Options)) (p *types.Project, err error) {
-	defer func() {
-		if wrong := recover(); wrong != nil {
-			err = fmt.Errorf("%s: %w: %v", details.ConfigFiles[0].Filename, errWrongType, wrong)
-		}
-	}()
+	defer catchWrongType(details.ConfigFiles[0].Filename, &err)
 	return loader.LoadWithContext(ctx, details, options)
+}
+
+func catchWrongType(file string, err *error) {
+	if wrong := recover(); wrong != nil {
+		*err = fmt.Errorf("%s: %w: %v", file, errWrongType, wrong)
+	}
 }
 
 // stackConfig is a Compose project in the version 3.x format.
 type stackConfig struct {
 	config map[string]any
 	// ignored lists the keys that Swarm does not support.
-	ignored     []string
+	ignored []string
+	// notes has the messages of "compose up". Each begins with the path of a key.
+	notes []string
+	// differences lists what Compose would do otherwise.
+	differences []string
+	// boundOnHost lists the services that have a port in mode host with an address.
+	boundOnHost []string
 	additions   additions
 	source      *composeSource
 	memoryFiles []io.Closer
@@ -256,28 +262,30 @@ func (s *composeSource) convertProject(ctx context.Context) (*stackConfig, error
 	if err != nil {
 		return nil, err
 	}
-	text, err := p.MarshalYAML()
-	if err == nil {
-		err = s.checkDates(text)
-	}
-	if err != nil {
-		return nil, err
-	}
 	r := s.newStackConfig()
+	if err := r.fill(p); err != nil {
+		return nil, errors.Join(err, r.close())
+	}
+	return r, nil
+}
+
+// fill sets the configuration to a project in version 3.x.
+func (r *stackConfig) fill(p *types.Project) error {
+	text, err := flowYAML(p)
+	if err := cmp.Or(err, r.source.checkDates(text)); err != nil {
+		return err
+	}
 	if r.config, err = dockerloader.ParseYAML(text); err != nil {
-		return nil, err
+		return err
 	}
 	delete(r.config, "name") // the stack's name is an argument of the command
 	r.config["version"] = "3.13"
-	err = r.convert(p)
-	if err == nil {
-		err = r.decodeEnvFiles(r.config, strings.Clone)
+	if err := r.convert(p); err != nil {
+		return err
 	}
-	if err != nil {
-		return nil, errors.Join(err, r.close())
-	}
-	r.ignored = append(r.ignored, prune(r.config)...)
-	return r, nil
+	err = cmp.Or(r.restrictPorts(), r.decodeEnvFiles(r.config, strings.Clone))
+	r.prune(r.config)
+	return err
 }
 
 func (s *composeSource) newStackConfig() *stackConfig {
@@ -306,10 +314,7 @@ func (r *stackConfig) yaml(escaped bool) ([]byte, error) {
 	if escaped {
 		r.config = escape(r.config).(map[string]any)
 	}
-	var out bytes.Buffer
-	enc := yaml.NewEncoder(&out)
-	err := enc.Encode(r.config)
-	return out.Bytes(), err
+	return flowYAML(r.config)
 }
 
 func escape(value any) any {

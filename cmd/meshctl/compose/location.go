@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -91,6 +92,9 @@ func lineOf(node *yaml.Node, path, message string) (line, depth int) {
 			if path == "" && strings.Contains(message, "'"+key.Value+"'") {
 				return key.Line, 1
 			}
+			if key.Tag == "!!merge" && depth == 0 {
+				line = cmp.Or(line, mergedLine(value, path))
+			}
 			rest, ok := strings.CutPrefix(path, key.Value)
 			if path == "" || !ok || rest != "" && rest[0] != '.' {
 				continue
@@ -115,5 +119,21 @@ func lineOf(node *yaml.Node, path, message string) (line, depth int) {
 			}
 		}
 	}
+	if line > 0 {
+		depth = max(depth, 1)
+	}
 	return line, depth
+}
+
+// mergedLine returns the line of the first key of a path in the mappings that "<<" names, or zero if they lack it.
+func mergedLine(merged *yaml.Node, path string) int {
+	first, _, _ := strings.Cut(path, ".")
+	for _, one := range append([]*yaml.Node{merged}, merged.Content...) {
+		for i := 0; one.Alias != nil && i < len(one.Alias.Content); i += 2 {
+			if key := one.Alias.Content[i]; key.Value == first {
+				return key.Line
+			}
+		}
+	}
+	return 0
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
@@ -33,7 +32,7 @@ func (r *stackConfig) addMemoryFile(name, data string) (string, error) {
 func (r *stackConfig) useMemoryFile(kind, name string, o types.FileObjectConfig) error {
 	data, origin := o.Content, "content: "+quoted(o.Content)
 	if o.Environment != "" {
-		value, ok := os.LookupEnv(o.Environment)
+		value, ok := r.source.env.Resolve(o.Environment)
 		if !ok {
 			return fmt.Errorf("%s.%s: the environment variable %s is not set", kind, name, o.Environment)
 		}
@@ -53,6 +52,9 @@ func (r *stackConfig) useMemoryFile(kind, name string, o types.FileObjectConfig)
 	path, err := r.addMemoryFile(kind+"."+name, data)
 	if err != nil {
 		return err
+	}
+	if !r.source.raw {
+		origin = escape(origin).(string)
 	}
 	r.origins["file: "+path] = origin
 	config := mapAt(r.config, kind, name)
@@ -127,11 +129,12 @@ func (r *stackConfig) decodeEnvFile(name, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	r.compareEnvFile(path, text)
 	number := 0
 	for line := range strings.Lines(string(text)) {
 		number++
 		if _, err := kvfile.ParseFromReader(strings.NewReader(line), nil); err != nil {
-			return "", fmt.Errorf("%s:%d: %w", path, number, err)
+			return "", fmt.Errorf(`%s:%d: %w; "meshctl compose up" reads the syntax of Compose`, path, number, err)
 		}
 	}
 	if input.IsPipe(path) || !bytes.Equal(data, text) {

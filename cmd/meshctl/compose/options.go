@@ -29,7 +29,6 @@ type Options struct {
 	// Stdin returns the file "-".
 	Stdin func() io.Reader
 
-	raw    bool           // do not substitute variables
 	source *composeSource // read once, because a file may be a pipe
 }
 
@@ -87,7 +86,7 @@ func (o *Options) read() error {
 	if o.source != nil {
 		return nil
 	}
-	s, envFiles := &composeSource{raw: o.raw}, o.EnvFiles
+	s, envFiles := &composeSource{}, o.EnvFiles
 	if len(envFiles) == 0 {
 		envFiles = strings.FieldsFunc(os.Getenv("COMPOSE_ENV_FILES"), func(r rune) bool { return r == ',' })
 	}
@@ -128,6 +127,6 @@ func (o *Options) configure(l *loader.Options) {
 		l.Profiles = strings.Fields(strings.ReplaceAll(s.env[consts.ComposeProfiles], ",", " "))
 	}
 	l.ConvertWindowsPaths = utils.StringToBool(s.env["COMPOSE_CONVERT_WINDOWS_PATHS"])
-	l.SkipInterpolation, l.SkipResolveEnvironment, l.SkipResolveLabels = s.raw, true, true
+	l.SkipResolveEnvironment, l.SkipResolveLabels = true, true
 	l.ResourceLoaders = []loader.ResourceLoader{&includes{source: s, uses: map[string]int{}}}
 }

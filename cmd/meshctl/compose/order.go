@@ -34,7 +34,7 @@ func (r *stackConfig) convertOrder(s types.ServiceConfig, service map[string]any
 	for name, d := range s.DependsOn {
 		wanted = append(wanted, order.Dependency{Name: name, Condition: cmp.Or(conditions[d.Condition], order.Started), Optional: !d.Required})
 		if d.Restart {
-			r.ignored = append(r.ignored, "depends_on.restart")
+			r.ignore(s.Name, "depends_on.restart")
 		}
 	}
 	if _, err := r.addDependencies(s.Name, wanted); err != nil {
@@ -43,7 +43,7 @@ func (r *stackConfig) convertOrder(s types.ServiceConfig, service map[string]any
 	_ = eachMap(service["pre_start"], func(step map[string]any) error { // the function returns no error
 		for key, value := range step {
 			if value != nil && !slices.Contains(hookKeys, key) && !strings.HasPrefix(key, "x-") {
-				r.ignored = append(r.ignored, "pre_start."+key)
+				r.ignore(s.Name, "pre_start."+key)
 			}
 		}
 		return nil
@@ -131,7 +131,7 @@ func (r *stackConfig) addDependencies(name string, wanted []order.Dependency) (n
 		switch {
 		case slices.ContainsFunc(all, func(o order.Dependency) bool { return o.Name == d.Name }):
 		case mapAt(r.config, "services", d.Name) == nil:
-			r.ignored = append(r.ignored, "depends_on."+d.Name+" (no such service)")
+			r.ignore(name, "depends_on."+d.Name+" (no such service)")
 		default:
 			all = append(all, d)
 			setLabel(service, label.After, strings.TrimPrefix(labelOf(service, label.After)+","+d.String(), ","))

@@ -12,17 +12,16 @@ import (
 )
 
 // prune removes keys from a configuration that Docker's types for version 3.x do not have. It
-// returns their paths relative to the service or kind of object.
-func prune(config map[string]any) []string {
-	var ignored []string
-	pruneStruct(config, reflect.TypeFor[dockertypes.Config](), "", &ignored)
-	return ignored
+// records them as ignored.
+func (r *stackConfig) prune(config map[string]any) {
+	r.pruneStruct(config, reflect.TypeFor[dockertypes.Config](), "", "")
 }
 
 // extensionKeys lists the paths where version 3.x supports extensions (x-*).
 var extensionKeys = []string{"", "services", "networks", "volumes", "secrets", "configs"}
 
-func pruneStruct(values map[string]any, t reflect.Type, path string, ignored *[]string) {
+// pruneStruct prunes a mapping. at is the prefix of the full paths of its keys, and path lacks names and indexes.
+func (r *stackConfig) pruneStruct(values map[string]any, t reflect.Type, path, at string) {
 	fields := map[string]reflect.Type{}
 	for field := range t.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
@@ -35,9 +34,9 @@ func pruneStruct(values map[string]any, t reflect.Type, path string, ignored *[]
 			delete(values, key) // compose-go adds null for missing keys
 		case key == "build": // reported as a whole
 		case known:
-			pruneValue(value, field, join(path, key), ignored)
+			r.pruneValue(value, field, join(path, key), at+key+".")
 		case !strings.HasPrefix(key, "x-"):
-			*ignored = append(*ignored, join(path, key))
+			r.ignoreAt(at+key, join(path, key))
 			delete(values, key)
 		case !slices.Contains(extensionKeys, path):
 			delete(values, key)
@@ -46,7 +45,7 @@ func pruneStruct(values map[string]any, t reflect.Type, path string, ignored *[]
 }
 
 // pruneValue prunes the structs in lists and maps.
-func pruneValue(value any, t reflect.Type, path string, ignored *[]string) {
+func (r *stackConfig) pruneValue(value any, t reflect.Type, path, at string) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
@@ -54,16 +53,16 @@ func pruneValue(value any, t reflect.Type, path string, ignored *[]string) {
 	case map[string]any:
 		switch {
 		case t.Kind() == reflect.Struct:
-			pruneStruct(v, t, path, ignored)
+			r.pruneStruct(v, t, path, at)
 		case t.Kind() == reflect.Map || t == reflect.TypeFor[dockertypes.Services]():
-			for _, one := range v {
-				pruneValue(one, t.Elem(), path, ignored)
+			for name, one := range v {
+				r.pruneValue(one, t.Elem(), path, at+name+".")
 			}
 		}
 	case []any:
 		if t.Kind() == reflect.Slice {
-			for _, one := range v {
-				pruneValue(one, t.Elem(), path, ignored)
+			for i, one := range v {
+				r.pruneValue(one, t.Elem(), path, fmt.Sprint(at, i, "."))
 			}
 		}
 	}
@@ -93,13 +92,13 @@ func (r *stackConfig) pruneForSwarm() error {
 		for _, key := range dockertypes.UnsupportedProperties {
 			if _, ok := service[key]; ok {
 				delete(service, key)
-				r.ignored = append(r.ignored, key)
+				r.ignore(name, key)
 			}
 		}
 		for _, key := range fixedAddresses {
 			for _, network := range networksWith(service, key) {
 				delete(network, key)
-				r.ignored = append(r.ignored, "networks."+key)
+				r.ignore(name, "networks."+key)
 			}
 		}
 	}

@@ -40,7 +40,9 @@ func (r *stackConfig) addService(s types.ServiceConfig) error {
 	if err != nil {
 		return err
 	}
-	r.ignored = append(r.ignored, ignored...)
+	for _, key := range ignored {
+		r.ignore(s.Name, key)
+	}
 	r.additions.services[s.Name] = func(spec *swarm.ServiceSpec) {
 		c := spec.TaskTemplate.ContainerSpec
 		c.Groups, c.OomScoreAdj, c.Privileges = s.GroupAdd, s.OomScoreAdj, privileges(c.Privileges)

@@ -33,12 +33,12 @@ func AddDataUpdates(there *CLI, all []*cobra.Command) {
 		}
 		cmd.Flags().BoolP("detach", "d", false, "Exit immediately instead of waiting for the services to converge")
 		cmd.Flags().BoolP("quiet", "q", false, "Suppress progress output")
-		awaitResult(there, cmd)
+		AwaitResult(there, cmd)
 		group.AddCommand(cmd)
 	}
 }
 
-// updateData sends the content of a file, and records the services for awaitResult.
+// updateData sends the content of a file, and records the services for AwaitResult.
 func updateData(cmd *cobra.Command, there *CLI, kind, name, file string) (err error) {
 	if name == "" || strings.Contains(name, "/") {
 		return fmt.Errorf("%q is not the name of a %s", name, kind)

@@ -24,7 +24,7 @@ import (
 func AwaitResults(there *CLI, all []*cobra.Command) {
 	for group, names := range map[string][]string{"service": {"create", "update", "scale", "rollback"}, "stack": {"deploy"}} {
 		for _, name := range names {
-			awaitResult(there, Find(Find(all, group).Commands(), name))
+			AwaitResult(there, Find(Find(all, group).Commands(), name))
 		}
 	}
 }
@@ -34,8 +34,8 @@ func AddTimeoutFlag(cmd *cobra.Command) *time.Duration {
 	return cmd.Flags().Duration("timeout", 0, "Wait at most this long for the result (default: as long as there is progress)")
 }
 
-// awaitResult lets Docker's command run detached, and then waits for the services that it has changed.
-func awaitResult(there *CLI, cmd *cobra.Command) {
+// AwaitResult lets Docker's command run detached, and then waits for the services that it has changed.
+func AwaitResult(there *CLI, cmd *cobra.Command) {
 	run, timeout, flags := cmd.RunE, AddTimeoutFlag(cmd), cmd.Flags()
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {

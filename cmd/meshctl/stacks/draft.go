@@ -43,9 +43,9 @@ func Redirect(r *http.Request) error {
 }
 
 // begin creates the draft, and returns the context for requests to it.
-func (d *draft) begin(ctx context.Context, docker client.APIClient, stack string) (context.Context, error) {
+func (d *draft) begin(ctx context.Context, docker client.APIClient, stack report.DraftRequest) (context.Context, error) {
 	var created report.Draft
-	if err := d.api.Post(ctx, report.DraftsPath+"create", map[string]string{"Name": stack}, &created); err != nil {
+	if err := d.api.Post(ctx, report.DraftsPath+"create", stack, &created); err != nil {
 		return nil, meshapi.Explain(err)
 	}
 	d.path = report.DraftsPath + created.ID
@@ -76,7 +76,7 @@ func (d *draft) use(action string) (path string) {
 
 // Deploy calls send, and then stores all its changes at once. If the cluster is too old for that, or a proxy passes only Docker's API,
 // send changes the cluster directly.
-func Deploy(ctx context.Context, docker client.APIClient, stack string, send func(context.Context) error) (done report.Commit, _ error) {
+func Deploy(ctx context.Context, docker client.APIClient, stack report.DraftRequest, send func(context.Context) error) (done report.Commit, _ error) {
 	d := &draft{api: meshapi.NewLasting(docker)}
 	defer d.end(ctx)
 	drafting, err := d.begin(ctx, docker, stack)
@@ -88,7 +88,7 @@ func Deploy(ctx context.Context, docker client.APIClient, stack string, send fun
 	if err := send(drafting); err != nil {
 		return done, fmt.Errorf("%w\nThe stack was not changed.", err) //nolint:staticcheck // a sentence for the user
 	}
-	body, err := d.api.Do(ctx, http.MethodPost, d.use("/commit"), url.Values{"name": {stack}}) // the audit log records the name
+	body, err := d.api.Do(ctx, http.MethodPost, d.use("/commit"), url.Values{"name": {stack.Name}}) // the audit log records the name
 	if err == nil {
 		err = json.Unmarshal(body, &done)
 	}
@@ -96,7 +96,7 @@ func Deploy(ctx context.Context, docker client.APIClient, stack string, send fun
 }
 
 // DryRun calls send, and returns what its requests would change.
-func DryRun(ctx context.Context, docker client.APIClient, stack string, send func(context.Context) error) (p report.Plan, _ error) {
+func DryRun(ctx context.Context, docker client.APIClient, stack report.DraftRequest, send func(context.Context) error) (p report.Plan, _ error) {
 	d := &draft{api: meshapi.NewLasting(docker)}
 	defer d.end(ctx)
 	drafting, err := d.begin(ctx, docker, stack)

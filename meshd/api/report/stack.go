@@ -15,6 +15,14 @@ const (
 	StacksPath = "/mesh/stacks/"
 )
 
+// DraftRequest asks for a new draft.
+type DraftRequest struct {
+	// Name is that of the stack.
+	Name string
+	// Unsent names services that are in the client's file, but not in this deploy. The others may share data with them.
+	Unsent []string `json:",omitempty"`
+}
+
 // Draft names a copy of the cluster's state, on which a client prepares a deploy.
 type Draft struct{ ID string }
 

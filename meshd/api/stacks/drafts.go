@@ -55,7 +55,7 @@ func (s *drafts) full() bool {
 }
 
 func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	var stack struct{ Name string }
+	var stack report.DraftRequest
 	if err := wire.DecodeBody(w, r, &stack); err != nil {
 		return err
 	}
@@ -69,6 +69,9 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 	}
 	awaitClosed(r.Context(), c, stack.Name)
 	d, err := newDraft(r.Context(), c, h.newDeploy(r, c, stack.Name))
+	if err == nil {
+		err = d.include(r.Context(), stack.Unsent)
+	}
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,9 @@
 package stacks
 
 import (
+	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -12,6 +14,25 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
 )
+
+// include counts services of the stack as a part of the deploy's file, although the client will not send them.
+func (d *draft) include(ctx context.Context, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	err := store.Transact(ctx, d.state, d, func(tx *store.Tx) error {
+		for _, s := range history.Services(tx.View, d.deploy.Stack) {
+			if slices.Contains(names, s.Spec.Name) {
+				next := *s
+				next.SentIn = d.deploy.ID
+				tx.Update(&next)
+			}
+		}
+		return nil
+	})
+	d.steps = append(d.steps, d.state.TakeSteps()...)
+	return err
+}
 
 // checkRenames judges a draft that has the whole stack. It refuses a second writer, and warns of volumes that start empty.
 func (d *draft) checkRenames() (warnings []string, err error) {

@@ -1,0 +1,76 @@
+package compose
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/compose-spec/compose-go/v2/cli"
+	dockerloader "github.com/docker/cli/cli/compose/loader"
+
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+)
+
+// composeKeys lists the keys of a service that only "compose up" gives an effect.
+var composeKeys = []string{"container_name", "devices", "gpus", "links", "network_mode", "privileged", "shm_size", "volumes_from"}
+
+// printDifferences says where "stack deploy" reads the files differently from Compose.
+func (r *stackConfig) printDifferences(w io.Writer) {
+	s, all := r.source, r.differences
+	if len(s.onlyInDotEnv()) > 0 {
+		all = append(all, "does not read .env")
+	}
+	if len(s.names) == 1 && slices.Contains(cli.DefaultFileNames, filepath.Base(s.names[0])) {
+		for _, name := range cli.DefaultOverrideFileNames {
+			if _, err := os.Stat(filepath.Join(s.dir, name)); err == nil {
+				all = append(all, "does not read "+name)
+			}
+		}
+	}
+	for _, file := range s.allFiles() {
+		config, _ := dockerloader.ParseYAML(file.text) // the loader has reported errors
+		for name, service := range services(config) {
+			all = append(all, differencesOf(service)...)
+			if service["restart"] == "no" && slices.Contains(r.ignored, "restart") {
+				all = append(all, `ignores restart: "no"`)
+			}
+			if service["profiles"] != nil {
+				all = append(all, "cannot enable the profile of "+name)
+			}
+		}
+	}
+	if slices.Sort(all); len(all) > 0 {
+		fmt.Fprintf(w, "Note: unlike Compose, this command %s. To run the project as Compose does, use \"meshctl compose up\".\n",
+			terminal.Printable(strings.Join(slices.Compact(all), "; ")))
+	}
+}
+
+func differencesOf(service map[string]any) (all []string) {
+	for _, key := range composeKeys {
+		if service[key] != nil && service[key] != false {
+			all = append(all, "ignores "+key)
+		}
+	}
+	volumes, _ := service["volumes"].([]any)
+	for _, v := range volumes {
+		if long, ok := v.(map[string]any); ok {
+			v = long["source"]
+		}
+		if strings.HasPrefix(fmt.Sprint(v), ".") {
+			all = append(all, "expects the sources of relative bind mounts on the nodes")
+		}
+	}
+	return all
+}
+
+// compareEnvFile records whether Compose would find other values in an env_file.
+func (r *stackConfig) compareEnvFile(name string, text []byte) {
+	literal, parsed, empty := map[string]string{}, map[string]string{}, func(string) (string, bool) { return "", true }
+	if parseVariables(rawFormat, name, text, literal, empty) == nil && parseVariables(dotEnvFormat, name, text, parsed, empty) == nil && !maps.Equal(literal, parsed) {
+		r.differences = append(r.differences, "takes quotes, $ and # in "+filepath.Base(name)+" literally")
+	}
+}

@@ -1,0 +1,173 @@
+package compose
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/compose-spec/compose-go/v2/types"
+	"github.com/compose-spec/compose-go/v2/utils"
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/compose/convert"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+)
+
+// UpOptions says what Up deploys, and how.
+type UpOptions struct {
+	// Services are deployed with their dependencies. The default is all services of the active profiles.
+	Services []string
+	// Idle lists those of Services that must only exist. They get 0 replicas, or stay untouched if they already have some.
+	Idle  []string
+	Scale map[string]int
+	// Pull overrides pull_policy, unless it is empty.
+	Pull    string
+	Timeout time.Duration
+
+	Build, NoBuild, NoDeps, ForceRecreate, RemoveOrphans, DryRun, Quiet bool
+}
+
+// projectDeploy is one call of Up.
+type projectDeploy struct {
+	UpOptions
+	// written is the project before its translation, in which only the services to deploy are enabled.
+	written *types.Project
+	// deployed has the services of the stack, by their names in the project.
+	deployed map[string]swarm.ServiceSpec
+}
+
+// Up builds the missing images of the project, deploys it as a stack, and waits for the result.
+func (o *Options) Up(ctx context.Context, dockerCLI command.Cli, up UpOptions) error {
+	p, err := o.Load(ctx, up.Services...)
+	if err != nil {
+		return err
+	}
+	d := &projectDeploy{UpOptions: up}
+	d.RemoveOrphans = d.RemoveOrphans || utils.StringToBool(p.Environment["COMPOSE_REMOVE_ORPHANS"])
+	if err := d.choose(ctx, dockerCLI.Client(), p); err != nil || len(d.written.Services) == 0 {
+		return err
+	}
+	stack := o.source.newStackConfig()
+	defer stack.close()
+	if p, err = d.convert(stack, p); err != nil {
+		return o.source.addLocations(err)
+	}
+	build, err := d.planBuilds(dockerCLI, stack, p)
+	if err == nil {
+		err = stack.pruneForSwarm()
+	}
+	if err != nil {
+		return o.source.addLocation(err)
+	}
+	stack.printNotes(dockerCLI.Err())
+	if names := d.orphans(); len(names) > 0 && !d.RemoveOrphans && !utils.StringToBool(p.Environment["COMPOSE_IGNORE_ORPHANS"]) {
+		fmt.Fprintf(dockerCLI.Err(), "Warning: these services are not in the project, and stay until you add --remove-orphans: %s\n", terminal.Printable(strings.Join(names, ", ")))
+	}
+	err = d.run(ctx, dockerCLI, stack, build)
+	if err != nil && strings.Contains(err.Error(), "with --prune") { // the manager's advice is for "stack deploy"
+		return locatedError{err, strings.ReplaceAll(err.Error(), "with --prune", "with --remove-orphans")}
+	}
+	return err
+}
+
+// choose reads the stack, and selects the services to deploy.
+func (d *projectDeploy) choose(ctx context.Context, api client.APIClient, p *types.Project) (err error) {
+	dependencies := types.IncludeDependencies
+	if d.NoDeps {
+		dependencies = types.IgnoreDependencies
+	}
+	if d.written, err = p.WithSelectedServices(d.Services, dependencies); err != nil {
+		return err
+	}
+	if len(d.written.Services) == 0 {
+		return errors.New("no service selected: name one, or enable its profile with --profile")
+	}
+	for name, n := range d.Scale {
+		if _, found := d.written.Services[name]; !found || n < 0 {
+			return fmt.Errorf("--scale %s=%d: it needs one of the services to deploy, and a number that is not negative", name, n)
+		}
+	}
+	list, err := api.ServiceList(ctx, client.ServiceListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
+	d.deployed = map[string]swarm.ServiceSpec{}
+	for _, s := range list.Items {
+		name := d.local(s.Spec.Name)
+		d.deployed[name] = s.Spec
+		if slices.Contains(d.Idle, name) && !hasReplicas(s.Spec, 0) {
+			d.written = d.written.WithServicesDisabled(name)
+		}
+	}
+	return err
+}
+
+// run passes the stack through "stack deploy".
+func (d *projectDeploy) run(ctx context.Context, dockerCLI command.Cli, stack *stackConfig, build *stackBuild) error {
+	api := &projectClient{APIClient: dockerCLI.Client(), deploy: d}
+	waiting := &dockercmd.CLI{Cli: &dockercmd.CLI{Cli: dockerCLI, API: api}}
+	there := &stackCLI{CLI: dockercmd.CLI{Cli: waiting}, unsent: d.unsent()}
+	cmd := dockercmd.Find(dockercmd.Find(dockercmd.All(there), "stack").Commands(), "deploy")
+	docker := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		err := there.apply(cmd, stack, build, func() error { return docker(cmd, args) })
+		if err == nil || d.DryRun {
+			api.printInterruptions(dockerCLI.Err())
+		}
+		return err
+	}
+	dockercmd.AwaitResult(waiting, cmd)
+	cmd.Flags().Bool("dry-run", d.DryRun, "")
+	cmd.SetContext(ctx)
+	if err := cmd.ParseFlags([]string{
+		"--detach=false", "--with-registry-auth", "--resolve-image=changed",
+		fmt.Sprint("--prune=", d.RemoveOrphans), fmt.Sprint("--quiet=", d.Quiet), fmt.Sprint("--timeout=", d.Timeout),
+	}); err != nil {
+		return err
+	}
+	return cmd.RunE(cmd, []string{d.written.Name})
+}
+
+// orphans returns the services of the stack that the project does not have in any profile.
+func (d *projectDeploy) orphans() (names []string) {
+	all := d.written.AllServices()
+	for name, spec := range d.deployed {
+		if _, found := all[name]; !found {
+			names = append(names, spec.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// unsent returns the services that the deploy leaves out, and that may share their data with the others. A service that runs with a mount
+// that the project has taken from it is not among them.
+func (d *projectDeploy) unsent() (names []string) {
+	for name, s := range d.written.DisabledServices {
+		lost := func(m mount.Mount) bool {
+			return !m.ReadOnly && m.Source != "" && len(s.VolumesFrom) == 0 && !slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
+				return !v.ReadOnly && (v.Source == m.Source || d.written.Volumes[v.Source].Name == m.Source ||
+					m.VolumeOptions != nil && v.Source == within(d.written.WorkingDir, m.VolumeOptions.Labels["mesh.directory"]))
+			})
+		}
+		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && len(c.Mounts) > 0 && !slices.ContainsFunc(c.Mounts, lost) {
+			names = append(names, d.deployed[name].Name)
+		}
+	}
+	return names
+}
+
+// local returns the name that a service has in the project.
+func (d *projectDeploy) local(name string) string {
+	return strings.TrimPrefix(name, d.written.Name+"_")
+}
+
+func hasReplicas(spec swarm.ServiceSpec, n uint64) bool {
+	r := spec.Mode.Replicated
+	return r != nil && r.Replicas != nil && *r.Replicas == n
+}
