@@ -26,7 +26,7 @@ func TestComposeSpecificationIsConverted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const warning = "Ignoring unsupported options: deploy.resources.reservations.devices, develop, ports.host_ip\n\n"
+	const warning = "Ignoring unsupported options: deploy.resources.reservations.devices, develop\n\n"
 	if errs != warning {
 		t.Errorf("warning %q\nwant %q", errs, warning)
 	}

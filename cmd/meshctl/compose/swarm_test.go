@@ -31,7 +31,7 @@ func emptySwarm(t *testing.T) (string, createdObjects) {
 		case kind == "_ping":
 		case kind == "info":
 			clitest.Answer(system.Info{Swarm: swarm.Info{NodeID: "n", LocalNodeState: swarm.LocalNodeStateActive, ControlAvailable: true}})(w, r)
-		case last == "create":
+		case last == "create" && have[kind] != nil:
 			var text json.RawMessage
 			var named struct{ Name string }
 			if err := json.NewDecoder(r.Body).Decode(&text); err != nil {

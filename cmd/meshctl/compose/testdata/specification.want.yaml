@@ -10,7 +10,7 @@ services:
     command:
       - serve
       - --say
-      - cost $5
+      - cost $$5
     configs:
       - source: conf
     depends_on:
@@ -19,6 +19,7 @@ services:
       replicas: 2
       labels:
         mesh.after: db:healthy
+        mesh.publish.9090: 127.0.0.1
       resources:
         limits:
           cpus: "0.5"
@@ -29,7 +30,7 @@ services:
       - /dev/fuse:/dev/fuse:rwm
     environment:
       A: "1"
-      B: x$y
+      B: x$$y
       FROMFILE: "1"
     env_file:
       - HERE/web.env
@@ -90,7 +91,7 @@ secrets:
     environment: "KEY"
 configs:
   conf:
-    content: "hello latest\n$z\n"
+    content: "hello latest\n$$z\n"
 x-common:
   logging:
     driver: json-file
