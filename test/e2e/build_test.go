@@ -25,6 +25,9 @@ func testBuildAndPush(t *testing.T, r *registry) {
 	if got := meshctl("built", "stack", "diff", "--build", "-c", file, "source"); got.code != 0 {
 		t.Errorf("want no change from the same source: %v", got)
 	}
+	if got := r.meshctl("node1", "images", "--format", "{{.Tag}}"); got.code != 0 || strings.Contains(got.out, "build-") {
+		t.Errorf("want no temporary tags: %v", got)
+	}
 
 	r.mustDocker("node2", "load", "-i", "../../build/sample.tar")
 	r.buildSample("node2", image, "pushed")

@@ -2,6 +2,7 @@ package compose
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 	"maps"
@@ -35,6 +36,7 @@ type stackBuild struct {
 	stack         *stackConfig
 	builds        []plannedBuild
 	skipped       []string // the services that --build would build
+	id            string   // tells its tags from those of other deploys
 	quiet, dryRun bool
 }
 
@@ -94,6 +96,8 @@ func (b *stackBuild) run(ctx context.Context, text []byte) ([]byte, error) {
 	if _, err := images.Pin(ctx, b.cli, report.PinRequest{}); err != nil { // fails before a long build
 		return nil, err
 	}
+	b.id = strings.ToLower(rand.Text()[:12])
+	defer b.removeOwnTags(ctx)
 	built, err := b.buildAll(ctx)
 	if err != nil {
 		return nil, err
@@ -153,10 +157,10 @@ func (b *stackBuild) named(one plannedBuild) builder.Image {
 	if b.dryRun { // the next deploy without --build must not find this image
 		suffix, one.Tags = "-dry-run", nil
 	}
-	one.Tags = append([]string{one.name + suffix}, one.Tags...)
+	one.Tags = append([]string{b.ownTag(one.name), one.name + suffix}, one.Tags...)
 	for key, source := range one.Contexts {
 		if base, ok := strings.CutPrefix(source, types.ServicePrefix); ok {
-			one.Contexts[key] = "docker-image://" + b.stack.imageOf(base) + suffix
+			one.Contexts[key] = "docker-image://" + b.ownTag(b.stack.imageOf(base))
 		}
 	}
 	return one.Image
