@@ -129,6 +129,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.AddCommand(linuxCommands(dockerCLI)...)
 	dockercmd.AwaitResults(deploying, root.Commands())
 	extendStack(dockerCLI, root.Commands())
+	dockercmd.ShowAddresses(dockerCLI, root.Commands())
 	return root, opts
 }
 

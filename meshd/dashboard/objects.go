@@ -86,6 +86,8 @@ type Port struct {
 	Target    uint32                      `json:"target"`
 	Protocol  network.IPProtocol          `json:"protocol"`
 	Mode      swarm.PortConfigPublishMode `json:"mode"`
+	// On has the addresses, ranges and interfaces to which the service restricts the port.
+	On []string `json:"on,omitempty"`
 }
 
 // Update is the progress of a rolling update. Updated is the number of running tasks of the new version.

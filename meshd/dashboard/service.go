@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/order"
+	"github.com/meshd/meshd/orchestrator/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -29,7 +30,7 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 		out.Wanted = out.Running
 	}
 	for _, p := range s.Endpoint.Ports {
-		out.Ports = append(out.Ports, Port{p.PublishedPort, p.TargetPort, p.Protocol, p.PublishMode})
+		out.Ports = append(out.Ports, Port{p.PublishedPort, p.TargetPort, p.Protocol, p.PublishMode, publish.Places(s.Active().Labels, p.PublishedPort)})
 	}
 	for _, n := range s.Spec.TaskTemplate.Networks {
 		out.Networks = append(out.Networks, n.Target)

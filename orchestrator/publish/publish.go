@@ -21,6 +21,23 @@ func List(labels map[string]string, port uint32) (list string, given bool) {
 	return list, given
 }
 
+// Places returns the selectors for a port as users read them before ":PORT", or nil if the labels have none.
+func Places(labels map[string]string, port uint32) (places []string) {
+	list, given := List(labels, port)
+	if !given {
+		return nil
+	}
+	for item := range strings.SplitSeq(list, ",") {
+		if item = strings.TrimSpace(item); item == "lo" {
+			item = "127.0.0.1"
+		} else if strings.Contains(item, ":") {
+			item = "[" + item + "]"
+		}
+		places = append(places, item)
+	}
+	return places
+}
+
 // Apart reports whether two services with these labels have a port on different addresses, whatever the nodes' interfaces are.
 func Apart(a, b map[string]string, port uint32) bool {
 	first, _ := List(a, port)

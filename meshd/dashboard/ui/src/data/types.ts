@@ -52,6 +52,8 @@ export interface Port {
   target: number
   protocol: string
   mode?: string
+  /** on has the addresses, ranges and interfaces to which the port is restricted. */
+  on?: string[]
 }
 
 export interface Update {

@@ -141,8 +141,13 @@ function mostImportant(all: readonly Service[], { edges, levelOf }: Source): rea
   return [...all].sort((a, b) => worse(levelOf(a), levelOf(b)) || weight(b) - weight(a)).slice(0, mostBoxes)
 }
 
+const isLoopback = (place: string) => place.startsWith("127.") || place === "[::1]"
+
+/** publishedAs names the ports that clients outside of the cluster can reach. */
 function publishedAs(s: Service): string {
-  const ports = (s.ports ?? []).map(p => p.published).filter(Boolean)
+  const ports = (s.ports ?? [])
+    .filter(p => p.published && !p.on?.every(isLoopback))
+    .map(p => (p.on ? `${p.published} on ${p.on.join(", ")}` : p.published))
   if (ports.length === 0) return ""
   return ports.length === 1 ? `port ${ports[0]}` : `${ports.length} ports`
 }

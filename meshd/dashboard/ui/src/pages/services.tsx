@@ -14,10 +14,13 @@ import { Filters, useFilter } from "./filters"
 import { NoServices } from "./noservices"
 import { UsageNote } from "./usage"
 
-/** portsOf returns where a service is published, such as "8080" or "shop.example.com". */
+/** portsOf returns where a service is published, such as "8080", "127.0.0.1:6379" or "shop.example.com". */
 export function portsOf(s: Service): string {
   const ports = (s.ports ?? []).filter(p => p.published)
-  const names = ports.map(p => `${p.published}${p.protocol === "tcp" ? "" : `/${p.protocol}`}`)
+  const names = ports.flatMap(p => {
+    const port = `${p.published}${p.protocol === "tcp" ? "" : `/${p.protocol}`}`
+    return p.on?.map(place => `${place}:${port}`) ?? [port]
+  })
   return [...(s.hosts ?? []), ...names].join(", ")
 }
 
