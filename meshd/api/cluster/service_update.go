@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -59,7 +60,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
-	var notes []string
+	var notes, lifted []string
 	if !ch.Rollback {
 		if err := h.checkLocalNetworks(r.Context(), c, &ch.Spec); err != nil {
 			return err
@@ -85,6 +86,9 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		if !tx.Current(old, ch.base) {
 			return store.ErrSequence
 		}
+		if !c.Store().IsDraft() { // a draft is judged as a whole
+			lifted = access.Lifted(old.Spec.Name, access.Service(old).Policy(tx.View), access.Spec(want).Policy(tx.View))
+		}
 		return ch.Update(tx, old, spec.Admit, time.Now().UTC())
 	})
 	if err != nil {
@@ -93,6 +97,6 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if !ch.Rollback {
 		notes = append(notes, h.Images.MountWarnings(r.Context(), c, &ch.Spec)...)
 	}
-	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(c, &ch.Spec), notes, imageWarnings(&ch.Spec, failed))})
+	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
 	return nil
 }

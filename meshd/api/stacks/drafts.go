@@ -118,7 +118,7 @@ func (h *Handlers) serveDraft(w http.ResponseWriter, r *http.Request, id, path s
 }
 
 func (d *draft) servePlan(w http.ResponseWriter, r *http.Request) error {
-	warnings, err := d.checkRenames()
+	warnings, err := d.review()
 	if err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (d *draft) servePlan(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (d *draft) serveCommit(w http.ResponseWriter, r *http.Request, _ member.Control) error {
-	warnings, err := d.checkRenames()
+	warnings, err := d.review()
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func (h *Handlers) rollback(w http.ResponseWriter, r *http.Request, c member.Con
 	if err != nil {
 		return err
 	}
-	warnings, err := d.checkRenames()
+	warnings, err := d.review()
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,25 @@
+package stacks
+
+import (
+	"slices"
+
+	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// review judges a draft that has the whole stack: its renames, and the network policy that it takes away.
+func (d *draft) review() ([]string, error) {
+	warnings, err := d.checkRenames()
+	d.before.View(func(before *store.View) {
+		d.state.View(func(after *store.View) {
+			for _, s := range history.Services(after, d.deploy.Stack) {
+				if old := before.Service(s.ID); old != nil {
+					warnings = append(warnings, access.Lifted(s.Spec.Name, access.Service(old).Policy(before), access.Spec(&s.Spec).Policy(after))...)
+				}
+			}
+		})
+	})
+	slices.Sort(warnings)
+	return warnings, err
+}
