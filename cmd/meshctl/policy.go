@@ -103,8 +103,9 @@ func policySuggest(dockerCLI command.Cli) *cobra.Command {
 	var since string
 	cmd := &cobra.Command{
 		Use:   "suggest [OPTIONS] STACK|SERVICE",
-		Short: "Print the labels that allow what was seen in audit mode",
-		Long: "Print the labels that allow what was seen in audit mode, on all nodes.\n\n" +
+		Short: "Print the labels that allow what was seen in audit mode, or refused",
+		Long: "Print the labels that allow what was seen in audit mode, or refused, on all nodes.\n\n" +
+			"A service that was not seen stays in audit mode, and the others stay open to it. Enforced rules are kept.\n" +
 			"The output is a stack file. Read it, since it also allows what should not have happened. Then copy the labels into your\n" +
 			"own file, or deploy it as a second one; docker needs the same version line in both.\n" +
 			"Warnings say if connections may be missing.",

@@ -9,11 +9,12 @@ import (
 	"text/tabwriter"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/policies"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/api/report"
 )
 
-// Explain prints which nodes could run a task.
+// Explain prints which nodes could run a task, and which connections were refused to it.
 func Explain(ctx context.Context, w io.Writer, c meshapi.Client, task string) error {
 	var e report.Explanation
 	if err := c.Get(ctx, "/mesh/tasks/"+url.PathEscape(task)+"/explain", nil, &e); err != nil {
@@ -33,6 +34,9 @@ func printExplanation(w io.Writer, e report.Explanation) error {
 	_, err := fmt.Fprintf(w, "%s\n%s %s, desired state %s: %s\n", e.Name, e.Status.State, on, e.DesiredState, e.Status.Message)
 	if err == nil && e.Status.Err != "" {
 		_, err = fmt.Fprintf(w, "%s\n", e.Status.Err)
+	}
+	if refused := policies.Refusals(e.Refused); err == nil && refused != "" {
+		_, err = fmt.Fprintln(w, refused)
 	}
 	if err != nil {
 		return err

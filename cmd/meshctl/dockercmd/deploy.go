@@ -78,6 +78,9 @@ func Wait(cmd *cobra.Command, dockerCLI command.Cli, timeout time.Duration, chan
 		API: dockerCLI.Client(), Timeout: timeout,
 		Progress: func(line string) { fmt.Fprintln(out, terminal.Printable(line)) },
 		Warn:     func(line string) { fmt.Fprintln(dockerCLI.Err(), "Warning: "+terminal.Printable(line)) },
+		Refused: func(ctx context.Context, task string) string {
+			return policies.RefusedTo(ctx, dockerCLI.Client(), task)
+		},
 	}.Wait(cmd.Context(), changes)
 	if err != nil || len(changes) == 0 {
 		return err

@@ -14,9 +14,10 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/overlay/policy"
 )
 
-// Suggest prints the labels that allow what a stack has done in audit mode, as a stack file. since is a duration, or empty.
+// Suggest prints the labels that allow what a stack has done in audit mode or was refused, as a stack file. since is a duration, or empty.
 func Suggest(ctx context.Context, w, warnings io.Writer, c meshapi.Client, stack, since string) error {
 	var s report.Suggestion
 	if err := c.Get(ctx, "/mesh/policy/suggest", url.Values{"stack": {stack}, "since": {since}}, &s); err != nil {
@@ -42,8 +43,16 @@ func stackFile(s report.Suggestion) string {
 			quoted := strconv.QuoteToASCII(note) // YAML has more line breaks than a terminal
 			fmt.Fprintf(&b, "    # %s\n", quoted[1:len(quoted)-1])
 		}
-		fmt.Fprintf(&b, "    deploy:\n      labels:\n        %s: deny\n", label.Policy)
-		fmt.Fprintf(&b, "        %s: %s\n        %s: %s\n", label.AllowFrom, scalar(service.From), label.AllowTo, scalar(service.To))
+		mode := "deny"
+		if service.Audit {
+			mode = "audit"
+		}
+		fmt.Fprintf(&b, "    deploy:\n      labels:\n        %s: %s\n", label.Policy, mode)
+		for _, l := range [][2]string{{label.AllowFrom, service.From}, {label.AllowTo, service.To}} {
+			if !service.Audit || l[1] != policy.None {
+				fmt.Fprintf(&b, "        %s: %s\n", l[0], scalar(l[1]))
+			}
+		}
 	}
 	return b.String()
 }

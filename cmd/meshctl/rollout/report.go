@@ -35,6 +35,9 @@ func (w Waiter) report(ctx context.Context, s *watch, reason string) error {
 	if err != nil {
 		text += fmt.Sprintf("\nCannot read the log of task %s: %v", s.task.ID, err)
 	}
+	if w.Refused != nil {
+		text += w.Refused(ctx, s.task.ID)
+	}
 	return errors.New(text)
 }
 

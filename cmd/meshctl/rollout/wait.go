@@ -40,6 +40,8 @@ type Waiter struct {
 	Timeout time.Duration
 	// Progress and Warn print one line.
 	Progress, Warn func(string)
+	// Refused returns what the report about a task adds about network policy. It may be nil.
+	Refused func(ctx context.Context, task string) string
 }
 
 // watch is the wait for one service.

@@ -7,6 +7,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/record/survey"
 	"github.com/meshd/meshd/orchestrator/scheduler"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -17,8 +18,9 @@ type Explanation = report.Explanation
 
 func (h *Handlers) taskExplain(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var out Explanation
-	err := lookup.View(c.Store(), func(v *store.View) error {
-		t, err := lookup.Task(v, r.PathValue("id"))
+	var t *store.Task
+	err := lookup.View(c.Store(), func(v *store.View) (err error) {
+		t, err = lookup.Task(v, r.PathValue("id"))
 		if err != nil {
 			return err
 		}
@@ -31,6 +33,7 @@ func (h *Handlers) taskExplain(w http.ResponseWriter, r *http.Request, c member.
 	if err != nil {
 		return err
 	}
+	out.Refused = survey.RefusedTo(r.Context(), c, t)
 	wire.Reply(w, http.StatusOK, out)
 	return nil
 }

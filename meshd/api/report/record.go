@@ -20,7 +20,7 @@ type Denial struct {
 	First, Last     time.Time
 }
 
-// Suggestion has the labels that allow what was seen in audit mode.
+// Suggestion has the labels that allow what was seen in audit mode, and what was refused.
 type Suggestion struct {
 	// First and Last are the times of the earliest and the latest connection, or zero if there was none.
 	First, Last time.Time
@@ -33,4 +33,6 @@ type Suggestion struct {
 type SuggestedLabels struct {
 	Name, From, To string
 	Notes          []string
+	// Audit says that the service should stay in audit mode, because its needs are unknown.
+	Audit bool `json:",omitempty"`
 }

@@ -24,6 +24,8 @@ type Explanation struct {
 	DesiredState swarm.TaskState
 	Status       swarm.TaskStatus
 	Nodes        []scheduler.Verdict
+	// Refused has the connections that network policy has refused to the service while the task ran.
+	Refused Denials `json:",omitzero"`
 }
 
 // Volume is a named volume on one node.

@@ -69,7 +69,13 @@ func witnesses(v *store.View) (nodes []*store.Node) {
 
 // merge adds the entries that a node can know of, and returns the others. A worker could otherwise write the rules of any service.
 func merge(c Cluster, own *record.Recorder, n *store.Node, r record.Report) (doubtful []record.Entry) {
-	var credible []record.Entry
+	credible, doubtful := verify(c, n, r)
+	own.Merge(credible)
+	return doubtful
+}
+
+// verify separates the entries that a node can know of from the others.
+func verify(c Cluster, n *store.Node, r record.Report) (credible, doubtful []record.Entry) {
 	c.Store().View(func(v *store.View) {
 		hosted := map[policy.Peer]bool{}
 		for t := range v.EachTaskOnNode(n.ID) {
@@ -85,8 +91,7 @@ func merge(c Cluster, own *record.Recorder, n *store.Node, r record.Report) (dou
 			}
 		}
 	})
-	own.Merge(credible)
-	return doubtful
+	return credible, doubtful
 }
 
 // possible reports whether a peer can be an end of an entry. Invented services and kinds would each get their own share of the record.

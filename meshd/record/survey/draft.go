@@ -27,34 +27,47 @@ type draft struct {
 	notes    []string
 	// incomplete says that the rules would refuse connections that have passed.
 	incomplete bool
+	// enforced says that the service is not in audit mode, and widened that the rules allow connections that were refused.
+	enforced, widened bool
+	// absence is set if the service stays in audit mode.
+	absence absence
 }
 
 // newDraft begins with the present rules for visitors, seen or not. Without them, "none" would lock visitors out, and a port that is open
 // to one range would be open to all.
 func newDraft(v *store.View, s *store.Service) *draft {
 	subject := access.Service(s)
-	d := &draft{view: v, self: policy.Peer{Kind: policy.Service, Name: subject.Name}, subject: subject}
+	d := &draft{view: v, self: policy.Peer{Kind: policy.Service, Name: subject.Name}, subject: subject, enforced: !inAudit(v, s)}
 	for _, r := range subject.Policy(v).From.Rules {
-		if k := r.Peer.Kind; k == policy.Outside || k == policy.Range || k == policy.Proxy {
+		if forVisitors(r) {
 			d.from = append(d.from, r)
 		}
 	}
 	return d
 }
 
+func forVisitors(r policy.Rule) bool {
+	return r.Peer.Kind == policy.Outside || r.Peer.Kind == policy.Range || r.Peer.Kind == policy.Proxy
+}
+
 // addAll adds the entries that concern the service. doubtful has the node that has reported each key.
 func (d *draft) addAll(entries []record.Entry, doubtful map[record.Key]string) {
 	var lookups []policy.Peer
-	seen := false
+	var refused []record.Key
 	for _, e := range entries {
 		switch {
 		case !e.Involves(d.self.Name):
+		case e.Refused:
+			refused = append(refused, e.Key)
+		case d.enforced: // the user has chosen which of these to allow
 		case e.Lookup:
 			lookups = append(lookups, e.To)
 		default:
-			seen = true
 			d.add(e.Key)
 		}
+	}
+	for _, k := range refused {
+		d.addRefused(k)
 	}
 	for _, name := range lookups {
 		if !slices.ContainsFunc(d.to, func(r policy.Rule) bool { return r.Peer == name }) {
@@ -62,20 +75,15 @@ func (d *draft) addAll(entries []record.Entry, doubtful map[record.Key]string) {
 		}
 	}
 	for k, node := range doubtful {
-		if k.Involves(d.self.Name) && !k.Refused {
+		if k.Involves(d.self.Name) && (k.Refused || !d.enforced) {
 			d.omit(k, "only "+node+" reports it, and its tasks do not confirm that")
 		}
-	}
-	if !seen {
-		d.note("No connection was seen.")
 	}
 }
 
 func (d *draft) add(k record.Key) {
 	ports, valid := portsOf(k)
 	switch {
-	case k.Refused:
-		d.note("Refused, and still not allowed: %s (%s).", describe(k), k.Reason)
 	case k.Folded:
 		d.omit(k, "too many to record; use a wider rule if they are wanted")
 	case d.fromProxy(k): // newDraft has its rule
@@ -114,6 +122,9 @@ func portsOf(k record.Key) (ports policy.Ports, valid bool) {
 
 // allow appends the rule for a key, unless another one covers it.
 func (d *draft) allow(rules []policy.Rule, k record.Key, r policy.Rule) []policy.Rule {
+	if slices.ContainsFunc(rules, func(o policy.Rule) bool { return d.includes(o.Peer, r.Peer) && o.Ports.Contains(k.Protocol, k.Port) }) {
+		return rules
+	}
 	if r.Peer.Kind == policy.Service {
 		if r.Peer.Name = d.nameInLabel(r.Peer.Name); r.Peer.Name == "" {
 			d.omit(k, "a service of this stack has the same name")
@@ -122,8 +133,6 @@ func (d *draft) allow(rules []policy.Rule, k record.Key, r policy.Rule) []policy
 	}
 	limitsVisitors := func(o policy.Rule) bool { return o.Peer.Kind == policy.Range && o.Ports.Contains(k.Protocol, k.Port) }
 	switch {
-	case slices.ContainsFunc(rules, func(o policy.Rule) bool { return o.Peer == r.Peer && o.Ports.Contains(k.Protocol, k.Port) }):
-		return rules
 	case len(rules) >= policy.MaxRules:
 		d.omit(k, "the label is full")
 		return rules
@@ -138,22 +147,23 @@ func (d *draft) allow(rules []policy.Rule, k record.Key, r policy.Rule) []policy
 
 // nameInLabel returns how rules refer to a service, or "" if that would mean another one.
 func (d *draft) nameInLabel(name string) string {
-	inStack := func(name string) bool {
-		s := d.view.ServiceByName(name)
-		return s != nil && s.Spec.Labels[store.StackLabel] == d.subject.Stack
-	}
 	short, cut := strings.CutPrefix(name, d.subject.Stack+"_")
 	switch {
-	case cut && inStack(name) && record.Nameable(policy.Peer{Kind: policy.Service, Name: short}):
+	case cut && d.inStack(name) && record.Nameable(policy.Peer{Kind: policy.Service, Name: short}):
 		return short
-	case inStack(d.subject.Stack + "_" + name):
+	case d.inStack(d.subject.Stack + "_" + name):
 		return ""
 	case d.view.ServiceByName(name) == nil:
 		d.note("The service %s no longer exists.", name)
-	case !inStack(name):
+	case !d.inStack(name):
 		d.note("%s is not in this stack. If it gets rules, they must allow %s.", name, d.self)
 	}
 	return name
+}
+
+func (d *draft) inStack(name string) bool {
+	s := d.view.ServiceByName(name)
+	return s != nil && s.Spec.Labels[store.StackLabel] == d.subject.Stack
 }
 
 func describe(k record.Key) string {
@@ -175,7 +185,23 @@ func (d *draft) labels() report.SuggestedLabels {
 	if more := len(notes) - maxNotes; more > 0 {
 		notes = append(notes[:maxNotes], fmt.Sprintf("%d more notes are not shown.", more))
 	}
-	return report.SuggestedLabels{Name: strings.TrimPrefix(d.self.Name, d.subject.Stack+"_"), From: format(d.from), To: format(d.to), Notes: notes}
+	return report.SuggestedLabels{
+		Name: strings.TrimPrefix(d.self.Name, d.subject.Stack+"_"), From: format(d.from), To: format(d.to), Notes: notes, Audit: d.absence != "",
+	}
+}
+
+// warnings returns what the user must know without reading the notes.
+func (d *draft) warnings() (out []string) {
+	if d.absence != "" {
+		out = append(out, fmt.Sprintf("%s %s, so it stays in audit mode and open: ask again when it has run", d.self.Name, d.absence))
+	}
+	if d.widened {
+		out = append(out, "the rules of "+d.self.Name+" allow connections that were refused: check the comments there")
+	}
+	if d.incomplete {
+		out = append(out, "the rules of "+d.self.Name+" leave out connections: see the comments there")
+	}
+	return out
 }
 
 // format returns the value of a label, with services first, and adjacent ports as ranges.

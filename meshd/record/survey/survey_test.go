@@ -128,8 +128,8 @@ func TestRecordOutlivesItsNode(t *testing.T) {
 		synctest.Wait()
 		delete(c.records, worker)
 		for since, want := range map[time.Time]string{{}: "early.example:443, late.example:443", later: "late.example:443"} {
-			if got := c.suggest(t, since); got.Services[1].To != want || len(got.Gaps) != 1 || !strings.Contains(got.Gaps[0], "node2") {
-				t.Errorf("got %+v, want %s and a gap for node2", got, want)
+			if got := c.suggest(t, since); got.Services[1].To != want || len(got.Gaps) != 2 || !strings.Contains(got.Gaps[0], "node2") {
+				t.Errorf("got %+v, want %s and gaps for node2 and the unseen db", got, want)
 			}
 		}
 	})
