@@ -130,3 +130,12 @@ func (r *stackConfig) imageOf(service string) string {
 	name, _ := images.Tagged(image)
 	return name
 }
+
+// keepBuilds restores the build sections of a file that Docker's loader has dropped, because it knows none of their keys.
+func (r *stackConfig) keepBuilds(file map[string]any) {
+	for name, service := range services(r.config) {
+		if service != nil && service["build"] == nil && mapAt(file, "services", name)["build"] != nil {
+			service["build"] = map[string]any{"context": "."}
+		}
+	}
+}

@@ -56,6 +56,7 @@ func TestRefusedBuildsChangeNothing(t *testing.T) {
 		{"--build", `a: {build: ., image: "a@sha256:` + strings.Repeat("0", 64) + `"}`, "without a digest"},
 		{"--build", `a: {build: ., image: x}, b: {build: {context: ., target: b}, image: x}`, "a builds another image"},
 		{"--build", `a: {build: {context: ., network: front}}`, "not one of"},
+		{"--build", `a: {image: x, build: {dockerfile_inline: FROM scratch, secrets: [key]}}`, `no secret "key"`},
 		{"--build", `a: {build: {context: ., secrets: [key]}}`, `no secret "key"`},
 		{"--build", `a: {build: {context: ., additional_contexts: {x: "service:a"}}}`, "needs a itself"},
 		{"--build", `a: {build: ., ports: ['8000-8002:80'], command: "a && b", dns: [wrong]}`, "services.a.dns"},

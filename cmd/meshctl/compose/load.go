@@ -138,6 +138,7 @@ func (s *composeSource) loadWithDocker() (_ *stackConfig, err error) {
 		}
 	}
 	for _, file := range details.ConfigFiles {
+		r.keepBuilds(file.Config)
 		r.prune(file.Config)
 	}
 	return r, nil
