@@ -45,6 +45,7 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/compose", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/order", "orchestrator/publish", "orchestrator/volumes"}, "depends_on and pre_start become labels in the format that the leader parses"},
 		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/api/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
 		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward", "overlay/tick"}, "a laptop passes connections on in the same form as a node"},
+		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/publish"}, "lists read the addresses of a port as nodes do"},
 		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
 		{"test/eventually", nil, "the tests of every package import it"},

@@ -11,6 +11,7 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/command/formatter"
 	"github.com/docker/cli/cli/command/service"
+	"github.com/docker/cli/cli/compose/convert"
 	"github.com/docker/cli/opts"
 	"github.com/fvbommel/sortorder"
 	"github.com/moby/moby/api/types/swarm"
@@ -19,7 +20,6 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/orchestrator/publish"
-	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // serviceRow has the fields of Docker's list of services, in the order of its JSON.
@@ -40,7 +40,7 @@ func ShowAddresses(dockerCLI command.Cli, all []*cobra.Command) {
 			}
 			filters := filter.Value()
 			for _, stack := range args {
-				filters = filters.Add("label", store.StackLabel+"="+stack)
+				filters = filters.Add("label", convert.LabelNamespace+"="+stack)
 			}
 			found, err := dockerCLI.Client().ServiceList(cmd.Context(), client.ServiceListOptions{Filters: filters, Status: true})
 			if err != nil {

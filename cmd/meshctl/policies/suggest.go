@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/overlay/policy"
 )
 
 // Suggest prints the labels that allow what a stack has done in audit mode or was refused, as a stack file. since is a duration, or empty.
@@ -49,7 +48,7 @@ func stackFile(s report.Suggestion) string {
 		}
 		fmt.Fprintf(&b, "    deploy:\n      labels:\n        %s: %s\n", label.Policy, mode)
 		for _, l := range [][2]string{{label.AllowFrom, service.From}, {label.AllowTo, service.To}} {
-			if !service.Audit || l[1] != policy.None {
+			if !service.Audit || l[1] != "none" {
 				fmt.Fprintf(&b, "        %s: %s\n", l[0], scalar(l[1]))
 			}
 		}
