@@ -1,9 +1,12 @@
 package main
 
 import (
+	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"golang.org/x/text/encoding/unicode"
@@ -30,6 +33,10 @@ func (s shop) saveProject(services ...string) {
 func upgradedShop(t *testing.T) shop {
 	s := newShop(t)
 	s.Control.Upgrade(t)
+	var lookups atomic.Int32
+	s.Engine.Registry = func(w http.ResponseWriter) { // each lookup finds a newer image
+		fmt.Fprintf(w, `{"Descriptor":{"digest":"sha256:%064d"},"Platforms":[{}]}`, lookups.Add(1))
+	}
 	return s
 }
 
@@ -52,6 +59,7 @@ func TestComposeUpReadsFilesOfWindows(t *testing.T) {
 	}
 	s.wantOf(0, "compose up --dry-run", "No changes")
 	s.wantOf(2, "compose up --dry-run --force-recreate")
+	s.wantOf(2, "compose up --dry-run --pull always", "Image")
 	s.wantOf(0, "compose config", "WORD: a$$b")
 	s.wantOf(0, "compose -p other config --format json", `"name": "other"`)
 	s.wantOf(0, "compose --profile off config --services", "!web")
@@ -64,7 +72,8 @@ func TestComposeUpReadsFilesOfWindows(t *testing.T) {
 
 func TestComposeUpOfSomeServices(t *testing.T) {
 	s := upgradedShop(t)
-	const db, tool = "db: {volumes: ['data:/d']}", "tool: {volumes: ['data:/d'], profiles: [tools]}"
+	const mounts = "volumes: ['data:/d', './new:/e', '/srv/pg:/f']"
+	const db, tool = "db: {" + mounts + "}", "tool: {" + mounts + ", profiles: [tools]}"
 	s.saveProject(db, tool, "web: {depends_on: [db]}", "old: {}")
 	s.wantOf(2, "compose up --dry-run --no-deps web", "shop_web", "!shop_db")
 	s.wantOf(0, "compose up web", "shop_db", "!shop_old")
@@ -87,14 +96,14 @@ func TestComposeUpWarnsOfAnInterruption(t *testing.T) {
 	s.saveProject("web: {ports: ['80:80'], command: new}")
 	s.wantOf(2, "compose up --dry-run --scale web=1", "interrupts web")
 	s.wantOf(2, "compose up --dry-run --scale web=2", "!interrupts")
-	s.saveProject("web: {ports: ['81:80']}")
+	s.saveProject("web: {ports: ['81-83:80']}")
 	s.wantOf(2, "compose up --dry-run --scale web=1", "!interrupts")
 }
 
 func TestStackDeployNamesCompose(t *testing.T) {
 	s := upgradedShop(t)
 	s.want(2, "diff", "!compose up")
-	s.saveProject("web: {env_file: app.env, container_name: w, volumes: ['./d:/d'], user: '${WHO:-1}'}")
+	s.saveProject("web: {env_file: app.env, container_name: www, volumes: ['./d:/d'], user: '${WHO:-1}'}")
 	s.saveFiles(".env", "WHO=2", "app.env", `A="b"`, "compose.override.yml", "")
 	s.want(0, "up --resolve-image never -c compose.yaml shop", "meshctl compose up", "read .env;", "compose.override.yml", "app.env", "relative bind", "ignores container_name")
 }

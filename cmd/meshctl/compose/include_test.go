@@ -96,7 +96,7 @@ func TestVariablesOfIncludes(t *testing.T) {
 		}
 	}
 	all, messages, err := deployedObjects(t, false, file)
-	if err != nil || messages != "" {
+	if err != nil || !strings.Contains(messages, "db.env literally") {
 		t.Fatal(err, messages)
 	}
 	if db := string(all["services"]["shop_db"]); !strings.Contains(db, `"FROMFILE=$F"`) {

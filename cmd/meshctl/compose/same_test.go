@@ -90,7 +90,7 @@ func TestVersion3GivesDockersResult(t *testing.T) {
 	}
 	want, _, _ := runStack(t, true, os.DevNull, "", "config", "-c", "testdata/format3.yaml")
 	got, _, err := stackConfigOf(t, "", "-c", "testdata/format3.yaml")
-	if diff := cmp.Diff(want, got); err != nil || diff != "" {
+	if diff := cmp.Diff(strings.ReplaceAll(want, "$", "$$"), got); err != nil || diff != "" {
 		t.Errorf("%v: want-, have+:\n%s", err, diff)
 	}
 }

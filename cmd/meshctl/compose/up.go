@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // UpOptions says what Up deploys, and how.
@@ -149,17 +151,25 @@ func (d *projectDeploy) orphans() (names []string) {
 // that the project has taken from it is not among them.
 func (d *projectDeploy) unsent() (names []string) {
 	for name, s := range d.written.DisabledServices {
-		lost := func(m mount.Mount) bool {
-			return !m.ReadOnly && m.Source != "" && len(s.VolumesFrom) == 0 && !slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
-				return !v.ReadOnly && (v.Source == m.Source || d.written.Volumes[v.Source].Name == m.Source ||
-					m.VolumeOptions != nil && v.Source == within(d.written.WorkingDir, m.VolumeOptions.Labels["mesh.directory"]))
-			})
-		}
+		lost := func(m mount.Mount) bool { return !m.ReadOnly && m.Source != "" && !d.writes(s, m) }
 		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && len(c.Mounts) > 0 && !slices.ContainsFunc(c.Mounts, lost) {
 			names = append(names, d.deployed[name].Name)
 		}
 	}
 	return names
+}
+
+// writes reports whether the project gives a service a writable mount that it was deployed with.
+func (d *projectDeploy) writes(s types.ServiceConfig, m mount.Mount) bool {
+	source := m.Source
+	if o := m.VolumeOptions; o != nil && o.Labels[label.Directory] == "/" { // it has no data, and only keeps the task on its node
+		return true
+	} else if o != nil && o.Labels[label.Directory] != "" {
+		source = within(d.written.WorkingDir, expandHome(o.Labels[label.Directory]))
+	}
+	return len(s.VolumesFrom) > 0 || slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
+		return !v.ReadOnly && (filepath.Clean(v.Source) == filepath.Clean(source) || d.written.Volumes[v.Source].Name == m.Source)
+	})
 }
 
 // local returns the name that a service has in the project.

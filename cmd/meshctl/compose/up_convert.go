@@ -54,6 +54,9 @@ func (d *projectDeploy) prepare(s types.ServiceConfig) types.ServiceConfig {
 	if n, scaled := d.Scale[s.Name]; scaled || slices.Contains(d.Idle, s.Name) {
 		s.SetScale(n)
 	}
+	for i, port := range s.Ports { // Compose takes any one port of a range
+		s.Ports[i].Published, _, _ = strings.Cut(port.Published, "-")
+	}
 	s.Profiles = nil
 	if slices.Contains([]string{types.PullPolicyAlways, types.PullPolicyMissing, types.PullPolicyBuild}, s.PullPolicy) {
 		s.PullPolicy = ""
