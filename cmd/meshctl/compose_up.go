@@ -15,6 +15,7 @@ import (
 
 func composeUpCommand(dockerCLI command.Cli, project *compose.Options) *cobra.Command {
 	cmd := &cobra.Command{Use: "up [OPTIONS] [SERVICE...]", Short: "Build and deploy the project, and wait until it runs", DisableFlagsInUseLine: true}
+	cmd.ValidArgsFunction = completeProjectServices(project)
 	var o compose.UpOptions
 	flags := cmd.Flags()
 	flags.BoolP("detach", "d", false, "Leave the services running in the background (always on)")
@@ -51,6 +52,7 @@ func composeUpCommand(dockerCLI command.Cli, project *compose.Options) *cobra.Co
 
 func composeConfigCommand(dockerCLI command.Cli, project *compose.Options) *cobra.Command {
 	cmd := &cobra.Command{Use: "config [OPTIONS] [SERVICE...]", Short: "Print the project with its files merged and its variables filled in", DisableFlagsInUseLine: true}
+	cmd.ValidArgsFunction = completeProjectServices(project)
 	var o compose.ConfigOptions
 	flags, lists := cmd.Flags(), []string{"services", "volumes", "networks", "images", "profiles"}
 	for _, list := range lists {
@@ -76,4 +78,14 @@ func composeConfigCommand(dockerCLI command.Cli, project *compose.Options) *cobr
 		return err
 	}
 	return cmd
+}
+
+// completeProjectServices completes the names of the services in the project's files.
+func completeProjectServices(project *compose.Options) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+		if p, err := project.Load(cmd.Context()); err == nil {
+			names = append(p.ServiceNames(), p.DisabledServiceNames()...)
+		}
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
 }

@@ -154,7 +154,7 @@ func testStacks(t *testing.T, c *cluster) {
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "outside")
 	for _, official := range clients(t) {
 		if r := c.as(official, "node1", "stack", "config", "--help"); strings.Contains(r.out, "stack config") {
-			if want, have := c.as(official, "node1", "stack", "config", "-c", file), c.meshctl("node1", "stack", "config", "-c", file); want.code != 0 || !sameYAML(want.out, have.out) {
+			if want, have := c.as(official, "node1", "stack", "config", "-c", file), c.meshctl("node1", "stack", "config", "-c", file); want.code != 0 || !sameYAML(strings.ReplaceAll(want.out, "$", "$$"), have.out) {
 				t.Errorf("stack config: %s: %v\nmeshctl: %v", official, want, have)
 			}
 		}
