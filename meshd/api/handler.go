@@ -76,7 +76,7 @@ func cleanPath(r *http.Request) *http.Request {
 }
 
 // TaskEngine returns a handler for requests of managers to this node's engine. It accepts
-// only requests that run commands in containers of tasks.
+// only requests that run commands in containers of tasks, or inspect or remove a volume.
 func (s *Server) TaskEngine() http.Handler {
 	return http.StripPrefix(mesh.EnginePath, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.serve(w, r, func(w http.ResponseWriter, r *http.Request) {

@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/mesh"
 	"github.com/meshd/meshd/meshd/api/networks"
 	"github.com/meshd/meshd/meshd/api/pinning"
+	"github.com/meshd/meshd/meshd/api/runs"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/stacks"
 	"github.com/meshd/meshd/meshd/api/system"
@@ -150,6 +151,7 @@ func New(c Config) *Server {
 		}).Routes(),
 		ch.Routes(),
 		e.Routes(),
+		runs.Routes(c.Node),
 		(&forwarding.Handlers{Node: c.Node, Audit: s.audit, Log: c.Logger}).Routes(),
 		pins.Routes(),
 		addresses.Routes(c.Node),

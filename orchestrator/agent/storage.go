@@ -67,6 +67,10 @@ func (w *worker) claimStorage(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
+func isReplica(t swarm.Task) bool {
+	return t.Labels[label.PreStart] == "" && t.Labels[label.OneOff] == ""
+}
+
 // mayWrite reports whether a container runs or is about to start.
 func (a *Agent) mayWrite(ctx context.Context, s Sharer) bool {
 	other := a.worker(s.TaskID)
@@ -85,7 +89,7 @@ func (w *worker) waitsFor(s Sharer) string {
 	const stopping = "waiting for the previous task to stop"
 	goal := target{Gone: true}
 	if other := w.agent.worker(s.TaskID); other != nil {
-		if other.assignment().Task.Labels[label.PreStart] != "" {
+		if !isReplica(other.assignment().Task) {
 			return "" // a hook is not a replica, although it is named like that of a global service
 		}
 		goal = other.target()

@@ -9,3 +9,6 @@ const (
 	// Once makes the tasks of a service run to completion once for each version. Its values are true and false.
 	Once = "mesh.once"
 )
+
+// OneOff marks the task and the container of a one-off command. Its value is the first size of the terminal, such as 80x24, or 0x0.
+const OneOff = "mesh.one-off"

@@ -89,6 +89,9 @@ func deadTasks(svc *store.Service, tasks []*store.Task, nodes func(string) *stor
 			out = append(out, t)
 			continue
 		}
+		if t.OneOff != nil { // it stays until its client has the result
+			continue
+		}
 		s := slot{number: t.Slot}
 		if t.Hook() {
 			s.number = -1 // all hooks share one history

@@ -13,6 +13,7 @@ import (
 
 	"github.com/moby/moby/api/types/container"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/overlay/tick"
 )
 
@@ -35,7 +36,7 @@ const (
 // It returns at once if there are none, and if the container has ended.
 func awaitListen(ctx context.Context, proc string, pid int, c *container.Config) {
 	ports := tcpPorts(c)
-	if len(ports) == 0 {
+	if len(ports) == 0 || c.Labels[label.OneOff] != "" {
 		return
 	}
 	first, listens := socketPoll, func() (bool, error) {

@@ -45,6 +45,7 @@ func makePlan(t agent.Task) (plan, error) {
 		Config:     config(t, spec),
 		HostConfig: host,
 	}}
+	p.forOneOff(t.Task.Labels)
 	if err := p.network(t); err != nil {
 		return plan{}, err
 	}

@@ -32,6 +32,8 @@ type snapshot struct {
 	maxTasks int
 	// standbys is set if all managers know standby tasks, and successors that wait for a running task. An earlier version would start them.
 	standbys bool
+	// renewed is Loop.renewed.
+	renewed map[string]time.Time
 	// rules keeps parsed rules between cycles. It may be nil.
 	rules rulesCache
 	now   time.Time
@@ -91,6 +93,7 @@ func decide(s snapshot) decision {
 	}
 	g := gate{c, &d}
 	g.stopEarlierHooks()
+	g.followOneOffs()
 	if s.service.Hold != nil {
 		g.reconcileHold()
 	} else if slots := c.reconcileTasks(&d); !tasklife.IsJob(s.service.Spec.Mode) {
@@ -138,8 +141,8 @@ type cycle struct {
 	snapshot
 	plan     *cron.Plan // of a scheduled job, or nil
 	template *swarm.TaskSpec
-	// hooks holds the tasks of pre-start hooks. They are not in tasks.
-	hooks []*store.Task
+	// hooks and oneOffs hold the tasks of pre-start hooks and of one-off commands. They are not in tasks.
+	hooks, oneOffs []*store.Task
 	// versions holds the rules of each version of the template, or nil if they cannot be parsed.
 	versions map[uint64]*placement.Rules
 	// allowCache caches the results of allows, which are the same for all tasks of a version on
@@ -157,7 +160,7 @@ func newCycle(snap snapshot) *cycle {
 		snapshot: snap, versions: make(map[uint64]*placement.Rules, len(snap.specs)),
 		allowCache: map[allowKey]bool{},
 	}
-	c.tasks, c.hooks = splitHooks(snap.tasks)
+	c.tasks, c.hooks, c.oneOffs = splitHooks(snap.tasks)
 	c.data = newData(c)
 	c.handingOver = sync.OnceValue(c.nodesHandingOver)
 	c.anyStopping = sync.OnceValue(func() bool {

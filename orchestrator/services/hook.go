@@ -23,17 +23,19 @@ import (
 // hookPatience is how long the node of a hook that may be running can be down before the deploy fails.
 const hookPatience = time.Minute
 
-// splitHooks divides the tasks of a service into replicas and hooks.
-func splitHooks(tasks []*store.Task) (replicas, hooks []*store.Task) {
+// splitHooks divides the tasks of a service into replicas, hooks and one-off commands.
+func splitHooks(tasks []*store.Task) (replicas, hooks, oneOffs []*store.Task) {
 	for _, t := range tasks {
-		if t.Hook() {
+		if t.OneOff != nil {
+			oneOffs = append(oneOffs, t)
+		} else if t.Hook() {
 			hooks = append(hooks, t)
 		}
 	}
-	if len(hooks) == 0 {
-		return tasks, nil
+	if len(hooks)+len(oneOffs) == 0 {
+		return tasks, nil, nil
 	}
-	return slices.DeleteFunc(slices.Clone(tasks), (*store.Task).Hook), hooks
+	return slices.DeleteFunc(slices.Clone(tasks), (*store.Task).Hook), hooks, oneOffs
 }
 
 // createHook creates the task of the next step.

@@ -45,6 +45,8 @@ type Loop struct {
 	held map[string][]string
 	// volumes holds the names of the volumes that have changed, or whose owners have.
 	volumes map[string]bool
+	// renewed has the time of the last renewal of each one-off command, by task ID.
+	renewed map[string]time.Time
 }
 
 // New returns a service orchestrator.
@@ -65,7 +67,9 @@ func (l *Loop) Reset(v *store.View) {
 		l.dirty[s.ID] = true
 		l.quota.set(s.ID, replicatedTasks(s))
 	}
+	l.renewed = map[string]time.Time{}
 	for t := range v.EachTask() {
+		l.observeOneOff(store.Event{New: t})
 		l.dirty[t.ServiceID] = true
 	}
 }
@@ -91,6 +95,7 @@ func (l *Loop) Observe(e store.Event) {
 			l.retryLimited()
 		}
 	case *store.Task:
+		l.observeOneOff(e)
 		old, _ := e.Old.(*store.Task)
 		if e.New == nil || old == nil || stage(old) != stage(o) || stuck(old) != stuck(o) || old.Standby != o.Standby || needsStopFirst(o) ||
 			old.DesiredState != o.DesiredState || old.NodeID != o.NodeID || old.MovesTo != o.MovesTo || old.Stranded != o.Stranded ||
@@ -267,7 +272,7 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 			d := decide(snapshot{
 				id: id, service: service, tasks: tasks, specs: tx.SpecsOf(id), nodes: nodes, serving: serving,
 				maxTasks: l.quota.perService(), rules: l.rules, now: time.Now().UTC(),
-				standbys: tx.Level() >= store.LevelKinds, view: tx.View,
+				standbys: tx.Level() >= store.LevelKinds, view: tx.View, renewed: l.renewed,
 			})
 			last = id
 			results[id] = result{service, len(tasks), d.wakeAt, d.full(), d.awaits}

@@ -29,5 +29,5 @@ func (o *Service) Active() *swarm.ServiceSpec {
 	return &o.Spec
 }
 
-// Hook reports whether the task runs a pre-start hook. Such a task is not a replica of its service.
-func (o *Task) Hook() bool { return o.Labels[label.PreStart] != "" }
+// Hook reports whether the task runs a pre-start hook or a one-off command. Such a task is not a replica of its service.
+func (o *Task) Hook() bool { return o.Labels[label.PreStart] != "" || o.OneOff != nil }

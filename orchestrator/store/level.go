@@ -25,6 +25,7 @@ const (
 	// LevelKinds adds the report of versions, and the kinds file, block and volume.
 	LevelKinds Level = 2
 	// LevelMarks adds the marks of volumes. Earlier managers would forget a volume that is missing, and start its task empty.
+	// It also adds one-off commands.
 	LevelMarks Level = 3
 
 	// Capability is the level of this version of meshd.

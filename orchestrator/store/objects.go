@@ -207,7 +207,7 @@ type Spec struct {
 	ServiceID string
 	Number    uint64
 	Template  swarm.TaskSpec
-	// Hook is set if this is not a version of the service, but the template of a pre-start hook.
+	// Hook is set if this is not a version of the service, but the template of a pre-start hook or a one-off command.
 	Hook bool `json:",omitempty"`
 	// Base is the first version from which this one differs only in the data of secrets and configs, or zero.
 	Base uint64 `json:",omitempty"`
@@ -260,6 +260,8 @@ type Task struct {
 	// HeldBy is the ID of the operation on volumes for which the task was stopped. Its successor has its node in Resumes.
 	HeldBy  string `json:",omitempty"`
 	Resumes string `json:",omitempty"`
+	// OneOff is set if the task runs a one-off command.
+	OneOff *OneOff `json:",omitempty"`
 	// Reload is the last reload of the task, or nil.
 	Reload *Reload `json:",omitempty"`
 	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.

@@ -93,6 +93,8 @@ func (v *View) check(b Batch) error {
 		seen[objectID{c.Kind, c.Key}] = true
 		old := v.lookup(c.Kind, c.Key)
 		switch {
+		case c.Action == Create && old != nil && c.Kind == KindSpec: // another transaction has taken the number
+			return fmt.Errorf("%s %s: %w", c.Kind, c.Key, ErrSequence)
 		case c.Action == Create && old != nil:
 			return fmt.Errorf("%s %s: %w", c.Kind, c.Key, ErrExists)
 		case c.Action != Create && (old == nil || old.meta().Version.Index != c.Base):

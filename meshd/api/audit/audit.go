@@ -69,7 +69,7 @@ func audited(method, path string) bool {
 	case http.MethodHead, http.MethodOptions:
 		return false
 	}
-	return true
+	return !strings.HasPrefix(path, "/mesh/runs/") || !strings.HasSuffix(path, "/renew") // a heartbeat
 }
 
 // Record calls serve to handle the request, and then writes it to the log if it is audited. A nil Log

@@ -33,7 +33,9 @@ func (h *Handlers) serviceLogs(w http.ResponseWriter, r *http.Request, c member.
 		if err != nil {
 			return nil, nil, err
 		}
-		return v.Spec(o.ID, o.SpecVersion), func(v *store.View) []*store.Task { return v.TasksOfService(o.ID) }, nil
+		return v.Spec(o.ID, o.SpecVersion), func(v *store.View) []*store.Task {
+			return slices.DeleteFunc(v.TasksOfService(o.ID), func(t *store.Task) bool { return t.OneOff != nil }) // these have no log
+		}, nil
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -32,16 +33,22 @@ func (e *Engine) IsTask(ctx context.Context, c Container) bool {
 	return err != nil || image.Config.Labels[netopt.Task] != task
 }
 
-// CheckTaskRequest returns an error unless a request runs a command in the container of a task. The request's path must be clean.
+// CheckTaskRequest returns an error unless a request runs a command in the container of a task, or inspects or removes a volume.
+// The request's path must be clean.
 func (e *Engine) CheckTaskRequest(r *http.Request) error {
 	_, rest, _ := wire.SplitVersion(r.URL.Path)
 	parts := strings.Split(rest, "/")[1:]
+	if len(parts) == 2 && parts[0] == "volumes" && (r.Method == http.MethodGet || r.Method == http.MethodDelete) {
+		return nil
+	}
 	if len(parts) != 3 {
 		return fault.New(http.StatusNotFound, "page not found")
 	}
-	container := parts[1]
+	container, oneOff := parts[1], false
 	switch r.Method + " " + parts[0] + " " + parts[2] {
 	case "GET containers json", "POST containers exec":
+	case "POST containers attach", "POST containers wait", "POST containers resize", "POST containers kill":
+		oneOff = true
 	case "GET exec json", "POST exec start", "POST exec resize":
 		var exec struct{ ContainerID string }
 		if err := e.Get(r.Context(), "/exec/"+url.PathEscape(parts[1])+"/json", &exec); err != nil {
@@ -57,6 +64,9 @@ func (e *Engine) CheckTaskRequest(r *http.Request) error {
 	}
 	if !e.IsTask(r.Context(), c) {
 		return fault.New(http.StatusForbidden, "container %s is not a task of this swarm", container)
+	}
+	if oneOff && c.Config.Labels[label.OneOff] == "" {
+		return fault.New(http.StatusForbidden, "container %s does not run a one-off command", container)
 	}
 	return nil
 }

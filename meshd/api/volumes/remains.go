@@ -69,6 +69,8 @@ func remainingTasks(v *store.View, n *store.Node) (out []report.Remnant) {
 			item.Reason = "the node is down, and has not confirmed its end"
 		case !tasklife.Wanted(t):
 			item.Reason, item.Leaving = "stopping", true
+		case t.OneOff != nil:
+			item.Reason, item.Leaving = "a one-off command, which runs until it ends", true
 		case volumes.Stays(v, t):
 			item.Reason = "it runs until its volumes have moved"
 		default:

@@ -1,0 +1,147 @@
+// Package runs serves one-off commands. Each is a task that lasts as long as the request that has created it. The client attaches to the
+// container through the route to its node's engine, and then asks for the start.
+//
+// This package is internal to meshd. Other modules should not import it.
+package runs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+const (
+	// placePatience is how long a command waits while no node fits.
+	placePatience = 3 * time.Second
+	// removeTimeout limits the attempt to remove a task. If that fails, the task's lease expires.
+	removeTimeout = 5 * time.Second
+)
+
+// Routes returns the routes of one-off commands.
+func Routes(n member.Node) []wire.Route {
+	return []wire.Route{
+		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", member.Streaming(n, run)),
+		wire.NewRoute(http.MethodPost, "/mesh/runs/*/start", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Attached = true }))),
+		wire.NewRoute(http.MethodPost, "/mesh/runs/*/renew", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Renewals++ }))),
+	}
+}
+
+func changing(edit func(*store.Task)) member.ManagerHandler {
+	return func(w http.ResponseWriter, r *http.Request, c member.Control) error {
+		if err := change(r.Context(), c, r.PathValue("id"), edit); err != nil {
+			return err
+		}
+		return wire.ReplyOK(w)
+	}
+}
+
+func change(ctx context.Context, c member.Control, id string, edit func(*store.Task)) error {
+	return store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
+		t := tx.Task(id)
+		if t == nil || t.OneOff == nil {
+			return fault.New(http.StatusNotFound, "no such one-off command: %.64s", id)
+		}
+		next := *t
+		next.OneOff = new(*t.OneOff)
+		edit(&next)
+		tx.Update(&next)
+		return nil
+	})
+}
+
+// run creates a task, streams its states, and removes it when the client disconnects.
+func run(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var req report.RunRequest
+	if err := wire.DecodeBody(w, r, &req); err != nil {
+		return err
+	}
+	id := store.NewID()
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), removeTimeout)
+		defer cancel()
+		_ = change(ctx, c, id, func(t *store.Task) { t.DesiredState = swarm.TaskStateRemove }) // see removeTimeout
+	}()
+	ctx, cancel := context.WithTimeout(r.Context(), member.ManagerTimeout)
+	defer cancel()
+	var warnings []string
+	err := store.Transact(ctx, c.Store(), c, func(tx *store.Tx) (err error) {
+		warnings, err = create(tx, id, r.PathValue("id"), req)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	send := func(s report.RunStatus) {
+		s.TaskID = id
+		_ = cmp.Or(json.NewEncoder(w).Encode(s), http.NewResponseController(w).Flush()) // a failure ends the request's context
+	}
+	send(report.RunStatus{})
+	for _, text := range warnings {
+		send(report.RunStatus{Note: "Warning: " + text})
+	}
+	if follow(r.Context(), c.Store(), id, send) { // the client may still be reading the output
+		_ = c.Store().Await(r.Context(), func(v *store.View) bool { return v.Task(id) == nil })
+	}
+	return nil
+}
+
+// follow sends each new status of a task until the last one, and reports whether the command has exited.
+func follow(ctx context.Context, st *store.Store, id string, send func(report.RunStatus)) bool {
+	var last, next report.RunStatus
+	for unfit := false; !last.Exited && last.Error == ""; last = next {
+		wait, cancel := ctx, func() {}
+		if unfit {
+			wait, cancel = context.WithTimeout(ctx, placePatience)
+		}
+		err := st.Await(wait, func(v *store.View) bool {
+			t := v.Task(id)
+			next, unfit = statusOf(v, t), t != nil && !tasklife.Placed(t) && tasklife.Problem(t.Status) != ""
+			return next != last
+		})
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return false
+		case err != nil:
+			next = report.RunStatus{Error: "the command did not run: " + last.Note}
+		case unfit && next.Error == "":
+			continue
+		}
+		send(next)
+	}
+	return last.Exited
+}
+
+func statusOf(v *store.View, t *store.Task) (s report.RunStatus) {
+	if t == nil || v.Service(t.ServiceID) == nil || tasklife.Before(swarm.TaskStateComplete, t.DesiredState) {
+		s.Error = "the command was given up: its service was removed, its node or volume is unavailable, or this client was silent for too long"
+		return s
+	}
+	state, c := t.Status.State, t.Status.ContainerStatus
+	if c != nil && !tasklife.Before(state, swarm.TaskStateReady) {
+		s.NodeID, s.ContainerID, s.ExitCode = t.NodeID, c.ContainerID, c.ExitCode
+	}
+	switch {
+	case !tasklife.Ended(t):
+		s.Started, s.Note = state == swarm.TaskStateRunning, t.Status.Err
+	case state == swarm.TaskStateComplete, state == swarm.TaskStateFailed && s.ExitCode > 0 && !strings.HasPrefix(t.Status.Err, agent.StartFailed):
+		s.Started, s.Exited = true, true
+	default:
+		s.Error = cmp.Or(t.Status.Err, "the node has stopped the command")
+	}
+	return s
+}
