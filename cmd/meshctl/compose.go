@@ -14,5 +14,6 @@ func composeCommand(dockerCLI command.Cli) *cobra.Command {
 	project := &compose.Options{Stdin: cmd.InOrStdin}
 	project.AddFlags(cmd.Flags()) // they precede the subcommand, because "logs -f" and "run -p" mean other things
 	cmd.AddCommand(composeUpCommand(dockerCLI, project), composeConfigCommand(dockerCLI, project))
+	cmd.AddCommand(composeStack{dockerCLI, project}.commands()...)
 	return cmd
 }

@@ -111,7 +111,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.Version = version.Read().String()
 	root.SetVersionTemplate("meshctl {{.Version}}\n")
 	root.Flags().BoolP("version", "v", false, "Print version and commit, and quit")
-	root.Annotations["additionalHelp"] = "Every command except address, compose, dashboard, doctor, forward, http, image push, import, lab, net, policy, setup, shutdown, task, node add, drain and upgrade, secret and config update, service exec, service restart, service stats, stack diff, history and rollback, the volume commands other than create, inspect, ls, prune, rm and update, and swarm backup, backups, level, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + connect.DefaultHost
+	root.Annotations["additionalHelp"] = "Every command except address, compose, dashboard, doctor, forward, http, image push, import, lab, net, policy, setup, shutdown, task, node add, drain and upgrade, secret and config update, service exec, service restart, service run, service stats, stack diff, history and rollback, the volume commands other than create, inspect, ls, prune, rm and update, and swarm backup, backups, level, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + connect.DefaultHost
 	deploying := &dockercmd.CLI{Cli: dockerCLI}
 	dockers := dockercmd.All(deploying)
 	extendContext(dockerCLI, dockers)

@@ -18,7 +18,9 @@ func extendService(dockerCLI command.Cli, all []*cobra.Command) {
 	dockercmd.RemoveByID(dockerCLI, dockercmd.Find(service.Commands(), "update"))
 	exec, restart := serviceExec(dockerCLI), serviceRestart(service)
 	exec.ValidArgsFunction, restart.ValidArgsFunction = dockercmd.SiblingCompletion(service, "ps"), dockercmd.SiblingCompletion(service, "update")
-	service.AddCommand(exec, restart, serviceStats(dockerCLI, service))
+	run := serviceRun(dockerCLI)
+	run.ValidArgsFunction = restart.ValidArgsFunction
+	service.AddCommand(exec, run, restart, serviceStats(dockerCLI, service))
 }
 
 // serviceStats returns `service stats`.

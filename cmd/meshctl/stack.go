@@ -21,6 +21,7 @@ import (
 // extendStack adds the commands that compare, list and undo deploys.
 func extendStack(dockerCLI command.Cli, commands []*cobra.Command) {
 	stack := dockercmd.Find(commands, "stack")
+	awaitStackRemoval(dockerCLI, dockercmd.Find(stack.Commands(), "rm"))
 	deploy := dockercmd.Find(stack.Commands(), "deploy")
 	deploy.Flags().Bool("dry-run", false, stacks.DryRunUsage)
 	for _, cmd := range []*cobra.Command{stackDiffCommand(deploy), stackHistoryCommand(dockerCLI), stackRollbackCommand(dockerCLI)} {

@@ -25,6 +25,7 @@ func extendVolume(dockerCLI command.Cli, commands []*cobra.Command) {
 	for _, name := range []string{"backup", "backups", "cancel", "check", "export", "forget", "move", "operations", "release", "restore", "wait"} {
 		dockercmd.Find(volume.Commands(), name).ValidArgsFunction = completeVolumes(dockerCLI)
 	}
+	extendVolumeRemove(dockerCLI, dockercmd.Find(volume.Commands(), "rm"))
 	ls := dockercmd.Find(volume.Commands(), "ls")
 	run := ls.RunE
 	all := ls.Flags().Bool("all-nodes", false, "List the named volumes of all nodes, with their sizes and services; not with --filter")

@@ -46,6 +46,8 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/api/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
 		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward", "overlay/tick"}, "a laptop passes connections on in the same form as a node"},
 		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/publish"}, "lists read the addresses of a port as nodes do"},
+		{"cmd/meshctl/oneoff", []string{"cmd/meshctl", "meshd/api/report", "orchestrator/store", "overlay/tick"}, "a client renews the lease that the store defines"},
+		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "overlay/tick"}, "it only uses the API, and polls it"},
 		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
 		{"test/eventually", nil, "the tests of every package import it"},

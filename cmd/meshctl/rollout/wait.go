@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
@@ -175,6 +177,7 @@ func (w Waiter) observe(ctx context.Context, id string) (observation, error) {
 		return observation{}, err
 	}
 	all, err := w.API.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", id)})
+	all.Items = slices.DeleteFunc(all.Items, func(t swarm.Task) bool { return t.Labels[label.OneOff] != "" })
 	return observation{now: now, service: found.Service, current: current.Items, all: all.Items}, err
 }
 

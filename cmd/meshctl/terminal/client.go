@@ -22,7 +22,7 @@ type CLI struct {
 }
 
 // writingCommands lists the commands that send back objects that they have read.
-var writingCommands = []string{"update", "rollback", "scale", "restart", "promote", "demote", "deploy", "diff", "up", "add", "import", "drain"}
+var writingCommands = []string{"update", "rollback", "scale", "restart", "promote", "demote", "deploy", "diff", "up", "run", "add", "import", "drain"}
 
 // Prepare determines which answers must not be escaped for a command.
 func (t *CLI) Prepare(cmd *cobra.Command) {

@@ -1,0 +1,46 @@
+// Package projects shows and removes the stack of a Compose project, in Compose's terms.
+//
+// This package is internal to meshd. Other modules should not import it.
+package projects
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/compose/convert"
+	"github.com/moby/moby/api/types/swarm"
+	"github.com/moby/moby/client"
+)
+
+// Stack is the stack of a project. It need not be deployed.
+type Stack struct {
+	CLI  command.Cli
+	Name string
+}
+
+func (s Stack) filter() client.Filters {
+	return client.Filters{}.Add("label", convert.LabelNamespace+"="+s.Name)
+}
+
+// short returns the name of a service in its project.
+func (s Stack) short(service swarm.Service) string {
+	return strings.TrimPrefix(service.Spec.Name, s.Name+"_")
+}
+
+// Services returns the named services, or all if there are no names, sorted by name.
+func (s Stack) Services(ctx context.Context, names ...string) ([]swarm.Service, error) {
+	all, err := s.CLI.Client().ServiceList(ctx, client.ServiceListOptions{Filters: s.filter()})
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		if !slices.ContainsFunc(all.Items, func(o swarm.Service) bool { return s.short(o) == name }) {
+			return nil, fmt.Errorf("project %s has no deployed service %q", s.Name, name)
+		}
+	}
+	slices.SortFunc(all.Items, func(a, b swarm.Service) int { return strings.Compare(a.Spec.Name, b.Spec.Name) })
+	return slices.DeleteFunc(all.Items, func(o swarm.Service) bool { return len(names) > 0 && !slices.Contains(names, s.short(o)) }), nil
+}

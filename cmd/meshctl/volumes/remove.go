@@ -1,0 +1,55 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+	"github.com/docker/cli/cli/command"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/meshd/api/report"
+)
+
+// OnNode calls fn with a client that can inspect and remove the volumes of a node.
+func OnNode(dockerCLI command.Cli, node string, fn func(client.APIClient) error) error {
+	engine, err := meshapi.NodeClient(dockerCLI.Client(), node)
+	if err != nil {
+		return err
+	}
+	defer engine.Close()
+	if err = fn(engine); errdefs.IsNotFound(err) && strings.HasSuffix(err.Error(), "page not found") {
+		return errors.New("this needs a newer meshd on that node")
+	}
+	return err
+}
+
+// RemoveOn removes a volume on a node, so that the cluster forgets it. With force, the volume need not exist.
+func RemoveOn(ctx context.Context, dockerCLI command.Cli, node, name string, force bool) error {
+	return OnNode(dockerCLI, node, func(engine client.APIClient) error {
+		_, err := engine.VolumeRemove(ctx, name, client.VolumeRemoveOptions{Force: force})
+		return err
+	})
+}
+
+// CheckHere returns an error if only other nodes than the connected one have a volume. Workers and managers without a leader cannot tell.
+func CheckHere(ctx context.Context, dockerCLI command.Cli, name string) error {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	api := dockerCLI.Client()
+	var copies []report.Volume
+	if _, err := api.VolumeInspect(ctx, name, client.VolumeInspectOptions{}); !errdefs.IsNotFound(err) || meshapi.New(api).Get(ctx, "/mesh/volumes", nil, &copies) != nil {
+		return nil
+	}
+	copies = slices.DeleteFunc(copies, func(v report.Volume) bool { return v.Name != name })
+	info, err := api.Info(ctx, client.InfoOptions{})
+	if err != nil || len(copies) == 0 || slices.ContainsFunc(copies, func(v report.Volume) bool { return v.NodeID == info.Info.Swarm.NodeID }) {
+		return err
+	}
+	return fmt.Errorf(`volume %s is on node %s, not on this one: use "meshctl volume rm --node %[2]s %[1]s"`, name, copies[0].Hostname)
+}
