@@ -15,7 +15,7 @@ import (
 func (c *cluster) grants() {
 	c.t.Helper()
 	c.wrap(lab.Meshd)("node2", "--allow-privileged")
-	c.wrap(lab.Engine)("node2", "--node-generic-resource gpu=1 --node-generic-resource fpga=f1 --node-generic-resource fpga=f2")
+	c.wrap(lab.Engine)("node2", "--node-generic-resource gpu=1 --node-generic-resource fpga=f1 --node-generic-resource fpga=f2"+c.cdiFlags())
 }
 
 // waits waits until the scheduler has reported why the only task of a service is pending. It returns the task's ID.

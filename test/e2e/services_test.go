@@ -30,6 +30,7 @@ func TestServices(t *testing.T) {
 		{"updates that wait", testUpdatesThatWait},
 		{"explanation", testExplain},
 		{"privileges", testPrivileges},
+		{"keys of a Compose project", testComposeKeys},
 		{"generic resources", testGenericResources},
 		{"default log driver", testDefaultLogDriver},
 		{"clients agree", testClientsAgree},

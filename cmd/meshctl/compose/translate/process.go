@@ -15,14 +15,36 @@ import (
 // taskTemplate matches the templates of Swarm. Other text in braces is meant for the program.
 var taskTemplate = regexp.MustCompile(`\{\{[^}]*\.(Task\.(ID|Name|Slot)|Node\.(ID|Hostname|Platform)|Service\.(ID|Name|Labels))\b`)
 
-// process translates how the program of a service runs.
-func (s *service) process() {
-	if s.Restart == types.RestartPolicyNo {
-		if d := s.deploy(); d.RestartPolicy == nil && !strings.HasSuffix(d.Mode, "-job") {
-			add(&d.Labels, label.Once, "true")
-		}
+// restart keeps services that finish from running again. Unlike in Compose, a server without the key is restarted, since nodes reboot.
+func (s *service) restart() {
+	d, never := s.deploy(), s.Restart == types.RestartPolicyNo
+	if never {
 		s.Restart = ""
 	}
+	awaited := map[string]bool{}
+	for _, other := range s.p.AllServices() {
+		awaited[other.DependsOn[s.Name].Condition] = true
+	}
+	serves := len(s.Ports)+len(s.Expose) > 0 || awaited[types.ServiceConditionHealthy] || s.HealthCheck != nil && !s.HealthCheck.Disable ||
+		d.Labels[label.HTTPHost] != ""
+	ownProgram := s.Build != nil || len(s.Command)+len(s.Entrypoint) > 0
+	switch {
+	case s.Restart != "" || d.RestartPolicy != nil || strings.HasSuffix(d.Mode, "-job") || d.Labels[label.Once] != "":
+	case awaited[types.ServiceConditionCompletedSuccessfully]:
+		add(&d.Labels, label.Once, "true")
+	case never && serves: // a deploy must not wait for its end
+		d.RestartPolicy = &types.RestartPolicy{Condition: "none"}
+	case never:
+		add(&d.Labels, label.Once, "true")
+		s.note("restart", "the service runs once for each version, and a deploy waits for its end: remove the key if it is a server")
+	case !serves && (ownProgram || !awaited[types.ServiceConditionStarted]):
+		s.Restart = types.RestartPolicyOnFailure
+		s.note("restart", "is not set, so the service stays stopped if it exits with status 0: for a server, write restart: always")
+	}
+}
+
+// process translates how the program of a service runs.
+func (s *service) process() {
 	if s.Entrypoint != nil && len(s.Entrypoint) == 0 {
 		s.Entrypoint = types.ShellCommand{""} // the engine's way to drop that of the image
 	}

@@ -51,6 +51,7 @@ func Project(loaded *types.Project) (Result, error) {
 	p := &project{Project: loaded}
 	p.trimHooks()
 	p.judgeKeys()
+	p.each((*service).restart)
 	p.inheritVolumes()
 	p.findDirectories()
 	p.networkModes()
