@@ -38,6 +38,23 @@ func (r *Runner) ensureMemoryDir() error {
 	return nil
 }
 
+// allowExec lets containers execute their files in MemoryDir. /run usually has the option noexec, which bind mounts inherit.
+func (r *Runner) allowExec() error {
+	dir := r.cfg.MemoryDir
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil || fs.Flags&unix.ST_NOEXEC == 0 {
+		return err
+	}
+	const flags = unix.MS_REMOUNT | unix.MS_BIND | unix.MS_NOSUID | unix.MS_NODEV
+	if err := unix.Mount("", dir, "", flags, ""); !errors.Is(err, unix.EINVAL) { // EINVAL means that it is no mount point yet
+		return err
+	}
+	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
+		return err
+	}
+	return unix.Mount("", dir, "", flags, "")
+}
+
 // keptFree is the space in bytes that secrets and configs leave in their file system, or a quarter of
 // it if that is less. It usually is /run, which systemd and the engine need, too. On many machines it
 // has a tenth of the memory, and a task may have files of limits.TaskFiles.

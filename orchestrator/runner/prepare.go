@@ -138,6 +138,9 @@ func (r *Runner) createContainer(ctx context.Context, p plan) (string, error) {
 
 // connectCreated connects a new container to its other networks, labels its files, and links its hosts file.
 func (r *Runner) connectCreated(ctx context.Context, p plan, task, id string) error {
+	if err := r.openDirectories(ctx, p, id); err != nil {
+		return err
+	}
 	if err := r.labelFiles(ctx, task, id); err != nil {
 		return err
 	}

@@ -143,6 +143,11 @@ func (r *Runner) writeFiles(taskID string, files []file, o owners) ([]mount.Moun
 	}
 	r.writing.Lock() // so that tasks that start together do not all use the same free space
 	defer r.writing.Unlock()
+	if slices.ContainsFunc(files, func(f file) bool { return f.mode&0o111 != 0 }) {
+		if err := r.allowExec(); err != nil { // many files with such a mode are only read
+			r.log.Warn("cannot make secrets and configs executable", "task", taskID, "error", err)
+		}
+	}
 	if err := r.checkSpace(size); err != nil {
 		return nil, fmt.Errorf("files of secrets and configs: %w", err)
 	}

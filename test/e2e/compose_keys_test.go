@@ -38,8 +38,10 @@ func testComposeKeys(t *testing.T, c *cluster) {
 	if engineHasCDI() {
 		gpu = "gpus: [{driver: cdi, device_ids: [example.com/gpu=0]}]"
 	}
-	write("compose.yaml", "services: {app: {image: "+image+", command: sleep, user: '70', volumes: [./conf:/conf:ro], "+gpu+"}}")
-	write("conf/empty", "")
+	write("compose.yaml", "services: {app: {image: "+image+", command: sleep, user: '70', volumes: [./conf:/conf:ro, ./data:/new], "+gpu+"}}")
+	for _, name := range []string{"empty", "a", "b", "c", "d", "e"} { // they share a config
+		write("conf/"+name, "")
+	}
 	write("conf/sub/binary", "\x00\xff$x")
 	up := func() task {
 		if r := c.meshctl("node1", "compose", "-p", "keys", "--project-directory", dir, "up", "-d"); r.code != 0 {
@@ -51,6 +53,10 @@ func testComposeKeys(t *testing.T, c *cluster) {
 	const want = "0700 70:0 memory \n0700 70:0 memory \x00\xff$x\n0666"
 	if r := c.in(first, "sample", "show", "/conf/empty", "/conf/sub/binary", "/dev/gpu0"); !strings.HasPrefix(r.out, want) {
 		t.Errorf("got %v, want %q", r, want)
+	}
+	dataDir := c.mustDocker("node2", "volume", "ls", "--filter", "label=mesh.directory", "--format", "{{.Mountpoint}}")
+	if r := c.on("node2", "stat", "-c", "%u", dataDir); r.out != "70" {
+		t.Errorf("the owner of ./data: got %v, want 70", r)
 	}
 	if up().ID != first.ID {
 		t.Error("a deploy without changes has replaced the task")

@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -151,7 +152,9 @@ func (d *projectDeploy) orphans() (names []string) {
 // that the project has taken from it is not among them.
 func (d *projectDeploy) unsent() (names []string) {
 	for name, s := range d.written.DisabledServices {
-		lost := func(m mount.Mount) bool { return !m.ReadOnly && m.Source != "" && !d.writes(s, m) }
+		lost := func(m mount.Mount) bool {
+			return !m.ReadOnly && m.Source != "" && m.Target != translate.Anchor && !d.writes(s, m)
+		}
 		if c := d.deployed[name].TaskTemplate.ContainerSpec; c != nil && len(c.Mounts) > 0 && !slices.ContainsFunc(c.Mounts, lost) {
 			names = append(names, d.deployed[name].Name)
 		}

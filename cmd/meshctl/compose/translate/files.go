@@ -1,20 +1,17 @@
 package translate
 
 import (
-	"cmp"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path"
 	"path/filepath"
 	"regexp"
 	"runtime"
-	"slices"
-	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
 )
 
@@ -23,9 +20,14 @@ import (
 // maxFiles limits the files and directories that travel with a service.
 const maxFiles = 500
 
+// runsPrograms excludes nodes of the last level, which cannot execute a config if their /run has the option noexec.
+const runsPrograms = "engine.labels." + label.Capability + "!=2"
+
+var program = regexp.MustCompile(`^(#!|\x7fELF)`)
+
 const tooMuch = "copy it into the image, or use a named volume and fill it with `meshctl volume import`"
 
-// Files that match these become secrets, so that neither the API nor a diff shows them.
+// Files that match these become secrets, whose data the API never returns.
 var (
 	secretName = regexp.MustCompile(`(?i)secret|passw|credential|token|^~|\.env\b|(\b|_)key(s|file|tab|store)?\b|\.(p12|pfx|jks)$`)
 	secretText = regexp.MustCompile(`(?i)PRIVATE KEY|requirepass|identified by|password\s+['"]|://[^/\s:]*:[^/\s]+@|(pass(word|wd)|secret|token|(api|private|access)[_-]?key)\w*['"]?\s*[:=>,]`)
@@ -103,6 +105,7 @@ func (s *service) sendFile(c parcel, shown string, info fs.FileInfo) error {
 	}
 	ref := types.FileReferenceConfig{Source: s.p.nameFor(shown), Target: c.target}
 	s.setAccess(&ref, info, runtime.GOOS)
+	s.programs = s.programs || *ref.Mode&0o111 != 0 && program.Match(data)
 	switch secret := c.secret || info.Mode()&0o004 == 0 || secretName.MatchString(shown) || secretText.Match(data); {
 	case len(data) == 0: // a config cannot be empty, but the result of its template can
 		ref.Source = s.p.nameFor("/empty")
@@ -136,70 +139,4 @@ func (s *service) setAccess(ref *types.FileReferenceConfig, info fs.FileInfo, sy
 		ref.UID, ref.GID = ownerOf(info)
 	}
 	ref.Mode = &mode
-}
-
-// fileObjects treats the project's own secrets and configs like the bind mounts that they are in Compose.
-func (s *service) fileObjects() {
-	secrets, configs := s.Secrets, s.Configs
-	s.Secrets, s.Configs = nil, nil
-	for i, ref := range secrets {
-		c := parcel{key: fmt.Sprint("secrets.", i), source: s.p.Secrets[ref.Source].File, target: "/run/secrets", secret: true}
-		if s.keepObject(c, (*types.FileReferenceConfig)(&ref)) {
-			s.Secrets = append(s.Secrets, ref)
-		}
-	}
-	for i, ref := range configs {
-		c := parcel{key: fmt.Sprint("configs.", i), source: s.p.Configs[ref.Source].File, target: "/"}
-		if s.keepObject(c, (*types.FileReferenceConfig)(&ref)) {
-			s.Configs = append(s.Configs, ref)
-		}
-	}
-}
-
-// keepObject reports whether a secret or a config can stay one. Otherwise it sends its files. c.target is the default directory.
-func (s *service) keepObject(c parcel, ref *types.FileReferenceConfig) bool {
-	switch info, err := os.Stat(c.source); {
-	case err != nil: // it has no file, or the deploy reports the error
-	case info.IsDir() || info.Mode().IsRegular() && info.Size() == 0:
-		if c.target = path.Join(c.target, cmp.Or(ref.Target, ref.Source)); strings.HasPrefix(ref.Target, "/") {
-			c.target = ref.Target
-		}
-		s.send(c)
-		return false
-	case info.Mode().IsRegular() && ref.Mode == nil && ref.UID+ref.GID == "":
-		s.setAccess(ref, info, runtime.GOOS)
-	}
-	return true
-}
-
-// dropUnusedFiles removes the secrets and configs that no service has. Compose does not read them.
-func (p *project) dropUnusedFiles() {
-	var secrets, configs []string
-	for _, s := range p.Services {
-		for _, ref := range s.Secrets {
-			secrets = append(secrets, ref.Source)
-		}
-		for _, ref := range s.Configs {
-			configs = append(configs, ref.Source)
-		}
-		if s.Build != nil {
-			for _, ref := range s.Build.Secrets {
-				secrets = append(secrets, ref.Source)
-			}
-		}
-	}
-	maps.DeleteFunc(p.Configs, func(key string, _ types.ConfigObjConfig) bool { return !slices.Contains(configs, key) })
-	maps.DeleteFunc(p.Secrets, func(key string, o types.SecretConfig) bool {
-		return !slices.Contains(secrets, key) && !p.inLabels(o.Name)
-	})
-}
-
-// inLabels reports whether the label of a service has this value, as with the certificate of a route.
-func (p *project) inLabels(name string) bool {
-	for _, s := range p.Services {
-		if s.Deploy != nil && slices.Contains(slices.Collect(maps.Values(s.Deploy.Labels)), name) {
-			return true
-		}
-	}
-	return false
 }

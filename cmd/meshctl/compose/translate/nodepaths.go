@@ -26,10 +26,18 @@ func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 	if systemPath.MatchString(path.Clean(v.Source)) {
 		return
 	}
-	if s.anchor(path.Clean(v.Source)) {
-		s.note(key, "%s is a path on the node where the service first runs, and the service stays there: to choose the node, add a constraint", v.Source)
-	} else {
+	switch d := s.deploy(); {
+	case len(d.Placement.Constraints) > 0 || strings.HasPrefix(d.Mode, "global") || d.Labels[label.Volume] == "anywhere" || !s.p.writes(v.Source):
 		s.note(key, "%s is a path on the node that runs the task", v.Source)
+	case !s.single():
+		s.note(key, "%s must exist on the nodes, and each has its own: to keep the replicas on one node, add a constraint", v.Source)
+		return
+	default:
+		s.anchor(v.ReadOnly)
+		s.note(key, "%s is a path on the node where the service first runs, and the service stays there: if a node has the data already, add a constraint", v.Source)
+	}
+	if !v.ReadOnly && s.Deploy.Labels[label.Backup] != "" {
+		s.note(key, "%s is in no backup, because it is not a volume", v.Source)
 	}
 	if v.Bind == nil || !bool(v.Bind.CreateHostPath) || fileName.MatchString(v.Source) {
 		return
@@ -44,20 +52,19 @@ func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 	})
 }
 
-// anchor keeps a service on its node if the project writes to a path there, and reports whether it does. On another node, a task would
-// start with an empty directory. The anchor is an empty volume that does not move, and that all such services of the project share.
-func (s *service) anchor(source string) bool {
-	const target = "/dev/.mesh-node" // programs do not look for data in /dev, and it is writable in all containers
-	d := s.deploy()
-	if len(d.Placement.Constraints) > 0 || strings.HasPrefix(d.Mode, "global") || d.Labels[label.Volume] == "anywhere" || !s.p.writes(source) {
-		return false
+// Anchor is the target of an empty volume that does not move. It keeps the services that have data in paths of a node on that node,
+// since they would start with empty directories elsewhere. Programs do not look for data in /dev.
+const Anchor = "/dev/.mesh-node"
+
+func (s *service) anchor(readOnly bool) {
+	if i := slices.IndexFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return v.Target == Anchor }); i >= 0 {
+		s.Volumes[i].ReadOnly = s.Volumes[i].ReadOnly && readOnly
+		return
 	}
-	if name := s.p.nameFor("/node"); !s.mounted(target) {
-		add(&s.p.Volumes, name, types.VolumeConfig{Labels: types.Labels{label.Directory: "/"}})
-		add(&d.Labels, label.VolumeMove, "false")
-		s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{Type: types.VolumeTypeVolume, Source: name, Target: target, ReadOnly: true})
-	}
-	return true
+	name := s.p.nameFor("/node")
+	add(&s.p.Volumes, name, types.VolumeConfig{Labels: types.Labels{label.Directory: "/"}})
+	add(&s.Deploy.Labels, label.VolumeMove, "false")
+	s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{Type: types.VolumeTypeVolume, Source: name, Target: Anchor, ReadOnly: readOnly})
 }
 
 // writes reports whether a service may write to a path of a node.

@@ -43,6 +43,8 @@ type service struct {
 	changes []func(*swarm.ContainerSpec)
 	// files and bytes count what travels with the service.
 	files, bytes int
+	// programs is set if one of these files can be executed.
+	programs bool
 }
 
 // Project rewrites a project in place. Its paths must be absolute, and its environment resolved. The error joins all reasons to refuse
@@ -61,6 +63,9 @@ func Project(loaded *types.Project) (Result, error) {
 	p.each(func(s *service) {
 		s.fileObjects()
 		s.mounts()
+		if s.programs { // after the mounts, which look for the project's own constraints
+			s.deploy().Placement.Constraints = append(s.deploy().Placement.Constraints, runsPrograms)
+		}
 		s.addresses()
 		s.privileges()
 		s.process()
@@ -68,12 +73,12 @@ func Project(loaded *types.Project) (Result, error) {
 		s.security()
 		s.traefik()
 		specs[s.Name] = func(spec *swarm.ServiceSpec) {
+			sortFiles(spec.TaskTemplate.ContainerSpec)
 			for _, change := range s.changes {
 				change(spec.TaskTemplate.ContainerSpec)
 			}
 		}
 	})
-	p.dropUnusedFiles()
 	return Result{Notes: p.notes, Specs: specs}, errors.Join(p.errs...)
 }
 

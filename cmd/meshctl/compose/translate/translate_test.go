@@ -70,7 +70,7 @@ func TestKeys(t *testing.T) {
 		{a: "volumes: [/var/run/docker.sock:/s, {type: bind, source: /srv, target: /t, read_only: true}]", want: "type:bind.*type:bind", not: "type:volume"},
 		{top: "include: [inc.yaml]", want: `/srv/c is a path on the node.* ./c is the volume`},
 		{a: "volumes: [/anon]", b: "volumes_from: [a:ro]", want: `source:a-anon.*source:a-anon-\w+,target:/anon,read_only:true`},
-		{a: "secrets: [s]", top: "secrets: {s: {file: conf/sub/empty}}", want: `empty-\w+,target:/run/secrets/s`, not: "secrets:"},
+		{a: "secrets: [s]", top: "secrets: {s: {file: conf/sub/empty}}", want: `empty-\w+,target:/run/secrets/s`, not: "source:s"},
 		{a: "container_name: one, hostname: two", b: "links: [a:three]", want: `aliases:.one,two,three`, not: "restart:true"},
 		{a: "links: [b:x], hostname: x", want: `refused services.a.links.0`},
 		{a: `restart: "no", shm_size: 1m`, want: `mesh.once:true.*/dev/shm:size=1048576`},

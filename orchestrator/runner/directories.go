@@ -1,0 +1,78 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// openDirectories lets the user of a new container write to the empty volumes that stand for directories of a Compose project. With
+// Compose, people prepare such a directory by hand, but a new volume belongs to root unless the image has its target.
+func (r *Runner) openDirectories(ctx context.Context, p plan, id string) error {
+	var names []string
+	for _, m := range p.Create.HostConfig.Mounts {
+		if o := m.VolumeOptions; o != nil && o.Labels[label.Directory] != "" && o.DriverConfig == nil && !m.ReadOnly {
+			names = append(names, m.Source)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	c, err := r.engine().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	if err != nil {
+		return convertError(err)
+	}
+	user, group, _ := strings.Cut(c.Container.Config.User, ":")
+	o, err := r.owners(ctx)
+	if err != nil || user == "" || user == "root" || user == "0" {
+		return err
+	}
+	for _, m := range c.Container.Mounts {
+		if m.Type == mount.TypeVolume && slices.Contains(names, m.Name) {
+			if err := o.giveIfEmpty(m.Source, user, group); err != nil {
+				return fmt.Errorf("give volume %s to the user %s: %w", m.Name, user, err)
+			}
+		}
+	}
+	return nil
+}
+
+// giveIfEmpty makes an empty directory writable for a user.
+func (o owners) giveIfEmpty(path, user, group string) error {
+	dir, err := os.Open(path)
+	if os.IsNotExist(err) { // meshd may run in a container without the volumes
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer dir.Close()
+	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
+		return err
+	}
+	var wanted file
+	if wanted.setOwner(user, group, 0) == nil {
+		uid, gid, err := o.onHost(wanted.uid, wanted.gid)
+		if err != nil {
+			return err
+		}
+		return dir.Chown(uid, gid)
+	}
+	// Only the image knows the ID for a name. If it has set an owner, that is likely the one.
+	root, _, rootErr := o.onHost(0, 0)
+	info, err := dir.Stat()
+	if err = cmp.Or(err, rootErr); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != root {
+		return err
+	}
+	return dir.Chmod(0o777)
+}
