@@ -10,10 +10,10 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
-// engineHasCDI reports whether the engine knows the Container Device Interface.
+// engineHasCDI reports whether the engine has the Container Device Interface on by default.
 func engineHasCDI() bool {
-	help, _ := exec.Command(lab.Engine, "--help").Output()
-	return strings.Contains(string(help), "--cdi-spec-dir") && strings.Contains(string(help), "--feature")
+	version, _ := exec.Command(lab.Engine, "--version").Output()
+	return string(version) >= "Docker version 28.3"
 }
 
 // cdiFlags returns the flags that give an engine a made-up GPU.
@@ -24,7 +24,7 @@ func (c *cluster) cdiFlags() string {
 	dir := c.t.TempDir()
 	os.WriteFile(filepath.Join(dir, "gpu.json"), []byte(`{"cdiVersion": "0.5.0", "kind": "example.com/gpu",
 		"devices": [{"name": "0", "containerEdits": {"deviceNodes": [{"path": "/dev/gpu0", "hostPath": "/dev/null"}]}}]}`), 0o644)
-	return " --feature cdi=true --cdi-spec-dir " + dir
+	return " --cdi-spec-dir " + dir
 }
 
 // testComposeKeys checks that the files and the GPU of a project arrive in its task.
