@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
 )
 
@@ -36,13 +37,7 @@ func (c composeStack) file(ctx context.Context) (*projects.File, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	f := &projects.File{Services: p.ServiceNames(), Disabled: p.DisabledServiceNames()}
-	for _, v := range p.WithoutUnnecessaryResources().Volumes {
-		if !v.External {
-			f.Volumes = append(f.Volumes, v.Name)
-		}
-	}
-	return f, nil
+	return &projects.File{Services: p.ServiceNames(), Disabled: p.DisabledServiceNames(), Volumes: translate.OwnVolumes(p)}, nil
 }
 
 // awaitStackRemoval replaces the waiting of Docker's `stack rm`, which does not see the tasks of removed services.

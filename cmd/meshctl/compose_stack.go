@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // composeStack makes the subcommands of `compose` that work on the deployed stack.
@@ -83,7 +84,7 @@ func (c composeStack) exec() *cobra.Command {
 }
 
 func (c composeStack) restart() *cobra.Command {
-	cmd := &cobra.Command{Use: "restart [SERVICE...]", Short: "Replace the tasks of the named services, or of all except jobs"}
+	cmd := &cobra.Command{Use: "restart [SERVICE...]", Short: "Replace the tasks of the named services, or of all that do not run to completion"}
 	return c.with(cmd, func(ctx context.Context, s projects.Stack, names []string) error {
 		services, err := s.Services(ctx, names...)
 		if err != nil {
@@ -91,7 +92,7 @@ func (c composeStack) restart() *cobra.Command {
 		}
 		var full []string
 		for _, service := range services {
-			if len(names) > 0 || service.JobStatus == nil {
+			if len(names) > 0 || service.JobStatus == nil && service.Spec.Labels[label.Once] != "true" {
 				full = append(full, service.Spec.Name)
 			}
 		}

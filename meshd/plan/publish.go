@@ -75,7 +75,12 @@ func publishAddrs(in local, labels map[string]string, port uint32) (addrs []neti
 	if list == "" && !given {
 		return nil, true
 	}
-	return selectAddrs(in, list), false
+	addrs = selectAddrs(in, list)
+	if in.PublishOn != "" && strings.HasSuffix(list, ","+publish.WithinDefault) {
+		allowed := selectAddrs(in, in.PublishOn)
+		addrs = slices.DeleteFunc(addrs, func(a netip.Addr) bool { return !slices.Contains(allowed, a) })
+	}
+	return addrs, false
 }
 
 // selectAddrs returns the addresses of the node that a list selects.

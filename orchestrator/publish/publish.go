@@ -13,6 +13,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
+// WithinDefault at the end of a list limits the other selectors to the node's default addresses. Earlier versions take it for an unknown interface.
+const WithinDefault = "within-default"
+
 // List returns the list of selectors for a port, and whether the labels of its service have one.
 func List(labels map[string]string, port uint32) (list string, given bool) {
 	if list, given = labels[label.Publish+"."+strconv.Itoa(int(port))]; !given {
@@ -27,7 +30,7 @@ func Places(labels map[string]string, port uint32) (places []string) {
 	if !given {
 		return nil
 	}
-	for item := range strings.SplitSeq(list, ",") {
+	for item := range strings.SplitSeq(strings.TrimSuffix(list, ","+WithinDefault), ",") {
 		if item = strings.TrimSpace(item); item == "lo" {
 			item = "127.0.0.1"
 		} else if strings.Contains(item, ":") {

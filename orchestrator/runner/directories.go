@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +38,8 @@ func (r *Runner) openDirectories(ctx context.Context, p plan, id string) error {
 		return err
 	}
 	for _, m := range c.Container.Mounts {
-		if m.Type == mount.TypeVolume && slices.Contains(names, m.Name) {
+		oneOff := p.Create.Config.Labels[label.OneOff] != "" // a command of another user must not take a volume from the replicas
+		if m.Type == mount.TypeVolume && slices.Contains(names, m.Name) && (!oneOff || o.rootOwns(m.Source)) {
 			if err := o.giveIfEmpty(m.Source, user, group); err != nil {
 				return fmt.Errorf("give volume %s to the user %s: %w", m.Name, user, err)
 			}
@@ -69,10 +69,15 @@ func (o owners) giveIfEmpty(path, user, group string) error {
 		return dir.Chown(uid, gid)
 	}
 	// Only the image knows the ID for a name. If it has set an owner, that is likely the one.
-	root, _, rootErr := o.onHost(0, 0)
-	info, err := dir.Stat()
-	if err = cmp.Or(err, rootErr); err != nil || int(info.Sys().(*syscall.Stat_t).Uid) != root {
-		return err
+	if !o.rootOwns(path) {
+		return nil
 	}
 	return dir.Chmod(0o777)
+}
+
+// rootOwns reports whether a file belongs to the root of containers.
+func (o owners) rootOwns(path string) bool {
+	root, _, rootErr := o.onHost(0, 0)
+	info, err := os.Stat(path)
+	return rootErr == nil && err == nil && int(info.Sys().(*syscall.Stat_t).Uid) == root
 }

@@ -150,6 +150,9 @@ func restrictPort(service map[string]any, port int, lists map[int]string) error 
 	default:
 		key = label.Publish
 	}
+	if list == anyIPv4 || list == anyIPv6 { // people write these out of habit, and not to override --publish-on
+		list += "," + publish.WithinDefault
+	}
 	setLabel(service, key, list)
 	return nil
 }

@@ -13,7 +13,7 @@ func TestPortsAreNoMoreOpenThanWritten(t *testing.T) {
 		`["127.0.0.1:1:80", "2:80"]`:                                   "2 map[mesh.publish.1:127.0.0.1]",
 		`["${BIND}:80", "${UNSET:-127.0.0.1}:1:80"]`:                   "1 map[mesh.publish.1:10.0.0.1,127.0.0.1]",
 		`["[::1]:1-2:80-81/udp"]`:                                      "2 map[mesh.publish.1:::1 mesh.publish.2:::1]",
-		`["0.0.0.0:1:80"]`:                                             "1 map[mesh.publish.1:0.0.0.0/0]",
+		`["0.0.0.0:1:80"]`:                                             "1 map[mesh.publish.1:0.0.0.0/0,within-default]",
 		`["0.0.0.0:1:80", "[::]:1:80"]`:                                "1 map[]",
 		`["127.0.0.1:1:80", "1:80"]`:                                   "1 map[]",
 		`["127.0.0.1::80", "10.0.0.1:1:81"]`:                           "2 map[mesh.publish:127.0.0.1 mesh.publish.1:10.0.0.1]",

@@ -38,6 +38,9 @@ func (o *Options) PrepareRun(ctx context.Context, dockerCLI command.Cli, service
 	if w := written.Deploy; !runs && w != nil && w.Mode != "" && w.Mode != "replicated" {
 		return "", fmt.Errorf(`service %s has the mode %s, so it cannot exist without tasks: run "meshctl compose up %[1]s" first`, service, w.Mode)
 	}
+	if runs {
+		fmt.Fprintf(dockerCLI.Err(), "Using %s as it is deployed; changes of the project and its files need \"meshctl compose up\" first.\n", service)
+	}
 	up.Idle = append(up.Idle, running...)
 	if err := o.Up(ctx, dockerCLI, up); err != nil || !up.Build || !runs || written.Build == nil {
 		return "", err

@@ -54,7 +54,7 @@ func (o *Options) Up(ctx context.Context, dockerCLI command.Cli, up UpOptions) e
 		return err
 	}
 	d := &projectDeploy{UpOptions: up}
-	d.RemoveOrphans = d.RemoveOrphans || utils.StringToBool(p.Environment["COMPOSE_REMOVE_ORPHANS"])
+	d.RemoveOrphans = d.RemoveOrphans || len(d.Idle) == 0 && utils.StringToBool(p.Environment["COMPOSE_REMOVE_ORPHANS"])
 	if err := d.choose(ctx, dockerCLI.Client(), p); err != nil || len(d.written.Services) == 0 {
 		return err
 	}

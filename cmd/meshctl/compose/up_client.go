@@ -15,6 +15,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -46,6 +47,9 @@ func (c *projectClient) ServiceCreate(ctx context.Context, o client.ServiceCreat
 func (c *projectClient) ServiceUpdate(ctx context.Context, id string, o client.ServiceUpdateOptions) (client.ServiceUpdateResult, error) {
 	d, name, task := c.deploy, c.deploy.local(o.Spec.Name), &o.Spec.TaskTemplate
 	old := d.deployed[name]
+	if err := translate.CheckUpdate(old, o.Spec); err != nil {
+		return client.ServiceUpdateResult{}, err
+	}
 	o.EncodedRegistryAuth = onlyLogin(o.EncodedRegistryAuth)
 	if cmp.Or(d.Pull, d.written.Services[name].PullPolicy) == types.PullPolicyAlways {
 		task.ContainerSpec.Image, o.QueryRegistry = o.Spec.Labels[convert.LabelImage], true

@@ -3,7 +3,6 @@ package projects
 import (
 	"context"
 	"fmt"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,7 +23,13 @@ var placeholder = regexp.MustCompile(`{{.*?}}`)
 
 // yields reports whether a name, which may be a template, can stand for a volume.
 func yields(template, volume string) bool {
-	match, _ := path.Match(placeholder.ReplaceAllString(template, "*"), volume) // an invalid name matches nothing
+	pattern := placeholder.ReplaceAllStringFunc(template, func(field string) string {
+		if strings.Contains(field, ".Slot") {
+			return `\E(\d+|[a-z0-9]{25})\Q` // a task without a slot has the ID of its node
+		}
+		return `\E.+\Q`
+	})
+	match, _ := regexp.MatchString(`^\Q`+pattern+`\E$`, volume) // an invalid name matches nothing
 	return match
 }
 

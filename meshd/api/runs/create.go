@@ -66,6 +66,7 @@ func specOf(v *store.View, s *store.Service, req report.RunRequest) (*store.Spec
 	}
 	t, c := &spec.Template, spec.Template.ContainerSpec
 	delete(c.Labels, label.PreStart)
+	c.Labels["traefik.enable"] = "false" // a Traefik that watches the engine would send requests to it
 	c.Labels[label.OneOff] = fmt.Sprintf("%dx%d", req.Width, req.Height)
 	c.TTY, c.OpenStdin = req.TTY, req.Stdin
 	t.LogDriver = &swarm.Driver{Name: "none"} // the output may be the dump of a database

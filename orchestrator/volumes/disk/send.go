@@ -13,6 +13,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/bulk"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes/mirror"
 )
@@ -98,6 +99,9 @@ func (n *Node) describe(ctx context.Context, c call, name string) (s source, err
 
 // checkMovable returns an error for volumes that name a path. It may hold something else on another node, and a worker must not choose it.
 func (s Spec) checkMovable(name string) error {
+	if s.Labels[label.Directory] == "/" {
+		return rpc.Errorf(errdefs.ErrNotImplemented, "volume %s stands for paths of its node, which cannot move: copy them yourself, and add a constraint for the new node", name)
+	}
 	if s.mounted() {
 		return rpc.Errorf(errdefs.ErrNotImplemented, "volume %s is bound to %.200q on its node and cannot move; use \"meshctl volume export\" and \"import\"", name, s.Options["device"])
 	}

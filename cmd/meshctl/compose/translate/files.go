@@ -29,8 +29,8 @@ const tooMuch = "copy it into the image, or use a named volume and fill it with 
 
 // Files that match these become secrets, whose data the API never returns.
 var (
-	secretName = regexp.MustCompile(`(?i)secret|passw|credential|token|^~|\.env\b|(\b|_)key(s|file|tab|store)?\b|\.(p12|pfx|jks)$`)
-	secretText = regexp.MustCompile(`(?i)PRIVATE KEY|requirepass|identified by|password\s+['"]|://[^/\s:]*:[^/\s]+@|(pass(word|wd)|secret|token|(api|private|access)[_-]?key)\w*['"]?\s*[:=>,]`)
+	secretName = regexp.MustCompile(`(?i)secret|passw|userlist|credential|token|^~|\.env\b|(\b|_)key(s|file|tab|store)?\b|\.(p12|pfx|jks|acl)$`)
+	secretText = regexp.MustCompile(`(?i)PRIVATE KEY|requirepass|identified by|password\s+['"]|://[^/\s:]*:[^/\s]+@|(pass|secret|token|(api|private|access)[_-]?key)\w*['"]?\s*[:=>,]`)
 	numericIDs = regexp.MustCompile(`^(\d+)(?::(\d+))?$`)
 )
 
@@ -38,7 +38,18 @@ var (
 type parcel struct {
 	key, source, target string
 	secret              bool
+	// closed has the permissions of those who cannot enter a directory above the file. Directories themselves arrive open.
+	closed fs.FileMode
 }
+
+// enclosed is a file without some of its permissions.
+type enclosed struct {
+	fs.FileInfo
+	closed fs.FileMode
+}
+
+// Mode implements fs.FileInfo.
+func (e enclosed) Mode() fs.FileMode { return e.FileInfo.Mode() &^ e.closed }
 
 func (s *service) send(c parcel) {
 	if err := s.sendPart(c, "."); err != nil {
@@ -56,7 +67,7 @@ func (s *service) sendPart(c parcel, part string) error {
 	case s.files > maxFiles:
 		return fmt.Errorf("with %s, more than %d files would travel with the service: %s", s.p.shown(c.source), maxFiles, tooMuch)
 	case info.Mode().IsRegular():
-		return s.sendFile(parcel{source: source, target: target, secret: c.secret}, shown, info)
+		return s.sendFile(parcel{source: source, target: target, secret: c.secret, closed: c.closed}, shown, info)
 	case !info.IsDir():
 		return fmt.Errorf("%s is a socket, a pipe or a device, and cannot travel: mount an absolute path of the node", shown)
 	}
@@ -66,6 +77,11 @@ func (s *service) sendPart(c parcel, part string) error {
 	}
 	if part == "." || len(entries) == 0 {
 		s.Tmpfs = append(s.Tmpfs, target+":ro,mode=755")
+	}
+	for _, class := range []fs.FileMode{0o070, 0o007} {
+		if info.Mode()&class&0o111 == 0 {
+			c.closed |= class
+		}
 	}
 	for _, e := range entries {
 		switch next := path.Join(part, e.Name()); {
@@ -104,6 +120,7 @@ func (s *service) sendFile(c parcel, shown string, info fs.FileInfo) error {
 		return fmt.Errorf("with %s, more than %d MiB would travel with the service: %s", shown, limits.TaskFiles>>20, tooMuch)
 	}
 	ref := types.FileReferenceConfig{Source: s.p.nameFor(shown), Target: c.target}
+	info = enclosed{info, c.closed}
 	s.setAccess(&ref, info, runtime.GOOS)
 	s.programs = s.programs || *ref.Mode&0o111 != 0 && program.Match(data)
 	switch secret := c.secret || info.Mode()&0o004 == 0 || secretName.MatchString(shown) || secretText.Match(data); {

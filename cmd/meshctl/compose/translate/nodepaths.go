@@ -17,6 +17,9 @@ import (
 // systemPath matches paths that belong to a node's system. They hold no data of the project, and an empty directory cannot replace them.
 var systemPath = regexp.MustCompile(`^/((dev|proc|sys|run|var/run|lib/modules|var/lib/docker)(/.*)?|etc|etc/localtime|var/log|tmp|)$`)
 
+// oneNode matches the constraints that allow only one node.
+var oneNode = regexp.MustCompile(`^\s*node\.(id|hostname)\s*==`)
+
 // nodePath translates a bind mount of an absolute path.
 func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 	if v.Bind != nil && v.Bind.SELinux != "" {
@@ -27,7 +30,7 @@ func (s *service) nodePath(key string, v types.ServiceVolumeConfig) {
 		return
 	}
 	switch d := s.deploy(); {
-	case len(d.Placement.Constraints) > 0 || strings.HasPrefix(d.Mode, "global") || d.Labels[label.Volume] == "anywhere" || !s.p.writes(v.Source):
+	case slices.ContainsFunc(d.Placement.Constraints, oneNode.MatchString) || strings.HasPrefix(d.Mode, "global") || d.Labels[label.Volume] == "anywhere" || !s.p.writes(v.Source):
 		s.note(key, "%s is a path on the node that runs the task", v.Source)
 	case !s.single():
 		s.note(key, "%s must exist on the nodes, and each has its own: to keep the replicas on one node, add a constraint", v.Source)

@@ -129,6 +129,27 @@ func (s *service) mounted(target string) bool {
 		slices.ContainsFunc(s.Secrets, func(c types.ServiceSecretConfig) bool { return c.Target == target })
 }
 
+// OwnVolumes returns the full names of the named and anonymous volumes of the active services, without the external ones. They may be templates.
+func OwnVolumes(p *types.Project) (names []string) {
+	for _, s := range p.Services {
+		for _, m := range s.Volumes {
+			switch v := p.Volumes[m.Source]; {
+			case m.Type != types.VolumeTypeVolume, bool(v.External):
+			case m.Source == "":
+				names = append(names, p.Name+"_"+anonymousVolume(p, s.Name, m.Target))
+			default:
+				names = append(names, strings.ReplaceAll(v.Name, "{{.Service.Name}}", p.Name+"_"+s.Name))
+			}
+		}
+	}
+	return names
+}
+
+// anonymousVolume returns the key of the volume that a single replica gets for a mount without a source.
+func anonymousVolume(p *types.Project, service, target string) string {
+	return (&project{Project: p}).nameFor(service + ":" + target)
+}
+
 // inheritVolumes names anonymous volumes, which Compose keeps when it replaces a container, and resolves volumes_from.
 func (p *project) inheritVolumes() {
 	p.each(func(s *service) {
@@ -136,7 +157,7 @@ func (p *project) inheritVolumes() {
 			switch {
 			case v.Type != types.VolumeTypeVolume || v.Source != "":
 			case s.single():
-				s.Volumes[i].Source = p.nameFor(s.Name + ":" + v.Target)
+				s.Volumes[i].Source = anonymousVolume(p.Project, s.Name, v.Target)
 				add(&p.Volumes, s.Volumes[i].Source, types.VolumeConfig{})
 			default:
 				s.note(fmt.Sprint("volumes.", i), "each new task gets an empty volume at %s: to keep data, use a volume with {{.Task.Slot}} in its name", v.Target)
