@@ -30,7 +30,7 @@ func Places(labels map[string]string, port uint32) (places []string) {
 	if !given {
 		return nil
 	}
-	for item := range strings.SplitSeq(strings.TrimSuffix(list, ","+WithinDefault), ",") {
+	for item := range strings.SplitSeq(strings.TrimSuffix(list, "/0,"+WithinDefault), ",") {
 		if item = strings.TrimSpace(item); item == "lo" {
 			item = "127.0.0.1"
 		} else if strings.Contains(item, ":") {

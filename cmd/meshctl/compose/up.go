@@ -171,7 +171,8 @@ func (d *projectDeploy) writes(s types.ServiceConfig, m mount.Mount) bool {
 		source = within(d.written.WorkingDir, expandHome(o.Labels[label.Directory]))
 	}
 	return len(s.VolumesFrom) > 0 || slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool {
-		return !v.ReadOnly && (filepath.Clean(v.Source) == filepath.Clean(source) || d.written.Volumes[v.Source].Name == m.Source)
+		anonymous := v.Source == "" && v.Target == m.Target
+		return !v.ReadOnly && (anonymous || filepath.Clean(v.Source) == filepath.Clean(source) || d.written.Volumes[v.Source].Name == m.Source)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // ListOptions are the flags of "compose ps".
@@ -80,6 +81,10 @@ func (s Stack) rowOf(service swarm.Service, t swarm.Task) *row {
 	if c := t.Status.ContainerStatus; c != nil {
 		r.ExitCode = c.ExitCode
 	}
+	neverRan := r.ExitCode == 0 && (t.Status.State == swarm.TaskStateFailed || t.Status.State == swarm.TaskStateRejected)
+	if neverRan {
+		r.ExitCode = 128 // as in the engine
+	}
 	switch age := units.HumanDuration(time.Since(t.Status.Timestamp)); {
 	case ended(t):
 		r.State, r.Status = "exited", fmt.Sprintf("Exited (%d) %s ago", r.ExitCode, age)
@@ -90,7 +95,7 @@ func (s Stack) rowOf(service swarm.Service, t swarm.Task) *row {
 	default:
 		r.State, r.Status = "created", "Starting"
 	}
-	if t.Status.Err != "" && r.ExitCode <= 0 {
+	if tasklife.Problem(t.Status) != "" && (r.ExitCode <= 0 || neverRan) {
 		r.Status += ": " + t.Status.Err
 	}
 	if r.State == "running" && t.Labels[label.OneOff]+t.Labels[label.PreStart] == "" {

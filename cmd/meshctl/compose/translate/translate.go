@@ -34,6 +34,8 @@ type project struct {
 	errs  []error
 	// directories has the names of the volumes that stand for directories of this machine, by absolute path.
 	directories map[string]string
+	// writable lists those of them that a service mounts without :ro.
+	writable []string
 }
 
 // service is a service during its translation.

@@ -66,6 +66,7 @@ func TestKeys(t *testing.T) {
 		{a: "volumes: [./data:/d]", b: "volumes: ['${PWD}/data/:/e']", want: `data-c2bbd0a0,target:/d.*data-c2bbd0a0,target:/e.*mesh.directory:./data`},
 		{a: "volumes: [./kept:/k, ~/x:/x, ./conf.d:/c]", want: `kept is the volume.*~/x is the volume.*conf.d is the volume`},
 		{a: "volumes: [./data:/d]", b: "profiles: [x], volumes: [./data/sub:/e]", want: `source:data-sub-\w+,target:/d/sub`},
+		{a: "volumes: [./data:/d:ro]", b: "volumes: [./data/sub:/e]", want: `/d:ro,mode=755.*target:/d/sub`, not: "target:/d,"},
 		{a: "volumes: ['${DIR}/data:/d']", want: `stays there.*mesh.volume.move:false.*type:bind`},
 		{a: "volumes: [/var/run/docker.sock:/s, {type: bind, source: /srv, target: /t, read_only: true}]", want: "type:bind.*type:bind", not: "type:volume"},
 		{top: "include: [inc.yaml]", want: `/srv/c is a path on the node.* ./c is the volume`},

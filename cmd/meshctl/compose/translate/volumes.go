@@ -53,6 +53,9 @@ func (p *project) findDirectories() {
 		for _, v := range s.Volumes {
 			if p.isLocal(v) && isEmpty(v.Source) && !mustExist(v) {
 				add(&p.directories, filepath.Clean(v.Source), p.nameFor(p.shown(v.Source)))
+				if !v.ReadOnly {
+					p.writable = append(p.writable, filepath.Clean(v.Source))
+				}
 			}
 		}
 	}
@@ -113,6 +116,11 @@ func (s *service) localPath(key string, v types.ServiceVolumeConfig) {
 
 func (s *service) directoryVolume(key, dir, target string, readOnly bool) {
 	name, shown := s.p.directories[dir], s.p.shown(dir)
+	written := slices.ContainsFunc(s.p.writable, func(outer string) bool { _, inside := below(outer, dir); return inside })
+	if !written && slices.ContainsFunc(s.Volumes, func(v types.ServiceVolumeConfig) bool { return strings.HasPrefix(v.Target, target+"/") }) {
+		s.Tmpfs = append(s.Tmpfs, target+":ro,mode=755") // the engine cannot create the inner mount points in a read-only volume
+		return
+	}
 	add(&s.p.Volumes, name, types.VolumeConfig{Labels: types.Labels{label.Directory: shown}})
 	// A writer lets the engine copy from the image, which also gives the volume the owner that the image expects.
 	s.Volumes = append(s.Volumes, types.ServiceVolumeConfig{
