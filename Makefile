@@ -209,6 +209,17 @@ test-traefik-move: setup build acme-server traefik
 test-traefik-labels: traefik
 	go test ./meshd/web/proxy -count=1 -run 'TestLabels.*Traefik' -traefik.compare="$${TRAEFIK:-$(CURDIR)/build/bench/conda/bin/traefik}"
 
+# Containers get the same environment, command, mounts and ports as from Docker Compose, which comes from conda-forge unless COMPOSE names it.
+COMPOSE ?= $(CURDIR)/build/compose/bin/docker-compose
+.PHONY: test-compose bench-compose
+test-compose: setup build engine
+	[ -x "$(COMPOSE)" ] || micromamba create -q -y -p "$(CURDIR)/build/compose" -c conda-forge docker-compose
+	@test/compose/compare.sh "$(COMPOSE)"
+
+# compose up beside stack deploy, for a project without changes.
+bench-compose: setup build engine manual-servers
+	@test/docs/lab.sh -- "$(CURDIR)/test/compose/bench.sh"
+
 # A year of renewals with a changed email address, a lost node and a failing authority, in three minutes.
 test-renewals: acme-server
 	go test ./meshd/web/certificates -count=1 -run TestYear -certificates.day=500ms

@@ -1,0 +1,3 @@
+FROM busybox
+ENV UNSET=image
+ENTRYPOINT ["false"]
