@@ -45,6 +45,9 @@ func (p *project) aliases() {
 			p.alias(s.Name, key, s.Hostname)
 		}
 		s.ContainerName = ""
+		if strings.Contains(s.Name, ".") {
+			p.refuse("services."+s.Name, "the name of a service cannot have a dot: rename it, and add `hostname: %s` to keep its DNS name", s.Name)
+		}
 	})
 	p.each(func(s *service) {
 		for i, link := range s.Links {

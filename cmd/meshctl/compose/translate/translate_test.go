@@ -73,6 +73,7 @@ func TestKeys(t *testing.T) {
 		{a: "volumes: [/anon]", b: "volumes_from: [a:ro]", want: `source:a-anon.*source:a-anon-\w+,target:/anon,read_only:true`},
 		{a: "secrets: [s]", top: "secrets: {s: {file: conf/sub/empty}}", want: `empty-\w+,target:/run/secrets/s`, not: "source:s"},
 		{a: "container_name: one, hostname: two", b: "links: [a:three]", want: `aliases:.one,two,three`, not: "restart:true"},
+		{top: " c.test: {image: i}", want: `refused services.c.test: .*hostname: c.test`},
 		{a: "links: [b:x], hostname: x", want: `refused services.a.links.0`},
 		{a: `restart: "no", shm_size: 1m`, want: `mesh.once:true.*/dev/shm:size=1048576`},
 		{a: `restart: "no", expose: [80]`, want: `condition:none`, not: "expose|mesh.once"},
