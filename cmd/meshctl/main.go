@@ -8,12 +8,15 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/sirupsen/logrus"
 )
 
 func main() {
 	if code, ran := reexec(); ran {
 		os.Exit(code)
 	}
+	logrus.SetFormatter(&libraryWarnings{})
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal terminates the process if the command does not react to the first
 	err := run(ctx, os.Args[1:])
