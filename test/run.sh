@@ -78,7 +78,7 @@ step "end to end, on Engine 20.10" with_engine old-engine tests $verbose -parall
 step "updates and migrations without lost calls" with_engine engine tests $verbose -p 1 ./test/churn ./test/migration
 step "drills with databases" with_engine engine tests $verbose ./test/apps
 # The quick guides. make test-manual runs all of them.
-step "guides of the manual" test/docs/lab.sh source stacks volumes jobs order http http-access traefik publishing multicast policy data-path api backups upgrades lab
+step "guides of the manual" test/docs/lab.sh compose source stacks volumes jobs order http http-access traefik publishing multicast policy data-path api backups upgrades lab
 step "packages that ran in the background" end_background
 # Many tests wait for timers, so that more packages than processors can run at the same time.
 step "packages that need the kernel or real time" with_engine engine tests -p $(($(nproc) * 2)) "${heavy[@]}"

@@ -12,7 +12,8 @@ import (
 
 // notRun has the blocks of commands that no script names, or their pages, with the reason.
 var notRun = map[string]string{
-	"README.md#meshd":    "this is make test, and the demo checks itself",
+	"README.md#meshd":    "docs/compose.md has the same command, with a project",
+	"README.md#meshd-2":  "this is make test, and the demo checks itself",
 	"docs/benchmarks.md": "benchmarks take minutes, and fail on busy machines",
 }
 
