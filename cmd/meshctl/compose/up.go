@@ -22,6 +22,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // UpOptions says what Up deploys, and how.
@@ -45,6 +46,8 @@ type projectDeploy struct {
 	written *types.Project
 	// deployed has the services of the stack, by their names in the project.
 	deployed map[string]swarm.ServiceSpec
+	// stopped lists those of them that have ended and are not restarted. As in Compose, Up starts them again.
+	stopped []string
 }
 
 // Up builds the missing images of the project, deploys it as a stack, and waits for the result.
@@ -98,16 +101,32 @@ func (d *projectDeploy) choose(ctx context.Context, api client.APIClient, p *typ
 			return fmt.Errorf("--scale %s=%d: it needs one of the services to deploy, and a number that is not negative", name, n)
 		}
 	}
-	list, err := api.ServiceList(ctx, client.ServiceListOptions{Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
+	list, err := api.ServiceList(ctx, client.ServiceListOptions{Status: true, Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
 	d.deployed = map[string]swarm.ServiceSpec{}
 	for _, s := range list.Items {
 		name := d.local(s.Spec.Name)
 		d.deployed[name] = s.Spec
+		if stopped, err := hasStopped(ctx, api, s); err != nil {
+			return err
+		} else if stopped {
+			d.stopped = append(d.stopped, name)
+		}
 		if slices.Contains(d.Idle, name) && !hasReplicas(s.Spec, 0) {
 			d.written = d.written.WithServicesDisabled(name)
 		}
 	}
 	return err
+}
+
+// hasStopped reports whether all tasks of a service have ended for good, although it is not meant to run once.
+func hasStopped(ctx context.Context, api client.APIClient, s swarm.Service) (bool, error) {
+	if n := s.ServiceStatus; n == nil || n.RunningTasks > 0 || n.DesiredTasks == 0 || s.JobStatus != nil || s.Spec.Labels[label.Once] == "true" {
+		return false, nil
+	}
+	tasks, err := api.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", s.ID)})
+	replicas := slices.DeleteFunc(tasks.Items, func(t swarm.Task) bool { return t.Labels[label.PreStart]+t.Labels[label.OneOff] != "" })
+	live := func(t swarm.Task) bool { return tasklife.Before(t.Status.State, swarm.TaskStateComplete) }
+	return len(replicas) > 0 && !slices.ContainsFunc(replicas, live), err
 }
 
 // run passes the stack through "stack deploy".

@@ -57,7 +57,7 @@ func (c *projectClient) ServiceUpdate(ctx context.Context, id string, o client.S
 	if was := old.TaskTemplate.Placement; was != nil && task.Placement != nil && !o.QueryRegistry {
 		task.Placement.Platforms = was.Platforms // they came with the digest
 	}
-	if d.ForceRecreate && (len(d.Services) == 0 || slices.Contains(d.Services, name)) {
+	if slices.Contains(d.stopped, name) || d.ForceRecreate && (len(d.Services) == 0 || slices.Contains(d.Services, name)) {
 		task.ForceUpdate++
 	}
 	result, err := c.APIClient.ServiceUpdate(ctx, id, o)

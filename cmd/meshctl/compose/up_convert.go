@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
 	"github.com/meshd/meshd/cmd/meshctl/images"
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // convert fills the stack with the chosen services, and returns their project. It translates all active services, because one may change
@@ -28,7 +29,7 @@ func (d *projectDeploy) convert(r *stackConfig, p *types.Project) (*types.Projec
 	if p, err = p.WithSelectedServices(d.written.ServiceNames(), types.IgnoreDependencies); err != nil {
 		return nil, err
 	}
-	p = p.WithoutUnnecessaryResources()
+	p = withoutUnused(p)
 	if err := r.fill(p); err != nil {
 		return nil, err
 	}
@@ -47,6 +48,21 @@ func (d *projectDeploy) convert(r *stackConfig, p *types.Project) (*types.Projec
 		}
 	}
 	return p, nil
+}
+
+// withoutUnused drops the objects that no service needs. The labels of a route may name secrets that no task mounts.
+func withoutUnused(p *types.Project) *types.Project {
+	out := p.WithoutUnnecessaryResources()
+	for _, s := range p.Services {
+		for key, value := range cmp.Or(s.Deploy, &types.DeployConfig{}).Labels {
+			for name, secret := range p.Secrets {
+				if strings.HasPrefix(key, label.HTTP+".") && (strings.Contains(value, name) || strings.Contains(value, cmp.Or(secret.Name, name))) {
+					out.Secrets[name] = secret
+				}
+			}
+		}
+	}
+	return out
 }
 
 // prepare applies the flags to a service, and removes the keys to which Up itself gives an effect.
