@@ -3,7 +3,7 @@ package main
 import (
 	"sync"
 
-	"github.com/sirupsen/logrus"
+	"github.com/sirupsen/logrus" //nolint:depguard // compose-go warns through it
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 )

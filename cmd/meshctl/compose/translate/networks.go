@@ -163,7 +163,7 @@ func (s *service) addresses() {
 	var all []string
 	for _, key := range sorted(s.Networks) {
 		on := s.Networks[key]
-		for _, address := range strings.Fields(on.Ipv4Address + " " + on.Ipv6Address) {
+		for address := range strings.FieldsSeq(on.Ipv4Address + " " + on.Ipv6Address) {
 			all = append(all, s.p.Networks[key].Name+"="+address)
 			s.note("networks."+key, "%s is the virtual IP of the service: others reach it there, but its task listens on and connects from another address", address)
 		}
