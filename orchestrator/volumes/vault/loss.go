@@ -2,6 +2,7 @@ package vault
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/meshd/meshd/orchestrator/store"
@@ -24,8 +25,8 @@ func compare(entries []entry, accepted string) {
 	}
 }
 
-// shrunkMoments returns the times, in Unix nanoseconds, at which a volume of a backup's group had shrunk. open reports whether one of them
-// has a loss that still waits for the user. Volumes are restored together, so all must keep the same moments.
+// shrunkMoments returns the times, in Unix nanoseconds, at which a volume of a backup's group had shrunk or has no backup. open reports
+// whether one of them has a loss that still waits for the user. Volumes are restored together, so all must keep the same moments.
 func (v *Vault) shrunkMoments(ctx context.Context, t target, path string, entries []entry) (moments map[int64]bool, open bool, err error) {
 	moments, group := map[int64]bool{}, map[string]bool{path: true}
 	for _, e := range entries {
@@ -38,8 +39,12 @@ func (v *Vault) shrunkMoments(ctx context.Context, t target, path string, entrie
 		if r := v.summary(member); err != nil || r.Current().Loss.After != "" {
 			return nil, true, err
 		}
+		whole := map[int64]bool{}
 		for _, e := range list {
-			if retention.Shrunk(e.VolumeBackup) {
+			whole[e.Time.UnixNano()] = !retention.Shrunk(e.VolumeBackup)
+		}
+		for _, e := range entries { // a shrunk backup of the member may have expired already
+			if !whole[e.Time.UnixNano()] && (member == path || slices.Contains(strings.Fields(e.Group), member)) {
 				moments[e.Time.UnixNano()] = true
 			}
 		}
