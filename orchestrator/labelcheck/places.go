@@ -40,7 +40,7 @@ var known = map[place][]string{
 		label.Schedule, label.ScheduleTimezone, label.ScheduleConcurrency, label.ScheduleMissed, label.ScheduleHistory,
 		label.HTTPHost, label.HTTPPath, label.HTTPPort, label.HTTPTLS, label.HTTPAuth, label.HTTPAllow, label.HTTPUsers, label.HTTPForwardAuth,
 	},
-	onTask:      {label.Privileged, label.Devices, label.EngineSocket, label.Files},
+	onTask:      {label.Privileged, label.Devices, label.EngineSocket, label.Files, label.OneOff},
 	onContainer: {label.AllowFrom, label.AllowTo, label.Policy, netopt.Task}, // tools that copy a container also copy the last
 	onVolume:    {label.Directory},
 	onNetwork:   {label.Policy},

@@ -127,7 +127,7 @@ func (a attachment) wait(ctx context.Context) (err error) {
 			}
 		case <-a.exit.Result:
 			exited = true
-		case <-a.exit.Error: //nolint:errcheck // the status of the task has the result
+		case <-a.exit.Error: //nolint:errcheck // any error means that the connection is gone
 			err = lost("the node")
 		case sig := <-a.signals:
 			if interrupted || sig != os.Interrupt {
