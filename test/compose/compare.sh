@@ -21,6 +21,9 @@ outside() { nsenter --net="/run/netns/$MESHD_LAB-client" "$@"; }
 with_compose() { DOCKER_HOST=unix:///run/meshd/$MESHD_LAB/node1/docker.sock outside "$compose" "$@"; }
 with_meshctl() { outside meshctl compose "$@"; }
 
+# A node removes unused networks from its engine with a delay, and Compose would take one with the right name for its own.
+no_networks() { ! docker --host "unix:///run/meshd/$MESHD_LAB/node1/docker.sock" network ls --format '{{.Name}}' | grep _; }
+
 # open_ports prints from where each port of node1 can be called.
 open_ports() {
 	local port get=(curl --silent --output /dev/null --noproxy '*' --max-time 3)
@@ -66,6 +69,7 @@ for project in "$PWD"/projects/*; do
 	for client in meshctl compose; do
 		check "${project##*/}: up with $client" observe "$client"
 		check "${project##*/}: down with $client" "with_$client" down --volumes
+		check "${project##*/}: its networks have left the engine" within no_networks
 	done
 	# Compose keeps the CR of Windows in a value of several lines. meshctl reads both forms of a file alike.
 	check "${project##*/}: both give the same" diff <(sed '/LINES=/s/\r//' "$project.compose") "$project.meshctl"
