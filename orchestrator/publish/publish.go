@@ -91,9 +91,9 @@ func isDevice(s string) bool {
 	return s != "" && s != "." && s != ".." && len(s) <= longest && !strings.ContainsAny(s, "/: \t\n")
 }
 
-// Selects reports whether the selector includes an address of an interface.
+// Selects reports whether the selector includes an address of an interface. device is empty for an address without one.
 func (s Selector) Selects(device string, a netip.Addr) bool {
-	return s.device == device || s.prefix.Contains(a)
+	return s.device != "" && s.device == device || s.prefix.Contains(a)
 }
 
 // Loopback reports whether the selector includes connections from the node's own processes.

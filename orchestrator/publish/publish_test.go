@@ -44,3 +44,11 @@ func FuzzDisjoint(f *testing.F) {
 		}
 	})
 }
+
+func TestAddressWithoutAnInterface(t *testing.T) {
+	for list, want := range map[string]bool{"127.0.0.1": false, "10.0.0.0/8": false, "eth0": false, "192.0.2.0/24": true} {
+		if s, _ := Parse(list); s[0].Selects("", netip.MustParseAddr("192.0.2.1")) != want {
+			t.Errorf("%s selects an anycast address: %v, want %v", list, !want, want)
+		}
+	}
+}
