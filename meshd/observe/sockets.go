@@ -176,6 +176,9 @@ func takesConnections(s ipvs.State, k ipvs.Key, l Socket) bool {
 		return false
 	}
 	at := l.Addr.Addr()
+	if at.Is4() && at.IsLoopback() && at != netip.AddrFrom4([4]byte{127, 0, 0, 1}) {
+		return false // load balancers leave these alone, such as 127.0.0.53 of systemd-resolved
+	}
 	if !k.Everywhere() {
 		return at == k.VIP || at.IsLoopback() && k.VIP.IsLoopback() || at.IsUnspecified() && (at.Is6() || k.VIP.Is4())
 	}
