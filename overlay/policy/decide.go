@@ -14,6 +14,17 @@ type End struct {
 	External, Node bool
 	// Names are the DNS names for which the other end got this address.
 	Names []string
+
+	visitorPorts []Ports
+}
+
+// PortsAt returns the ports that a rule for a DNS name opens at a destination. The owner of a name can point it at a node, so there a rule
+// without ports opens only those for visitors.
+func (r Rule) PortsAt(destination End) []Ports {
+	if destination.Node && r.Ports == (Ports{}) && len(destination.visitorPorts) > 0 {
+		return destination.visitorPorts
+	}
+	return []Ports{r.Ports}
 }
 
 // Verdict is what happens to a new connection. Later constants are stricter.
@@ -118,7 +129,8 @@ func (r request) matches(rule Rule) bool {
 	case Range:
 		return end.External && p.Range.Contains(end.Addr)
 	case Name:
-		return end.External && slices.ContainsFunc(end.Names, p.MatchesName)
+		return end.External && slices.ContainsFunc(end.Names, p.MatchesName) &&
+			slices.ContainsFunc(rule.PortsAt(end), func(open Ports) bool { return open.Contains(r.protocol, r.port) })
 	case Node, Proxy:
 		return end.Node
 	case Outside:

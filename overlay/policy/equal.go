@@ -20,5 +20,5 @@ func (s State) Equal(t State) bool {
 // SameOutside reports whether two states differ at most in their workloads.
 func (s State) SameOutside(t State) bool {
 	return s.IngressVNI == t.IngressVNI && slices.Equal(s.Gateways, t.Gateways) && slices.Equal(s.Nodes, t.Nodes) &&
-		slices.Equal(s.Restricted, t.Restricted) && slices.Equal(s.Routes, t.Routes)
+		slices.Equal(s.Restricted, t.Restricted) && slices.Equal(s.Routes, t.Routes) && slices.Equal(s.VisitorPorts, t.VisitorPorts)
 }

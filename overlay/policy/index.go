@@ -45,9 +45,14 @@ func (x *Index) Ends(c Connection) (source, destination End) {
 	case c.Inbound:
 		source = End{Addr: from, External: true, Node: s.isNode(from)}
 	default:
-		destination = End{Addr: to, External: true, Node: s.isNode(to)}
+		destination = s.Destination(to)
 	}
 	return source, destination
+}
+
+// Destination returns the far end of a connection that leaves through the ingress network, without DNS names.
+func (s State) Destination(a netip.Addr) End {
+	return End{Addr: a, External: true, Node: s.isNode(a), visitorPorts: s.VisitorPorts}
 }
 
 func (s State) isNode(a netip.Addr) bool {

@@ -9,6 +9,8 @@ type State struct {
 	Gateways   []netip.Addr
 	// Nodes are the other addresses of this node, and those of the other nodes.
 	Nodes []netip.Addr
+	// VisitorPorts are the ports of nodes that are meant for visitors; see Rule.PortsAt. A state that an earlier version saved has none.
+	VisitorPorts []Ports `json:",omitempty"`
 	// Restricted are ranges that a workload reaches only if it has a rule for a range within them.
 	Restricted []netip.Prefix
 	// Workloads are those on the node's networks, sorted by ID. They are never modified, so an equal pointer means no change.

@@ -100,7 +100,7 @@ func (k *task) trim(needed int, uses map[use]bool) {
 func (k *task) remove(keep int, uses map[use]bool, matches func(entry) bool) {
 	needed, seen := map[int]bool{}, map[policy.Grant]bool{}
 	for i, e := range slices.Backward(k.Entries) {
-		for _, g := range k.grants(e.fact) {
+		for _, g := range k.grants(e.fact, policy.State{}) { // one for each rule is enough here
 			if uses[use{g.Workload, g.Addr}] && !seen[g] {
 				needed[i], seen[g] = true, true
 			}

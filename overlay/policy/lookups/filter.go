@@ -65,14 +65,13 @@ func (t *Table) apply() error {
 
 // setState gives each task its workload. The caller holds t.kernel.
 func (t *Table) setState(s policy.State) {
-	t.state = s
 	var search []string
 	if len(s.Workloads) > 0 {
 		search = t.cfg.Search()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.search = search
+	t.state, t.search = s, search
 	for _, k := range t.tasks {
 		k.Workload = nil
 	}
@@ -94,7 +93,7 @@ func (t *Table) setFilter() error {
 			continue
 		}
 		for f := range k.known {
-			for _, g := range k.grants(f) {
+			for _, g := range k.grants(f, t.state) {
 				want[g] = true
 			}
 		}

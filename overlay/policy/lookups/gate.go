@@ -142,7 +142,7 @@ func (t *Table) add(k *task, a answer) (missing map[policy.Grant]bool, room bool
 	}
 	missing = map[policy.Grant]bool{}
 	for _, f := range a.facts {
-		for _, g := range k.grants(f) {
+		for _, g := range k.grants(f, t.state) {
 			if !t.granted[g] {
 				missing[g] = true
 			}

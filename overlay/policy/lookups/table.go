@@ -51,7 +51,7 @@ type Table struct {
 	// it only for a new grant.
 	kernel    sync.Mutex
 	filter    policy.Filter
-	state     policy.State
+	state     policy.State // changes under both locks
 	expired   time.Time
 	onConfine func(task string) error
 	// given are the grants of the last Set. They keep their order, so that the filter sees when nothing has changed.

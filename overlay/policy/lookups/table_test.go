@@ -45,6 +45,22 @@ func TestGrantsFollowTheRules(t *testing.T) {
 	n.wantOpen("192.0.2.2:22 192.0.2.3:22 192.0.2.4:25")
 }
 
+func TestNameOfANode(t *testing.T) {
+	n := newNode(t)
+	s := n.stateOf("task", "a.test, a.test:5432")
+	s.Nodes, s.VisitorPorts = []netip.Addr{netip.MustParseAddr("192.0.2.1")}, []policy.Ports{{Protocol: policy.TCP, First: 443, Last: 443}}
+	n.must(n.wrapped.Set(s, nil))
+	n.must(n.resolve("a.test", "192.0.2.1", "192.0.2.2"))
+	n.wantOpen("192.0.2.1:443 192.0.2.1:5432 192.0.2.2:0 192.0.2.2:5432")
+	to := s.Destination(s.Nodes[0])
+	to.Names = []string{"a.test"}
+	for port, want := range map[uint16]policy.Verdict{443: policy.Allowed, 5432: policy.Allowed, 22: policy.Refused} {
+		if got := policy.Decide(policy.End{Workload: s.Workloads[0]}, to, policy.TCP, port, nil).Verdict(); got != want {
+			t.Errorf("port %d: verdict %v, want %v", port, got, want)
+		}
+	}
+}
+
 func TestClientChasesAliases(t *testing.T) {
 	n := newNode(t)
 	n.allow("a.test:443")

@@ -180,14 +180,16 @@ func (k *task) record(a answer) bool {
 }
 
 // grants returns what the task's rules make of a fact.
-func (k *task) grants(f fact) []policy.Grant {
+func (k *task) grants(f fact, s policy.State) []policy.Grant {
 	if !k.closed() || !f.Addr.IsValid() {
 		return nil
 	}
 	var grants []policy.Grant
 	for _, r := range k.Workload.Policy.To.Rules {
 		if r.Peer.MatchesName(f.Name) {
-			grants = append(grants, policy.Grant{Workload: k.Workload.ID, Addr: f.Addr, Ports: r.Ports})
+			for _, ports := range r.PortsAt(s.Destination(f.Addr)) {
+				grants = append(grants, policy.Grant{Workload: k.Workload.ID, Addr: f.Addr, Ports: ports})
+			}
 		}
 	}
 	return grants
