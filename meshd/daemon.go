@@ -33,6 +33,7 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/dataplane"
+	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/doctor/selftest"
 	"github.com/meshd/meshd/meshd/firewall"
@@ -148,6 +149,9 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	failure := d.Resume()
 	g.Go(func() error { return d.Membership.Run(ctx, failure) })
+	for _, f := range arrival.Default(cfg.PublishOn, d.data.Interfaces()) {
+		d.log.Warn("address for published ports not found yet", "reason", f.Says)
+	}
 	d.log.Info("meshd started", "version", cfg.Version, "socket", cfg.Socket)
 	if err := g.Wait(); !errors.Is(err, context.Canceled) { // canceled by a regular shutdown
 		return err
@@ -289,6 +293,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 // registerHandlers registers the handlers for requests of managers.
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	logs.Register(calls, engine)
+	selftest.Register(calls, d.Examiner)
 	forwarding.Register(calls, engine.Dial)
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)

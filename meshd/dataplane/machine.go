@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/meshd/meshd/dns"
@@ -23,6 +24,11 @@ func (d *Dataplane) readMachine() *machineState {
 	var m machineState
 	m.interfaces, m.upstreams, m.upstreamOptions = d.machineConfig()
 	return &m
+}
+
+// Interfaces returns the addresses on which ports can be published, including floating ones.
+func (d *Dataplane) Interfaces() []plan.Interface {
+	return slices.Concat(d.readMachine().interfaces, d.currentFloating().interfaces)
 }
 
 // lastMachine returns the machine's state as of the last change. To read it takes long while many containers run.

@@ -25,6 +25,7 @@ const (
 	remotePortOffset = 6
 	addrOffset       = 8
 	remoteAddrOffset = 24
+	deviceOffset     = 40
 	inodeOffset      = 68
 )
 
@@ -39,6 +40,10 @@ type Socket struct {
 	Connecting bool
 	// Finished says that its process has closed a TCP socket, and that the peer has received everything.
 	Finished bool
+	// Device is the index of the interface that the socket is bound to, or zero.
+	Device int
+	// OnlyIPv6 says that a listening socket of IPv6 accepts no IPv4.
+	OnlyIPv6 bool
 
 	family uint8
 	id     [idSize]byte
@@ -86,6 +91,13 @@ func (c *Conn) Listeners() ([]Listener, error) {
 // those of the other with the error.
 func (c *Conn) Sockets() ([]Socket, error) {
 	tcp, tcpErr := c.list(unix.IPPROTO_TCP, allStates&^(1<<stateTimeWait))
+	udp, udpErr := c.list(unix.IPPROTO_UDP, allStates)
+	return append(tcp, udp...), errors.Join(tcpErr, udpErr)
+}
+
+// Receivers returns the listening sockets of TCP, and all of UDP.
+func (c *Conn) Receivers() ([]Socket, error) {
+	tcp, tcpErr := c.list(unix.IPPROTO_TCP, 1<<stateListen)
 	udp, udpErr := c.list(unix.IPPROTO_UDP, allStates)
 	return append(tcp, udp...), errors.Join(tcpErr, udpErr)
 }
@@ -177,6 +189,17 @@ func socketOf(message []byte) Socket {
 	return Socket{
 		Local: end(addrOffset, portOffset), Remote: end(remoteAddrOffset, remotePortOffset),
 		Connecting: state == stateSynSent, Finished: state == stateFinWait2 && inode == 0,
+		Device: int(binary.NativeEndian.Uint32(message[deviceOffset:])), OnlyIPv6: onlyIPv6(message[messageSize:]),
 		family: family, id: [idSize]byte(message[portOffset:]), inode: inode,
 	}
+}
+
+// onlyIPv6 returns the value of the attribute INET_DIAG_SKV6ONLY.
+func onlyIPv6(attributes []byte) bool {
+	const kind, header = 11, unix.SizeofNlAttr
+	for len(attributes) > header && binary.NativeEndian.Uint16(attributes[2:]) != kind {
+		size := (int(binary.NativeEndian.Uint16(attributes)) + unix.NLA_ALIGNTO - 1) &^ (unix.NLA_ALIGNTO - 1)
+		attributes = attributes[min(max(size, header), len(attributes)):]
+	}
+	return len(attributes) > header && attributes[header] != 0
 }

@@ -118,3 +118,30 @@ func TestDestroyResetsAnIdleConnection(t *testing.T) {
 		}
 	}
 }
+
+func TestReceiversSayWhatTheyAreBoundTo(t *testing.T) {
+	c, err := Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, kind := range []int{unix.SOCK_STREAM, unix.SOCK_DGRAM} {
+		for only := range 2 {
+			fd, err := unix.Socket(unix.AF_INET6, kind, 0)
+			if err != nil {
+				t.Skip(err)
+			}
+			defer unix.Close(fd)
+			var stat unix.Stat_t
+			if err := errors.Join(unix.BindToDevice(fd, "lo"), unix.SetsockoptInt(fd, unix.IPPROTO_IPV6, unix.IPV6_V6ONLY, only),
+				unix.Bind(fd, &unix.SockaddrInet6{}), unix.Fstat(fd, &stat)); err != nil {
+				t.Fatal(err)
+			}
+			unix.Listen(fd, 1) // fails for UDP
+			all, err := c.Receivers()
+			if !slices.ContainsFunc(all, func(s Socket) bool { return uint64(s.inode) == stat.Ino && s.Device == 1 && s.OnlyIPv6 == (only == 1) }) {
+				t.Errorf("no socket of type %d on lo with IPV6_V6ONLY=%d: %v, %v", kind, only, all, err)
+			}
+		}
+	}
+}

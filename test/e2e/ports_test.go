@@ -25,6 +25,8 @@ func TestPorts(t *testing.T) {
 		{"engine networks", testEngineNetworks},
 		{"networks that nodes make", testNodeNetworks},
 		{"chosen addresses", testChosenAddresses},
+		{"nobody arrives", testNobodyArrives},
+		{"name of a node", testNameOfANode},
 		{"local tasks only", testLocalTasksOnly},
 		{"plain containers", testPlainContainers},
 		{"forward", testForward},

@@ -41,6 +41,9 @@ func printExplanation(w io.Writer, e report.Explanation) error {
 	if err != nil {
 		return err
 	}
+	if len(e.Findings) > 0 {
+		printFindings(w, "", e.Findings, true)
+	}
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	fmt.Fprintln(t, "\nNODE\tSUITABLE\tREASON")
 	for _, n := range e.Nodes {

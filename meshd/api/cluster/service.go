@@ -106,13 +106,13 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 		if err := spec.CheckNodePorts(tx.View, &want, nil, h.Ports); err != nil {
 			return err
 		}
-		return deploy.Change{Spec: want, Auth: auth}.Create(tx, id, spec.Admit, time.Now().UTC())
+		return deploy.Change{Spec: want, Auth: auth}.Create(tx, id, admit(c), time.Now().UTC())
 	})
 	if err != nil {
 		return err
 	}
 	notes = append(notes, h.Images.MountWarnings(r.Context(), c, &want)...)
-	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(c, &want), notes, imageWarnings(&want, failed))})
+	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(r.Context(), c, &want), notes, imageWarnings(&want, failed))})
 	return nil
 }
 

@@ -14,7 +14,9 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/order"
 	"github.com/meshd/meshd/orchestrator/services"
@@ -25,8 +27,17 @@ import (
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
+// admit returns the checks for a change of a service. A draft is also judged as a whole.
+func admit(c member.Control) deploy.Admit {
+	if c.Store().IsDraft() {
+		return spec.Admit
+	}
+	return spec.AdmitAlone
+}
+
 // warnings returns a warning for each setting that meshd does not apply as requested.
-func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
+func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out []string) {
+	current := s // s is not stored by a rollback
 	c.Store().View(func(v *store.View) {
 		out = spec.HTTPWarnings(v, s)
 		for _, a := range s.TaskTemplate.Networks {
@@ -35,6 +46,7 @@ func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
 			}
 		}
 		if stored := v.ServiceByName(s.Name); stored != nil {
+			current = &stored.Spec
 			out = append(out, spec.ServiceWarnings(&stored.Spec)...)
 			out = append(out, access.Spec(&stored.Spec).Warnings(v)...)
 			if !c.Store().IsDraft() { // a draft is judged as a whole
@@ -45,6 +57,9 @@ func warnings(c member.Control, s *swarm.ServiceSpec) (out []string) {
 			out = append(out, volumes.Warnings(v, stored, services.Tasks(s.Mode, 0))...)
 		}
 	})
+	for _, f := range arrival.Addresses(ctx, c, current) {
+		out = append(out, f.Says+": "+f.Advice)
+	}
 	if u, reason := s.UpdateConfig, services.Exclusive(s); u != nil && u.Order == swarm.UpdateOrderStartFirst && reason != "" {
 		if slices.ContainsFunc(volumes.Exclusive(s), volumes.LocalDriver) {
 			reason += "; if two tasks may write to it, add the label " + label.Volume + "=" + volumes.Shared

@@ -89,7 +89,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		if !c.Store().IsDraft() { // a draft is judged as a whole
 			lifted = access.Lifted(old.Spec.Name, access.Service(old).Policy(tx.View), access.Spec(want).Policy(tx.View))
 		}
-		return ch.Update(tx, old, spec.Admit, time.Now().UTC())
+		return ch.Update(tx, old, admit(c), time.Now().UTC())
 	})
 	if err != nil {
 		return err
@@ -97,6 +97,6 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if !ch.Rollback {
 		notes = append(notes, h.Images.MountWarnings(r.Context(), c, &ch.Spec)...)
 	}
-	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
+	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
 	return nil
 }

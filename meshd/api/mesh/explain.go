@@ -3,10 +3,13 @@ package mesh
 import (
 	"net/http"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/record/survey"
 	"github.com/meshd/meshd/orchestrator/scheduler"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -34,6 +37,9 @@ func (h *Handlers) taskExplain(w http.ResponseWriter, r *http.Request, c member.
 		return err
 	}
 	out.Refused = survey.RefusedTo(r.Context(), c, t)
+	if t.Status.State == swarm.TaskStateRunning {
+		out.Findings = arrival.AskTask(r.Context(), c, t)
+	}
 	wire.Reply(w, http.StatusOK, out)
 	return nil
 }

@@ -26,6 +26,8 @@ type Explanation struct {
 	Nodes        []scheduler.Verdict
 	// Refused has the connections that network policy has refused to the service while the task ran.
 	Refused Denials `json:",omitzero"`
+	// Findings say where a running task does not listen, although visitors arrive there.
+	Findings []Finding `json:",omitempty"`
 }
 
 // Volume is a named volume on one node.

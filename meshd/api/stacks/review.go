@@ -1,18 +1,21 @@
 package stacks
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/history"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// review judges a draft that has the whole stack: its renames, and the network policy that it takes away.
+// review judges a draft that has the whole stack: its renames, its shared routes, and the network policy that it takes away.
 func (d *draft) review() ([]string, error) {
 	warnings, err := d.checkRenames()
 	d.before.View(func(before *store.View) {
 		d.state.View(func(after *store.View) {
+			err = cmp.Or(err, spec.CheckSharedRoutes(before, after))
 			for _, s := range history.Services(after, d.deploy.Stack) {
 				if old := before.Service(s.ID); old != nil {
 					warnings = append(warnings, access.Lifted(s.Spec.Name, access.Service(old).Policy(before), access.Spec(&s.Spec).Policy(after))...)

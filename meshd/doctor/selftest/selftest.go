@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/machine"
 	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
@@ -84,7 +85,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		r.Findings = doctor.Machine(ctx, c)
 		return nil
 	})
-	var data []doctor.Finding
+	var data, listeners []doctor.Finding
 	if n != nil {
 		r.Node, r.GossipPort = n.Record().NodeID, n.Ports().Gossip
 		group.Go(func() error {
@@ -94,6 +95,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 			data = doctor.UnmountedData(r.Node, all, err)
 			return nil
 		})
+		group.Go(func() error { listeners = e.listeners(ctx, ""); return nil })
 		group.Go(func() error {
 			var err error
 			r.Ways, err = e.checkPeers(ctx, n)
@@ -104,6 +106,7 @@ func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 		r.Findings = append(r.Findings, doctor.Finding{Check: "overlay", Level: doctor.Problem, Says: err.Error(), Advice: "see meshd's log, and meshctl net check"})
 	}
 	r.Findings = append(r.Findings, doctor.DataPath(e.cfg.Datapath.Driver, e.cfg.Datapath.Why), doctor.Balancer(e.cfg.Balancer))
+	r.Findings = slices.Concat(r.Findings, listeners, arrival.Default(e.cfg.PublishOn, e.cfg.Dataplane.Interfaces()))
 	r.Time = time.Now()
 	if n != nil {
 		if err := n.Liveness.Err(); err != nil {

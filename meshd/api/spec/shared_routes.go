@@ -1,0 +1,134 @@
+package spec
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/meshd/web/traefik/stored"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// MixedRoute is a route that services share by weight, although they differ in a label that limits access.
+type MixedRoute struct {
+	route, label string
+	services     []string
+}
+
+func (m MixedRoute) String() string {
+	return fmt.Sprintf("services %s share %s but differ in %s, so a client that one refuses can get through to another", strings.Join(m.services, " and "), m.route, m.label)
+}
+
+// AdmitAlone is Admit for a change that takes effect by itself. The changes of a draft are checked together, by CheckSharedRoutes.
+func AdmitAlone(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
+	if err := Admit(v, s, old); err != nil || !weighted(s.Labels) {
+		return err
+	}
+	return refuseNew(plannedMixed(v, nil), plannedMixed(v, s))
+}
+
+// CheckSharedRoutes returns an error if a deploy causes a MixedRoute, or adds a service to one.
+func CheckSharedRoutes(before, after *store.View) error {
+	return refuseNew(plannedMixed(before, nil), plannedMixed(after, nil))
+}
+
+func refuseNew(before, after []MixedRoute) error {
+	for _, m := range after {
+		if !slices.ContainsFunc(before, func(old MixedRoute) bool {
+			return old.route == m.route && old.label == m.label && !slices.ContainsFunc(m.services, func(s string) bool { return !slices.Contains(old.services, s) })
+		}) {
+			return fault.Invalid("with this change, %v: give them the same value. To change it for all, use one meshctl stack deploy, or first move all but one to other host names", m)
+		}
+	}
+	return nil
+}
+
+// MixedRoutes returns those that nodes serve now.
+func MixedRoutes(v *store.View) []MixedRoute {
+	labels := map[string]map[string]string{}
+	for _, s := range v.Services() {
+		labels[s.Spec.Name] = s.Active().Labels
+	}
+	return mixed(labels)
+}
+
+// plannedMixed returns the mixed routes of the newest versions, and of next unless that is nil.
+func plannedMixed(v *store.View, next *swarm.ServiceSpec) []MixedRoute {
+	labels := map[string]map[string]string{}
+	for _, s := range v.Services() {
+		if labels[s.Spec.Name] = s.Spec.Labels; next == nil {
+			next = &s.Spec // with any spec, Translate takes the newest versions
+		}
+	}
+	if next != nil {
+		labels[next.Name] = next.Labels
+	}
+	for name, r := range stored.Translate(v, next) {
+		labels[name] = r.Labels
+	}
+	return mixed(labels)
+}
+
+// mixed takes the labels of all services, by name.
+func mixed(labels map[string]map[string]string) (out []MixedRoute) {
+	var services []web.Service
+	for name, l := range labels {
+		if weighted(l) {
+			services = append(services, web.Service{ID: name, Name: name, Stack: l[store.StackLabel], Labels: plan.HTTPLabels(l)})
+		}
+	}
+	for p := range route.NewTable(services).Places() {
+		var names []string
+		first, differ := guards(p.Targets[0], labels), map[string]bool{}
+		for _, t := range p.Targets {
+			names = append(names, t.Service.Name)
+			for key, value := range guards(t, labels) {
+				if value != first[key] && p.Redirect == "" {
+					differ[key] = true
+				}
+			}
+		}
+		for _, key := range slices.Sorted(maps.Keys(differ)) {
+			out = append(out, MixedRoute{p.Host + p.Path, key, names})
+		}
+	}
+	return out
+}
+
+func weighted(labels map[string]string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(labels)), func(key string) bool {
+		return strings.HasPrefix(key, label.HTTP+".") && strings.HasSuffix(key, ".weight")
+	})
+}
+
+// guards returns the settings that decide who may use a route, by label.
+func guards(t route.Target, services map[string]map[string]string) map[string]string {
+	r, server := t.Route, t.Route.ForwardAuth
+	if parts := strings.FieldsFunc(server, func(c rune) bool { return c == ':' || c == '/' }); len(parts) > 0 {
+		name := strings.TrimPrefix(parts[min(1, len(parts)-1)], "tasks.") // all of it, or the host of a URL
+		if own := t.Service.Stack + "_" + name; services[own] != nil {    // the proxy prefers the server of the same stack
+			server = strings.Replace(server, name, own, 1)
+		}
+	}
+	return map[string]string{
+		label.HTTPAuth: r.Auth, label.HTTPUsers: unordered(r.Users), label.HTTPForwardAuth: server, label.HTTPClientCA: r.ClientCA,
+		label.HTTPAllow: unordered(r.Allow), label.HTTPBlock: fmt.Sprint(r.Block),
+		label.HTTPPublish + " or " + label.Publish: unordered(strings.Split(r.Publish, ",")),
+	}
+}
+
+func unordered[T any](list []T) string {
+	set := map[string]bool{}
+	for _, item := range list {
+		set[strings.TrimSpace(fmt.Sprint(item))] = true
+	}
+	return fmt.Sprint(set) // sorts the keys
+}

@@ -1,0 +1,58 @@
+package selftest
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/doctor/arrival"
+	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/rpc"
+)
+
+// Register registers the handlers for the requests of package arrival.
+func Register(calls *http.ServeMux, e *Examiner) {
+	calls.HandleFunc("GET "+arrival.InterfacesPath, func(w http.ResponseWriter, _ *http.Request) { rpc.Reply(w, e.cfg.Dataplane.Interfaces()) })
+	calls.HandleFunc("GET "+arrival.TaskPath+"{id}", func(w http.ResponseWriter, r *http.Request) {
+		rpc.Reply(w, e.listeners(r.Context(), r.PathValue("id")))
+	})
+}
+
+// listeners checks where a task listens, or all serving tasks if id is empty. Of the replicas with the same kind of finding, it reports one.
+func (e *Examiner) listeners(ctx context.Context, id string) (out []doctor.Finding) {
+	ctx, cancel := context.WithTimeout(ctx, dataTimeout)
+	defer cancel()
+	view, reported := e.cfg.Dataplane.View(), map[string]bool{}
+	ingress := slices.IndexFunc(view.Networks, func(n protocol.Network) bool { return n.Ingress })
+	if ingress < 0 {
+		return nil
+	}
+	for _, at := range view.Networks[ingress].Endpoints {
+		i := slices.IndexFunc(view.Tasks, func(t protocol.Assignment) bool { return t.Task.ID == at.TaskID })
+		if i < 0 || at.ServiceID == "" || at.State != protocol.EndpointServing || id != "" && id != at.TaskID {
+			continue
+		}
+		for _, f := range e.listenersOf(ctx, view.Tasks[i], at) {
+			if kind := at.ServiceID + f.Advice; !reported[kind] {
+				out, reported[kind] = append(out, f), true
+			}
+		}
+	}
+	return out
+}
+
+func (e *Examiner) listenersOf(ctx context.Context, t protocol.Assignment, at protocol.Endpoint) []doctor.Finding {
+	name, ports := strings.TrimSuffix(at.Name, "."+at.TaskID), plan.Arrivals(t, at)
+	if len(ports) == 0 {
+		return nil
+	}
+	l, err := e.cfg.Runner.Listening(ctx, at.ContainerID)
+	if err != nil {
+		return []doctor.Finding{{Check: arrival.ListenCheck, Level: doctor.Unseen, Says: fmt.Sprintf("cannot see where task %s listens: %v", name, err)}}
+	}
+	return arrival.Listeners(name, ports, l)
+}
