@@ -115,6 +115,7 @@ func testNetTrace(t *testing.T, c *cluster) {
 // testEjection makes one of three running tasks refuse connections. It must get no new ones from containers or from outside, and the ejection must be
 // reported.
 func testEjection(t *testing.T, c *cluster) {
+	defer c.mustDocker("node1", "service", "rm", "worn") // the doctor would report the task that no longer listens
 	victim := c.tasks("node1", "worn")[0]
 	c.mustDocker(victim.Node, "kill", "--signal", "USR1", victim.Name+"."+victim.ID)
 	from := c.taskOf("client", "node2")
