@@ -186,6 +186,8 @@ func TestEngines(t *testing.T) {
 	at := func(socket string) Config { return Config{Engine: socket} }
 	for _, c := range []struct{ info, check, says string }{
 		{`{"ServerVersion":"19.03.1","LiveRestoreEnabled":true}`, "engine", "too old"},
+		{`{"ServerVersion":"29.0.0"}`, "engine", "can crash"},
+		{`{"ServerVersion":"29.0.2+dfsg1"}`, "engine", "can crash"},
 		{`{"ServerVersion":"28.0.0","DockerRootDir":"/var/snap/docker/common/var-lib-docker"}`, "engine", "as a snap"},
 		{`{"ServerVersion":"28.0.0","DockerRootDir":"/mnt/docker","OperatingSystem":"Ubuntu Core 22"}`, "engine", "as a snap"},
 		{`{"ServerVersion":"28.0.0"}`, "live-restore", "off"},
@@ -195,7 +197,7 @@ func TestEngines(t *testing.T) {
 			t.Errorf("%s: %s %s %q", c.info, c.check, l, says)
 		}
 	}
-	for _, f := range engine(t.Context(), at(fakeEngine(t, `{"ServerVersion":"28.0.0","LiveRestoreEnabled":true,"Swarm":{"LocalNodeState":"inactive"}}`))) {
+	for _, f := range engine(t.Context(), at(fakeEngine(t, `{"ServerVersion":"29.0.3","LiveRestoreEnabled":true,"Swarm":{"LocalNodeState":"inactive"}}`))) {
 		if f.Level != OK {
 			t.Errorf("a working engine: %+v", f)
 		}

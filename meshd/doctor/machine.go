@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -178,6 +179,9 @@ func mtu() Finding {
 // engineTime is the timeout of requests to the engine. Engine 20.10 answers after several seconds while it looks for a registry that it cannot reach.
 const engineTime = 15 * time.Second
 
+// crashingEngines matches the versions 29.0.0 to 29.0.2, with any suffix. See https://github.com/moby/moby/pull/51558.
+var crashingEngines = regexp.MustCompile(`^29\.0\.[0-2](\D|$)`)
+
 func engine(ctx context.Context, c Config) []Finding {
 	ctx, cancel := context.WithTimeout(ctx, engineTime)
 	defer cancel()
@@ -197,6 +201,9 @@ func engine(ctx context.Context, c Config) []Finding {
 	out := []Finding{passed("engine", "Docker Engine %s at %s", info.ServerVersion, socket)}
 	if n, err := strconv.Atoi(major); err == nil && n < least {
 		out[0] = problem("engine", "install 20.10 or later", "Docker Engine %s is too old", info.ServerVersion)
+	}
+	if crashingEngines.MatchString(info.ServerVersion) {
+		out[0] = problem("engine", "install 29.0.3 or later", "Docker Engine %s can crash when it uses a network plugin such as meshd's", info.ServerVersion)
 	}
 	switch {
 	case info.LiveRestoreEnabled:
