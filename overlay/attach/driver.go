@@ -252,7 +252,7 @@ func (d *Driver) join(r endpointRequest) (any, error) {
 		DisableGatewayService: true,
 	}
 	if _, ok := netopt.PrefixFor(a.InterfaceName); !ok && a.InterfaceName != "" {
-		d.cfg.Logger.Warn("engines up to version 28 ignore an interface name that does not end in 0", "task", a.TaskID, "name", a.InterfaceName)
+		d.cfg.Logger.Warn("engines up to version 29.7 ignore an interface name that does not end in 0", "task", a.TaskID, "name", a.InterfaceName)
 	}
 	if n.Mesh && !a.NoGateway {
 		for _, g := range n.Gateways {

@@ -55,7 +55,7 @@ func NetworkWarning(n *store.Network, warning string) string {
 func EndpointWarnings(e network.EndpointSettings) (out []string) {
 	name := e.DriverOpts[netopt.InterfaceName]
 	if _, ok := netopt.PrefixFor(name); !ok && name != "" {
-		out = append(out, fmt.Sprintf("%s=%s may have no effect: Docker Engine 28 and earlier do not let network plugins choose this name; one that ends in 0 works with all engines",
+		out = append(out, fmt.Sprintf("%s=%s may have no effect: Docker Engine 29.7 and earlier do not let network plugins choose this name; one that ends in 0 works with all engines",
 			netopt.InterfaceName, name))
 	}
 	for _, option := range otherKeys(e.DriverOpts, netopt.InterfaceName, netopt.Sysctls) {

@@ -51,7 +51,7 @@ const InterfaceName = "com.docker.network.endpoint.ifname"
 // Sysctls is Docker's endpoint option for the sysctls of the interface.
 const Sysctls = "com.docker.network.endpoint.sysctls"
 
-// PrefixFor returns the value of Interface with which an interface gets a name, or false if there is none. Engines up to version 28 take only
+// PrefixFor returns the value of Interface with which an interface gets a name, or false if there is none. Engines up to version 29.7 take only
 // a prefix from a plugin, and append 0 to the first interface with that prefix.
 func PrefixFor(name string) (string, bool) {
 	prefix, ok := strings.CutSuffix(name, "0")
