@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -37,4 +38,48 @@ func testBuildAndPush(t *testing.T, r *registry) {
 	r.must(r.known, "node1", "service", "update", "-d", "--with-registry-auth", "--image", image, "source_app")
 	r.versionRuns("source_app", "pushed", 1)
 	r.mustDocker("node1", "stack", "rm", "source")
+}
+
+// testBuildSettings checks what Docker's client adds to a build. It needs the engine's bridge.
+func testBuildSettings(t *testing.T, c *cluster) {
+	dir := t.TempDir()
+	os.WriteFile(filepath.Join(dir, "config.json"), []byte(`{"proxies": {"default": {"httpProxy": "http://proxy.test", "noProxy": "config.test"}}}`), 0o600)
+	build := func(text string, want ...string) {
+		t.Helper()
+		file := filepath.Join(dir, "compose.yaml")
+		os.WriteFile(file, []byte(text), 0o600)
+		got := c.runEnv("meshctl", []string{"DOCKER_HOST=unix://" + c.socket("node1"), "DOCKER_CONFIG=" + dir}, "meshctl", "stack", "deploy", "--dry-run", "--build", "-c", file, "built")
+		for _, part := range want {
+			if got.code != 2 || !strings.Contains(got.err, part) { // a dry run with changes
+				t.Fatalf("want %q: %v", part, got)
+			}
+		}
+	}
+	build(`
+services:
+  app:
+    build:
+      extra_hosts: ["host.test:host-gateway"]
+      args: {NO_PROXY: own.test}
+      dockerfile_inline: |
+        FROM meshd/sample
+        RUN ["sample", "show", "/etc/hosts", "/proc/self/environ"]
+`, ".0.1\thost.test", "http_proxy=http://proxy.test", "no_proxy=own.test")
+
+	if strings.HasPrefix(c.mustDocker("node1", "node", "inspect", "--format", "{{.Description.Engine.EngineVersion}}", "self"), "20.") {
+		return // it has no additional contexts
+	}
+	build(`
+services:
+  base: {image: "localhost/base", build: {dockerfile_inline: "FROM meshd/sample\nENV BASE inherited"}}
+  app:
+    depends_on: [base]
+    build:
+      pull: true
+      additional_contexts: {other: "service:base"}
+      dockerfile_inline: |
+        FROM localhost/base
+        COPY --from=other /bin /other
+        RUN ["/other/sample", "show", "/proc/self/environ"]
+`, "BASE=inherited")
 }

@@ -19,6 +19,7 @@ func TestWaysOut(t *testing.T) {
 	}{
 		{"beside the engine's networks", testBesideEngineNetworks},
 		{"internal networks", testInternalNetworks},
+		{"settings of builds", testBuildSettings},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { step.run(t, c.sub(t)) }) {
 			return

@@ -57,6 +57,15 @@ func (b *Builder) Build(ctx context.Context, image Image, progress io.Writer) (i
 	request.Session = append(request.Session, authprovider.NewDockerAuthProvider(authprovider.DockerAuthProviderConfig{
 		AuthConfigProvider: authprovider.LoadAuthConfig(b.cli.ConfigFile()),
 	}))
+	b.addProxies(request.FrontendAttrs)
+	if err := b.resolveHostGateway(ctx, request.FrontendAttrs); err != nil {
+		return "", err
+	}
+	for name, local := range image.Local {
+		if err := b.addLocal(ctx, &request, name, local); err != nil {
+			return "", err
+		}
+	}
 	offline := request.FrontendAttrs[NetworkOption] == "" && b.lacksBridge(ctx)
 	if offline {
 		request.FrontendAttrs[NetworkOption] = "none"

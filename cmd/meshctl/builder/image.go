@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	buildkit "github.com/moby/buildkit/client"
+	"github.com/moby/buildkit/client/llb"
 	"github.com/moby/buildkit/session/secrets/secretsprovider"
 	"github.com/moby/buildkit/session/sshforward/sshprovider"
 	"github.com/tonistiigi/fsutil"
@@ -17,6 +18,9 @@ import (
 
 // NetworkOption is the key in Image.Options for the network of RUN steps: host or none.
 const NetworkOption = "force-network-mode"
+
+// HostsOption is the key in Image.Options for extra hosts: NAME=ADDRESS, separated by commas.
+const HostsOption = "add-hosts"
 
 // Image describes one build.
 type Image struct {
@@ -26,6 +30,8 @@ type Image struct {
 	Context string
 	// Contexts has further contexts by name. They may also be docker-image://NAME.
 	Contexts map[string]string
+	// Local has images in the engine that must not be pulled, by their names in the Dockerfile. It overrides Contexts.
+	Local map[string]string
 	// Dockerfile is an absolute path, or relative to Context. Inline is the text of a Dockerfile, and takes precedence.
 	Dockerfile, Inline string
 	// Options are those of BuildKit's Dockerfile frontend, such as "target" and "build-arg:NAME".
@@ -61,7 +67,8 @@ func (i *Image) request() (buildkit.SolveOpt, error) {
 	r := buildkit.SolveOpt{
 		SharedKey: fmt.Sprintf("%x", sha256.Sum256([]byte(host+"\x00"+i.Context))),
 		Frontend:  "dockerfile.v0", FrontendAttrs: map[string]string{}, LocalMounts: map[string]fsutil.FS{}, AllowedEntitlements: i.Entitlements,
-		Exports: []buildkit.ExportEntry{{Type: "moby", Attrs: map[string]string{"name": strings.Join(i.Tags, ",")}}},
+		FrontendInputs: map[string]llb.State{},
+		Exports:        []buildkit.ExportEntry{{Type: "moby", Attrs: map[string]string{"name": strings.Join(i.Tags, ",")}}},
 	}
 	maps.Copy(r.FrontendAttrs, i.Options)
 	for name, dir := range i.addSources(r.FrontendAttrs) {

@@ -132,7 +132,7 @@ func (b *stackBuild) buildAll(ctx context.Context) (map[string]string, error) {
 		var log strings.Builder
 		progress := b.progress(&log)
 		fmt.Fprintf(progress, "Building %s\n", one.name)
-		if built[one.name], err = engine.Build(ctx, b.named(one), progress); err != nil {
+		if built[one.name], err = engine.Build(ctx, b.named(one, built), progress); err != nil {
 			fmt.Fprint(b.cli.Err(), log.String())
 			return nil, fmt.Errorf("cannot build %s, so nothing was deployed: %w", one.service, err)
 		}
@@ -151,17 +151,28 @@ func (b *stackBuild) progress(log io.Writer) io.Writer {
 	return b.cli.Err()
 }
 
-// named returns a build with the names of its image and of the other services' images that it uses.
-func (b *stackBuild) named(one plannedBuild) builder.Image {
+// named returns a build with the names of its image and of the other services' images that it uses. built has those that exist.
+func (b *stackBuild) named(one plannedBuild, built map[string]string) builder.Image {
 	suffix := ""
 	if b.dryRun { // the next deploy without --build must not find this image
 		suffix, one.Tags = "-dry-run", nil
 	}
 	one.Tags = append([]string{b.ownTag(one.name), one.name + suffix}, one.Tags...)
-	for key, source := range one.Contexts {
-		if base, ok := strings.CutPrefix(source, types.ServicePrefix); ok {
-			one.Contexts[key] = "docker-image://" + b.ownTag(b.stack.imageOf(base))
+	local := map[string]string{}
+	for other := range one.dependsOn {
+		if name := b.stack.imageOf(other); built[name] != "" {
+			local[strings.TrimSuffix(name, ":latest")] = b.ownTag(name) // as BuildKit looks it up
 		}
+	}
+	for key, source := range one.Contexts {
+		delete(local, key)
+		if base, ok := strings.CutPrefix(source, types.ServicePrefix); ok {
+			local[key] = b.ownTag(b.stack.imageOf(base))
+			one.Contexts[key] = "docker-image://" + local[key]
+		}
+	}
+	if one.pull {
+		one.Local = local
 	}
 	return one.Image
 }

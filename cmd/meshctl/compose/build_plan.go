@@ -21,8 +21,10 @@ import (
 // plannedBuild is an image to build.
 type plannedBuild struct {
 	builder.Image
-	service string // the first one that describes it
-	name    string // with a tag
+	service   string // the first one that describes it
+	name      string // with a tag
+	pull      bool
+	dependsOn types.DependsOnConfig
 }
 
 // buildPlanner puts the builds of a stack in order.
@@ -79,7 +81,7 @@ func (p *buildPlanner) add(service string) error {
 	p.done[service] = true
 	switch i := slices.IndexFunc(p.builds, func(b plannedBuild) bool { return b.name == name }); {
 	case i < 0:
-		p.builds = append(p.builds, plannedBuild{image, service, name})
+		p.builds = append(p.builds, plannedBuild{image, service, name, s.Build.Pull, s.DependsOn})
 	case !reflect.DeepEqual(p.builds[i].Image, image):
 		return fmt.Errorf("services.%s.image: %s builds another image with the name %s", service, p.builds[i].service, name)
 	}

@@ -63,7 +63,7 @@ func buildOptions(s types.ServiceConfig) map[string]string {
 	options := map[string]string{}
 	for key, values := range map[string][]string{
 		"target": {b.Target}, "platform": {cmp.Or(strings.Join(b.Platforms, ","), s.Platform)},
-		"add-hosts": b.ExtraHosts.AsList("="), "ulimit": ulimits, "no-cache": b.NoCacheFilter,
+		builder.HostsOption: b.ExtraHosts.AsList("="), "ulimit": ulimits, "no-cache": b.NoCacheFilter,
 	} {
 		if value := strings.Join(slices.Sorted(slices.Values(values)), ","); value != "" {
 			options[key] = value
