@@ -210,7 +210,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			Overlay: d.overlay, DataPath: path.String(), Keeper: d.balancer, Balancer: d.edge, Resolver: d.resolver,
 			View: d.data.Snapshot, Member: d.Observe, Sockets: observe.Sockets, Overlap: d.data.Overlap,
 			Maps: func() ([]observe.MapFill, error) { return dataplane.MapFills(d.overlay, d.edge) }, Proxy: d.proxy.Metrics,
-			EngineRoot: engine.EngineRoot,
+			EngineDirs: engine.EngineDirs,
 			Inside:     d.data.Inside,
 			Usage:      d.recorder.Counters,
 			Enforcer:   d.policy, Lookups: d.resolver.Lookups, Record: d.record,

@@ -24,7 +24,7 @@ func UnpinnedVolumes(services []string) Finding {
 
 // FullDisk reports a node that gets no new tasks because of its disk.
 func FullDisk(hostname, why string) Finding {
-	return problem("disk", "make room in the data directory of its Docker Engine; docker system df shows what uses it", "node %s gets no new tasks: %s", hostname, why)
+	return problem("disk", "make room in the data directory of its Docker Engine or of containerd, as its log says; docker system df shows what uses it", "node %s gets no new tasks: %s", hostname, why)
 }
 
 // IgnoredVolumeOptions reports a service that asks for other options than its volume has.

@@ -18,7 +18,7 @@ func TestActivity(t *testing.T) {
 		Closing: true, Idle: time.Minute,
 	})
 	o := f.observer(t)
-	o.EngineRoot = t.TempDir
+	o.EngineDirs = func() []string { return []string{"", t.TempDir()} }
 	a, err := o.Activity(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ type Load struct {
 	BusySeconds, AllSeconds float64
 	Load1                   float64 // average number of processes that run or wait, over a minute
 	MemoryUsed, MemoryTotal uint64
-	// DiskFree and DiskTotal are of the file system with the engine's data. They are zero if it is not known.
+	// DiskFree and DiskTotal are of the engine's file system with the least free space. They are zero if it is not known.
 	DiskFree, DiskTotal uint64 `json:",omitempty"`
 }
 
@@ -42,12 +42,15 @@ func (o *Observer) load() (l Load, err error) {
 	if total, free := memory.MemTotalBytes, memory.MemAvailableBytes; total != nil && free != nil {
 		l.MemoryTotal, l.MemoryUsed = *total, *total-min(*free, *total)
 	}
-	if o.EngineRoot == nil || o.EngineRoot() == "" {
+	if o.EngineDirs == nil {
 		return l, nil
 	}
-	var disk unix.Statfs_t
-	if err := unix.Statfs(o.EngineRoot(), &disk); err == nil { // meshd may run in a container that does not see the folder
-		l.DiskFree, l.DiskTotal = disk.Bavail*uint64(disk.Bsize), disk.Blocks*uint64(disk.Bsize)
+	for _, dir := range o.EngineDirs() {
+		var disk unix.Statfs_t
+		err := unix.Statfs(dir, &disk) // meshd may run in a container that does not see the folder
+		if free := disk.Bavail * uint64(disk.Bsize); err == nil && (l.DiskTotal == 0 || free < l.DiskFree) {
+			l.DiskFree, l.DiskTotal = free, disk.Blocks*uint64(disk.Bsize)
+		}
 	}
 	return l, nil
 }

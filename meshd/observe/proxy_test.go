@@ -44,7 +44,7 @@ meshd_http_retries_total{service="shop",route=""} 100
 		context.DeadlineExceeded: nil,
 	} {
 		o := twoNodes().observer(t)
-		o.EngineRoot = t.TempDir
+		o.EngineDirs = func() []string { return []string{"", t.TempDir()} }
 		o.Proxy = func(context.Context) ([]byte, error) { return []byte(metrics), failure }
 		if a, err := o.Activity(t.Context()); err != nil || !reflect.DeepEqual(a.Routes, want) {
 			t.Errorf("the proxy returns %v: got %#v, %v, want %#v", failure, a.Routes, err, want)

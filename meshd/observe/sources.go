@@ -39,8 +39,8 @@ type Sources struct {
 	Maps func() ([]MapFill, error)
 	// Proxy returns the metrics of the node's HTTP proxy as text, or an error that matches os.ErrNotExist if there is none. It is optional.
 	Proxy func(context.Context) ([]byte, error)
-	// EngineRoot returns the folder with the engine's data, or an empty string if it is not known. It is optional.
-	EngineRoot func() string
+	// EngineDirs returns the folders with the engine's data and images. It is optional.
+	EngineDirs func() []string
 	// Inside reports whether an address is one of this machine, of a node of the cluster, or of a container here. It is only needed for ClusterHost.
 	Inside func(netip.Addr) bool
 	// Usage returns the processor time and memory of the node's tasks. It is optional.

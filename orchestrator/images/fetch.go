@@ -8,7 +8,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -48,8 +47,7 @@ type fetch struct {
 // Fetch loads a pinned image from a node into the engine. It calls report once a second and at the end, and fails if the node stalls.
 // Calls for the same image or the same missing base take turns, so that it travels once.
 func (f *Fetcher) Fetch(ctx context.Context, image string, from protocol.ImageSource, report func(Progress)) (err error) {
-	query := url.Values{"image": {image}, "platform": {transfer.Platform()}}
-	own := &fetch{Fetcher: f, image: image, from: peer{f.Transport, from.NodeID, query.Encode()}, done: make(chan struct{})}
+	own := &fetch{Fetcher: f, image: image, from: peer{f.Transport, from.NodeID, image, transfer.Platform()}, done: make(chan struct{})}
 	go func() {
 		defer close(own.done)
 		err = own.run(ctx, f.Logger.With("image", image, "from", from.Hostname))
@@ -111,7 +109,12 @@ func (f *fetch) run(ctx context.Context, log *slog.Logger) error {
 }
 
 func (f *fetch) loadMissing(ctx context.Context) error {
+	// The plain platform comes first: all receivers share its export, and older senders offer no other than the one asked for.
 	offer, err := f.offer(ctx)
+	if best := transfer.BestPlatform(); errors.As(err, new(missingError)) && best != f.from.platform {
+		f.from.platform = best
+		offer, err = f.offer(ctx)
+	}
 	if err != nil {
 		return err
 	}

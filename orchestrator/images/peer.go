@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -30,10 +31,13 @@ var (
 	errExporting = fmt.Errorf("the node has not exported the image within %v", exportTimeout)
 )
 
+// missingError says that a node lacks an image, or a part of it.
+type missingError struct{ error }
+
 // peer is a node that has an image. Nothing that it sends is trusted.
 type peer struct {
-	transport     http.RoundTripper
-	nodeID, query string
+	transport               http.RoundTripper
+	nodeID, image, platform string
 }
 
 // get returns the content of a path from an offset on.
@@ -50,7 +54,8 @@ func (p peer) get(ctx context.Context, path string, offset int64) (io.ReadCloser
 }
 
 func (p peer) try(ctx context.Context, path string, offset int64) (io.ReadCloser, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.nodeID+path+"?"+p.query, nil)
+	query := url.Values{"image": {p.image}, "platform": {p.platform}}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+p.nodeID+path+"?"+query.Encode(), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +81,11 @@ func (p peer) try(ctx context.Context, path string, offset int64) (io.ReadCloser
 		return nil, errExporting
 	}
 	text, _ := io.ReadAll(io.LimitReader(body, 300))
-	return nil, fmt.Errorf("the node responds %q", bytes.TrimSpace(text))
+	err = fmt.Errorf("the node responds %q", bytes.TrimSpace(text))
+	if res.StatusCode == http.StatusNotFound {
+		err = missingError{err}
+	}
+	return nil, err
 }
 
 // watched is a body that fails if its sender stalls. The time between reads does not count, because this node's engine may be slow.

@@ -16,7 +16,7 @@ func (r *Runner) newCleaner() *cleanup.Cleaner {
 	}
 	return cleanup.New(cleanup.Config{
 		Engine: func() cleanup.Engine { return r.engine() }, Needed: catalog.Client{Call: r.cfg.Cluster.Call}.Needed,
-		Tight: r.diskTight, File: r.cfg.ImageDir + "-pulled", Log: r.log,
+		TightDisk: r.tightDisk, EngineConfig: "/etc/docker/daemon.json", File: r.cfg.ImageDir + "-pulled", Log: r.log,
 	})
 }
 
@@ -26,8 +26,16 @@ func (r *Runner) CleanImages(ctx context.Context) error {
 	return nil
 }
 
-// diskTight reports whether less than a fifth of the engine's disk is free, in space or in inodes.
-func (r *Runner) diskTight() bool {
-	var fs unix.Statfs_t
-	return unix.Statfs(r.EngineRoot(), &fs) == nil && (fs.Bavail < fs.Blocks/5 || fs.Ffree < fs.Files/5)
+// tightDisk returns the size of a disk with images of which less than a fifth is free, in space or in inodes, or zero if there is none.
+func (r *Runner) tightDisk() int64 {
+	r.mu.Lock()
+	dirs := r.imageDirs
+	r.mu.Unlock()
+	for _, dir := range dirs {
+		var fs unix.Statfs_t
+		if unix.Statfs(dir, &fs) == nil && (fs.Bavail < fs.Blocks/5 || fs.Ffree < fs.Files/5) {
+			return int64(fs.Blocks) * int64(fs.Frsize)
+		}
+	}
+	return 0
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -25,7 +26,9 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	if err != nil {
 		return swarm.NodeDescription{}, convertError(err)
 	}
+	imageDirs := transfer.Dirs(res.Info)
 	r.mu.Lock()
+	r.imageDirs = imageDirs
 	r.engineRoot, r.remapped, r.described = res.Info.DockerRootDir, slices.Contains(res.Info.SecurityOptions, "name=userns"), true
 	r.mu.Unlock()
 	plugins, err := r.plugins(ctx)

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"fmt"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -43,24 +44,44 @@ func checkRoom(dir string, bytes int64) error {
 	return nil
 }
 
-// checkDisk returns the shortage of the engine's data directory, and signals if it has changed.
-func (r *Runner) checkDisk() string {
-	var fs unix.Statfs_t
-	if unix.Statfs(r.EngineRoot(), &fs) != nil {
-		return "" // meshd may run in a container that does not see the directory
-	}
+// EngineDirs returns the engine's data directory, followed by the directories of its images.
+func (r *Runner) EngineDirs() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := shortage(&fs, r.shortage)
-	switch now {
-	case r.shortage:
-		return now
-	case "":
-		r.log.Info("disk has room for new tasks again", "directory", r.engineRoot)
-	default:
-		r.log.Warn("disk too full for new tasks", "directory", r.engineRoot, "lacks", now)
+	return slices.Compact(append([]string{r.engineRoot}, r.imageDirs...))
+}
+
+// findShortage returns the first of the engine's directories whose disk is full, and what it lacks.
+func (r *Runner) findShortage() (dir, lacks string) {
+	r.mu.Lock()
+	was := map[string]string{r.fullDir: r.shortage}
+	r.mu.Unlock()
+	for _, dir := range r.EngineDirs() {
+		var fs unix.Statfs_t
+		if unix.Statfs(dir, &fs) != nil {
+			continue // meshd may run in a container that does not see the directory
+		}
+		if lacks := shortage(&fs, was[dir]); lacks != "" {
+			return dir, lacks
+		}
 	}
-	r.shortage = now
+	return "", ""
+}
+
+// checkDisk returns the shortage of the engine's disks, and signals if it has changed.
+func (r *Runner) checkDisk() string {
+	dir, now := r.findShortage()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case now == r.shortage && dir == r.fullDir:
+		return now
+	case now == "":
+		r.log.Info("disk has room for new tasks again", "directory", r.fullDir)
+	default:
+		r.log.Warn("disk too full for new tasks", "directory", dir, "lacks", now)
+	}
+	r.shortage, r.fullDir = now, dir
 	notify(r.description)
 	return now
 }

@@ -41,10 +41,17 @@ func TestDiskRunsOutOfInodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.engineRoot = dir
 	file := func(i int) string { return filepath.Join(dir, strconv.Itoa(i)) }
 	for i := range 200 {
 		os.WriteFile(file(i), nil, 0o600)
+	}
+	r.engineRoot, r.imageDirs = dir, []string{"/proc"} // which is never full
+	if short, tight := r.checkDisk(), r.tightDisk(); short == "" || tight != 0 {
+		t.Errorf("a full data directory: shortage %q, tight disk of %d bytes; want only a shortage", short, tight)
+	}
+	r.engineRoot, r.imageDirs = "/proc", []string{dir}
+	if size := r.tightDisk(); size != 1<<20 {
+		t.Errorf("a tight disk of %d bytes, want that of the images", size)
 	}
 	free := 0
 	for ; r.checkDisk() == placement.NoInodes && free < 200; free++ {

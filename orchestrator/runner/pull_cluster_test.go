@@ -63,7 +63,7 @@ func (n *imageNode) ImageSave(ctx context.Context, names []string, o ...client.I
 func (n *imageNode) Info(ctx context.Context, o client.InfoOptions) (client.SystemInfoResult, error) {
 	res, err := n.Client.Info(ctx, o)
 	if n.hidden {
-		res.Info.DockerRootDir = "/nowhere/docker"
+		res.Info.DockerRootDir, res.Info.Containerd = "/nowhere/docker", nil
 	}
 	return res, err
 }
@@ -181,6 +181,24 @@ func TestImagesTravelBetweenStores(t *testing.T) {
 		}
 		if wg.Wait(); (received[0]+received[1])/baseSize != 1 {
 			t.Errorf("%d bytes have travelled, want the base once", received)
+		}
+	})
+
+	t.Run("variants of amd64", func(t *testing.T) { testVariantsTravel(t, containerd1, containerd2, classic2) })
+
+	t.Run("disk of the images", func(t *testing.T) {
+		for n, want := range map[*imageNode]string{classic1: "", containerd1: "io.containerd."} {
+			res, _ := n.Info(t.Context(), client.InfoOptions{})
+			root := res.Info.DockerRootDir
+			if want != "" { // as after a move, which has left containerd's old directory behind
+				res.Info.DockerRootDir = t.TempDir()
+				os.MkdirAll(res.Info.DockerRootDir+"/containerd/daemon/io.containerd.content.v1.content", 0o700)
+			}
+			for _, dir := range transfer.Dirs(res.Info) {
+				if _, err := os.Stat(dir); err != nil || !strings.HasPrefix(dir, root) || !strings.Contains(dir, want) {
+					t.Errorf("images are in %s, want %q below %s: %v", dir, want, root, err)
+				}
+			}
 		}
 	})
 

@@ -94,10 +94,12 @@ type Runner struct {
 	helpers map[string]bool
 	// engineRoot is the engine's data directory, or empty until the engine has responded.
 	engineRoot string
+	// imageDirs hold the engine's images. They need not be below engineRoot.
+	imageDirs []string
 	// remapped says that the engine has userns-remap. described says that it has not restarted since both were read.
 	remapped, described bool
-	// shortage is the last result of checkDisk.
-	shortage string
+	// shortage is the last result of checkDisk, and fullDir is the directory that has it.
+	shortage, fullDir string
 	// description gets a value when the result of Describe may have changed.
 	description chan struct{}
 	// subIDDir has the files subuid and subgid.

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/go-units"
 	"github.com/moby/moby/client"
@@ -47,7 +48,11 @@ func Push(ctx context.Context, cli command.Cli, image, from string, quiet bool) 
 	}
 	fmt.Fprintf(u.out, "Reading %s from %s\n", name, terminal.Printable(engine.address))
 	store := transfer.New(transfer.Config{Engine: func() transfer.Engine { return engine }})
-	if u.image, err = store.Export(ctx, u.ref, manager.Os+"/"+manager.Arch); err != nil {
+	u.image, err = store.Export(ctx, u.ref, manager.Os+"/"+manager.Arch)
+	if errdefs.IsNotFound(err) && manager.Arch == "amd64" { // any variant; the manager checks it against its processor
+		u.image, err = store.Export(ctx, u.ref, manager.Os+"/amd64/v4")
+	}
+	if err != nil {
 		return err
 	}
 	defer u.image.Close()

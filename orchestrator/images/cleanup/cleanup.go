@@ -1,4 +1,5 @@
-// Package cleanup removes the images that meshd has brought to a node, once no service needs them.
+// Package cleanup removes the images that meshd has brought to a node, once no service needs them. It also limits the build cache of
+// engines that do not.
 //
 // This package is internal to meshd. Other modules should not import it.
 //
@@ -33,6 +34,8 @@ type Engine interface {
 	ImageList(context.Context, client.ImageListOptions) (client.ImageListResult, error)
 	ImageInspect(context.Context, string, ...client.ImageInspectOption) (client.ImageInspectResult, error)
 	ImageRemove(context.Context, string, client.ImageRemoveOptions) (client.ImageRemoveResult, error)
+	Ping(context.Context, client.PingOptions) (client.PingResult, error)
+	BuildCachePrune(context.Context, client.BuildCachePruneOptions) (client.BuildCachePruneResult, error)
 }
 
 // Config configures a Cleaner.
@@ -41,8 +44,10 @@ type Config struct {
 	Engine func() Engine
 	// Needed returns those of the references that the cluster needs.
 	Needed func(ctx context.Context, refs []string) ([]string, error)
-	// Tight reports whether the engine's disk is filling up.
-	Tight func() bool
+	// TightDisk returns the size in bytes of the disk with the images if it is filling up, and otherwise zero.
+	TightDisk func() int64
+	// EngineConfig is the path of the engine's daemon.json.
+	EngineConfig string
 	// File records which images meshd has pulled.
 	File string
 	Log  *slog.Logger
@@ -63,7 +68,9 @@ func New(cfg Config) *Cleaner { return &Cleaner{cfg: cfg, pulled: openRecord(cfg
 func (c *Cleaner) Run(ctx context.Context) {
 	var last time.Time
 	for tick.Sleep(ctx, intervalWhenTight) {
-		if time.Since(last) < interval && !c.cfg.Tight() {
+		if size := c.cfg.TightDisk(); size > 0 {
+			c.pruneBuildCache(ctx, size/buildCacheShare)
+		} else if time.Since(last) < interval {
 			continue
 		}
 		last = time.Now()

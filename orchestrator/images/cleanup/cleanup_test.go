@@ -23,6 +23,7 @@ var (
 
 // oneImage is an engine with one image.
 type oneImage struct {
+	buildCache
 	image   image.Summary
 	removed []string
 }
@@ -49,7 +50,7 @@ func (e *oneImage) ImageRemove(_ context.Context, name string, _ client.ImageRem
 func (e *oneImage) config(t *testing.T) Config {
 	return Config{
 		Engine: func() Engine { return e }, Needed: func(context.Context, []string) ([]string, error) { return nil, nil },
-		Tight: func() bool { return false }, File: filepath.Join(t.TempDir(), "pulled"), Log: slog.New(slog.DiscardHandler),
+		TightDisk: func() int64 { return 0 }, File: filepath.Join(t.TempDir(), "pulled"), Log: slog.New(slog.DiscardHandler),
 	}
 }
 
@@ -101,7 +102,6 @@ func TestWhenImagesAreRemoved(t *testing.T) {
 	} {
 		e := &oneImage{image: image.Summary{ID: "id", RepoTags: []string{alias}}}
 		cfg, checks := e.config(t), 0
-		cfg.Tight = func() bool { return tt.tight }
 		cfg.Needed = func(context.Context, []string) ([]string, error) {
 			switch checks++; tt.answers[checks-1] {
 			case 'n':
@@ -113,7 +113,7 @@ func TestWhenImagesAreRemoved(t *testing.T) {
 		}
 		period := interval
 		if tt.tight {
-			period = intervalWhenTight
+			period, cfg.TightDisk = intervalWhenTight, func() int64 { return 1 << 30 }
 		}
 		if runFor(t, cfg, time.Duration(len(tt.answers))*period+time.Second); (e.removed != nil) != tt.want {
 			t.Errorf("%+v: removed %v", tt, e.removed)

@@ -91,7 +91,7 @@ func (a *archive) keepsDigest() bool {
 			return false
 		}
 	}
-	return a.layout.containerd && a.image.mediaType != ""
+	return a.layout.containerd && a.image.mediaType != "" && !a.image.variants
 }
 
 // write writes the archive. The file that names the image comes last, after all layers have been checked.

@@ -44,8 +44,11 @@ func (s *Store) Export(ctx context.Context, ref, platform string) (*Export, erro
 	}
 	p, _ := parsePin(ref) // Find has parsed it
 	e, saved := &Export{content: l.content}, s.savedDocuments(p)
-	if e.describe(p.digest, target, saved) == nil {
+	if err = e.describe(p.digest, target, saved); err == nil {
 		return e, nil
+	}
+	if l.containerd && e.describe(p.digest, bestPlatform(), saved) == nil { // the files are readable, so the engine has no more
+		return nil, fmt.Errorf("cannot export the image: %w", err)
 	}
 	if err := s.checkManifest(ctx, l, p, name); err != nil {
 		return nil, err
@@ -80,7 +83,7 @@ func (s *Store) checkParts(ctx context.Context, p pin, name string) error {
 		return err
 	}
 	e := &Export{content: l.content}
-	err = e.describe(p.digest, platforms.DefaultSpec(), s.savedDocuments(p))
+	err = e.describe(p.digest, bestPlatform(), s.savedDocuments(p))
 	if documents := e.Offer.Documents; l.containerd && len(documents) > 0 {
 		// The layers belong in the same directory as the configuration.
 		if _, visible := firstOf(l.content, digest.FromBytes(documents[len(documents)-1])); visible {
@@ -92,6 +95,10 @@ func (s *Store) checkParts(ctx context.Context, p pin, name string) error {
 
 // describe sets the Offer, if all parts of the image are there.
 func (e *Export) describe(root digest.Digest, platform oci.Platform, saved [][]byte) error {
+	return tryVariants(platform, func(p oci.Platform) error { return e.describeVariant(root, p, saved) })
+}
+
+func (e *Export) describeVariant(root digest.Digest, platform oci.Platform, saved [][]byte) error {
 	img, err := resolve(root, platform, func(d digest.Digest) []byte {
 		r, _, ok := e.open(d)
 		if !ok {

@@ -86,8 +86,10 @@ func (s *Store) Import(ctx context.Context, ref string, offer Offer, send []Blob
 	if err != nil {
 		return err
 	}
-	if err := s.cfg.Room(a.layout.root, 2*size); err != nil { // the engine has each layer packed and unpacked
-		return err
+	for _, dir := range a.layout.dirs {
+		if err := s.cfg.Room(dir, 2*size); err != nil { // the engine has each layer packed and unpacked
+			return err
+		}
 	}
 	if a.image.mediaType != "" && !a.keepsDigest() {
 		if err := s.saveDocuments(ctx, a.pin, a.image); err != nil {

@@ -5,9 +5,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 
+	"github.com/moby/moby/api/types/system"
 	"github.com/moby/moby/client"
 	"github.com/opencontainers/go-digest"
 )
@@ -16,8 +15,8 @@ import (
 type layout struct {
 	// containerd is false for the classic image store.
 	containerd bool
-	// root is the engine's data directory.
-	root    string
+	// dirs is the result of Dirs.
+	dirs    []string
 	content contentDirs
 }
 
@@ -32,10 +31,7 @@ func (s *Store) currentLayout(ctx context.Context) (*layout, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &layout{
-		containerd: slices.Contains(res.Info.DriverStatus, [2]string{"driver-type", "io.containerd.snapshotter.v1"}),
-		root:       res.Info.DockerRootDir, content: findContent(res.Info.DockerRootDir),
-	}
+	l := &layout{containerd: usesContainerd(res.Info), dirs: Dirs(res.Info), content: findContent(res.Info)}
 	s.layout.Store(l)
 	return l, nil
 }
@@ -49,22 +45,11 @@ type blobs interface {
 // engine's API can only export whole images. A wrong directory does no harm, because receivers check each digest.
 type contentDirs []string
 
-// containerdRoot matches the setting in containerd's configuration file.
-var containerdRoot = regexp.MustCompile(`(?m)^root\s*=\s*["']([^"']+)["']`)
-
-func findContent(engineRoot string) contentDirs {
-	const below = "io.containerd.content.v1.content"
-	system := "/var/lib/containerd"
-	config, _ := os.ReadFile("/etc/containerd/config.toml") // it is optional
-	if m := containerdRoot.FindSubmatch(config); m != nil {
-		system = string(m[1])
+func findContent(info system.Info) (dirs contentDirs) {
+	for _, root := range containerdRoots(info) {
+		dirs = append(dirs, filepath.Join(root, contentDir))
 	}
-	return slices.Compact(contentDirs{
-		filepath.Join(engineRoot, "containerd", "daemon", below), // the engine has started containerd
-		filepath.Join(engineRoot, "content", "data"),             // the classic store's own cache of manifests
-		filepath.Join(filepath.Dir(engineRoot), "containerd", below),
-		filepath.Join(system, below),
-	})
+	return append(dirs, filepath.Join(info.DockerRootDir, "content", "data")) // the classic store's own cache of manifests
 }
 
 func (c contentDirs) open(d digest.Digest) (io.ReadSeekCloser, int64, bool) {

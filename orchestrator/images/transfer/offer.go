@@ -54,6 +54,8 @@ type image struct {
 	mediaType string
 	layers    []oci.Descriptor
 	diffIDs   []digest.Digest
+	// variants says that the index has variants of amd64, among which the engine may choose another.
+	variants bool
 }
 
 // document has the fields of an index, a manifest and a configuration. Docker's formats use the same names.
@@ -95,6 +97,8 @@ func resolve(next digest.Digest, platform oci.Platform, read func(digest.Digest)
 			return img, nil
 		case len(doc.Manifests) > 0:
 			next = choose(doc.Manifests, platform)
+			img.variants = img.variants || platform.Architecture == "amd64" &&
+				slices.ContainsFunc(doc.Manifests, func(m oci.Descriptor) bool { return isVariant(m.Platform) })
 		default:
 			next, img.layers = doc.Config.Digest, doc.Layers
 		}
@@ -108,6 +112,11 @@ func resolve(next digest.Digest, platform oci.Platform, read func(digest.Digest)
 // choose returns the best manifest for a platform. If none fits, it returns the first: a node may keep an image that it cannot run.
 func choose(manifests []oci.Descriptor, platform oci.Platform) digest.Digest {
 	order, best := platforms.Only(platform), manifests[0]
+	for _, m := range manifests { // without plain amd64, the lowest variant runs on most nodes
+		if platform.Architecture == "amd64" && isVariant(m.Platform) && (!isVariant(best.Platform) || m.Platform.Variant < best.Platform.Variant) {
+			best = m
+		}
+	}
 	for _, m := range manifests {
 		if m.Platform != nil && order.Match(*m.Platform) && (best.Platform == nil || order.Less(*m.Platform, *best.Platform)) {
 			best = m
@@ -131,7 +140,11 @@ func (o Offer) verify(root digest.Digest) (*image, error) {
 	if len(o.Documents) > maxDocuments {
 		return nil, invalid("invalid offer: it has %d documents", len(o.Documents))
 	}
-	img, err := resolve(root, platforms.DefaultSpec(), func(d digest.Digest) []byte { return among(o.Documents, d) })
+	var img *image
+	err := tryVariants(bestPlatform(), func(p oci.Platform) (err error) {
+		img, err = resolve(root, p, func(d digest.Digest) []byte { return among(o.Documents, d) })
+		return err
+	})
 	if err != nil {
 		return nil, invalid("invalid offer: %v", err)
 	}

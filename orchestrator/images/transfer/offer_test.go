@@ -3,6 +3,7 @@ package transfer
 import (
 	"encoding/json"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/containerd/errdefs"
@@ -87,6 +88,23 @@ func TestAlias(t *testing.T) {
 		_, err := Alias(name)
 		if _, ok := Pinned(name); ok || err == nil {
 			t.Errorf("%q was accepted", name)
+		}
+	}
+}
+
+func TestChooseAmongVariants(t *testing.T) {
+	for _, tt := range []struct{ index, node, want string }{
+		{"amd64 amd64/v3", "amd64", "amd64"},
+		{"amd64 amd64/v2 amd64/v3 amd64/v4", "amd64/v3", "amd64/v3"},
+		{"arm64 amd64/v4 amd64/v3", "amd64", "amd64/v3"},
+		{"amd64/v3 arm64", "arm64", "arm64"},
+	} {
+		var index []oci.Descriptor
+		for name := range strings.FieldsSeq(tt.index) {
+			index = append(index, oci.Descriptor{Digest: digest.Digest(name), Platform: new(platforms.MustParse("linux/" + name))})
+		}
+		if got := choose(index, platforms.MustParse("linux/"+tt.node)); string(got) != tt.want {
+			t.Errorf("%+v: got %s", tt, got)
 		}
 	}
 }
