@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/registries"
 )
@@ -107,6 +108,9 @@ func (e *Engine) recordLookup(ref string, failed *FailedLookup, began time.Time)
 	failed.at, e.lookups.byImage[ref] = time.Now(), failed
 	if failed.unreachable {
 		e.lookups.byRegistry[registries.Of(ref)] = failed
+	}
+	for _, m := range []map[string]*FailedLookup{e.lookups.byImage, e.lookups.byRegistry} {
+		limits.EvictOldest(m, limits.Lookups, func(f *FailedLookup) time.Time { return f.at })
 	}
 }
 

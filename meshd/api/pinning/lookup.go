@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -82,6 +83,7 @@ func (p *Pinner) remember(n catalog.Name, ch choice) {
 	maps.DeleteFunc(p.choices, func(_ catalog.Name, old choice) bool { return time.Since(old.at) > choiceMemory })
 	ch.waiting, ch.at = p.choices[n].waiting+1, time.Now()
 	p.choices[n] = ch
+	limits.EvictOldest(p.choices, limits.Lookups, func(c choice) time.Time { return c.at })
 }
 
 // recall returns the choice that has led to n, or the zero value if there is none.

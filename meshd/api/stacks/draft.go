@@ -22,7 +22,9 @@ type draft struct {
 	// networks are the transactions that create networks, and steps all others.
 	networks, steps []func(*store.Tx) error
 	effects         []func(context.Context) error
-	expiry          *time.Timer
+	// drafts.mu guards these. The timer runs while no request has the draft.
+	expiry         *time.Timer
+	requests, size int64
 }
 
 // newDraft returns a draft in which a deploy is open.

@@ -16,42 +16,49 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-const (
-	// draftLife is how long a draft waits for the next request. The client may be asking its user for a password.
-	draftLife = 5 * time.Minute
-	// maxDrafts limits the waiting drafts of a manager, each of which has a copy of the store's tables.
-	maxDrafts = 100
-)
+// draftLife is how long a draft waits for the next request. The client may be asking its user for a password.
+const draftLife = 5 * time.Minute
 
-// drafts holds the drafts between their requests. A request takes its draft out, so that it has it for itself.
+// drafts holds the drafts of a manager. A request takes its draft, so that it has it for itself, and then puts it back.
 type drafts struct {
-	mu   sync.Mutex
-	idle map[string]*draft
+	mu  sync.Mutex
+	all map[string]*draft
+}
+
+// add adds a draft as taken.
+func (s *drafts) add(d *draft) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.all) >= maxDrafts {
+		return errTooMany(maxDrafts)
+	}
+	s.all[d.deploy.ID] = d
+	return nil
 }
 
 func (s *drafts) put(d *draft) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	id := d.deploy.ID
-	s.idle[id], d.expiry = d, time.AfterFunc(draftLife, func() { s.take(id) })
+	if id := d.deploy.ID; s.all[id] == d {
+		d.expiry = time.AfterFunc(draftLife, func() { s.remove(id) })
+	}
 }
 
-// take removes and returns a draft, or returns nil if there is none.
+// take returns a draft, or nil if there is none or another request has it.
 func (s *drafts) take(id string) *draft {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d := s.idle[id]
-	if d != nil {
-		d.expiry.Stop()
-		delete(s.idle, id)
+	if d := s.all[id]; d != nil && d.expiry != nil && d.expiry.Stop() {
+		return d
 	}
-	return d
+	return nil
 }
 
-func (s *drafts) full() bool {
+func (s *drafts) remove(id string) {
+	s.take(id) // stops its timer
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.idle) >= maxDrafts
+	delete(s.all, id)
 }
 
 func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -64,13 +71,14 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 		return err
 	case stack.Name == "":
 		return fault.Invalid("the name of the stack is missing")
-	case h.drafts.full():
-		return fault.New(http.StatusServiceUnavailable, "this manager already has %d unfinished deploys: try again later", maxDrafts)
 	}
 	awaitClosed(r.Context(), c, stack.Name)
 	d, err := newDraft(r.Context(), c, h.newDeploy(r, c, stack.Name))
 	if err == nil {
 		err = d.include(r.Context(), stack.Unsent)
+	}
+	if err == nil {
+		err = h.drafts.add(d)
 	}
 	if err != nil {
 		return err
@@ -81,7 +89,7 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 }
 
 func (h *Handlers) removeDraft(w http.ResponseWriter, r *http.Request) error {
-	h.drafts.take(r.PathValue("id"))
+	h.drafts.remove(r.PathValue("id"))
 	return wire.ReplyOK(w)
 }
 
@@ -98,13 +106,24 @@ func (h *Handlers) serveDraft(w http.ResponseWriter, r *http.Request, id, path s
 	request := r.Method + " " + path
 	switch request {
 	case "POST /plan":
+		defer h.drafts.remove(id)
 		return d.servePlan(w, r)
 	case "POST /commit":
+		defer h.drafts.remove(id)
 		return member.OnManager(h.Node, d.serveCommit)(w, r)
 	}
 	defer h.drafts.put(d)
 	if !draftable.MatchString(request) {
 		return fault.Invalid("%s cannot be a part of a deploy", request)
+	}
+	if r.Method != http.MethodGet {
+		body, err := wire.ReadBody(w, r)
+		if err == nil {
+			err = h.drafts.charge(d, wire.WithBody(r, body))
+		}
+		if err != nil {
+			return err
+		}
 	}
 	r = r.WithContext(member.WithControl(r.Context(), d))
 	r.URL = &url.URL{Path: path, RawQuery: r.URL.RawQuery}

@@ -41,7 +41,7 @@ type Handlers struct {
 
 // New returns the handlers.
 func New(c Config) *Handlers {
-	return &Handlers{Config: c, drafts: drafts{idle: map[string]*draft{}}, sessions: sessions{Config: c, all: map[sessionKey]*session{}}}
+	return &Handlers{Config: c, drafts: drafts{all: map[string]*draft{}}, sessions: sessions{Config: c, all: map[sessionKey]*session{}}}
 }
 
 // Routes returns the routes of all handlers, except for those below a draft.

@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/tick"
 )
@@ -74,6 +75,8 @@ type session struct {
 	active, written time.Time
 }
 
+func (s *session) idle() bool { return s.deploy == "" && s.inFlight == 0 }
+
 // sessions groups the requests of Docker's client into deploys.
 type sessions struct {
 	Config
@@ -87,7 +90,9 @@ func (t *sessions) serve(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 	switch path, get := r.URL.Path, r.Method == http.MethodGet; {
 	case conn == nil:
 	case get && path == "/networks":
-		t.begin(r, conn)
+		if err := t.begin(r, conn); err != nil {
+			return err
+		}
 	case get && path == "/tasks":
 		t.finish(conn, func(s *session) { s.sent = nil })
 	case get && strings.HasPrefix(path, "/services/"), r.Method == http.MethodDelete && strings.HasPrefix(path, "/networks/"):
@@ -127,25 +132,30 @@ func (t *sessions) enter(s *session, change func()) (leave func()) {
 }
 
 // begin starts a session if a request lists the networks of a stack.
-func (t *sessions) begin(r *http.Request, conn net.Conn) {
+func (t *sessions) begin(r *http.Request, conn net.Conn) (err error) {
 	filters, _ := wire.DecodeFilters(r.URL.Query().Get("filters")) // the handler reports errors
 	stack, found := strings.CutPrefix(strings.Join(filters["label"], ","), store.StackLabel+"=")
-	if c, manager := t.Node.Manager(); !found || stack == "" || !manager || supported(c, "") != nil {
-		return
+	if c, manager := t.Node.Manager(); !found || stack == "" || len(stack) > maxName || !manager || supported(c, "") != nil {
+		return nil
 	}
 	s := &session{sessionKey: sessionKey{clientOf(r), stack}, conn: conn, written: time.Now()}
 	var previous *session
-	t.locked(func() { previous, t.all[s.sessionKey] = t.all[s.sessionKey], s })
+	t.locked(func() {
+		if err = t.makeRoom(s.sessionKey); err == nil {
+			previous, t.all[s.sessionKey] = t.all[s.sessionKey], s
+			time.AfterFunc(checkEvery, func() { t.check(s) })
+		}
+	})
 	if previous != nil {
 		t.close(previous)
 	}
-	time.AfterFunc(checkEvery, func() { t.check(s) })
+	return err
 }
 
 // dismiss ends those sessions of a client that are not at work.
 func (t *sessions) dismiss(from client) {
 	t.locked(func() {
-		maps.DeleteFunc(t.all, func(_ sessionKey, s *session) bool { return s.client == from && s.deploy == "" && s.inFlight == 0 })
+		maps.DeleteFunc(t.all, func(_ sessionKey, s *session) bool { return s.client == from && s.idle() })
 	})
 }
 
@@ -179,7 +189,8 @@ func (t *sessions) write(w http.ResponseWriter, r *http.Request, conn net.Conn) 
 		err = t.Route(w, r)
 	}
 	t.locked(func() {
-		if s.complete = err == nil && strings.HasPrefix(r.URL.Path, "/services/"); s.complete && !slices.Contains(s.sent, object.Name) {
+		s.complete = err == nil && strings.HasPrefix(r.URL.Path, "/services/")
+		if s.complete && len(s.sent) < limits.Services && len(object.Name) <= maxName && !slices.Contains(s.sent, object.Name) {
 			s.sent = append(s.sent, object.Name)
 		}
 	})
