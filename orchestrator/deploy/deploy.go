@@ -27,6 +27,7 @@ type Change struct {
 	// Alone says that an update does not come from a stack file, even if its stack is being deployed.
 	Alone bool
 	// Auth holds registry credentials. If it is empty, Update keeps those of the current spec, or with PreviousAuth those of the previous one.
+	// They never pass to another registry.
 	Auth         string
 	PreviousAuth bool
 }

@@ -30,6 +30,14 @@ func TestVersionsAndCredentials(t *testing.T) {
 		{"rollback", Change{Rollback: true, PreviousAuth: true}, 4, "b", "two"},
 		{"return to the interrupted version", Change{Spec: image("c"), PreviousAuth: true}, 3, "c", "three"},
 		{"rollback to a higher number", Change{Rollback: true, PreviousAuth: true}, 5, "b", "two"},
+		{"another spelling of the registry", Change{Spec: image("docker.io/x/d")}, 6, "docker.io/x/d", "two"},
+		{"another registry", Change{Spec: image("r.test/a")}, 7, "r.test/a", ""},
+		{"its credentials", Change{Spec: image("r.test/a"), Auth: "r"}, 7, "r.test/a", "r"},
+		{"another port", Change{Spec: image("r.test:1/a"), PreviousAuth: true}, 8, "r.test:1/a", ""},
+		{"return to the previous registry", Change{Spec: image("r.test/b")}, 9, "r.test/b", "r"},
+		{"rollback with the current credentials", Change{Rollback: true, Auth: "r"}, 10, "r.test:1/a", ""},
+		{"rollback to a private registry", Change{Rollback: true}, 9, "r.test/b", "r"},
+		{"rollback of a stack", Change{Spec: image("e"), Restore: true}, 11, "e", ""},
 	} {
 		err := store.Transact(t.Context(), s, p, func(tx *store.Tx) error {
 			if old := tx.Service("id"); old != nil {

@@ -2,7 +2,6 @@ package deploy
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"math"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -22,8 +22,8 @@ import (
 func (ch Change) applyTemplate(tx *store.Tx, old, next *store.Service) {
 	current := tx.Spec(old.ID, old.SpecVersion)
 	auth := ch.Auth
-	if auth == "" {
-		auth = storedAuth(tx.View, old, ch.PreviousAuth)
+	if auth == "" || ch.Rollback && !registries.Same(old.Spec.TaskTemplate, next.Spec.TaskTemplate) { // clients send those of the current image
+		auth = storedAuth(tx.View, old, next.Spec.TaskTemplate, ch.PreviousAuth)
 	}
 	if current == nil || !sameTasks(&old.Spec, &next.Spec) {
 		current = interruptedVersion(tx.View, old, &next.Spec)
@@ -97,16 +97,18 @@ func nextSpecNumber(v *store.View, serviceID string) uint64 {
 	return highest + 1
 }
 
-// storedAuth returns the registry credentials that the client sent with the current or the previous spec, or "".
-func storedAuth(v *store.View, s *store.Service, previous bool) string {
-	version := v.Spec(s.ID, s.SpecVersion)
-	if previous && s.PreviousSpec != nil {
-		version = cmp.Or(previousVersion(v, s, math.MaxUint64), version)
+// storedAuth returns the credentials of the current or else the previous spec, if they are for the registry of want, and otherwise "".
+func storedAuth(v *store.View, s *store.Service, want swarm.TaskSpec, previousFirst bool) string {
+	versions := []*store.Spec{v.Spec(s.ID, s.SpecVersion)}
+	if s.PreviousSpec != nil && (previousFirst || !registries.Same(s.Spec.TaskTemplate, want)) {
+		versions = slices.Insert(versions, 0, previousVersion(v, s, math.MaxUint64))
 	}
-	if version == nil {
-		return ""
+	for _, version := range versions {
+		if version != nil && registries.Same(version.Template, want) {
+			return version.RegistryAuth
+		}
 	}
-	return version.RegistryAuth
+	return ""
 }
 
 // equalJSON reports whether two specs are equal. It compares them as JSON, because a missing list

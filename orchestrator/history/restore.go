@@ -108,8 +108,7 @@ func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Ad
 		return nil
 	}
 	template.ForceUpdate = old.Spec.TaskTemplate.ForceUpdate
-	if current := tx.Spec(old.ID, old.SpecVersion); current != nil && current.RegistryAuth != "" &&
-		registries.Of(current.Template.ContainerSpec.Image) == registries.Of(template.ContainerSpec.Image) {
+	if current := tx.Spec(old.ID, old.SpecVersion); current != nil && current.RegistryAuth != "" && registries.Same(current.Template, *template) {
 		ch.Auth = current.RegistryAuth // the earlier credentials may have expired
 	}
 	return ch.Update(tx, old, admit, time.Now().UTC())

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/distribution/reference"
+	"github.com/moby/moby/api/types/swarm"
 )
 
 // ResponseTimeout limits the wait for a registry's response. A pull-through cache responds only after it has fetched the data.
@@ -22,6 +23,11 @@ func Of(image string) string {
 		return image
 	}
 	return reference.Domain(named)
+}
+
+// Same reports whether two templates have their images in one registry. Only then may credentials pass from one to the other.
+func Same(a, b swarm.TaskSpec) bool {
+	return a.ContainerSpec != nil && b.ContainerSpec != nil && Of(a.ContainerSpec.Image) == Of(b.ContainerSpec.Image)
 }
 
 // Denied reports whether an error says that the registry wants other credentials.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -55,7 +56,7 @@ func (c *cycle) rollback(message string, d *decision) {
 		next.SpecVersion = newest + 1
 		d.spec = &store.Spec{ServiceID: next.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate}
 		for _, s := range c.specs {
-			if s.Number == c.service.SpecVersion {
+			if s.Number == c.service.SpecVersion && registries.Same(s.Template, d.spec.Template) {
 				d.spec.RegistryAuth = s.RegistryAuth
 			}
 		}
