@@ -47,6 +47,8 @@ fact node "$(info '{{.Swarm.NodeID}}')"
 
 // installScripts install the package on their standard input, by its extension. They use apt-get and dnf only for missing dependencies, because
 // those also fail for reasons that do not concern this package, such as an unreachable repository.
+//
+// The package is not signed, which rpm 6 refuses by default. The options exempt only this file: dnf still verifies the dependencies.
 var installScripts = map[string]string{
 	"": `command -v meshctl >/dev/null || fail "meshd is not installed there: add --package"
 `,
@@ -60,9 +62,9 @@ fi
 sed -n '/^meshd: /,/systemctl restart/p' "$dir/log" # the package's warning about files that hide its own
 `,
 	".rpm": installPrelude + `cat >"$dir/meshd.rpm"
-if ! patiently rpm -U --replacepkgs --oldpackage "$dir/meshd.rpm"; then
+if ! patiently rpm -U --nosignature --replacepkgs --oldpackage "$dir/meshd.rpm"; then
 	grep -q 'Failed dependencies' "$dir/log" || not_installed
-	patiently dnf install -y "$dir/meshd.rpm" || not_installed
+	patiently dnf install -y --setopt=localpkg_gpgcheck=0 "$dir/meshd.rpm" || not_installed
 fi
 `,
 }

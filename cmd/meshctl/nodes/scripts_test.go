@@ -82,3 +82,13 @@ func TestInstallWithDpkg(t *testing.T) {
 	install("3", "Depends: missing\n", io.Discard)
 	m.want("log", "update\ninstall\n")
 }
+
+func TestOnlyOurPackageNeedsNoSignature(t *testing.T) {
+	m := newMachines(t, "")
+	m.stub("rpm", `case $* in *--nosignature*) echo "Failed dependencies" ;; *) echo "does not verify: no signature" ;; esac; exit 1`)
+	m.stub("dnf", `echo "$*" | sed 's, /.*/, ,' >>"$STUBS/log"`)
+	if _, err := (login{}).run(t.Context(), installScripts[".rpm"], strings.NewReader("content"), io.Discard, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	m.want("log", "install -y --setopt=localpkg_gpgcheck=0 meshd.rpm\n")
+}
