@@ -75,6 +75,8 @@ type Membership struct {
 	// warnings are those of the request that made this node a member. Status has them until warnUntil, for the client of that request.
 	warnings  []string
 	warnUntil time.Time
+	// roleChanged is when node ended to restart in another role, or zero.
+	roleChanged time.Time
 }
 
 // New returns a Membership whose nodes end with ctx. Nothing runs before Resume.
@@ -104,7 +106,7 @@ func (m *Membership) Node() *node.Node {
 func (m *Membership) setNode(n *node.Node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.node, m.warnings = n, nil
+	m.node, m.warnings, m.roleChanged = n, nil, time.Time{}
 }
 
 // warnFor is how long Status has the warnings of a request to create or join a swarm.
@@ -174,7 +176,7 @@ func (m *Membership) Status() api.Status {
 	n, failure := m.state()
 	switch {
 	case n != nil:
-		s := status(n)
+		s := m.status(n)
 		s.Warnings = m.recentWarnings()
 		return s
 	case errors.Is(failure, certs.ErrLocked):
@@ -187,7 +189,16 @@ func (m *Membership) Status() api.Status {
 	return api.Status{State: swarm.LocalNodeStateInactive}
 }
 
-func status(n *node.Node) api.Status {
+// roleChangeTime is how long a node stays active while it restarts in another role, as Docker's do. After that it is stuck, and pending.
+const roleChangeTime = 30 * time.Second
+
+func (m *Membership) stuck() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.roleChanged.IsZero() && time.Since(m.roleChanged) > roleChangeTime
+}
+
+func (m *Membership) status(n *node.Node) api.Status {
 	rec := n.Record()
 	s := api.Status{
 		State: swarm.LocalNodeStateActive, NodeID: rec.NodeID,
@@ -204,7 +215,10 @@ func status(n *node.Node) api.Status {
 	}
 	switch ended, err := n.Ended(); {
 	case ended && errors.Is(err, node.ErrRoleChanged):
-		s.State = swarm.LocalNodeStatePending
+		s.Error = "" // its parts have stopped on purpose
+		if m.stuck() {
+			s.State = swarm.LocalNodeStatePending
+		}
 	case ended && err != nil:
 		s.State, s.Error = swarm.LocalNodeStateError, err.Error()
 	case ended:
@@ -220,7 +234,7 @@ func (m *Membership) Manager() (api.Control, bool) {
 	if n == nil || n.Manager == nil {
 		return nil, false
 	}
-	if _, err := n.Ended(); errors.Is(err, agent.ErrRemoved) {
+	if _, err := n.Ended(); errors.Is(err, agent.ErrRemoved) || errors.Is(err, node.ErrRoleChanged) {
 		return nil, false
 	}
 	return n.Manager, true

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -26,7 +27,7 @@ func TestDemotionDuringPromotion(t *testing.T) {
 		tx.Create(s)
 		return nil
 	}))
-	first.change(worker, func(tx *store.Tx, n *store.Node) {
+	changeRoleSlowly(t, first, worker, func(tx *store.Tx, n *store.Node) {
 		n.Spec.Role = swarm.NodeRoleManager
 		tx.Update(n)
 	})
@@ -39,5 +40,30 @@ func TestDemotionDuringPromotion(t *testing.T) {
 	})
 	if members := control.Members(); len(members) != 1 {
 		t.Errorf("there are %d members of raft", len(members))
+	}
+}
+
+func TestDemotedNodeStaysActive(t *testing.T) {
+	t.Parallel()
+	all := newManagers(t, 2)
+	changeRoleSlowly(t, all[0], all[1], demote)
+	eventually.True(t, "it is a worker", func() bool { return all[1].Node().Manager == nil && !all[1].stuck() })
+}
+
+// changeRoleSlowly checks the status of m while it restarts in another role.
+func changeRoleSlowly(t *testing.T, first, m *testMachine, change func(*store.Tx, *store.Node)) {
+	_, release := m.lock.own(t.Context()) // keeps the node between its roles
+	defer release()
+	first.change(m, change)
+	eventually.True(t, "the node has ended", func() bool { ended, _ := m.Node().Ended(); return ended })
+	_, manager := m.Manager()
+	if s := m.Status(); s.State != swarm.LocalNodeStateActive || s.Error != "" || manager {
+		t.Errorf("between its roles, the node has the status %+v, manager: %v; want an active worker", s, manager)
+	}
+	m.mu.Lock()
+	m.roleChanged = time.Now().Add(-2 * roleChangeTime)
+	m.mu.Unlock()
+	if s := m.Status(); s.State != swarm.LocalNodeStatePending {
+		t.Errorf("a stuck node is %s, want pending", s.State)
 	}
 }

@@ -65,6 +65,9 @@ func (m *Membership) change(old *node.Node, next func(context.Context, *node.Nod
 
 // changeRole starts a node in the role that the managers assigned to old.
 func (m *Membership) changeRole(ctx context.Context, old *node.Node) {
+	m.mu.Lock()
+	m.roleChanged = time.Now()
+	m.mu.Unlock()
 	before := old.RunsAs()
 	if before != certs.RoleManager || old.Keeper.Identity().Role == certs.RoleManager { // a demoted manager already has its new certificate
 		if err := m.retry(ctx, old.Recertify); errors.Is(err, certs.ErrBlocked) {
