@@ -7,12 +7,13 @@ import (
 	"strconv"
 
 	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/orchestrator/redact"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Plans end up in the logs of CI, and many stacks have passwords in variables, labels and arguments.
 var (
-	sensitiveName  = regexp.MustCompile(`(?i)\..*(pass|pwd|secret|token|key|credential|auth|users|salt|dsn|webhook)`)
+	sensitiveName  = regexp.MustCompile(`(?i)\..*(pass|pwd|secret|token|key|credential|auth|users|salt|dsn|webhook|request-?header)`)
 	sensitiveValue = regexp.MustCompile(`(?i)://\S*@|(pass|password|secret|token|key)"?[=: ]`)
 	// publicFields contain only names of things, which may resemble the above.
 	publicFields = []string{"Image", "Secrets", "Configs", "Networks", "Port", "Host name"}
@@ -32,7 +33,7 @@ func (s states) hide(objects []report.ObjectPlan) {
 		sensitive := sensitiveName.MatchString(name) || sensitiveValue.Match(text) ||
 			slices.ContainsFunc(secrets, func(data []byte) bool { return bytes.Contains(text, data) })
 		if sensitive && value != "" && !slices.Contains(publicFields, name) {
-			return "(hidden)"
+			return redact.Hidden
 		}
 		return value
 	}

@@ -92,6 +92,16 @@ func TestReportsFitRequests(t *testing.T) {
 	})
 }
 
+func TestStatusHasNoPassword(t *testing.T) {
+	r := newRig(t)
+	r.engine.Fail("prepare t1", errors.New("data: user=ann,pass=sesame: no such device"))
+	r.start()
+	r.send(full(task("t1", "assigned", "running")))
+	if got, want := r.waitForState("t1", swarm.TaskStateRejected).Err, "data: user=ann,pass=(hidden): no such device"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestRunAndComplete(t *testing.T) {
 	r := newRig(t)
 	r.start()

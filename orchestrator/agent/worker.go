@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/redact"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
@@ -53,7 +54,7 @@ type worker struct {
 
 // newWorker returns a worker that continues from the status in the assignment.
 func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
-	task.Task.Status.Err = protocol.Truncate(task.Task.Status.Err, protocol.MaxStatusText) // earlier versions saved longer texts
+	task.Task.Status.Err = statusText(task.Task.Status.Err) // earlier versions saved longer texts
 	w := &worker{
 		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: pinsOf(task),
 		task: task, status: task.Task.Status, container: c, imageWarning: imageWarning(task.Task.Status.Err),
@@ -198,7 +199,7 @@ func (w *worker) handleResult(ctx context.Context, s step, err error) {
 		if w.retries++; w.retries == 1 {
 			w.retryBegan = time.Now()
 		}
-		if (s == stepPrepare || s == stepStart) && time.Since(w.retryBegan) > explainAfter && w.status.Err != protocol.Truncate(err.Error(), protocol.MaxStatusText) {
+		if (s == stepPrepare || s == stepStart) && time.Since(w.retryBegan) > explainAfter && w.status.Err != statusText(err.Error()) {
 			w.publish(func(s *swarm.TaskStatus) { s.Err = err.Error() })
 		}
 		w.waitForRetry(ctx, w.agent.cfg.Backoff.Delay(w.retries), err)
@@ -210,7 +211,7 @@ func (w *worker) handleResult(ctx context.Context, s step, err error) {
 
 // waitForRetry waits for d or until the target changes.
 func (w *worker) waitForRetry(ctx context.Context, d time.Duration, why error) {
-	w.agent.log.Warn("task step failed, retrying", "task", w.id, "error", protocol.Truncate(why.Error(), protocol.MaxStatusText))
+	w.agent.log.Warn("task step failed, retrying", "task", w.id, "error", statusText(why.Error()))
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	w.sleep(ctx, timer.C)
@@ -243,13 +244,18 @@ func (w *worker) publish(change func(*swarm.TaskStatus)) {
 	w.releaseLease(&next)
 	w.setStatus(func(s *swarm.TaskStatus) {
 		*s = next
-		s.Err = protocol.Truncate(s.Err, protocol.MaxStatusText) // registries and engines quote texts of any length
+		s.Err = statusText(s.Err)
 		s.Timestamp = w.agent.cfg.Now().UTC()
 	})
 	w.agent.statusChanged(w.update(), w.target().Gone)
 	if tasklife.Rank(w.status.State) >= tasklife.Rank(swarm.TaskStateComplete) && len(w.assignment().Local) > 0 {
 		signal(w.agent.prunes) // managers do not report unused node-local networks
 	}
+}
+
+// statusText prepares an error for a status or the log. Registries and engines quote texts of any length, and passwords.
+func statusText(text string) string {
+	return protocol.Truncate(redact.Text(text), protocol.MaxStatusText)
 }
 
 func (w *worker) setExit(code int) {

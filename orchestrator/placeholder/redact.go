@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 	"text/template"
 )
 
@@ -27,4 +28,18 @@ func Redact(err error) error {
 		return fmt.Errorf("its template fails in line %s", line)
 	}
 	return fmt.Errorf("its template cannot be parsed, line %s", line)
+}
+
+// expandPrivate expands a value in place that may be a password with "{{" in it. Errors have its name instead of its text.
+func (e *Expander) expandPrivate(name string, value *string) (err error) {
+	if !strings.Contains(*value, "{{") {
+		return nil
+	}
+	if *value, err = e.Expand(*value); err == nil {
+		return nil
+	}
+	if !errors.As(err, new(template.ExecError)) && templateLine.MatchString(err.Error()) { // the parser quotes what it stops at
+		err = Redact(err)
+	}
+	return fmt.Errorf("value of %.200q: %w", name, err)
 }

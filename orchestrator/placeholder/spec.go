@@ -2,6 +2,7 @@ package placeholder
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
@@ -15,7 +16,8 @@ func (e *Expander) ExpandSpec(s swarm.ContainerSpec) (swarm.ContainerSpec, error
 	}
 	s.Env = slices.Clone(s.Env)
 	for i := range s.Env {
-		if err := e.expandAll(&s.Env[i]); err != nil {
+		name, _, _ := strings.Cut(s.Env[i], "=")
+		if err := e.expandPrivate(name, &s.Env[i]); err != nil {
 			return s, err
 		}
 	}
@@ -67,7 +69,7 @@ func (e *Expander) expandMap(in map[string]string) (map[string]string, error) {
 	}
 	out := make(map[string]string, len(in))
 	for k, v := range in {
-		if err := e.expandAll(&v); err != nil {
+		if err := e.expandPrivate(k, &v); err != nil {
 			return nil, err
 		}
 		out[k] = v

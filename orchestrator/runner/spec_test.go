@@ -129,7 +129,7 @@ func TestPlanErrors(t *testing.T) {
 			t.Task.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: "host"}, {Target: "none"}}
 		}, "cannot be used together"},
 		"no address": {func(t *agent.Task) { t.Attachments = []agent.Attachment{{Network: protocol.Network{Name: "ov"}}} }, "no address on network ov"},
-		"template":   {func(t *agent.Task) { t.Task.Spec.ContainerSpec.Env = []string{"A={{.Nope}}"} }, `template "A={{.Nope}}"`},
+		"template":   {func(t *agent.Task) { t.Task.Spec.ContainerSpec.Env = []string{"A={{.Nope}}"} }, `value of "A": template`},
 		"csi": {func(t *agent.Task) {
 			t.Task.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeCluster, Target: "/x"}}
 		}, "type cluster"},

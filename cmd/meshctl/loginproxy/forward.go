@@ -55,6 +55,9 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target
 				return err
 			}
 			defer end()
+			r.Header.Del("Accept-Encoding")
+			s.forward(w, r, to, hidePasswords)
+			return nil
 		}
 	}
 	if r.Method != http.MethodGet {

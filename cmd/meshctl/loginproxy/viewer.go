@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/redact"
 )
 
 // viewerPaths are the API paths that viewers may read. They change nothing, start nothing on a node, and expose no join tokens,
@@ -30,12 +31,17 @@ func limitViewer(r *http.Request, to *url.URL) error {
 	if r.Method != http.MethodGet || !viewerMayRead(to.Path) || to.Query().Has("size") {
 		return fault.New(http.StatusForbidden, "viewers of this dashboard may not do this: ask one of its admins (%s %s)", r.Method, to.Path)
 	}
-	if _, rest, _ := wire.SplitVersion(to.Path); rest == "/events" {
-		query := to.Query()
-		filters, err := wire.DecodeFilters(query.Get("filters"))
-		if err != nil {
-			return err
+	query := to.Query()
+	filters, err := wire.DecodeFilters(query.Get("filters"))
+	if err != nil {
+		return err
+	}
+	for _, filter := range filters["label"] { // a match would confirm a guessed password
+		if key, value, _ := strings.Cut(filter, "="); redact.Label(key, value) != value {
+			return fault.New(http.StatusForbidden, "viewers of this dashboard may not filter by the value of label %s", key)
 		}
+	}
+	if _, rest, _ := wire.SplitVersion(to.Path); rest == "/events" {
 		filters["scope"] = []string{"swarm"}
 		text, err := json.Marshal(filters)
 		if err != nil {

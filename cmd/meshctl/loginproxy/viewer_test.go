@@ -1,8 +1,13 @@
 package loginproxy
 
 import (
+	"bufio"
+	"encoding/json"
+	"io"
+	"net/http"
 	"net/url"
 	"path"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -23,6 +28,7 @@ func TestRoles(t *testing.T) {
 		"GET /services/../swarm": false, "GET /services/%2e%2e/swarm": false, "GET /services%2F..%2Fswarm": false, "GET /SERVICES": false,
 		"GET /containers/c/archive": false, "GET /containers/c/json": false, "GET /mesh/nodes/n1/containers/c/json": false, "GET /mesh/doctor": false,
 		"POST /services/web/update": false, "DELETE /services/web": false, "PUT /services": false, "POST /mesh/nodes/n1/containers/c/exec": false,
+		"GET /mesh/stacks/shop/history": false, "GET /mesh/drafts/d/services": false, "GET /volumes/data": false,
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		if status, text := ann.call(method, "/api"+path, ""); status != 200 {
@@ -87,4 +93,49 @@ func FuzzViewer(f *testing.F) {
 			t.Errorf("viewers may read %q", target)
 		}
 	})
+}
+
+func TestViewersReadNoPasswords(t *testing.T) {
+	const spec = `{"Labels":{"mesh.http.host":"shown","mesh.http.traefik-1.users":"sesame"},"Env":["TOKEN=shown"],"DNSConfig":{"Options":["shown"]},
+		"Mounts":[{"VolumeOptions":{"DriverConfig":{"Options":{"type":"shown","o":"sesame"}}}}],"LogDriver":{"Options":{"x":"sesame"}},
+		"Networks":[{"DriverOpts":{"x":"sesame"}}]}`
+	const object = `{"Spec":` + spec + `,"PreviousSpec":` + spec + `,"Status":{"Err":"data: pass=sesame: shown"},"Index":9007199254740993}`
+	a := newAPI(t)
+	a.HandleFunc("/v1.52/", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		io.WriteString(w, r.FormValue("reply"))
+	})
+	_, address := a.serve(t, func(c *Config) { c.Users = team(t) })
+	ann, vic := newBrowser(t, address), newBrowser(t, address)
+	ann.login("ann", password)
+	vic.login("vic", password)
+	for _, route := range viewerPaths {
+		for _, reply := range []string{object, "[]", "null", "[" + object + "," + object + "]"} {
+			target := "/api/v1.52" + route + "?reply=" + url.QueryEscape(reply)
+			if _, got := ann.call("GET", target, ""); got != reply {
+				t.Fatalf("%s: an admin gets %s", route, got)
+			}
+			_, got := vic.call("GET", target, "")
+			if want := strings.ReplaceAll(reply, "sesame", "(hidden)"); !reflect.DeepEqual(decode(t, got), decode(t, want)) {
+				t.Fatalf("%s: a viewer gets %s, want %s", route, got, want)
+			}
+		}
+	}
+	for filter, want := range map[string]int{"mesh.http.users=guess": 403, "mesh.http.users": 200, "tier=web": 200} {
+		if got, _ := vic.call("GET", "/api/services?filters="+url.QueryEscape(`{"label":["`+filter+`"]}`), ""); got != want {
+			t.Errorf("filter %s: got %d, want %d", filter, got, want)
+		}
+	}
+	if copyHidden(bufio.NewWriter(io.Discard), bufio.NewReader(strings.NewReader("[{}"))) == nil {
+		t.Error("a truncated list passes as complete")
+	}
+}
+
+func decode(t *testing.T, text string) (v any) {
+	dec := json.NewDecoder(strings.NewReader(text))
+	dec.UseNumber()
+	if err := dec.Decode(&v); err != nil {
+		t.Fatalf("%s: %v", text, err)
+	}
+	return v
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/redact"
 )
 
 // Log writes one JSON line for each audited request after it has ended: the client, the request and
@@ -42,7 +43,7 @@ type Entry struct {
 	Path    string `json:"path"` // without the API's version
 	Name    string `json:"name,omitempty"`
 	Status  int    `json:"status"`
-	// Error is the error text that the client got.
+	// Error is the error text that the client got, without passwords.
 	Error   string  `json:"error,omitempty"`
 	Seconds float64 `json:"seconds"`
 }
@@ -102,7 +103,7 @@ func (a *Log) Record(w http.ResponseWriter, r *http.Request, serve http.HandlerF
 }
 
 func (a *Log) write(e Entry) {
-	e.Path, e.Name, e.Error = clip(e.Path), clip(e.Name), clip(e.Error)
+	e.Path, e.Name, e.Error = clip(e.Path), clip(e.Name), clip(redact.Text(e.Error))
 	line, err := json.Marshal(e)
 	if err == nil {
 		a.mu.Lock()

@@ -72,6 +72,7 @@ func TestAuditLog(t *testing.T) {
 		{"GET", "/secrets", "", audit.Entry{}},
 		{"GET", "/tasks", "", audit.Entry{}},
 		{"POST", "//v1.41/./services%2Fnope/update", "{}", audit.Entry{Path: "/services/nope/update", Status: 400, Error: "invalid object version '': must be a number"}},
+		{"POST", "/services/s/update?version=pass=c2VjcmV0,", "{}", audit.Entry{Path: "/services/s/update", Status: 400, Error: "invalid object version 'pass=(hidden),': must be a number"}},
 		{"POST", "/exec/e1/start", "hello", audit.Entry{Path: "/exec/e1/start", Status: 101}},
 	} {
 		req, err := http.NewRequest(c.method, "http://meshd"+c.path, strings.NewReader(c.body))

@@ -52,8 +52,7 @@ func validateTexts(s *swarm.ServiceSpec, c *swarm.ContainerSpec) violations {
 		if o := m.VolumeOptions; o != nil {
 			t.checkWords("ContainerSpec: Mounts: VolumeOptions", append(keysOf(o.Labels), o.Subpath)...)
 			if d := o.DriverConfig; d != nil {
-				t.checkWords("ContainerSpec: Mounts: DriverConfig", append(keysOf(d.Options), d.Name)...)
-				t.checkLines("ContainerSpec: Mounts: DriverConfig", valuesOf(d.Options)...)
+				t.checkDriver("ContainerSpec: Mounts: DriverConfig", &swarm.Driver{Name: d.Name, Options: d.Options})
 			}
 		}
 		if o := m.TmpfsOptions; o != nil {
@@ -70,7 +69,11 @@ func validateTexts(s *swarm.ServiceSpec, c *swarm.ContainerSpec) violations {
 func (t *textChecker) checkDriver(field string, d *swarm.Driver) {
 	if d != nil {
 		t.checkWords(field, append(keysOf(d.Options), d.Name)...)
-		t.checkLines(field, valuesOf(d.Options)...)
+		for _, key := range keysOf(d.Options) {
+			if strings.ContainsFunc(d.Options[key], breaksLine) { // the value may be a password
+				t.add(fault.Invalid("%s: option %q has a line break or another control character", field, key))
+			}
+		}
 	}
 }
 
@@ -94,9 +97,9 @@ type textChecker struct{ violations }
 func (t *textChecker) checkWords(field string, all ...string) { t.check(field, all, unicode.IsControl) }
 
 // checkLines checks single lines, which may contain tabs.
-func (t *textChecker) checkLines(field string, all ...string) {
-	t.check(field, all, func(r rune) bool { return r != '\t' && unicode.IsControl(r) })
-}
+func (t *textChecker) checkLines(field string, all ...string) { t.check(field, all, breaksLine) }
+
+func breaksLine(r rune) bool { return r != '\t' && unicode.IsControl(r) }
 
 func (t *textChecker) check(field string, all []string, forbidden func(rune) bool) {
 	for _, text := range all {

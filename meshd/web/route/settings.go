@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/redact"
 )
 
 // Limits of a route. The proxy of every node has all routes in memory, and each host name may need a certificate.
@@ -114,7 +115,11 @@ func parse(name string, values map[string]string) (Route, error) {
 	r := Route{Name: name, Protocol: HTTP}
 	var problems []error
 	wrong := func(setting string, err error) {
-		problems = append(problems, fmt.Errorf("label %s=%s: %w", key(name, setting), values[setting], err))
+		value := redact.Label(key(name, setting), values[setting])
+		if slices.Contains([]string{label.HTTPAuth, label.HTTPDNS, label.HTTPCertificate}, key("", setting)) {
+			value = redact.Hidden // it may be the content of the secret instead of its name
+		}
+		problems = append(problems, fmt.Errorf("label %s=%s: %w", key(name, setting), value, err))
 	}
 	for _, s := range slices.Sorted(maps.Keys(values)) {
 		v := strings.TrimSpace(values[s])
