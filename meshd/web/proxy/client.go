@@ -143,6 +143,8 @@ type clientBody struct {
 	conn   *clientConn
 	reuse  bool
 	ended  bool
+	// release is called before the connection serves another request. It may be nil.
+	release func()
 }
 
 // Read implements io.Reader.
@@ -192,6 +194,9 @@ func (b *clientBody) end(complete bool) {
 		return
 	}
 	b.ended = true
+	if b.release != nil {
+		b.release()
+	}
 	if b.conn.end() && complete && b.reuse {
 		b.client.put(b.conn)
 	} else {

@@ -51,8 +51,11 @@ func (x *exchange) reverse() {
 		ErrorLog:       x.proxy.quiet,
 		BufferPool:     buffers{},
 	}
+	ctx, abort := context.WithCancel(x.request.Context())
+	defer abort()
+	defer x.watchAdmission(abort)()
 	x.request = duplex.Allow(&reverse, x.request)
-	reverse.ServeHTTP(x, x.request)
+	reverse.ServeHTTP(x, x.request.WithContext(ctx))
 }
 
 // rewrite builds the request to the task. It replaces any forwarding headers that the client sent.
@@ -236,7 +239,7 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	select {
 	case <-x.view.replaced:
 		x.view = x.proxy.view.Load()
-		if t = x.view.targets[t.key]; t == nil || t.problem != "" || t.Protocol != x.target.Protocol {
+		if t = x.view.targets[t.key]; t == nil || t.problem != "" || t.Protocol != x.target.Protocol || !x.admission().valid(x.view) {
 			return false
 		}
 		x.target = t

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net/http/httptest"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,7 @@ func TestRequestsWaitWhileTasksAreHeld(t *testing.T) {
 			}
 			set(c.hold > 0)
 			x := &exchange{proxy: p, view: p.view.Load(), target: p.view.Load().targets["shop/"], start: time.Now()}
+			x.host, x.request = "shop.example", httptest.NewRequest("GET", "/", nil)
 			defer time.AfterFunc(c.hold, func() { close(set(false).replaced) }).Stop()
 			for x.await(t.Context(), nil) {
 				time.Sleep(time.Millisecond)

@@ -51,6 +51,7 @@ type Proxy struct {
 	access  atomic.Pointer[accessLog]
 	quiet   *log.Logger
 	clients *clients
+	streams streams
 
 	plain, secure *http1.Server
 	quic          *quicServer
@@ -77,6 +78,7 @@ func Run(ctx context.Context, cfg Config) error {
 
 func newProxy(cfg Config) (*Proxy, error) {
 	p := &Proxy{cfg: cfg, clients: newClients(), listeners: map[binding]*listener{}, idleSince: time.Now()}
+	p.streams.open = map[*admission]func(){}
 	var err error
 	if p.certs, err = certificates.New(cfg.Storage, cfg.Logger); err != nil {
 		return nil, err
@@ -148,6 +150,7 @@ func (p *Proxy) apply(ctx context.Context, s web.State) {
 	p.logTo(s.AccessLog)
 	p.view.Store(now)
 	close(before.replaced)
+	p.streams.review(now)
 	if !p.leaving.Load() {
 		p.listen(s)
 	}

@@ -39,6 +39,9 @@ func (x *exchange) relay() {
 		x.errorPage(err)
 		return
 	}
+	if body, ok := res.Body.(*clientBody); ok {
+		body.release = x.watchAdmission(func() { body.conn.Conn.Close() })
+	}
 	removeHops(res.Header)
 	_ = x.modifyResponse(res) // never fails
 	h := x.Header()

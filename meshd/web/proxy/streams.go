@@ -1,0 +1,80 @@
+package proxy
+
+import (
+	"bytes"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+// admission is what a request was admitted with.
+type admission struct {
+	request    *http.Request
+	start      time.Time
+	client     netip.Addr
+	host, user string
+	target     *target
+}
+
+func (x *exchange) admission() *admission {
+	return &admission{x.request, x.start, x.client, x.host, x.user, x.target}
+}
+
+// valid reports whether a view still admits the request. Its route may have got another name, or another service.
+func (a *admission) valid(v *view) bool {
+	at, was := v.places[v.table.Match(a.host, a.request.URL.Path)], a.target
+	return at != nil && slices.ContainsFunc(at.targets, func(t *target) bool {
+		// An address that leaves the node ends nothing, because a floating address takes its connections along.
+		return t == was || !t.Block && t.allowed(a.client) && (t.Publish == was.Publish || t.published(a.request)) &&
+			(t.ForwardAuth == "" || t.ForwardAuth == was.ForwardAuth) && a.validLogin(v, t) && a.validCertificate(v, t)
+	})
+}
+
+func (a *admission) validLogin(v *view, t *target) bool {
+	if t.Auth != "" && v.state.Secrets[t.Auth] == nil { // meshd is fetching it, as after each restart
+		return a.target.users != nil
+	}
+	return t.Auth == "" && len(t.Users) == 0 || t.users != nil && a.target.users != nil && bytes.Equal(t.users.hashes[a.user], a.target.users.hashes[a.user])
+}
+
+func (a *admission) validCertificate(v *view, t *target) bool {
+	if t.clientCA == nil {
+		return t.ClientCA == "" || v.state.Secrets[t.ClientCA] == nil && a.target.clientCA != nil
+	}
+	return t.clientCA == a.target.clientCA || a.request.TLS != nil && t.clientCA.admits(a.request.TLS.PeerCertificates, a.start)
+}
+
+// streams has the requests that may last, such as WebSockets and downloads, with the functions that end them.
+type streams struct {
+	mu   sync.Mutex
+	open map[*admission]func()
+}
+
+// watchAdmission calls abort if the request loses its admission before release is called.
+func (x *exchange) watchAdmission(abort func()) (release func()) {
+	s, a := &x.proxy.streams, x.admission()
+	s.mu.Lock()
+	s.open[a] = abort
+	s.mu.Unlock()
+	if v := x.proxy.view.Load(); v.targets[a.target.key] != a.target && !a.valid(v) {
+		abort()
+	}
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.open, a)
+	}
+}
+
+// review ends the streams that a view does not admit.
+func (s *streams) review(v *view) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for a, abort := range s.open {
+		if !a.valid(v) {
+			abort()
+		}
+	}
+}

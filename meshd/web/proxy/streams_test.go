@@ -1,0 +1,72 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/meshd/web"
+)
+
+func TestStreamsEndWithTheirAdmission(t *testing.T) {
+	const hash = ":{SHA}W6ph5Mm5Pz8GgiULbPgzG37mj9g=" // of "password"
+	n := newNode(t)
+	for _, c := range []struct {
+		labels, users string
+		stays         bool
+	}{
+		{" allow=127.0.0.0/8", "a" + hash + "\nb" + hash, true},
+		{"", "", true}, // meshd has restarted
+		{"", "b" + hash, false},
+		{" allow=192.0.2.0/24", "a" + hash, false},
+		{" publish=eth9", "a" + hash, false},
+		{" block=true", "a" + hash, false},
+		{" host=b.example", "a" + hash, false},
+		{" forward-auth=login", "a" + hash, false},
+	} {
+		for _, upgrade := range []bool{false, true} {
+			changed, change := context.WithCancel(t.Context())
+			server := task(t, "t", func(w http.ResponseWriter, _ *http.Request) {
+				conn, _, _ := http.NewResponseController(w).Hijack()
+				defer conn.Close()
+				if upgrade {
+					io.WriteString(conn, "HTTP/1.1 101 OK\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+				} else {
+					io.WriteString(conn, "HTTP/1.1 200 OK\r\n\r\n")
+				}
+				<-changed.Done()
+				io.WriteString(conn, "more")
+			})
+			put := func(labels, users string) {
+				s := web.State{Services: []web.Service{service("s", "host=a.example tls=off auth=users"+labels, server)}}
+				if users != "" {
+					s.Secrets = map[string][]byte{"users": []byte(users)}
+				}
+				n.put(s)
+			}
+			put("", "a"+hash)
+			req, _ := http.NewRequest(http.MethodGet, "http://a.example/", nil)
+			if upgrade {
+				req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
+			}
+			req.SetBasicAuth("a", "password")
+			res, err := n.client().Transport.RoundTrip(req)
+			if err != nil || res.StatusCode > http.StatusOK {
+				t.Fatal(res, err)
+			}
+			put(c.labels, c.users)
+			if c.stays {
+				change()
+			}
+			late := time.AfterFunc(deadline, change)
+			if text, _ := io.ReadAll(res.Body); string(text) == "more" != c.stays {
+				t.Errorf("%+v, upgrade %v: got %q after the change", c, upgrade, text)
+			}
+			late.Stop()
+			change()
+			res.Body.Close()
+		}
+	}
+}
