@@ -55,7 +55,7 @@ func (b *Balancer) Set(s ipvs.State) error {
 	if err := putEntries(entriesOf(s)); err != nil {
 		return err // the next Set retries
 	}
-	if err := errors.Join(forget(before, s), redirect(before, s)); err != nil {
+	if err := errors.Join(forget(before, s), redirect(before, s), endClosed(before, s)); err != nil {
 		return err
 	}
 	b.state = &s

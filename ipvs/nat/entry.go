@@ -135,7 +135,7 @@ func (e entries) write(c *nftables.Conn, t *nftables.Table, comment []byte) erro
 }
 
 // closed returns the rule "iifname mesh-vx0 ct state != { established, related } ip daddr @containers4 meta l4proto != icmp
-// ip daddr . meta l4proto . th dport != @targets4 counter drop", with ip6 for IPv6. Established connections continue when their port is closed.
+// ip daddr . meta l4proto . th dport != @targets4 counter drop", with ip6 for IPv6. The entry node ends established connections to a closed port.
 func (v version) closed(containers, targets *nftables.Set) []expr.Any {
 	destination := &expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: v.source + v.size, Len: v.size}
 	behind := first + v.size/4
