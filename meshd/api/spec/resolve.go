@@ -69,6 +69,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := checkEngineNetwork(v, spec); err != nil {
 		return err
 	}
+	if err := CheckRestrictedPorts(v, spec, v.Service(selfID)); err != nil {
+		return err
+	}
 	if err := egress.Admit(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}

@@ -1,0 +1,45 @@
+package spec
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/publish"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// CheckRestrictedPorts returns an error if label.Publish applies to a port that the engine or the task opens, and not meshd. It accepts
+// what old has already, so that such a service can still be scaled and updated. old may be nil.
+func CheckRestrictedPorts(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
+	for _, p := range enginePorts(v, spec) {
+		list, given := publish.List(spec.Labels, p.PublishedPort)
+		if old != nil && slices.Contains(enginePorts(v, &old.Spec), p) {
+			before, _ := publish.List(old.Spec.Labels, p.PublishedPort)
+			given = given && list != before
+		}
+		if given && !strings.HasSuffix(list, "/0,"+publish.WithinDefault) {
+			return fault.Invalid("label %s cannot restrict port %d, which is open on all addresses in host mode on a network that is not an overlay; "+
+				"use only overlay networks, or remove the label and use a firewall", label.Publish, p.TargetPort)
+		}
+	}
+	return nil
+}
+
+// enginePorts returns the ports of a service whose tasks have their default route on a network of the engine.
+func enginePorts(v *store.View, spec *swarm.ServiceSpec) []swarm.PortConfig {
+	if spec.EndpointSpec == nil || protocol.UsesIngress(spec.EndpointSpec) {
+		return nil
+	}
+	for _, a := range spec.TaskTemplate.Networks {
+		if n := v.Network(a.Target); a.Target == network.NetworkHost || a.Target == network.NetworkBridge || n != nil && n.NodeLocal() && !n.Spec.Internal {
+			return spec.EndpointSpec.Ports
+		}
+	}
+	return nil
+}
