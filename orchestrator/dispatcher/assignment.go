@@ -23,7 +23,7 @@ func buildAssignment(v *store.View, t *store.Task) protocol.Assignment {
 	}
 	if s := v.Service(t.ServiceID); s != nil {
 		out.ServiceName, out.Service = s.Spec.Name, s.Active().Annotations
-		out.Endpoint, out.Exclusive = withTaskPorts(endpointSpec(s), t), exclusive(s)
+		out.Endpoint, out.Exclusive = withTaskPorts(s, t), exclusive(s)
 		if t.Hook() {
 			out.Service, out.Endpoint, out.Exclusive = s.Spec.Annotations, nil, false
 		}
@@ -75,16 +75,16 @@ func endpointSpec(s *store.Service) *swarm.EndpointSpec {
 
 // withTaskPorts replaces host ports by those that the scheduler gave the task. The service may have
 // changed since, or leave the port number open.
-func withTaskPorts(e *swarm.EndpointSpec, t *store.Task) *swarm.EndpointSpec {
-	own := t.Status.PortStatus.Ports
-	if e == nil || len(own) == 0 {
+func withTaskPorts(s *store.Service, t *store.Task) *swarm.EndpointSpec {
+	e := endpointSpec(s)
+	if e == nil || len(t.Status.PortStatus.Ports) == 0 {
 		return e
 	}
 	out := *e
 	out.Ports = slices.DeleteFunc(slices.Clone(e.Ports), func(p swarm.PortConfig) bool {
 		return p.PublishMode == swarm.PortConfigPublishModeHost
 	})
-	out.Ports = append(out.Ports, own...)
+	out.Ports = append(out.Ports, keptPorts(s, t)...)
 	for i := range out.Ports {
 		out.Ports[i].Name = "" // only API clients need it, and it may be long
 	}

@@ -24,12 +24,23 @@ func openPorts(s *store.Service) []swarm.PortConfig {
 			delete(removed, p.PublishedPort)
 		}
 	}
-	return slices.DeleteFunc(publishedPorts(s), func(p swarm.PortConfig) bool {
-		if !removed[p.PublishedPort] {
-			return false
+	return slices.DeleteFunc(publishedPorts(s), func(p swarm.PortConfig) bool { return removed[p.PublishedPort] && relabelled(s, p) })
+}
+
+// keptPorts does the same for the host ports of a task, which keeps them until it is replaced.
+func keptPorts(s *store.Service, t *store.Task) []swarm.PortConfig {
+	return slices.DeleteFunc(slices.Clone(t.Status.PortStatus.Ports), func(p swarm.PortConfig) bool {
+		stays := func(o swarm.PortConfig) bool {
+			return o.PublishedPort == p.PublishedPort || o.PublishedPort == 0 && o.TargetPort == p.TargetPort
 		}
-		before, _ := publish.List(s.PreviousSpec.Labels, p.PublishedPort)
-		now, _ := publish.List(s.Active().Labels, p.PublishedPort)
-		return before != now
+		spec := s.Active().EndpointSpec
+		return s.PreviousSpec != nil && relabelled(s, p) && (spec == nil || !slices.ContainsFunc(spec.Ports, stays))
 	})
+}
+
+// relabelled reports whether the last update has changed the addresses of a port.
+func relabelled(s *store.Service, p swarm.PortConfig) bool {
+	before, _ := publish.List(s.PreviousSpec.Labels, p.PublishedPort)
+	now, _ := publish.List(s.Active().Labels, p.PublishedPort)
+	return before != now
 }

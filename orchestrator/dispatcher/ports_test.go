@@ -18,4 +18,9 @@ func TestRemovedPortDoesNotOpenOnOtherAddresses(t *testing.T) {
 	if got := openPorts(s); len(got) != 1 || got[0] != ports[0] {
 		t.Errorf("open ports are %v, want only 80", got)
 	}
+	task := &store.Task{}
+	task.Status.PortStatus.Ports = ports
+	if got := keptPorts(s, task); len(got) != 1 || got[0] != ports[0] {
+		t.Errorf("the task keeps %v, want only 80", got)
+	}
 }
