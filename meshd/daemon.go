@@ -193,7 +193,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
-			Credentials: d.credentials, PolicyError: d.policy.Err,
+			Credentials: d.credentials, PolicyError: d.policy.Err, ProxyBehind: d.data.ProxyBehind,
 			Floating: addresses.Machine{
 				File: cfg.floatingFile(), MovesFile: cfg.movesFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data, Balancer: d.edge,
 			},

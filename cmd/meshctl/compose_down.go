@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/compose"
 	"github.com/meshd/meshd/cmd/meshctl/compose/translate"
+	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/projects"
 )
 
@@ -22,7 +24,11 @@ func (c composeStack) down() *cobra.Command {
 		if o.File, err = c.file(ctx); err != nil {
 			return err
 		}
-		return s.Down(ctx, o)
+		began := time.Now()
+		if err := s.Down(ctx, o); err != nil {
+			return err
+		}
+		return dockercmd.AwaitRevocations(ctx, s.CLI, began, 0, []string{"stack/" + s.Name})
 	})
 }
 

@@ -80,7 +80,7 @@ func policyRestrict(dockerCLI command.Cli) *cobra.Command {
 func policyWait(dockerCLI command.Cli) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait [OPTIONS] [NAME...]", Short: "Wait until the rules are in force",
-		Long:              "Wait until all nodes concerned enforce the rules. Otherwise name those that do not, with exit status 1.\n\n" + policyNames,
+		Long:              "Wait until all nodes concerned enforce the rules, and refuse what was taken away from ports and routes.\nOtherwise name those that do not, with exit status 1.\n\n" + policyNames,
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	return withWaiter(dockerCLI, cmd, func(w policies.Waiter, names []string) error { return w.Wait(cmd.Context(), names...) })

@@ -22,6 +22,7 @@ import (
 func extendStack(dockerCLI command.Cli, commands []*cobra.Command) {
 	stack := dockercmd.Find(commands, "stack")
 	awaitStackRemoval(dockerCLI, dockercmd.Find(stack.Commands(), "rm"))
+	dockercmd.Confirm(dockerCLI, dockercmd.Find(stack.Commands(), "rm"), dockercmd.Named("stack"))
 	deploy := dockercmd.Find(stack.Commands(), "deploy")
 	deploy.Flags().Bool("dry-run", false, stacks.DryRunUsage)
 	for _, cmd := range []*cobra.Command{stackDiffCommand(deploy), stackHistoryCommand(dockerCLI), stackRollbackCommand(dockerCLI)} {
@@ -86,5 +87,6 @@ func stackRollbackCommand(dockerCLI command.Cli) *cobra.Command {
 		}
 		return dockercmd.Wait(cmd, dockerCLI, *timeout, changes)
 	}
+	dockercmd.Confirm(dockerCLI, cmd, dockercmd.Named("stack"))
 	return cmd
 }

@@ -28,12 +28,13 @@ type Web struct {
 	HTTP, HTTPS []string
 	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
-	// Secrets returns the secrets that the services' labels and the ACME settings refer to. It is optional.
-	Secrets func(services []web.Service, acme web.ACME, changed string) map[string][]byte
+	// Secrets returns the secrets that the services' labels and the ACME settings refer to, and whether they are outdated. It is optional.
+	Secrets func(services []web.Service, acme web.ACME, changed string) (map[string][]byte, bool)
 
 	mu       sync.Mutex
 	forwards map[string]uint16 // the port forwards that the proxy may be using
 	idle     bool              // whether the proxy has been given an empty state
+	behind   bool              // whether the proxy has outdated secrets
 	moved    []netip.Addr      // see web.State
 }
 
@@ -45,6 +46,17 @@ func (d *Dataplane) SetMoved(addrs []netip.Addr) {
 		w.mu.Unlock()
 		d.applySoon()
 	}
+}
+
+// ProxyBehind reports whether the HTTP proxy lacks data of secrets that the applied revisions announce.
+func (d *Dataplane) ProxyBehind() bool {
+	w := d.cfg.Web
+	if w == nil {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.behind
 }
 
 // known returns the port forwards that the proxy may use.
@@ -71,6 +83,7 @@ func (w *Web) set(out plan.Output) error {
 	}
 	both := maps.Clone(w.known())
 	maps.Copy(both, out.Forwards)
+	var outdated bool
 	err := w.remember(both)
 	if err == nil {
 		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
@@ -79,7 +92,7 @@ func (w *Web) set(out plan.Output) error {
 		s.Moved = w.moved
 		w.mu.Unlock()
 		if w.Secrets != nil {
-			s.Secrets = w.Secrets(out.Web, out.ACME, out.SecretsChanged)
+			s.Secrets, outdated = w.Secrets(out.Web, out.ACME, out.SecretsChanged)
 		}
 		err = w.Proxy.Set(s)
 	}
@@ -87,6 +100,7 @@ func (w *Web) set(out plan.Output) error {
 		err = w.remember(out.Forwards)
 	}
 	w.mu.Lock()
+	w.behind = outdated || err != nil
 	w.idle = err == nil && len(out.Web) == 0
 	w.mu.Unlock()
 	if err != nil {

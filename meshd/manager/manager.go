@@ -19,6 +19,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
+	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
 	"github.com/meshd/meshd/orchestrator/addresses"
@@ -129,7 +130,7 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.admission.Register(mgr.server)
 	mgr.authorizer = admission.NewAuthorizer(admission.AuthorizerConfig{Store: mgr.store, Raft: raft, Self: cfg.NodeID, Managers: cfg.Managers})
 	mgr.server.Authorize(mgr.authorizer)
-	mgr.dispatcher = dispatcher.New(dispatcher.Config{Barrier: raft.Barrier, Electing: raft.Electing, Config: liveness.Config{
+	mgr.dispatcher = dispatcher.New(dispatcher.Config{Barrier: raft.Barrier, Electing: raft.Electing, Revokes: revocation.Find, Config: liveness.Config{
 		Store: mgr.store, Proposer: raft, NodeID: cfg.NodeID, Caller: cfg.Client, Logger: cfg.Logger,
 		Leader: func() (string, string, bool) {
 			id, addr := raft.Leader()
@@ -196,6 +197,11 @@ func (m *Manager) Bulk() net.Listener { return m.server.Bulk() }
 // DialNode returns a new tunnel to a node.
 func (m *Manager) DialNode(ctx context.Context, node string) (net.Conn, error) {
 	return m.hub.Dial(ctx, node)
+}
+
+// Revocations implements api.Control.
+func (m *Manager) Revocations(ctx context.Context) ([]dispatcher.Revocation, error) {
+	return m.dispatcher.Revocations(ctx)
 }
 
 // Enforcement implements api.Control.

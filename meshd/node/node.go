@@ -83,8 +83,9 @@ type Config struct {
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
 	// Direct reports whether this node accepts overlay packets without encapsulation.
 	Direct bool
-	// PolicyError is as in agent.Config.
+	// PolicyError and ProxyBehind are as in agent.Config.
 	PolicyError func() error
+	ProxyBehind func() bool
 	// Handler serves requests from managers to this node.
 	Handler http.Handler
 	// Peers serves requests for bulk data from other nodes. It is optional.
@@ -181,7 +182,7 @@ func Open(cfg Config, rec Record, k *certs.Keeper, vault *certs.Vault) (*Node, e
 	n.openFloating()
 	n.Agent = agent.New(agent.Config{
 		NodeID: rec.NodeID, DataAddr: rec.DataAddr, Direct: cfg.Direct, Keys: n.encryptionKeys, StateDir: cfg.Dir.Agent(),
-		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError, Floating: n.Floating.Statuses,
+		Managers: n.preferred(), SaveManagers: n.saveManagers, PolicyError: cfg.PolicyError, ProxyBehind: cfg.ProxyBehind, Floating: n.Floating.Statuses,
 		Client: agent.Remote(n.Client), Runner: cfg.Engine, Engine: cfg.Engine, Dataplane: cfg.Dataplane, Guard: cfg.Guard, Volumes: cfg.Volumes, Views: n.learn,
 		Tunnels: n.tunnel.Accept, Trust: func(t protocol.Trust) { replace(n.trust, t) }, Logger: n.log,
 	})

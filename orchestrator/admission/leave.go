@@ -6,6 +6,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -34,7 +35,7 @@ func (s *Server) leave(ctx context.Context, in leaveRequest) (any, error) {
 		default:
 			next := *n
 			next.Spec.Role, next.ManagerStatus = swarm.NodeRoleWorker, nil
-			next.Status.State, next.Status.Message = swarm.NodeStateDown, "the node left the swarm"
+			next.Status.State, next.Status.Message = swarm.NodeStateDown, protocol.LeftMessage
 			tx.Update(&next)
 		}
 		return nil

@@ -24,8 +24,8 @@ func (a *Agent) runAcker(ctx context.Context, addr string, heartbeats <-chan tim
 	heartbeat := protocol.DefaultHeartbeat
 	for {
 		held, changed := a.cfg.Dataplane.AppliedRevisions()
-		ack := protocol.Ack{Networks: held, PolicyError: a.policyError()}
-		if sent.Networks != nil && maps.Equal(held, sent.Networks) && ack.PolicyError == sent.PolicyError {
+		ack := protocol.Ack{Networks: held, PolicyError: a.policyError(), ProxyBehind: a.cfg.ProxyBehind != nil && a.cfg.ProxyBehind()}
+		if sent.Networks != nil && maps.Equal(held, sent.Networks) && ack.PolicyError == sent.PolicyError && ack.ProxyBehind == sent.ProxyBehind {
 			ack = protocol.Ack{Same: true}
 		} else {
 			sent = ack

@@ -25,6 +25,8 @@ type Config struct {
 	Keys func() []protocol.EncryptionKey
 	// PolicyError returns why the node fails to enforce network policy, or nil. It is optional.
 	PolicyError func() error
+	// ProxyBehind returns Ack.ProxyBehind. It is optional.
+	ProxyBehind func() bool
 	// Floating returns the status of each floating address, and a channel that is closed at the next change. It is optional.
 	Floating func() ([]floating.Status, <-chan struct{})
 	// Managers are the managers known at the start. The session updates them.

@@ -38,7 +38,7 @@ type changeSet struct {
 	floating bool
 	// level says that the level of the cluster changed, on which the options of networks depend.
 	level bool
-	// policy says that network policy may have changed, and restricted that the restricted ranges have.
+	// policy says that network policy may have changed or access was taken away, and restricted that the restricted ranges have.
 	policy, restricted bool
 	// staleFeeds are the networks whose feeds have to be refreshed.
 	staleFeeds map[string]bool
@@ -209,6 +209,8 @@ func (c *changeSet) addService(old, next *store.Service) {
 	if old != nil && next != nil && sameService(old, next) {
 		return
 	}
+	// The allocator removes a port in a commit of its own.
+	c.policy = c.policy || old != nil && next != nil && len(old.Endpoint.Ports) > 0 && !slices.Equal(old.Endpoint.Ports, next.Endpoint.Ports)
 	for _, s := range []*store.Service{old, next} {
 		if s == nil {
 			continue

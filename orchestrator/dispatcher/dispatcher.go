@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Config holds the dependencies and settings of a Dispatcher. It shares most of them with the liveness.Monitor that it runs.
@@ -22,6 +23,9 @@ type Config struct {
 	Barrier func(ctx context.Context) error
 	// Electing reports whether the managers are electing a leader. It may be nil.
 	Electing func() bool
+	// Revokes returns the changes among the events of a commit that take access away. The events are nil if commits were missed. The caller
+	// supplies it, because the control plane does not know HTTP routes. It may be nil.
+	Revokes func(*store.View, []store.Event) []Revocation
 	// DrainTimeout limits the wait for acknowledgements of a drain. Default 2 s.
 	DrainTimeout time.Duration
 }
@@ -41,6 +45,7 @@ type Dispatcher struct {
 	// drainLocks serializes the drain requests for a task.
 	drainLocks      nodeLocks
 	subscriberCache subscriberCache
+	revoked         revocations
 
 	// Rate limits per node, with the numbers in pace.go: sessions opened, containers attached,
 	// containers reported, task statuses reported, bytes written to the raft log, changes of containers that others are told of,
@@ -102,6 +107,7 @@ func (d *Dispatcher) Run(ctx context.Context) error {
 	g.Go(func() error { return d.recordReports(ctx) })
 	g.Go(func() error { return d.liveness.Run(ctx) })
 	err := g.Wait()
+	d.revoked.follower.Wait()
 	d.mu.Lock()
 	d.stopped = true
 	for _, s := range d.sessions {

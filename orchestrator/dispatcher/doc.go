@@ -29,7 +29,8 @@
 // # Network policy
 //
 // Services and endpoints carry their effective policy, so the revisions of networks cover it. policy.go finds the policies that a commit
-// may have changed, and enforcement.go the nodes that have not acknowledged them.
+// may have changed, and enforcement.go the nodes that have not acknowledged them. revocations.go does the same for other changes that
+// take access away.
 //
 // # Trust
 //
@@ -45,6 +46,7 @@
 // | Run: watchStore            | the watcher of the store              | ctx of Run     |
 // | Run: recordReports         | the reports that wait to be stored    | ctx of Run     |
 // | Run: liveness.Monitor.Run  | the leases                            | ctx of Run     |
+// | followRevocations          | the nodes that lack a revocation      | when none does |
 // | session, one per request   | what the session has sent             | request or Run |
 //
 // Lock order: nodeLocks (held while a change is proposed), the store's lock, cache.commitMu,

@@ -102,7 +102,9 @@ func (c *census) coverage(f *footprint) protocol.Coverage {
 		if !peers.all[id] {
 			count++
 		}
-		if !has(peers.missing, id) {
+		if !placement.EnforcesPolicy(n.Description) {
+			missing[id] = protocol.MissingNode{ID: id, Hostname: n.Hostname(), Reason: protocol.NodeUnsupported}
+		} else if !has(peers.missing, id) {
 			c.judge(n, c.ingress, missing)
 		}
 	}
@@ -136,12 +138,10 @@ func (c *census) peersOn(networks []string) peerNodes {
 	return p
 }
 
-// judge adds a node to missing unless it enforces the policies of a network.
+// judge adds a node to missing unless it holds the policies and revocations of a network.
 func (c *census) judge(n *store.Node, network string, missing map[string]protocol.MissingNode) {
 	m := protocol.MissingNode{ID: n.ID, Hostname: n.Hostname()}
 	switch ack, responds := c.acks[n.ID]; {
-	case !placement.EnforcesPolicy(n.Description):
-		m.Reason = protocol.NodeUnsupported
 	case !placement.Reached(n):
 		m.Reason = protocol.NodeDown
 	case !responds:

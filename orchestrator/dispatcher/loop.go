@@ -24,6 +24,7 @@ func (d *Dispatcher) applyCommits(ctx context.Context) {
 	w := d.cfg.Store.Watch(func(v *store.View) {
 		index, services, policies = v.Index(), v.Services(), newPolicyTracker(v)
 		d.liveness.Observe(v, nil)
+		d.observeRevocations(ctx, v, nil)
 	})
 	defer w.Close()
 	d.cache.commitMu.Lock()
@@ -44,12 +45,12 @@ func (d *Dispatcher) applyCommits(ctx context.Context) {
 			if !ok {
 				return
 			}
-			d.applyCommit(c, policies)
+			d.applyCommit(ctx, c, policies)
 		}
 	}
 }
 
-func (d *Dispatcher) applyCommit(c store.Commit, policies *policyTracker) {
+func (d *Dispatcher) applyCommit(ctx context.Context, c store.Commit, policies *policyTracker) {
 	for _, e := range c.Events {
 		if n, ok := e.Old.(*store.Node); ok && e.New == nil {
 			if s := d.sessionOf(n.ID); s != nil {
@@ -64,6 +65,7 @@ func (d *Dispatcher) applyCommit(c store.Commit, policies *policyTracker) {
 		changes.addVolumeTasks(v, c)
 		changes.addHeldServices(v, c)
 		policies.observe(v, c, changes)
+		changes.policy = d.observeRevocations(ctx, v, c.Events) || changes.policy
 		d.liveness.Observe(v, c.Events)
 	})
 	d.cache.commitMu.Lock()

@@ -30,8 +30,9 @@ type policyAcks map[string]policyAck
 
 type policyAck struct {
 	// Behind has the IDs of the networks whose current policies the node has not acknowledged.
-	Behind map[string]bool `json:",omitempty"`
-	Error  string          `json:",omitempty"`
+	Behind      map[string]bool `json:",omitempty"`
+	Error       string          `json:",omitempty"`
+	ProxyBehind bool            `json:",omitempty"`
 	// Age is the time since the last acknowledgement.
 	Age time.Duration
 }
@@ -50,7 +51,7 @@ func (s *session) policyAck(v *store.View, now time.Time) policyAck {
 	networks := networksOf(v, s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := policyAck{Error: s.ack.PolicyError, Age: now.Sub(s.ackedAt)}
+	out := policyAck{Error: s.ack.PolicyError, ProxyBehind: s.ack.ProxyBehind, Age: now.Sub(s.ackedAt)}
 	for _, n := range networks {
 		due := max(s.openedAt, s.policyAt[n.ID], s.resetAt)
 		if n.Spec.Ingress {

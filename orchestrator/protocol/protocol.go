@@ -339,6 +339,8 @@ type Ack struct {
 	Networks map[string]uint64 `json:",omitempty"`
 	// PolicyError says why the sender fails to enforce network policy.
 	PolicyError string `json:",omitempty"`
+	// ProxyBehind says that the HTTP proxy lacks the newest data of its secrets. Networks does not wait for that, since tasks would.
+	ProxyBehind bool `json:",omitempty"`
 	// Same says that all else is as in the previous Ack in the stream.
 	Same bool `json:",omitempty"`
 }

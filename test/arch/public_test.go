@@ -29,7 +29,7 @@ func exempt() []string {
 		meshd.Daemon.TryContainer meshd.Standalone.AsLeader meshd.Standalone.ClusterStats meshd.Standalone.Journal
 		meshd.Standalone.Vault meshd.Standalone.VolumeProgress
 		meshd.Standalone.Lags meshd.Standalone.Members meshd.Standalone.Probe meshd.Standalone.Propose meshd.Standalone.Stats
-		meshd.Standalone.Enforcement meshd.Standalone.Store meshd.Standalone.Watched meshd.Standalone.Without`)
+		meshd.Standalone.Enforcement meshd.Standalone.Revocations meshd.Standalone.Store meshd.Standalone.Watched meshd.Standalone.Without`)
 }
 
 // A program that uses the public packages must not have to import another one. An alias in a public package makes a type public.

@@ -27,6 +27,8 @@ func AwaitResults(there *CLI, all []*cobra.Command) {
 			AwaitResult(there, Find(Find(all, group).Commands(), name))
 		}
 	}
+	Confirm(there, Find(Find(all, "service").Commands(), "rm"), Named("service"))
+	Confirm(there, Find(Find(all, "swarm").Commands(), "update"), func([]string) []string { return []string{"swarm"} })
 }
 
 // AddTimeoutFlag adds --timeout to a command that waits for services.
@@ -37,6 +39,7 @@ func AddTimeoutFlag(cmd *cobra.Command) *time.Duration {
 // AwaitResult lets Docker's command run detached, and then waits for the services that it has changed.
 func AwaitResult(there *CLI, cmd *cobra.Command) {
 	run, timeout, flags := cmd.RunE, AddTimeoutFlag(cmd), cmd.Flags()
+	var api *deployClient
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case *timeout < 0:
@@ -44,7 +47,7 @@ func AwaitResult(there *CLI, cmd *cobra.Command) {
 		case *timeout > 0 && flags.Changed("detach") && isSet(cmd, "detach"):
 			return errors.New("--timeout cannot be combined with --detach, which does not wait")
 		}
-		api := &deployClient{
+		api = &deployClient{
 			APIClient: there.Cli.Client(), createWarnings: io.Discard,
 			wait:    !isSet(cmd, "detach") || flags.Changed("timeout") && !flags.Changed("detach"),
 			resolve: flags.Changed("image") && !isSet(cmd, "no-resolve-image"),
@@ -65,6 +68,16 @@ func AwaitResult(there *CLI, cmd *cobra.Command) {
 		}
 		return errors.Join(err, Wait(cmd, there, *timeout, api.changes))
 	}
+	Confirm(there, cmd, func(args []string) []string {
+		if kind := cmd.Parent().Name(); kind != "service" {
+			return Named(kind)(args[:1])
+		}
+		var ids []string
+		for _, c := range api.changes {
+			ids = append(ids, "id/"+c.ID)
+		}
+		return ids
+	})
 }
 
 // Wait waits for the results of changes, and then for their network policy. It prints the progress unless the command has --quiet.

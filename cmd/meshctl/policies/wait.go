@@ -77,7 +77,15 @@ func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
 
 // Wait waits for the named stacks, services and containers, or for all and the restricted ranges.
 func (w Waiter) Wait(ctx context.Context, names ...string) error {
-	return w.conclude(w.follow(ctx, url.Values{"name": names}, inForce))
+	began := time.Now()
+	p, err := w.follow(ctx, url.Values{"name": names}, inForce)
+	if err == nil && inForce(p) {
+		w.Timeout = max(0, w.Timeout-time.Since(began))
+		if err := w.awaitRevocations(ctx, time.Time{}, names); err != nil {
+			return err
+		}
+	}
+	return w.conclude(p, err)
 }
 
 // AfterDeploy waits for services that have converged, if they have or had a policy. labelled says that their labels show that.

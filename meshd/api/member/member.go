@@ -79,6 +79,8 @@ type Control interface {
 	Lags(ctx context.Context) (nodes []string, lags []dispatcher.Lag, err error)
 	// Enforcement returns which nodes enforce the current network policy.
 	Enforcement(ctx context.Context) (protocol.Enforcement, error)
+	// Revocations returns the changes that take access away and are not in force yet.
+	Revocations(ctx context.Context) ([]dispatcher.Revocation, error)
 	// Nodes returns a transport to the other nodes. The host of a request's URL is the ID of the node.
 	Nodes() http.RoundTripper
 }

@@ -103,7 +103,7 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	return doctor.Reports{Reports: reports, Cluster: slices.Concat(
 		[]doctor.Finding{quorum(ctx, c, nodes), doctor.ClusterLevel(levelOf(c))}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), troubleFindings(c),
 		volumeFindings(c), imageFindings(c), deployFindings(c), renameFindings(c), labelFindings(c), policyFindings(ctx, c), addresses.Findings(ctx, c),
-		taskFindings(c), visitorFindings(ctx, c), h.httpsFindings(ctx), connections, containers.summary(),
+		taskFindings(c), visitorFindings(ctx, c), accessFindings(ctx, c), h.httpsFindings(ctx), connections, containers.summary(),
 	)}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
@@ -167,7 +168,7 @@ func addMember(out *report.Policy, v *store.View, review *access.Review, m *acce
 			out.Warnings = append(out.Warnings, m.Name+" has rules in the labels of its containers, where they have no effect: move them to deploy.labels")
 		}
 		latest := access.Spec(&s.Spec).Policy(v)
-		if s.Hold != nil && !latest.Equal(p) {
+		if s.Hold != nil && (!latest.Equal(p) || revocation.Narrows(v, s.Active(), &s.Spec)) {
 			out.Held = append(out.Held, m.Name)
 		}
 		out.Changed = out.Changed || s.PreviousSpec != nil && !latest.Equal(access.Spec(s.PreviousSpec).Policy(v))
@@ -214,7 +215,7 @@ func addEnforcement(out *report.Policy, e protocol.Enforcement, ids []string) {
 	missing := map[string]report.MissingNode{}
 	add := func(c protocol.Coverage) {
 		for _, n := range c.Missing {
-			missing[n.ID] = report.MissingNode{ID: n.ID, Hostname: n.Hostname, Reason: string(n.Reason), Error: n.Error}
+			missing[n.ID] = missingNode(n)
 		}
 	}
 	add(e.Restricted)

@@ -27,6 +27,7 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodPost, "/mesh/firewall/allow", h.allowNode),
 		wire.NewRoute(http.MethodPost, "/mesh/keys/rotate", member.OnManager(h.Node, h.rotateKeys)),
 		wire.NewRoute(get, report.PolicyPath, member.OnManager(h.Node, h.listPolicy)),
+		wire.NewRoute(get, report.RevocationsPath, member.OnManager(h.Node, listRevocations)),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, setDefault(setStackDefault))),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault))),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, h.restrict)),

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -52,8 +53,8 @@ type Cache struct {
 func New(cfg Config) *Cache { return &Cache{cfg: cfg} }
 
 // Of returns the cached secrets that the services' labels and acme refer to. It does not block; missing secrets are fetched in the
-// background. All are fetched again when stamp changes.
-func (c *Cache) Of(services []web.Service, acme web.ACME, stamp string) map[string][]byte {
+// background. All are fetched again when stamp changes, and are outdated until then.
+func (c *Cache) Of(services []web.Service, acme web.ACME, stamp string) (_ map[string][]byte, outdated bool) {
 	var names []string
 	if acme.Binding != "" && len(services) > 0 {
 		names = append(names, acme.Binding)
@@ -73,7 +74,7 @@ func (c *Cache) Of(services []web.Service, acme web.ACME, stamp string) map[stri
 		c.fetching = true
 		go c.fetch()
 	}
-	return maps.Clone(c.data)
+	return maps.Clone(c.data), len(names) > 0 && c.fetched.IsZero()
 }
 
 // fetch retries until it has a reply for the current list of names, or the list is empty.
@@ -86,7 +87,7 @@ func (c *Cache) fetch() {
 		if len(names) == 0 {
 			return
 		}
-		data, err := c.requestSecrets(names)
+		data, err := c.requestSecrets(names, stamp)
 		if err != nil {
 			c.cfg.Logger.Warn("cannot get secrets for HTTP from a manager", "error", err)
 			time.Sleep(retry) //nolint:forbidigo // nobody waits
@@ -94,7 +95,7 @@ func (c *Cache) fetch() {
 		}
 		c.mu.Lock()
 		current := slices.Equal(names, c.names) && stamp == c.stamp
-		changed := !maps.EqualFunc(data, c.data, bytes.Equal)
+		changed := c.fetched.IsZero() || !maps.EqualFunc(data, c.data, bytes.Equal)
 		if current {
 			c.data, c.fetched, c.fetching = data, time.Now(), false
 		}
@@ -109,17 +110,18 @@ func (c *Cache) fetch() {
 }
 
 // requestSecrets gets secrets from a manager, in several parts if they are large.
-func (c *Cache) requestSecrets(names []string) (map[string][]byte, error) {
+func (c *Cache) requestSecrets(names []string, stamp string) (map[string][]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	client, manager, err := c.cfg.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
+	index, _ := strconv.ParseUint(stamp, 10, 64) // it is empty until a secret changes
 	all := map[string][]byte{}
 	for missing := names; len(missing) > 0; {
 		var r reply
-		if err := client.Call(ctx, manager, Path, request{missing}, &r); err != nil {
+		if err := client.Call(ctx, manager, Path, request{Names: missing, Index: index}, &r); err != nil {
 			return nil, err
 		}
 		if len(r.Data) == 0 {

@@ -10,10 +10,12 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -44,7 +46,7 @@ func TestOnlyNamedSecretsLeaveTheManagers(t *testing.T) {
 // requestSecrets calls a manager's handler on behalf of a node.
 func requestSecrets(t *testing.T, h http.HandlerFunc, node string, names []string) (status int, out reply) {
 	t.Helper()
-	body, err := json.Marshal(request{names})
+	body, err := json.Marshal(request{Names: names})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,5 +123,14 @@ func TestManySecretsNeedSeveralReplies(t *testing.T) {
 			t.Fatalf("%d secrets are missing: %d", len(missing), status)
 		}
 		missing = slices.DeleteFunc(missing, func(name string) bool { return got.Data[name] != nil })
+	}
+}
+
+func TestSecretsAreOutdatedAfterAChange(t *testing.T) {
+	for stamp, want := range map[string]bool{"1": false, "2": true} {
+		c := &Cache{names: []string{"key"}, stamp: "1", fetched: time.Now(), fetching: true}
+		if _, outdated := c.Of(make([]web.Service, 1), web.ACME{Binding: "key"}, stamp); outdated != want {
+			t.Errorf("stamp %s: outdated is %v, want %v", stamp, outdated, want)
+		}
 	}
 }

@@ -23,7 +23,11 @@ const (
 	maxReply = 2 << 20
 )
 
-type request struct{ Names []string }
+type request struct {
+	Names []string
+	// Index is the raft index of the newest change of a secret that the node knows of.
+	Index uint64 `json:",omitempty"`
+}
 
 type reply struct {
 	// Data holds the secrets by name. It omits those that do not exist or that no service refers to.
@@ -46,6 +50,9 @@ func handler(s *store.Store) http.HandlerFunc {
 		}
 		if err == nil && !s.AwaitNode(r.Context(), node) { // a node that leaves before its first session keeps a valid certificate
 			err = rpc.Errorf(errdefs.ErrPermissionDenied, "node %s is not in the swarm", node)
+		}
+		if err == nil && s.Changed() < req.Index {
+			err = rpc.Errorf(errdefs.ErrUnavailable, "this manager does not have the newest secrets yet")
 		}
 		if err != nil {
 			rpc.Fail(w, err)

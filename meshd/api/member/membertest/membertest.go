@@ -145,6 +145,9 @@ type Control struct {
 	Silent     []string // managers that do not answer, see Without
 	WithoutErr error
 	Enforced   protocol.Enforcement
+	// Revoked are the names of a revocation that node3 lacks, and RevokedAgo its age.
+	Revoked    []string
+	RevokedAgo time.Duration
 }
 
 // Vault implements member.Control. Other managers accept every target.
@@ -203,6 +206,15 @@ func (c *Control) Lags(context.Context) ([]string, []dispatcher.Lag, error) {
 }
 
 func (c *Control) Enforcement(context.Context) (protocol.Enforcement, error) { return c.Enforced, nil }
+
+// Revocations implements member.Control.
+func (c *Control) Revocations(context.Context) ([]dispatcher.Revocation, error) {
+	if c.Revoked == nil {
+		return nil, nil
+	}
+	down := []protocol.MissingNode{{Hostname: "node3", Reason: protocol.NodeDown}}
+	return []dispatcher.Revocation{{Names: c.Revoked, Time: time.Now().Add(-c.RevokedAgo), Missing: down}}, nil
+}
 
 func (c *Control) Nodes() http.RoundTripper { return c.Tunnels }
 

@@ -1,0 +1,79 @@
+package mesh
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+func listRevocations(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	out, err := revocationsOf(r.Context(), c, r.URL.Query()["name"])
+	if err == nil {
+		wire.Reply(w, http.StatusOK, out)
+	}
+	return err
+}
+
+// revocationsOf returns the nodes that lack a revocation of the named objects, or of any. The objects need not exist any more.
+func revocationsOf(ctx context.Context, c member.Control, names []string) ([]report.LateNode, error) {
+	selected := func(own string) bool {
+		kind, short, _ := strings.Cut(own, "/")
+		return slices.ContainsFunc(names, func(name string) bool {
+			return name == own || name == short || kind == "id" && strings.HasPrefix(own, name)
+		})
+	}
+	all, err := c.Revocations(ctx)
+	out, at := []report.LateNode{}, map[string]int{}
+	for _, r := range slices.Backward(all) {
+		if len(names) > 0 && len(r.Names) > 0 && !slices.ContainsFunc(r.Names, selected) {
+			continue
+		}
+		for _, n := range r.Missing {
+			if _, listed := at[n.ID]; !listed {
+				at[n.ID], out = len(out), append(out, report.LateNode{MissingNode: missingNode(n), Age: time.Since(r.Time)})
+			}
+			if late := &out[at[n.ID]]; len(r.Names) > 0 && len(late.Changes) < report.MaxChanges {
+				late.Changes = append(late.Changes, r.Names[0])
+			}
+		}
+	}
+	return out, err
+}
+
+func missingNode(n protocol.MissingNode) report.MissingNode {
+	return report.MissingNode{ID: n.ID, Hostname: n.Hostname, Reason: string(n.Reason), Error: n.Error}
+}
+
+// accessFindings reports what is open although it should be closed.
+func accessFindings(ctx context.Context, c member.Control) (out []doctor.Finding) {
+	const check, underWay = "access", 3 * time.Second
+	late, _ := revocationsOf(ctx, c, nil) // an error only means that the newest may be missing
+	for _, n := range late {
+		level := doctor.Problem
+		if len(n.Changes) == 0 {
+			level = doctor.Unseen
+		}
+		if n.Age > underWay || n.Reason == string(protocol.NodeDown) {
+			out = append(out, doctor.Finding{Check: check, Level: level, Says: n.String(), Advice: report.LateAdvice})
+		}
+	}
+	c.Store().View(func(v *store.View) {
+		for _, s := range v.Services() {
+			if err := spec.CheckRestrictedPorts(v, s.Active(), nil); err != nil {
+				out = append(out, doctor.Finding{Check: check, Level: doctor.Problem, Says: fmt.Sprintf("service %s: %v", s.Spec.Name, err)})
+			}
+		}
+	})
+	return out
+}

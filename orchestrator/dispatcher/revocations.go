@@ -1,0 +1,135 @@
+package dispatcher
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/tick"
+)
+
+// Revocation is a change that takes access away. It concerns all nodes, because managers forget the tasks of those that are down.
+type Revocation struct {
+	// Names has the changed object first, and then what else selects it, as KIND/NAME. It is empty for the changes that this manager has
+	// not seen, because it has started since.
+	Names []string
+	// Networks are the IDs of the networks that carry the change, beside the ingress network.
+	Networks []string
+	// Waits reports whether a control loop has yet to complete the change, for all nodes or for some. It may be nil.
+	Waits func(*store.View) (all bool, nodes []string)
+	Time  time.Time
+	// Missing are the nodes that are not known to hold it.
+	Missing []protocol.MissingNode
+}
+
+// revocations has those that are not in force yet. Every manager follows all of them, so a new leader has nothing to learn.
+type revocations struct {
+	follower sync.WaitGroup
+
+	mu        sync.Mutex
+	open      []*Revocation // oldest first
+	following bool
+}
+
+// Revocations returns those that were committed before the call and are not in force yet. It asks no other node.
+func (d *Dispatcher) Revocations(ctx context.Context) (out []Revocation, _ error) {
+	err := d.waitApplied(ctx)
+	d.revoked.mu.Lock()
+	defer d.revoked.mu.Unlock()
+	for _, r := range d.revoked.open {
+		out = append(out, *r)
+	}
+	return out, err
+}
+
+// observeRevocations records what the events of a commit take away, and reports whether there is anything.
+func (d *Dispatcher) observeRevocations(ctx context.Context, v *store.View, events []store.Event) bool {
+	if d.cfg.Revokes == nil {
+		return false
+	}
+	found := d.cfg.Revokes(v, events)
+	if len(found) == 0 {
+		return false
+	}
+	var all []protocol.MissingNode
+	for _, n := range v.Nodes() {
+		all = append(all, protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodePending})
+	}
+	d.revoked.mu.Lock()
+	defer d.revoked.mu.Unlock()
+	for _, r := range found {
+		r.Time, r.Missing = time.Now(), all
+		replaced := func(o *Revocation) bool {
+			return slices.Equal(o.Names, r.Names) && slices.Equal(o.Networks, r.Networks)
+		}
+		d.revoked.open = append(slices.DeleteFunc(d.revoked.open, replaced), &r)
+	}
+	if !d.revoked.following {
+		d.revoked.following = true
+		d.revoked.follower.Go(func() { d.followRevocations(ctx) })
+	}
+	return true
+}
+
+// followRevocations runs while there are some. It does not wait for a client to ask, because a node may hold a change and die later.
+func (d *Dispatcher) followRevocations(ctx context.Context) {
+	const shortest, longest = 50 * time.Millisecond, time.Second
+	for pause := shortest; tick.Sleep(ctx, pause); {
+		d.revoked.mu.Lock()
+		open := slices.Clone(d.revoked.open)
+		d.revoked.following = len(open) > 0
+		d.revoked.mu.Unlock()
+		if len(open) == 0 {
+			return
+		}
+		began := time.Now()
+		d.confirm(ctx, open)
+		pause = max(shortest, time.Since(began), min(time.Since(open[len(open)-1].Time)/2, longest))
+	}
+}
+
+// confirm judges the missing nodes again. It reads the store before the acknowledgements, so that those are never about an older state.
+func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
+	c := census{nodes: map[string]*store.Node{}}
+	allWait, someWait := make([]bool, len(open)), make([][]string, len(open))
+	for i, r := range open {
+		d.cfg.Store.View(func(v *store.View) {
+			if n := v.Ingress(); n != nil {
+				c.ingress = n.ID
+			}
+			if r.Waits != nil {
+				allWait[i], someWait[i] = r.Waits(v)
+			}
+			for _, m := range r.Missing {
+				c.nodes[m.ID] = v.Node(m.ID)
+			}
+		})
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Values(c.nodes)), placement.Reached) {
+		c.acks, _ = d.allPolicyAcks(ctx) // without a leader, all nodes are silent
+	}
+	d.revoked.mu.Lock()
+	defer d.revoked.mu.Unlock()
+	for i, r := range open {
+		missing := map[string]protocol.MissingNode{}
+		for _, m := range r.Missing {
+			n := c.nodes[m.ID]
+			if n == nil || !placement.Reached(n) && (n.Stopping || n.Status.Message == protocol.LeftMessage) {
+				continue // it serves nothing until a manager sends it the state
+			}
+			if allWait[i] || slices.Contains(someWait[i], n.ID) || c.acks[n.ID].ProxyBehind {
+				missing[n.ID] = protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodePending}
+			}
+			for _, network := range append([]string{c.ingress}, r.Networks...) {
+				c.judge(n, network, missing)
+			}
+		}
+		r.Missing = sortMissing(missing)
+	}
+	d.revoked.open = slices.DeleteFunc(d.revoked.open, func(r *Revocation) bool { return len(r.Missing) == 0 })
+}
