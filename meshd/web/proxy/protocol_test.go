@@ -145,9 +145,9 @@ func TestWebSocket(t *testing.T) {
 	say("while the task drains")
 	replaced := n.running
 	n.start("two")
-	n.serve()
+	n.serve(service("chat", "host=chat.example tls=off"))
 	say("after the handover")
-	conn.Close()
+	n.serve() // the replaced proxy ends it with its route
 	<-replaced
 }
 

@@ -71,6 +71,8 @@ func forwarded(t *testing.T, b *backend, line, headers string, forward func(*exc
 			ResponseWriter: w, request: r, client: netip.MustParseAddr("2001:db8::1"), proxy: &Proxy{quiet: log.New(io.Discard, "", 0)},
 			target: &target{Route: &route.Route{Path: "/api", Strip: true}, backends: []weighted{{b, 1}}, heaviest: 1, stats: &stats{}},
 		}
+		x.proxy.streams.open = map[*admission]func(){}
+		x.proxy.view.Store(&view{targets: map[string]*target{"": x.target}})
 		x.taskURL, _ = x.target.taskURL(r.URL)
 		x.editRequest()
 		forward(x)
