@@ -1,6 +1,8 @@
 package main
 
 import (
+	"time"
+
 	"errors"
 
 	"github.com/docker/cli/cli"
@@ -39,8 +41,17 @@ func addressCreate(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().StringArrayVar(&spec.Constraints, "constraint", nil, "`Constraint` on the nodes that may hold it, as for a service")
 	cmd.Flags().StringVar(&spec.Interface, "interface", "", "`Name` of the interface that gets it (default: the one in its subnet)")
 	cmd.Flags().StringVar(&spec.Hook, "hook", "", "`Program` in /etc/meshd/hooks that directs the address to the node that runs it")
+	hookTimeoutFlag(cmd, &spec.HookTimeout)
 	cmd.Flags().StringVar(&spec.Witness, "witness", "", witnessUsage)
 	return cmd
+}
+
+func hookTimeoutFlag(cmd *cobra.Command, into **time.Duration) {
+	cmd.Flags().Func("hook-timeout", "`Duration` that the hook may take, up to 3m (30s for a new address)", func(text string) error {
+		timeout, err := time.ParseDuration(text)
+		*into = &timeout
+		return err
+	})
 }
 
 func addressList(dockerCLI command.Cli) *cobra.Command {
@@ -75,12 +86,13 @@ func addressMove(dockerCLI command.Cli) *cobra.Command {
 func addressUpdate(dockerCLI command.Cli) *cobra.Command {
 	var u report.AddressUpdate
 	cmd := &cobra.Command{
-		Use: "update [OPTIONS] ADDRESS", Short: "Change the constraints or the witness of a floating address", Args: cli.ExactArgs(1),
+		Use: "update [OPTIONS] ADDRESS", Short: "Change the settings of a floating address", Args: cli.ExactArgs(1),
 	}
 	cmd.Flags().StringArrayVar(&u.AddConstraints, "constraint-add", nil, "Add a `constraint`; the address moves if its node does not satisfy it")
 	cmd.Flags().StringArrayVar(&u.RemoveConstraints, "constraint-rm", nil, "Remove a `constraint`")
 	witness := cmd.Flags().String("witness", "", witnessUsage)
-	cmd.MarkFlagsOneRequired("constraint-add", "constraint-rm", "witness")
+	hookTimeoutFlag(cmd, &u.HookTimeout)
+	cmd.MarkFlagsOneRequired("constraint-add", "constraint-rm", "hook-timeout", "witness")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if cmd.Flags().Changed("witness") {
 			u.Witness = witness

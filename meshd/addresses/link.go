@@ -54,7 +54,7 @@ func (k link) Take(ctx context.Context, a floating.Address, _ string) error {
 		return err
 	}
 	place, _, _ := k.host.Locate(a.ID)
-	return k.cfg.Hooks.Run(ctx, a.Hook, "MESHD_ADDRESS="+a.Addr.String(), "MESHD_INTERFACE="+place.Device.Name, "MESHD_NODE_ID="+k.cfg.NodeID)
+	return k.cfg.Hooks.Run(ctx, a.Hook, a.HookTime(), "MESHD_ADDRESS="+a.Addr.String(), "MESHD_INTERFACE="+place.Device.Name, "MESHD_NODE_ID="+k.cfg.NodeID)
 }
 
 // Release implements elect.Link.

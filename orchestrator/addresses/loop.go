@@ -15,10 +15,8 @@ import (
 )
 
 const (
-	// Timeout is how long a creation or a move may take. It allows for several hooks that time out.
-	Timeout = 2 * time.Minute
-	// abandonAfter is when the leader removes an address that is still pending, because its creator has died.
-	abandonAfter = Timeout + 30*time.Second
+	// abandonAfter is how long after Timeout the leader removes an address that is still pending, because its creator has died.
+	abandonAfter = 30 * time.Second
 	// surveyTime is how long a new address waits for the reports of all nodes, one of which may have it already.
 	surveyTime = 5 * time.Second
 	// drainTime is how long the tasks of a drained node wait for its addresses to move.
@@ -26,6 +24,9 @@ const (
 	// idleShare limits the time for which the loop locks the store. It rests for this multiple of the time that a decision took.
 	idleShare = 10
 )
+
+// Timeout returns how long a creation or a move may take. It allows for four hooks that time out.
+func Timeout(a *store.Address) time.Duration { return 2*time.Minute + 4*a.HookDelay() }
 
 // Loop keeps the last claim and the candidates of each address up to date. It runs on the leader.
 type Loop struct {
@@ -101,23 +102,23 @@ func (r *round) expired(what string, limit time.Duration) bool {
 func (r *round) decide() {
 	var all []*store.Address
 	for _, a := range r.Addresses() {
-		if a.Pending && r.expired("create "+a.ID, abandonAfter) {
+		if a.Pending && r.expired("create "+a.ID, Timeout(a)+abandonAfter) {
 			r.Remove(a)
 			continue
 		}
 		all = append(all, r.withClaim(*a))
 	}
-	spread, entries := newSpread(r.View, all), map[string]bool{}
+	spread, entries := newSpread(r.View, all), map[string]time.Duration{}
 	for _, a := range all {
 		j := NewJudge(r.View, a)
-		if a.MoveTo != "" && (j.Obstacle(r.Node(a.MoveTo)) != "" || r.expired("move "+a.ID+a.MoveTo, Timeout)) {
+		if a.MoveTo != "" && (j.Obstacle(r.Node(a.MoveTo)) != "" || r.expired("move "+a.ID+a.MoveTo, Timeout(a))) {
 			a.MoveTo = ""
 		}
 		if !a.Pending || len(a.Candidates) > 0 || r.surveyed(a) {
 			a.Candidates = spread.candidates(j)
 		}
 		if j.Successor() != nil {
-			entries[a.Last.Node] = true
+			entries[a.Last.Node] = max(entries[a.Last.Node], drainTime+2*a.HookDelay())
 		}
 		if !reflect.DeepEqual(a, r.Address(a.Addr)) {
 			r.Update(a)
@@ -159,11 +160,12 @@ func (r *round) surveyed(a *store.Address) bool {
 }
 
 // markEntries sets store.Node.Entry. It must be set before a drain, which the other loops see at the same time as this one.
-func (r *round) markEntries(entries map[string]bool) {
+// entries says how long the drain of each node may wait.
+func (r *round) markEntries(entries map[string]time.Duration) {
 	for _, n := range r.Nodes() {
-		want := entries[n.ID]
+		limit, want := entries[n.ID]
 		if want && n.Spec.Availability == swarm.NodeAvailabilityDrain {
-			want = n.Entry && !r.expired("drain "+n.ID, drainTime)
+			want = n.Entry && !r.expired("drain "+n.ID, limit)
 		}
 		if n.Entry != want {
 			next := *n

@@ -221,7 +221,7 @@ func TestAbandonedCreation(t *testing.T) {
 		c.want("candidates while n2 is silent", c.get("a").Candidates, "[]")
 		time.Sleep(surveyTime + time.Second)
 		c.want("candidates later", c.get("a").Candidates, "[n1]")
-		time.Sleep(abandonAfter)
+		time.Sleep(Timeout(&store.Address{}) + abandonAfter)
 		c.store.View(func(v *store.View) { c.want("objects left", len(v.Addresses())+len(v.AddressReports()), "0") })
 	})
 }

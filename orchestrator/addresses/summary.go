@@ -39,6 +39,7 @@ type Summary struct {
 	Constraints     []string
 	Interface, Hook string
 	Witness         netip.Addr
+	HookTimeout     time.Duration
 }
 
 // Held reports whether exactly one machine is known to answer for the address.
@@ -62,6 +63,7 @@ func Summarize(v *store.View, a *store.Address, live Responses) Summary {
 		live = stored(v, a)
 	}
 	out := Summary{Address: a.Addr, Moves: a.Moves, Constraints: a.Constraints, Interface: a.Interface, Hook: a.Hook, Witness: a.Witness}
+	out.HookTimeout = a.HookTime()
 	var holders, faults []string
 	var newest floating.Status
 	for _, id := range involved(a) {

@@ -22,7 +22,7 @@ func addressEntries(e store.Event, index uint64, at time.Time) []Entry {
 		action, attributes["to"] = events.ActionCreate, a.Last.Node
 	case old.Last.Node != a.Last.Node:
 		action, attributes["from"], attributes["to"], attributes["reason"] = "move", old.Last.Node, a.Last.Node, a.Reason
-	case old.Witness == a.Witness && slices.Equal(old.Constraints, a.Constraints):
+	case old.Witness == a.Witness && old.HookTimeout == a.HookTimeout && slices.Equal(old.Constraints, a.Constraints):
 		return nil
 	}
 	return []Entry{{index, events.Message{

@@ -4,13 +4,20 @@
 // This package is internal to meshd. Other modules should not import it.
 package floating
 
-import "net/netip"
+import (
+	"cmp"
+	"net/netip"
+	"time"
+)
 
 // Limits of the addresses of a cluster, and of the candidates of one address.
 const (
 	MaxAddresses  = 64
 	MaxCandidates = 8
 )
+
+// The default and the limit of Address.HookTimeout. The unit meshd-shutdown allows for the limit.
+const DefaultHookTimeout, MaxHookTimeout = 30 * time.Second, 3 * time.Minute
 
 // Address is what the managers say about a floating address.
 type Address struct {
@@ -21,6 +28,8 @@ type Address struct {
 	Interface string `json:",omitempty"`
 	// Hook is a program on the nodes that directs the address to the node that runs it. Without one, the holder announces the address on its link.
 	Hook string `json:",omitempty"`
+	// HookTimeout limits all attempts of the hook together. Zero means the default.
+	HookTimeout time.Duration `json:",omitempty"`
 	// Witness is a machine whose response shows that a node still has its network. The default is the node's gateway.
 	Witness netip.Addr `json:",omitzero"`
 	// Candidates are the IDs of the nodes that may take the address, the preferred one first. Their order alone moves nothing. A holder
@@ -31,6 +40,17 @@ type Address struct {
 	// MoveTo asks the holder of Last to hand the address to this node. A new holder ends the request.
 	MoveTo string `json:",omitempty"`
 }
+
+// HookTime returns how long the hook may take, or zero if there is none.
+func (a Address) HookTime() time.Duration {
+	if a.Hook == "" {
+		return 0
+	}
+	return cmp.Or(a.HookTimeout, DefaultHookTimeout)
+}
+
+// HookDelay returns how much longer than by default the hook may take. Whatever waits for a hook adds it.
+func (a Address) HookDelay() time.Duration { return max(0, a.HookTime()-DefaultHookTimeout) }
 
 // Claim says that a node has taken an address.
 type Claim struct {

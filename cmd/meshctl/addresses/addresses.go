@@ -40,6 +40,11 @@ func Change(ctx context.Context, dockerCLI command.Cli, action, addr string, bod
 	if err := meshapi.New(dockerCLI.Client()).Post(ctx, path+"/"+action, body, &a); err != nil {
 		return meshapi.Explain(err)
 	}
+	spec, _ := body.(report.AddressSpec)
+	update, _ := body.(report.AddressUpdate)
+	if (spec.HookTimeout != nil || update.HookTimeout != nil) && a.HookTimeout == 0 {
+		return fmt.Errorf(`the manager has ignored --hook-timeout for %s: upgrade meshd, and set it with "meshctl address update"`, addr)
+	}
 	if a.Problem != "" {
 		fmt.Fprintf(dockerCLI.Err(), "WARNING: %s: %s\n", a.Address, terminal.Printable(a.Problem))
 	}
@@ -78,6 +83,7 @@ type row struct {
 	terminal.NoHeader
 	Address, Node, State, Since, Standby, Problem string
 	Reason, Constraints, Interface, Hook, Witness string
+	HookTimeout                                   string
 	Moves                                         uint64
 }
 
@@ -96,13 +102,16 @@ func List(ctx context.Context, dockerCLI command.Cli, format string) error {
 		if !a.Since.IsZero() {
 			r.Since = units.HumanDuration(time.Since(a.Since)) + " ago"
 		}
+		if a.HookTimeout > 0 {
+			r.HookTimeout = a.HookTimeout.String()
+		}
 		if a.Witness.IsValid() {
 			r.Witness = a.Witness.String()
 		}
 		rows = append(rows, r)
 	}
 	header := formatter.SubHeaderContext{}
-	for name := range strings.FieldsSeq("Address Node State Since Standby Problem Reason Constraints Interface Hook Witness Moves") {
+	for name := range strings.FieldsSeq("Address Node State Since Standby Problem Reason Constraints Interface Hook HookTimeout Witness Moves") {
 		header[name] = strings.ToUpper(name)
 	}
 	return terminal.WriteRows(dockerCLI.Out(), format, "table {{.Address}}\t{{.Node}}\t{{.State}}\t{{.Standby}}\t{{.Problem}}", header, rows)

@@ -1,6 +1,7 @@
 package addresses
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -31,7 +32,7 @@ func create(w http.ResponseWriter, r *http.Request, q request) error {
 	}
 	lasting := context.WithoutCancel(r.Context()) // a client that goes away must leave nothing
 	err = q.transact(lasting, func(tx *store.Tx) error {
-		if err := checkNew(tx.View, q.addr); err != nil {
+		if err := cmp.Or(checkNew(tx.View, q.addr), setHookTimeout(tx.View, a, spec.HookTimeout)); err != nil {
 			return err
 		}
 		tx.Create(a)
@@ -70,6 +71,20 @@ func (q request) newAddress(spec report.AddressSpec) (*store.Address, error) {
 		Constraints: constraints, Pending: true,
 	}
 	return a, setWitness(a, spec.Witness)
+}
+
+// setHookTimeout sets the time of an address's hook, unless it is nil.
+func setHookTimeout(v *store.View, a *store.Address, timeout *time.Duration) error {
+	switch {
+	case timeout == nil:
+		return nil
+	case a.Hook == "":
+		return fault.Invalid("%s has no hook, so it cannot have a hook timeout", a.Addr)
+	case *timeout < time.Second || *timeout > floating.MaxHookTimeout:
+		return fault.Invalid("invalid hook timeout %v: it must be between 1s and %v", *timeout, floating.MaxHookTimeout)
+	}
+	a.HookTimeout = *timeout
+	return v.Require("a hook timeout", store.Need{Level: store.LevelMarks, Nodes: store.LevelMarks})
 }
 
 // taken is the check for await that a new address has a holder.

@@ -104,13 +104,12 @@ func (q request) change(ctx context.Context, fn func(*store.View, *store.Address
 
 // await calls check until it is done, and returns its last error. While it is not done, check returns what to say if time runs out.
 func (q request) await(ctx context.Context, check func(*store.View, *store.Address) (done bool, err error)) error {
-	ctx, cancel := context.WithTimeout(ctx, addresses.Timeout)
-	defer cancel()
-	for {
+	for began := time.Now(); ; {
 		done, err := true, q.notFound()
 		q.Store().View(func(v *store.View) {
 			if a := v.Address(q.addr); a != nil {
 				done, err = check(v, a)
+				done = done || time.Since(began) >= addresses.Timeout(a)
 			}
 		})
 		if done || !tick.Sleep(ctx, pollPause) {

@@ -169,6 +169,24 @@ func TestLifeOfAnAddress(t *testing.T) {
 	})
 }
 
+func TestHookTimeout(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		c.want("POST", one+"/create", `{"HookTimeout":90000000000}`, "has no hook")
+		c.want("POST", one+"/create", `{"Hook":"h","HookTimeout":90}`, "between 1s and 3m")
+		slowly := func(action, body, want string) {
+			c.set(func() { c.stuck = true })
+			time.AfterFunc(170*time.Second, func() { c.set(func() { c.stuck = false }) })
+			c.want("POST", one+action, body, want)
+		}
+		slowly("/create", `{"Hook":"h","HookTimeout":180000000000}`, `"Node":"node1"`)
+		c.want("POST", one+"/update", `{"HookTimeout":181000000000}`, "between 1s and 3m")
+		c.want("POST", one+"/update", `{"Witness":""}`, `"HookTimeout":180000000000`)
+		slowly("/move", "{}", `"Node":"node2"`)
+		c.want("POST", one+"/update", `{"HookTimeout":30000000000}`, `"HookTimeout":30000000000`)
+		slowly("/move", "{}", "has not moved")
+	})
+}
+
 func TestFailedCreationLeavesNothing(t *testing.T) {
 	simulate(t, func(c *cluster) {
 		c.want("POST", "/224.0.0.1/create", "{}", "special address")

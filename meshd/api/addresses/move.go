@@ -1,6 +1,7 @@
 package addresses
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -94,14 +95,14 @@ func moved(v *store.View, a *store.Address, from, to string) (bool, error) {
 	return a.MoveTo != to, conflict("%s has not moved to %s; it was last on %s", a.Addr, addresses.Hostname(v, to), addresses.Hostname(v, a.Last.Node))
 }
 
-// update changes the constraints or the witness. If the holder is excluded then, it waits for the move.
+// update changes the settings. If the holder is excluded then, it waits for the move.
 func update(w http.ResponseWriter, r *http.Request, q request) error {
 	var u report.AddressUpdate
 	if err := wire.DecodeBody(w, r, &u); err != nil {
 		return err
 	}
 	err := q.change(r.Context(), func(v *store.View, a *store.Address) error {
-		if err := applyUpdate(a, u); err != nil || len(u.AddConstraints) == 0 {
+		if err := cmp.Or(applyUpdate(a, u), setHookTimeout(v, a, u.HookTimeout)); err != nil || len(u.AddConstraints) == 0 {
 			return err
 		}
 		return checkHoldable(v, a)

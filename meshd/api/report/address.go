@@ -27,12 +27,15 @@ type Address struct {
 	Constraints     []string
 	Interface, Hook string
 	Witness         netip.Addr
+	// HookTimeout is how long the hook may take.
+	HookTimeout time.Duration `json:",omitempty"`
 }
 
 // AddressSpec describes a new floating address. All fields are optional.
 type AddressSpec struct {
 	Constraints              []string
 	Interface, Hook, Witness string
+	HookTimeout              *time.Duration `json:",omitempty"`
 }
 
 // AddressUpdate changes a floating address.
@@ -40,6 +43,8 @@ type AddressUpdate struct {
 	AddConstraints, RemoveConstraints []string
 	// Witness is kept if it is nil. The empty string restores the default.
 	Witness *string
+	// HookTimeout is kept if it is nil.
+	HookTimeout *time.Duration `json:",omitempty"`
 }
 
 // AddressMove moves a floating address to a node, or to its first standby if To is empty.

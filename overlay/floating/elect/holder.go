@@ -183,7 +183,7 @@ func (m *machine) announceAgain() {
 		lastWord := !m.lone() || m.in.connected && m.addr.Last.Node == m.self
 		for _, id := range m.others {
 			age := m.peers.age(id)
-			t.repeat = t.repeat || (age == firstRetry || age == lastRetry) && lastWord
+			t.repeat = t.repeat || (age == firstRetry || age == lastRetry+ticks(m.addr.HookDelay()/interval)) && lastWord
 		}
 	}
 	busy := m.job.kind != standby || m.peers.any(recent, func(n note) bool { return n.Phase != standby })

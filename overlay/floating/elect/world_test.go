@@ -46,6 +46,7 @@ type node struct {
 	outdated                                    bool
 	problem                                     string
 	answers                                     bool
+	hookTime                                    time.Duration
 	saved                                       floating.Status
 	in                                          input
 	inbox                                       []letter
@@ -218,6 +219,9 @@ func (w *world) work(n *node) {
 		n.job, n.running, n.jobEnds = j, true, w.now
 		if j.kind == preparing || j.kind == taking && w.addr.Hook != "" {
 			n.jobEnds += w.upTo(300 * ms)
+		}
+		if j.kind == taking && w.route != n {
+			n.jobEnds += n.hookTime
 		}
 	}
 	if n.running && w.now >= n.jobEnds {

@@ -22,8 +22,6 @@ import (
 )
 
 const (
-	// Timeout limits all attempts together.
-	Timeout = 30 * time.Second
 	// A provider refuses a move while another one is in progress, so a failed hook runs again.
 	attempts, firstPause = 3, 500 * time.Millisecond
 	// maxOutput is how much of the end of the output is kept.
@@ -55,15 +53,15 @@ func (d Dir) Check(name string) error {
 	return nil
 }
 
-// Run runs a hook until it succeeds, with further variables in its environment. An error has the last line of its output.
-func (d Dir) Run(ctx context.Context, name string, env ...string) error {
+// Run runs a hook until it succeeds or times out, with further variables in its environment. An error has the last line of its output.
+func (d Dir) Run(ctx context.Context, name string, timeout time.Duration, env ...string) error {
 	if err := d.Check(name); err != nil {
 		return err
 	}
 	if u, err := user.Current(); err == nil && os.Getenv("HOME") == "" { // systemd sets none, and the tools of clouds have their settings there
 		env = append(env, "HOME="+u.HomeDir)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, Timeout, fmt.Errorf("no result within %v", Timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no result within %v, the --hook-timeout of the address", timeout))
 	defer cancel()
 	for attempt := 1; ; attempt++ {
 		err := run(ctx, filepath.Join(string(d), name), env)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/meshd/meshd/test/eventually"
 )
@@ -36,9 +37,15 @@ func TestRun(t *testing.T) {
 		{"/bin/true", "", 0o755, "not the name of a file"},
 		{"..", "", 0o755, "not the name of a file"},
 	} {
-		if err := install(t, c.mode, c.script).Run(t.Context(), c.name, "A=b c"); !strings.Contains(fmt.Sprint(err), c.want) {
+		if err := install(t, c.mode, c.script).Run(t.Context(), c.name, time.Minute, "A=b c"); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%+v: got %v", c, err)
 		}
+	}
+}
+
+func TestTimeout(t *testing.T) {
+	if err := install(t, 0o755, "sleep 10").Run(t.Context(), "move", time.Millisecond); !strings.Contains(fmt.Sprint(err), "within 1ms") {
+		t.Errorf("got %v, want a timeout", err)
 	}
 }
 
@@ -46,7 +53,7 @@ func TestCancelEndsChildren(t *testing.T) {
 	dir := install(t, 0o755, `sleep 100 & printf $! >"$0.pid"; wait`)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- dir.Run(ctx, "move") }()
+	go func() { done <- dir.Run(ctx, "move", time.Minute) }()
 	var pid []byte
 	eventually.True(t, "the child starts", func() bool {
 		pid, _ = os.ReadFile(filepath.Join(string(dir), "move.pid"))
