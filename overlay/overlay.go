@@ -207,11 +207,13 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	s.Exits.bind(host.ports, o.current, o.formerExits)
 	o.direct.probes, o.tunnelLimit = host.probes(s), tunnelLimit(s, host)
 	rest := o.allowed(diff(o.cfg.Driver.rest(s, host), o.current, lastDeviceRank+1, lastRank))
+	exits, _ := o.current[exitTableObject{}].(encodedExits)
 	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.removeDevices(o.kernel, s, host))
 	}
 	o.putContainerRoutes(host.ports, reread)
+	o.tickleRerouted(host.ports, exits)
 	o.repairs.note(o.cfg.Logger, rest, o.current)
 	o.repairs.retain(devices, rest)
 	return err

@@ -44,6 +44,7 @@ type Carrier interface {
 	Take(a netip.Addr)
 	Release(a netip.Addr, to string)
 	Draining(a netip.Addr) bool
+	Abort(a netip.Addr)
 }
 
 // Machine has what does not depend on the cluster. With the zero value, a node leaves the kernel alone and holds no address.
@@ -212,17 +213,36 @@ func (k *Keeper) report(states []elect.State, locals map[string]local) {
 	}
 }
 
-// shutdownTime limits the handovers and the last connections together. The unit meshd-shutdown has 90 seconds, also for the tasks.
-const shutdownTime = 35 * time.Second
+// A shutdown waits shutdownTime for the handovers, or longer for a slow hook, and then as long for the last connections. Their resets
+// get abortTime. The unit meshd-shutdown allows for all that.
+const shutdownTime, abortTime = 35 * time.Second, 3 * time.Second
 
-// HandOver gives the addresses to other nodes before a shutdown. The result waits for the connections that end on this node.
+// HandOver gives the addresses to other nodes before a shutdown. The result waits for the connections that end on this node, and resets
+// those that last too long.
 func (k *Keeper) HandOver(ctx context.Context) (await func()) {
-	ctx, cancel := context.WithTimeout(ctx, shutdownTime)
-	k.elector.Leave(ctx)
+	k.mu.Lock()
+	addrs, limit := k.addrs, shutdownTime
+	k.mu.Unlock()
+	for _, a := range addrs {
+		limit = max(limit, shutdownTime+a.HookDelay())
+	}
+	leaving, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	k.elector.Leave(leaving)
+	end := time.Now().Add(shutdownTime)
 	return func() {
-		defer cancel()
-		for k.anySilent() && tick.Sleep(ctx, silentCheck) {
+		k.awaitDrains(ctx, end)
+		for _, a := range addrs {
+			if k.draining(a.Addr) {
+				k.cfg.Carrier.Abort(a.Addr)
+			}
 		}
+		k.awaitDrains(context.WithoutCancel(ctx), time.Now().Add(abortTime))
+	}
+}
+
+func (k *Keeper) awaitDrains(ctx context.Context, end time.Time) {
+	for k.anySilent() && time.Now().Before(end) && tick.Sleep(ctx, silentCheck) {
 	}
 }
 

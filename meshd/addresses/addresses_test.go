@@ -37,6 +37,7 @@ func (p *parts) SetHolders(h map[netip.Addr]string)                { p.holders =
 func (p *parts) SetMoved([]netip.Addr)                             {}
 func (p *parts) Serves(netip.Addr) (bool, bool)                    { return p.applied && len(p.interfaces) > 0, p.applied }
 func (p *parts) Prepare(context.Context, netip.Addr, string) error { return nil }
+func (p *parts) Abort(netip.Addr)                                  { p.draining = false }
 func (p *parts) Take(netip.Addr)                                   {}
 func (p *parts) Release(_ netip.Addr, to string)                   { p.draining = to != "" }
 func (p *parts) Draining(netip.Addr) bool                          { return p.draining }

@@ -37,8 +37,9 @@ type Place struct {
 	Candidates []string
 	// Device is the index of the interface on which its packets arrive.
 	Device int
-	// Hook says that a provider routes the address.
-	Hook bool
+	// Hook says that a provider routes the address, which may take HookTime.
+	Hook     bool
+	HookTime time.Duration
 }
 
 // Config configures a Carrier.
@@ -53,6 +54,8 @@ type Config struct {
 	Balancer ipvs.Mover
 	// Locate returns the zero Place for an unknown address.
 	Locate func(netip.Addr) Place
+	// Reach reports whether the kernel of a node responds before ctx ends.
+	Reach func(ctx context.Context, node string) bool
 	// Changed gets the addresses for which Draining is true, whenever they change. It must not block.
 	Changed func(draining []netip.Addr)
 	// File keeps the moves for the next daemon. It must not outlast the kernel.
@@ -82,6 +85,8 @@ type move struct {
 	// Quiet is the end of quietTime.
 	Quiet    time.Time `json:",omitzero"`
 	swapping int
+	// switched tells Run of a Take or of a loss. lost is set from a Release without a handover until its connections are reset.
+	switched, lost bool
 }
 
 // New returns a Carrier that continues the moves of an earlier daemon. It changes nothing before Run.
@@ -117,6 +122,7 @@ func Clean(file string) error {
 // Take tells the Carrier that this node answers for an address, which ends its drain.
 func (c *Carrier) Take(a netip.Addr) {
 	c.change(a, func(m *move) {
+		m.switched, m.lost = true, false
 		if m.Quiet = (time.Time{}); m.draining() {
 			m.endDrain()
 		}
@@ -127,9 +133,10 @@ func (c *Carrier) Take(a netip.Addr) {
 func (c *Carrier) Release(a netip.Addr, to string) {
 	c.change(a, func(m *move) {
 		clear(m.Relays)
-		if d := m.Drain; to == "" {
+		if d := m.Drain; to == "" || d == nil {
+			m.switched, m.lost = true, true
 			m.endDrain()
-		} else if d != nil && d.Released.IsZero() {
+		} else if d.Released.IsZero() {
 			d.To, d.Released = to, time.Now()
 			signal(d.wake)
 		}
@@ -213,19 +220,34 @@ func (c *Carrier) step(ctx context.Context, drains *sync.WaitGroup) (draining []
 	defer c.mu.Unlock()
 	for a, m := range c.moves {
 		maps.DeleteFunc(m.Relays, func(_ string, r *relay) bool { return r.expired() })
-		if d := m.Drain; d != nil && d.wake == nil {
-			d.wake, d.busy = make(chan struct{}, 1), map[string]bool{}
-			drains.Go(func() { newDrainer(c, a, d).run(ctx) })
-		}
+		c.start(ctx, drains, a, m)
 		if m.draining() {
 			draining = append(draining, a)
 		}
-		if m.Drain == nil && len(m.Relays) == 0 && m.swapping == 0 && time.Now().After(m.Quiet) {
+		if m.Drain == nil && len(m.Relays) == 0 && m.swapping == 0 && !m.lost && time.Now().After(m.Quiet) {
 			delete(c.moves, a)
 		}
 	}
 	slices.SortFunc(draining, netip.Addr.Compare)
 	return draining, len(c.moves) > 0
+}
+
+// start starts the goroutines that a move lacks. c.mu must be held.
+func (c *Carrier) start(ctx context.Context, group *sync.WaitGroup, a netip.Addr, m *move) {
+	if d := m.Drain; d != nil && d.wake == nil {
+		d.wake, d.busy = make(chan struct{}, 1), map[string]bool{}
+		group.Go(func() { newDrainer(c, a, d).run(ctx) })
+	}
+	for node, r := range m.Relays {
+		if !r.watched {
+			r.watched = true
+			group.Go(func() { c.watch(ctx, a, node, r) })
+		}
+	}
+	if m.switched {
+		m.switched = false
+		group.Go(func() { c.loosen(a); c.abandon(ctx, a) })
+	}
 }
 
 // apply brings the file, the tunnel and the kernel's rules up to date.

@@ -21,9 +21,13 @@
 // On a link, the kernel relays packets, and the old holder responds directly. A cloud routes by IP addresses and checks their sources. There, both
 // directions pass through the daemons (tunnel.go).
 //
+// If a connection loses its node, the holder tickles the client, and its kernel resets the response (reset.go).
+//
 // | goroutine         | owns                               | ends with                    |
 // |-------------------|------------------------------------|------------------------------|
 // | Run               | expiry, repairs                    | its ctx                      |
 // | drain             | the rounds of one address          | the drain, or Run            |
+// | watch             | the probes of a former holder      | its relay, or Run            |
+// | abandon           | the connections of a lost address  | the next holder, or Run      |
 // | tunnel, its pipes | the device, a request to each node | the last such move, or Run   |
 package carry

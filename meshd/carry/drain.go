@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/track"
+	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/nft"
 )
 
@@ -20,7 +21,7 @@ const (
 	// pullTime is how long the new holder waits for the first connections to move. The others are relayed until they do.
 	pullTime = 2 * time.Second
 	// maxOffer is how long a node offers its connections without Release, and maxDrain how long it drains afterwards.
-	maxOffer, maxDrain = 2 * time.Minute, time.Hour
+	maxOffer, maxDrain = floating.MaxHookTimeout + time.Minute, time.Hour
 	// linkSettle and hookSettle are how long no new connection must arrive before the switch counts as complete.
 	linkSettle, hookSettle = 2 * time.Second, 10 * time.Second
 	// Rounds are quickPause apart until then, and slowPause afterwards. On a node with many connections, the pause is ten times a survey.
@@ -36,6 +37,8 @@ type drain struct {
 	// Released is zero while this node still answers.
 	Released time.Time `json:",omitzero"`
 
+	// aborted makes the next round the last one.
+	aborted bool
 	// steps says how far the connections have moved.
 	steps map[ipvs.Translation]step
 	// busy has the tasks' nodes for which a transfer runs.
@@ -81,6 +84,8 @@ type drainer struct {
 	seen map[nft.Caller]bool
 	// arrived is when a round last found a new caller, and heard when the holder last responded.
 	began, arrived, heard time.Time
+	// refusals counts the rounds in a row in which the holder had no relay, as after a failover.
+	refusals int
 
 	transfers sync.WaitGroup
 	// moved counts open connections, and failure is the last error of a transfer. Carrier.mu guards both.
@@ -103,7 +108,7 @@ func (d *drainer) run(ctx context.Context) {
 		if !current {
 			return
 		}
-		pause, done := d.round(ctx, now, at.Hook)
+		pause, done := d.round(ctx, now, at)
 		if done {
 			return
 		}
@@ -136,9 +141,9 @@ func (d *drainer) state(at Place) (now drain, current bool) {
 }
 
 // round starts the transfer of what can move, and has the holder relay the rest.
-func (d *drainer) round(ctx context.Context, now drain, hook bool) (pause time.Duration, done bool) {
+func (d *drainer) round(ctx context.Context, now drain, at Place) (pause time.Duration, done bool) {
 	settle, released, start := linkSettle, !now.Released.IsZero(), time.Now()
-	if hook {
+	if at.Hook {
 		settle = hookSettle
 	}
 	s, surveyErr := d.survey()
@@ -154,27 +159,42 @@ func (d *drainer) round(ctx context.Context, now drain, hook bool) (pause time.D
 	settled := time.Since(d.arrived) > settle && time.Since(now.Released) > settle
 	stay := message{Addr: d.addr, Via: now.Via, All: !settled || len(callers) > maxBatch, Callers: callers[:min(len(callers), maxBatch)]}
 	ended := d.transfer(ctx, s, now.To, released)
-	_, err := d.call(ctx, now.To, pathStay, stay)
-	if err == nil {
-		d.heard = time.Now()
-	}
+	err := d.stay(ctx, now.To, at.Holder, stay)
 	d.transfers.Go(func() {
 		ended.Wait()
 		signal(now.offered)
 	})
-	lost := time.Since(d.heard) > leaseTime
+	lost := time.Since(d.heard) > leaseTime || d.refusals >= deadAfter || now.aborted
 	switch {
 	case ctx.Err() != nil:
 		return 0, true
 	case !released && (lost || errors.Is(err, errRefused) || time.Since(d.began) > maxOffer):
 		return 0, d.withdraw()
 	case released && (lost || settled && needed == 0 || time.Since(now.Released) > maxDrain):
-		d.finish(ctx, s, now.To, needed, errors.Join(surveyErr, err))
+		d.finish(ctx, s, now.To, errors.Join(surveyErr, err))
 		return 0, true
+	case d.refusals > 0:
+		return quickPause, false
 	case settled:
 		return max(pause, slowPause), false
 	}
 	return max(pause, quickPause), false
+}
+
+// stay renews the relay on a node. It gives up when the address leaves holder, which may have died.
+func (d *drainer) stay(ctx context.Context, node, holder string, m message) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if node == holder {
+		d.transfers.Go(func() { d.wait(ctx, nil, holder, callTime); cancel() })
+	}
+	_, err := d.call(ctx, node, pathStay, m)
+	if err == nil {
+		d.heard, d.refusals = time.Now(), 0
+	} else if errors.Is(err, errRefused) {
+		d.refusals++
+	}
+	return err
 }
 
 // withdraw ends an offer, unless the address has been released meanwhile.
@@ -187,9 +207,13 @@ func (d *drainer) withdraw() (done bool) {
 	return done
 }
 
-// finish ends the drain and its relay. left is the number of connections that still needed it.
-func (d *drainer) finish(ctx context.Context, s survey, holder string, left int, why error) {
-	_, _ = d.call(ctx, holder, pathLeave, message{Addr: d.addr}) // or else the relay expires
+// finish ends the drain and its relay.
+func (d *drainer) finish(ctx context.Context, s survey, holder string, why error) {
+	lost, left := d.remaining(s)
+	if left == 0 || !d.Draining(d.addr) { // this node may have taken the address back
+		lost = nil
+	}
+	d.leave(ctx, holder, lost)
 	forget, moved := false, 0
 	d.change(d.addr, func(m *move) {
 		if m.Drain == d.drain {

@@ -26,6 +26,7 @@ type relay struct {
 	Callers []nft.Caller
 	Began   time.Time
 	renewed time.Time
+	watched bool
 	// adopted counts the connections that it has handed over.
 	adopted int
 }
@@ -45,7 +46,7 @@ func (r *relay) expired() bool {
 func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error {
 	at := c.cfg.Locate(a)
 	first := &relay{Device: at.Device, All: true, Began: time.Now(), renewed: time.Now()}
-	c.change(a, func(m *move) { m.Relays = map[string]*relay{from: first} })
+	c.change(a, func(m *move) { m.Relays, m.lost = map[string]*relay{from: first}, false })
 	c.awaitTransfers(ctx, a)
 	staleErr := c.forgetStale(a)
 	pulled, err := c.call(ctx, from, pathPull, message{Addr: a})
@@ -55,8 +56,8 @@ func (c *Carrier) Prepare(ctx context.Context, a netip.Addr, from string) error 
 		}
 		delete(pulled.Former, c.cfg.Self)
 		for node, via := range pulled.Former {
-			if m.Relays[node] == nil {
-				m.Relays[node] = &relay{Device: at.Device, All: true, Began: first.Began, renewed: time.Now()}
+			if m.Relays[node] == nil { // it hears of this node only after the hook
+				m.Relays[node] = &relay{Device: at.Device, All: true, Began: first.Began, renewed: time.Now().Add(at.HookTime)}
 			}
 			// Earlier holders get packets once they ask for them. By then they have dropped ended connections whose ports are in use again.
 			if node == from {
@@ -166,13 +167,6 @@ func (c *Carrier) handleStay(_ context.Context, caller string, m message) (messa
 		r.All, r.Callers = m.All, m.Callers
 		signal(c.wake)
 	})
-}
-
-func (c *Carrier) handleLeave(_ context.Context, caller string, m message) (message, error) {
-	if err := c.withRelay(m.Addr, caller, func(m *move, _ *relay) { delete(m.Relays, caller) }); err != nil {
-		return message{}, err
-	}
-	return message{}, c.apply()
 }
 
 // entries returns the old and the new entry node. The balancer changes only connections that have entered at the caller.

@@ -67,17 +67,9 @@ func (d *drainer) survey() (s survey, err error) {
 
 // sockets returns the TCP connections of this node's processes on an address.
 func sockets(a netip.Addr) (list []ipvs.Connection, err error) {
-	c, err := sockdiag.Open()
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	all, err := c.Sockets()
-	for _, s := range all {
-		if ipvs.Protocol(s.Protocol) == ipvs.TCP && s.Local.Addr() == a && s.Remote.Port() != 0 && !s.Finished {
-			list = append(list, ipvs.Connection{Phase: ipvs.Open, Translation: ipvs.Translation{Protocol: ipvs.TCP, Client: s.Remote, To: s.Local}})
-		}
-	}
+	err = sockdiag.EachConnection(a, func(_ *sockdiag.Conn, s sockdiag.Socket) {
+		list = append(list, ipvs.Connection{Phase: ipvs.Open, Translation: ipvs.Translation{Protocol: ipvs.TCP, Client: s.Remote, To: s.Local}})
+	})
 	return list, err
 }
 

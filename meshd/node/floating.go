@@ -12,8 +12,9 @@ func (n *Node) openFloating() {
 		Self: n.record.NodeID, Nodes: n.Bulk, Balancer: n.cfg.Floating.Balancer, File: n.cfg.Floating.MovesFile, Logger: n.log,
 		Locate: func(addr netip.Addr) carry.Place {
 			a, holder, device := n.Floating.Locate(addr)
-			return carry.Place{Holder: holder, Candidates: a.Candidates, Device: device, Hook: a.Hook != ""}
+			return carry.Place{Holder: holder, Candidates: a.Candidates, Device: device, Hook: a.Hook != "", HookTime: a.HookTime()}
 		},
+		Reach: n.Liveness.Peers().Reach,
 		Changed: func(draining []netip.Addr) {
 			n.cfg.Floating.Dataplane.SetMoved(draining)
 			n.Floating.Wake()

@@ -1,4 +1,4 @@
-// Package sockdiag asks the kernel for sockets and destroys them, see sock_diag(7). The tables below /proc have the same
+// Package sockdiag asks the kernel for sockets, and tickles or destroys them, see sock_diag(7). The tables below /proc have the same
 // information, but each reading searches all connections of the host, which takes milliseconds.
 //
 // This package is internal to meshd. Other modules should not import it.
@@ -100,6 +100,22 @@ func (c *Conn) Receivers() ([]Socket, error) {
 	tcp, tcpErr := c.list(unix.IPPROTO_TCP, 1<<stateListen)
 	udp, udpErr := c.list(unix.IPPROTO_UDP, allStates)
 	return append(tcp, udp...), errors.Join(tcpErr, udpErr)
+}
+
+// EachConnection visits the unfinished TCP connections of a local address, in the calling thread's network namespace.
+func EachConnection(a netip.Addr, visit func(*Conn, Socket)) error {
+	c, err := Open()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	all, err := c.list(unix.IPPROTO_TCP, allStates&^(1<<stateTimeWait|1<<stateListen))
+	for _, s := range all {
+		if s.Local.Addr() == a && s.Remote.Port() != 0 && !s.Finished {
+			visit(c, s)
+		}
+	}
+	return err
 }
 
 // Destroy aborts a socket that Sockets has returned, and resets its connection. The kernel needs CONFIG_INET_DIAG_DESTROY.

@@ -2,6 +2,7 @@ package dataplane
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/carry"
@@ -24,7 +26,7 @@ type carryCall struct {
 	Ingress protocol.Network
 	Place   carry.Place
 	Addr    netip.Addr
-	// Do is prepare, take, release or empty. Peer is the other node.
+	// Do is prepare, take, release, abort or empty. Peer is the other node.
 	Do, Peer string
 }
 
@@ -38,6 +40,12 @@ var carrier struct {
 type plainNodes struct {
 	http.Transport
 	http.ServeMux
+}
+
+// reach calls a closed port of a node.
+func reach(ctx context.Context, node string) bool {
+	_, err := new(net.Dialer).DialContext(ctx, "tcp", node+":1")
+	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
 func (q carryCall) on(b ipvs.Mover) (draining bool, err error) {
@@ -55,7 +63,7 @@ func (q carryCall) on(b ipvs.Mover) (draining bool, err error) {
 		nodes := &plainNodes{}
 		carrier.Carrier = carry.New(carry.Config{
 			Self: q.Self, Nodes: nodes, Balancer: b, File: filepath.Join(os.Getenv(daemonEnv), "moves.json"), Logger: slog.Default(),
-			Locate: func(netip.Addr) carry.Place { return *carrier.place.Load() }, Changed: func([]netip.Addr) {},
+			Locate: func(netip.Addr) carry.Place { return *carrier.place.Load() }, Changed: func([]netip.Addr) {}, Reach: reach,
 		})
 		server := http.Server{Handler: nodes, ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return bulk.WithCaller(ctx, c.RemoteAddr().(*net.TCPAddr).IP.String())
@@ -67,6 +75,8 @@ func (q carryCall) on(b ipvs.Mover) (draining bool, err error) {
 	switch q.Do {
 	case "prepare":
 		err = carrier.Prepare(context.Background(), q.Addr, q.Peer)
+	case "abort":
+		carrier.Abort(q.Addr)
 	case "take":
 		carrier.Take(q.Addr)
 	case "release":

@@ -1,0 +1,38 @@
+package sockdiag
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"os"
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// Tickle sends a TCP acknowledgement with wrong numbers, from the calling thread's network namespace. The socket at to responds with the
+// right ones (RFC 9293, 3.10.7.4). A working connection is not affected. One that its other end has lost gets a reset, although it is idle.
+func Tickle(from, to netip.AddrPort) error {
+	const size, ack, hops = 20, 0x10, 64
+	addrs, segment := append(from.Addr().AsSlice(), to.Addr().AsSlice()...), make([]byte, size)
+	binary.BigEndian.PutUint16(segment, from.Port())
+	binary.BigEndian.PutUint16(segment[2:], to.Port())
+	segment[12], segment[13], segment[14] = size/4<<4, ack, 0xff // the last is the window
+	sum := unix.IPPROTO_TCP + size
+	for word := range slices.Chunk(slices.Concat(addrs, segment), 2) {
+		sum += int(binary.BigEndian.Uint16(word))
+	}
+	binary.BigEndian.PutUint16(segment[16:], ^uint16(sum%0xffff))
+
+	family, target := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: to.Addr().As16()})
+	header := []byte{0x60, 0, 0, 0, 0, size, unix.IPPROTO_TCP, hops}
+	if to.Addr().Is4() { // the kernel fills in the length and the checksum
+		family, target = unix.AF_INET, &unix.SockaddrInet4{Addr: to.Addr().As4()}
+		header = []byte{0x45, 0, 0, 0, 0, 0, 0, 0, hops, unix.IPPROTO_TCP, 0, 0}
+	}
+	fd, err := unix.Socket(family, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.IPPROTO_RAW)
+	if err != nil {
+		return os.NewSyscallError("socket", err)
+	}
+	defer unix.Close(fd)
+	return os.NewSyscallError("sendto", unix.Sendto(fd, slices.Concat(header, addrs, segment), 0, target))
+}
