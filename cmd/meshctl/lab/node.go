@@ -15,7 +15,7 @@ import (
 
 const (
 	startTimeout = 60 * time.Second
-	stopTimeout  = 60 * time.Second
+	stopTimeout  = 240 * time.Second // as in meshd-shutdown.service
 	killTimeout  = 20 * time.Second
 )
 
