@@ -173,6 +173,11 @@ func affinity(t *testing.T, r Rig) {
 			if len(got) != 1 {
 				t.Errorf("%s, protocol %d: %v, want one", a, p, got)
 			}
+			for _, other := range protocols() {
+				if also := calls(t, r, other, 1); !shared(got, also) {
+					t.Errorf("%s: %v with protocol %d, but %v with %d", a, got, p, also, other)
+				}
+			}
 			// When the backend drains, the client moves to another one and stays there.
 			behave(t, r, func(s *ipvs.Service) {
 				stay(s)

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -82,6 +83,16 @@ func TestMarksAreReadWithALimit(t *testing.T) {
 		}
 		if have, whole, err := readTable(100); have != nil || whole || err != nil {
 			t.Errorf("beyond the limit: %d marks, %v, %v", len(have), whole, err)
+		}
+		sticky := []uint32{markBase + 3, markBase + 5}
+		if err := putTable(marks, sticky...); err != nil {
+			t.Error(err)
+		}
+		if have, err := readSticky(1000); !slices.Equal(have, sticky) || err != nil {
+			t.Errorf("marks with affinity: %x, %v, want %x", have, err, sticky)
+		}
+		if whole, err := isTableComplete(sticky); !whole || err != nil {
+			t.Errorf("the table with affinity is incomplete: %v", err)
 		}
 		if err := putTable(nil); err != nil {
 			t.Error(err)

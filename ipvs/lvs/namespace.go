@@ -41,6 +41,8 @@ type namespace struct {
 	ipvs *moby.Handle
 	// marks are the marks of VIPs in our nftables table.
 	marks map[netip.Addr]uint32
+	// sticky is the content of stickySet.
+	sticky []uint32
 	// tableComplete reports that the table has all rules of putTable.
 	tableComplete bool
 	held          map[key]service
@@ -71,7 +73,10 @@ func openNamespace(remembered map[netip.Addr]uint32, most int) (*namespace, erro
 func (s *namespace) close() { s.ipvs.Close() }
 
 func (s *namespace) read(remembered map[netip.Addr]uint32, most int) (err error) {
-	if s.marks, s.tableComplete, err = readTable(most); err != nil {
+	if s.sticky, err = readSticky(most); err != nil {
+		return err
+	}
+	if s.marks, s.tableComplete, err = readTable(most, s.sticky...); err != nil {
 		return err
 	}
 	if s.marks == nil {
@@ -139,7 +144,7 @@ func (s *namespace) differences(want map[key]service) []string {
 	if !s.settings {
 		out = append(out, "timeouts and switches")
 	}
-	if !s.tableComplete && len(want) > 0 {
+	if !s.tableComplete && len(want) > 0 || !slices.Equal(s.sticky, stickyMarks(want, s.marks)) {
 		out = append(out, "rules that mark connections to VIPs")
 	}
 	if len(s.strays) > 0 {
@@ -183,8 +188,8 @@ func put(want map[key]service, c ipvs.Client, last syncState) (map[netip.Addr]ui
 			errs = append(errs, fmt.Errorf("VIP %s: %w", k.vip, err))
 		}
 	}
-	if !s.tableComplete || !maps.Equal(marks, s.marks) {
-		errs = append(errs, putTable(marks))
+	if sticky := stickyMarks(want, marks); !s.tableComplete || !maps.Equal(marks, s.marks) || !slices.Equal(sticky, s.sticky) {
+		errs = append(errs, putTable(marks, sticky...))
 	}
 	for k := range s.held {
 		if _, ok := want[k]; !ok {

@@ -46,8 +46,8 @@ func transports() map[byte]byte {
 }
 
 // readTable reads the marks of VIPs, which are nil if the table is not as putTable makes it. whole reports whether it has all rules. A
-// container can write to the table, so it reads no more than `most` marks.
-func readTable(most int) (marks map[netip.Addr]uint32, whole bool, err error) {
+// container can write to the table, so it reads no more than `most` marks. sticky is the content of stickySet.
+func readTable(most int, sticky ...uint32) (marks map[netip.Addr]uint32, whole bool, err error) {
 	marks = map[netip.Addr]uint32{}
 	for _, h := range ipFamilies() {
 		answers, err := dump(unix.NFT_MSG_GETSETELEM, most*elementSize, attribute{unix.NFTA_SET_ELEM_LIST_TABLE, tableName}, attribute{unix.NFTA_SET_ELEM_LIST_SET, h.set})
@@ -67,7 +67,7 @@ func readTable(most int) (marks map[netip.Addr]uint32, whole bool, err error) {
 			}
 		}
 	}
-	whole, err = isTableComplete()
+	whole, err = isTableComplete(sticky)
 	return marks, whole, err
 }
 
@@ -75,7 +75,7 @@ func readTable(most int) (marks map[netip.Addr]uint32, whole bool, err error) {
 const elementSize = 100
 
 // isTableComplete reports whether the table has the rules of putTable, by their number in each chain.
-func isTableComplete() (bool, error) {
+func isTableComplete(sticky []uint32) (bool, error) {
 	const most = 64 << 10 // ours have less than 4 KiB
 	rules, err := dump(unix.NFT_MSG_GETRULE, most, attribute{unix.NFTA_RULE_TABLE, tableName})
 	if errors.Is(err, errTooLong) {
@@ -90,18 +90,18 @@ func isTableComplete() (bool, error) {
 			found[strings.TrimSuffix(string(chain), "\x00")]++
 		}
 	}
-	return maps.Equal(found, map[string]int{markChain: len(transports()) * len(ipFamilies()), selfChain: 1}), nil
+	return maps.Equal(found, map[string]int{markChain: len(transports())*len(ipFamilies()) + min(len(sticky), 1), selfChain: 1}), nil
 }
 
 // putTable replaces the table in one transaction. Without marks it only removes the table.
-func putTable(marks map[netip.Addr]uint32) error {
+func putTable(marks map[netip.Addr]uint32, sticky ...uint32) error {
 	c, err := nftables.New()
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
 	c.DelTable(c.AddTable(&nftables.Table{Name: tableName, Family: nftables.TableFamilyINet})) // a missing one cannot be deleted
 	if len(marks) > 0 {
-		if err := addTable(c, marks); err != nil {
+		if err := addTable(c, marks, sticky); err != nil {
 			return err
 		}
 	}
@@ -111,7 +111,7 @@ func putTable(marks map[netip.Addr]uint32) error {
 	return nil
 }
 
-func addTable(c *nftables.Conn, marks map[netip.Addr]uint32) error {
+func addTable(c *nftables.Conn, marks map[netip.Addr]uint32, sticky []uint32) error {
 	t := c.AddTable(&nftables.Table{Name: tableName, Family: nftables.TableFamilyINet})
 	chain := func(name string, kind nftables.ChainType, priority *nftables.ChainPriority) *nftables.Chain {
 		return c.AddChain(&nftables.Chain{Name: name, Table: t, Type: kind, Hooknum: nftables.ChainHookOutput, Priority: priority})
@@ -133,7 +133,7 @@ func addTable(c *nftables.Conn, marks map[netip.Addr]uint32) error {
 			c.AddRule(&nftables.Rule{Table: t, Chain: mark, Exprs: append(h.transport(protocol), h.mark(set, bit)...)})
 		}
 	}
-	return nil
+	return addSticky(c, mark, sticky)
 }
 
 // toSelf returns the rule "meta mark & 0xff000000 == 0x6d000000 fib daddr type local meta mark set 0". When IPVS chooses this container itself,
