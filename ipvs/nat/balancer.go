@@ -148,6 +148,7 @@ func (w *writer) write(rules []rule, s ipvs.State) error {
 			w.rule(chain[chainSelf], leaveFrom(s.MeshAddr, s.TunnelAddr))
 		}
 	}
+	w.rule(chain[chainSelf], keepSource6())
 	w.rule(chain[chainIn], []expr.Any{&expr.Verdict{Kind: expr.VerdictJump, Chain: chainServices}})
 	return nil
 }

@@ -195,6 +195,16 @@ func leaveFrom(mesh, node netip.Addr) []expr.Any {
 		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(four.proto), RegAddrMin: first})
 }
 
+// keepSource6 keeps the engine from masquerading its containers' IPv6 connections to tasks on other nodes. The kernel would choose the
+// mesh address, which every node has, as the closest one (RFC 6724): oifname mesh-vx0 snat to ip6 saddr.
+func keepSource6() []expr.Any {
+	six := versions()[1]
+	return append(six.isVersion(),
+		&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: first}, &expr.Cmp{Op: expr.CmpOpEq, Register: first, Data: []byte(tunnelDevice + "\x00")},
+		&expr.Payload{DestRegister: first, Base: expr.PayloadBaseNetworkHeader, Offset: six.source, Len: six.size},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(six.proto), RegAddrMin: first})
+}
+
 func (v version) isVersion() []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: first},

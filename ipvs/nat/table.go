@@ -20,7 +20,7 @@ const (
 	chainServices = "services"    // finds the service of a connection
 	chainIn       = "prerouting"  // connections from outside and from containers
 	chainOwn      = "output"      // connections from processes of the node
-	chainSelf     = "postrouting" // backends that are their own clients, and port forwards
+	chainSelf     = "postrouting" // backends that are their own clients, port forwards, and keepSource6
 )
 
 func table() *nftables.Table {
@@ -38,7 +38,7 @@ func chains() []*nftables.Chain {
 		{Name: chainServices, Table: table()},
 		chain(chainIn, nftables.ChainHookPrerouting, first),
 		chain(chainOwn, nftables.ChainHookOutput, first),
-		chain(chainSelf, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource),
+		chain(chainSelf, nftables.ChainHookPostrouting, new(*nftables.ChainPriorityNATSource-1)),
 	}
 }
 
