@@ -77,6 +77,9 @@ func normalizeService(s Service) (Service, error) {
 	if s.Algorithm == "" {
 		s.Algorithm = Random2
 	}
+	if s.Affinity == 0 {
+		s.AffinityGroup = 0
+	}
 	if err := errors.Join(checkKey(s.Key), checkChoice(s)); err != nil {
 		return s, err
 	}

@@ -132,6 +132,9 @@ type Service struct {
 	// Affinity is the time for which new connections from the same client address go to the same
 	// backend, counted from the client's last new connection, in whole seconds. Zero disables it.
 	Affinity time.Duration
+	// AffinityGroup joins the published ports of one application, unless it is zero. With Affinity, a client gets the
+	// same backend address on all ports of a group. They must have the same backends, apart from Backend.Port.
+	AffinityGroup uint32
 	// PreferLocal sends new connections to backends on this node as long as one is available.
 	PreferLocal bool
 	// LocalOnly restricts a published port to backends on this node. Without one, the node refuses

@@ -119,6 +119,9 @@ func (t *table) put(s ipvs.Service) error {
 			return fmt.Errorf("backend %s: %w", b.Addr, err)
 		}
 	}
+	if err := t.putGroup(now); err != nil {
+		return fmt.Errorf("affinity group: %w", err)
+	}
 	slots := slotsOf(s)
 	now.id.Count = uint32(len(slots))
 	for i, v := range slots {
@@ -211,6 +214,7 @@ func (t *table) remove(k ipvs.Key) error {
 	}
 	delete(t.held, k)
 	errs := []error{t.drop(e, nil), ignoreMissing(t.maps.Counters.Delete(backendKey{Service: e.id.ID})), ignoreMissing(t.maps.Turns.Delete(e.id.ID))}
+	errs = append(errs, ignoreMissing(t.maps.Groups.Delete(e.id.ID)))
 	for reason := range dropReasons() {
 		errs = append(errs, ignoreMissing(t.maps.Refusals.Delete(refusalKey{e.id.ID, uint32(reason)})))
 	}

@@ -28,6 +28,7 @@ const (
 	balanceMapFragmentRing           = "fragment_ring"
 	balanceMapFragmentUsages         = "fragment_usages"
 	balanceMapFragments              = "fragments"
+	balanceMapGroups                 = "groups"
 	balanceMapHealth                 = "health"
 	balanceMapJudged                 = "judged"
 	balanceMapKnown                  = "known"
@@ -125,6 +126,7 @@ type balanceMapSpecs struct {
 	FragmentRing   *ebpf.MapSpec `ebpf:"fragment_ring"`
 	FragmentUsages *ebpf.MapSpec `ebpf:"fragment_usages"`
 	Fragments      *ebpf.MapSpec `ebpf:"fragments"`
+	Groups         *ebpf.MapSpec `ebpf:"groups"`
 	Health         *ebpf.MapSpec `ebpf:"health"`
 	Judged         *ebpf.MapSpec `ebpf:"judged"`
 	Known          *ebpf.MapSpec `ebpf:"known"`
@@ -192,6 +194,7 @@ type balanceMaps struct {
 	FragmentRing   *ebpf.Map `ebpf:"fragment_ring"`
 	FragmentUsages *ebpf.Map `ebpf:"fragment_usages"`
 	Fragments      *ebpf.Map `ebpf:"fragments"`
+	Groups         *ebpf.Map `ebpf:"groups"`
 	Health         *ebpf.Map `ebpf:"health"`
 	Judged         *ebpf.Map `ebpf:"judged"`
 	Known          *ebpf.Map `ebpf:"known"`
@@ -231,6 +234,7 @@ func (m *balanceMaps) Close() error {
 		m.FragmentRing,
 		m.FragmentUsages,
 		m.Fragments,
+		m.Groups,
 		m.Health,
 		m.Judged,
 		m.Known,

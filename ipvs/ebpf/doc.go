@@ -15,6 +15,7 @@
 //	sockets     what a socket asked for, and the backend that it got
 //	flows       connections, by least recent use
 //	affinities  the backend to which a client returns; unproven: the same of clients that may have forged their address
+//	groups      service -> the group of published ports with which it shares affinities
 //	usages      number of connections of each client, for fair shares (overlay/datapath/bpf/stage/table.h)
 //	replaceable connections of clients beyond their share
 //	counters    connections, bytes and failures of each backend, per CPU

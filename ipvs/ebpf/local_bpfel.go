@@ -23,6 +23,7 @@ const (
 	localMapDrops              = "drops"
 	localMapEntered            = "entered"
 	localMapFlows              = "flows"
+	localMapGroups             = "groups"
 	localMapHealth             = "health"
 	localMapKnown              = "known"
 	localMapLed                = "led"
@@ -114,6 +115,7 @@ type localMapSpecs struct {
 	Drops        *ebpf.MapSpec `ebpf:"drops"`
 	Entered      *ebpf.MapSpec `ebpf:"entered"`
 	Flows        *ebpf.MapSpec `ebpf:"flows"`
+	Groups       *ebpf.MapSpec `ebpf:"groups"`
 	Health       *ebpf.MapSpec `ebpf:"health"`
 	Known        *ebpf.MapSpec `ebpf:"known"`
 	Led          *ebpf.MapSpec `ebpf:"led"`
@@ -167,6 +169,7 @@ type localMaps struct {
 	Drops        *ebpf.Map `ebpf:"drops"`
 	Entered      *ebpf.Map `ebpf:"entered"`
 	Flows        *ebpf.Map `ebpf:"flows"`
+	Groups       *ebpf.Map `ebpf:"groups"`
 	Health       *ebpf.Map `ebpf:"health"`
 	Known        *ebpf.Map `ebpf:"known"`
 	Led          *ebpf.Map `ebpf:"led"`
@@ -196,6 +199,7 @@ func (m *localMaps) Close() error {
 		m.Drops,
 		m.Entered,
 		m.Flows,
+		m.Groups,
 		m.Health,
 		m.Known,
 		m.Led,

@@ -13,7 +13,7 @@ func slotsOf(s ipvs.Service) []slot {
 	var order []int
 	switch s.Algorithm {
 	case ipvs.Maglev:
-		order = ipvs.MaglevTable(backends)
+		order = maglevTable(s, backends)
 	case ipvs.LeastConn:
 		for i := range backends {
 			order = append(order, i)

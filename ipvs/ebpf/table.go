@@ -53,6 +53,7 @@ func read(maps *balanceMaps, netns uint64, flags uint32) (*table, error) {
 		t.nextID = max(t.nextID, v.ID+1)
 	}
 	t.readBackends(byID, &err)
+	t.readGroups(&err)
 	t.readHealth(&err)
 	t.readCounters(&err)
 	t.readSlots(byID, &err)
@@ -200,7 +201,7 @@ func (t *table) readSlots(byID map[uint32]ipvs.Key, err *error) {
 	}
 	for key, e := range t.held {
 		want := slotsOf(e.Service)
-		e.broken = e.unwatched || len(want) != int(e.id.Count)
+		e.broken = e.broken || e.unwatched || len(want) != int(e.id.Count)
 		for i, s := range want {
 			if found[slotKey{e.id.ID, e.id.Generation, uint32(i)}] != s {
 				e.broken = true

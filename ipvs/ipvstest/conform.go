@@ -52,7 +52,7 @@ func example(last byte, draining bool) ipvs.State {
 			},
 			{
 				Key: ipvs.Key{VNI: 4096, VIP: netip.MustParseAddr("192.0.2.1"), Port: 8081, Protocol: ipvs.UDP}, Name: "web",
-				Backends: []ipvs.Backend{{Addr: task, Port: 81, Local: true}}, LocalOnly: true,
+				Backends: []ipvs.Backend{{Addr: task, Port: 81, Local: true}}, LocalOnly: true, Affinity: time.Minute, AffinityGroup: 7,
 			},
 			{
 				Key: ipvs.Key{VNI: 4097, VIP: netip.MustParseAddr("10.0.1.2")}, Name: "web",

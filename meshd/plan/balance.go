@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
 	"strconv"
@@ -147,6 +148,9 @@ func applyBalance(services []ipvs.Service, labels map[string]string) []ipvs.Serv
 			services[i].PreferLocal = b.ingress == ingressPrefer || b.local && (b.ingress == "" || b.ingress == ingressDirect)
 			services[i].LocalOnly = b.ingress == ingressLocal
 			services[i].DirectReturn = b.ingress == ingressDirect
+			if b.affinity > 0 {
+				services[i].AffinityGroup = max(crc32.ChecksumIEEE([]byte(services[i].Name)), 1)
+			}
 		}
 	}
 	return services

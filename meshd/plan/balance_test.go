@@ -15,7 +15,7 @@ func TestBalanceLabels(t *testing.T) {
 		in.Networks[i].Services[0].Labels = labels
 	}
 	for _, s := range Compile(in).IPVS.Services {
-		if s.Algorithm != ipvs.Maglev || s.Affinity != 2*time.Minute || !s.PreferLocal {
+		if s.Algorithm != ipvs.Maglev || s.Affinity != 2*time.Minute || !s.PreferLocal || s.Published() != (s.AffinityGroup != 0) {
 			t.Errorf("%s: %+v", s.Key, s)
 		}
 		if !s.Backends[0].Local || s.Backends[1].Local {

@@ -125,6 +125,14 @@ static __always_inline int by_affinity(void *map, const struct service *s, const
 	b->addr = last->addr;
 	b->port = last->port;
 	state = bpf_map_lookup_elem(&backends, b);
+	if (!state) { /* the client may have called another port of the group */
+		struct group *g = bpf_map_lookup_elem(&groups, &s->id);
+
+		if (!g)
+			return -1;
+		b->port = g->port;
+		state = bpf_map_lookup_elem(&backends, b);
+	}
 	if (!state || *state & BACKEND_OUT)
 		return -1;
 	last->seen = t;
@@ -139,6 +147,24 @@ static __always_inline void store_affinity(const struct client_id *who, const st
 		bpf_map_update_elem(&unproven, &who->id, &a, BPF_ANY);
 	else
 		bpf_map_update_elem(&affinities, &who->id, &a, BPF_ANY);
+}
+
+/* recall chooses a backend by affinity, and sets who->id.service for store_affinity. It returns non-zero if there is none. */
+static __always_inline int recall(const struct service *s, struct client_id *who, int outside, struct backend_key *b)
+{
+	__u32 id = affinity_id(s->id, bpf_map_lookup_elem(&groups, &s->id));
+	int missing;
+
+	who->id.service = id;
+	if (!by_affinity(&affinities, s, who, b) || (outside && !by_affinity(&unproven, s, who, b)))
+		return 0;
+	/* The group takes over what the service remembered by itself, such as before an upgrade. */
+	who->id.service = s->id;
+	missing = by_affinity(&affinities, s, who, b) && (!outside || by_affinity(&unproven, s, who, b));
+	who->id.service = id;
+	if (!missing)
+		store_affinity(who, b, outside);
+	return missing;
 }
 
 /*
@@ -156,12 +182,10 @@ static __always_inline int pick(const struct service_key *key, struct client_id 
 		b->service = 0;
 		if (!service)
 			return -1;
-		b->service = who->id.service = service->id;
+		b->service = service->id;
 		if (!service->count)
 			return -1;
-		if (service->affinity && !by_affinity(&affinities, service, who, b))
-			return 0;
-		if (service->affinity && outside && !by_affinity(&unproven, service, who, b))
+		if (service->affinity && !recall(service, who, outside, b))
 			return 0;
 		slot = slot_for(service, who);
 		if (!slot)

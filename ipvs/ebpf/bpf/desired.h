@@ -135,8 +135,17 @@ struct suspect {
 	__u8 pad[4];
 };
 
+/* The services of a group share their affinities. */
+struct group {
+	__u32 id;    /* zero if the service is in none */
+	__be16 port; /* of this service's backends */
+	__u16 pad;
+};
+
+#define GROUP_BIT 0x80000000
+
 struct affinity_key {
-	__u32 service;
+	__u32 service; /* its ID, or that of its group with GROUP_BIT */
 	struct mesh_addr client;
 };
 

@@ -53,6 +53,16 @@ struct {
 	PINNED;
 } turns SEC(".maps");
 
+/* An entry for each service with affinity. */
+struct {
+	__uint(type, BPF_MAP_TYPE_HASH);
+	__uint(max_entries, 65536);
+	__uint(map_flags, BPF_F_NO_PREALLOC);
+	__type(key, __u32);
+	__type(value, struct group);
+	PINNED;
+} groups SEC(".maps");
+
 struct {
 	__uint(type, BPF_MAP_TYPE_LRU_HASH);
 	__uint(max_entries, 65536);
@@ -206,6 +216,12 @@ struct {
 	__type(value, __u64);
 	PINNED;
 } drops SEC(".maps");
+
+/* affinity_id returns the ID under which the affinities of a service are stored. */
+static __always_inline __u32 affinity_id(__u32 service, const struct group *g)
+{
+	return g && g->id ? g->id | GROUP_BIT : service;
+}
 
 static __always_inline int is_published(__be16 port, __u8 proto)
 {

@@ -49,8 +49,13 @@ static __always_inline int acknowledges(const struct packet *p, const struct flo
 static __always_inline void prove(struct scratch *s, __u32 service, const struct mesh_addr *client)
 {
 	struct affinity *last;
+	struct group *g;
 
 	s->proven.service = service;
+	g = bpf_map_lookup_elem(&groups, &s->proven.service);
+	if (!g)
+		return;
+	s->proven.service = affinity_id(s->proven.service, g);
 	s->proven.client = *client;
 	last = bpf_map_lookup_elem(&unproven, &s->proven);
 	if (!last)
