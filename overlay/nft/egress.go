@@ -98,7 +98,7 @@ func (w Egress) comments() map[string][]string {
 		for _, name := range []string{chain, forward, forward} { // closed has two rules
 			out[name] = append(out[name], s.String())
 		}
-		out[claims] = append(out[claims], claimComment(s))
+		out[claims] = append(out[claims], claimComment(s), s.String())
 		for _, protocol := range w.protocols() {
 			comment := w.queryComment(protocol, s)
 			for _, name := range []string{queries, rawIn, rawOut} {
@@ -140,10 +140,11 @@ func (w Egress) addTable(c *nftables.Conn, table *nftables.Table, subnets []neti
 	})
 	arriving := c.AddChain(&nftables.Chain{
 		Name: claims, Table: table, Type: nftables.ChainTypeFilter,
-		Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityMangle,
+		Hooknum: nftables.ChainHookPrerouting, Priority: new(*nftables.ChainPriorityNATDest + 1),
 	})
 	for _, s := range subnets {
 		c.AddRule(dropForeignICMPError(table, arriving, s))
+		c.AddRule(markResponses(table, arriving, s))
 		c.AddRule(masquerade(table, post, s))
 		for _, r := range closed(table, filter, s) {
 			c.AddRule(r)

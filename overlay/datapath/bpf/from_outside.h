@@ -98,6 +98,9 @@ static __always_inline int for_network(__u32 vni, const struct packet *p)
 	return in_network(vni, &p->src) || (to && (to->ifindex ? on_mesh(to->ifindex) : to->flags & ENDPOINT_HOST));
 }
 
+/* The priority of responses to a container's connections to the outside, if a bridge has translated them already: see nft/bridged.go. */
+#define RESPONSE_PRIORITY 0x4c000000
+
 /*
  * from_link returns a negative number if the packet is not for an overlay
  * network. Otherwise it must come from a container of a peer, in a frame from
@@ -127,7 +130,7 @@ static __always_inline int from_link(struct __sk_buff *skb)
 	if (probed >= 0)
 		return probed;
 	if (!from || from->flags & (ENDPOINT_TUNNEL | ENDPOINT_HOST))
-		return entered(skb, *vni, &p);
+		return skb->priority == RESPONSE_PRIORITY ? -1 : entered(skb, *vni, &p);
 	if (from->ifindex || from->flags)
 		return drop(DROP_FORGED_ADDRESS);
 	node = from->node;
