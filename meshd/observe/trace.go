@@ -202,7 +202,7 @@ func (t *tracer) outside(addr netip.Addr) {
 	at := slices.IndexFunc(t.view.Nodes, func(n protocol.Node) bool { return n.DataAddr == addr })
 	if !self && at < 0 {
 		t.ok("egress", "%s is on no network of the swarm: the packet goes to this node's own routing, with this node's address as its source", addr)
-		t.trace.Reaches = true
+		t.leaves()
 		return
 	}
 	name := "this node"
@@ -222,7 +222,9 @@ func (t *tracer) outside(addr netip.Addr) {
 	}
 	if !published {
 		t.ok("egress", "%s is %s and publishes no port %d: the packet goes to the processes of that machine", addr, name, t.port)
-		t.trace.Reaches = true
+		t.leaves()
+	} else if !self && t.trace.Reaches {
+		t.unseen("firewall", "not checked: the firewall and the load balancer of %s; the steps above are those of this node", name)
 	}
 }
 

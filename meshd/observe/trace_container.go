@@ -18,6 +18,8 @@ type container struct {
 	addrs []networkAddr
 	// hasGateway is true if a network of the engine has the container's default route.
 	hasGateway bool
+	// hosts are the extra lines of its /etc/hosts.
+	hosts []string
 }
 
 // networkAddr is a container's address on a network.
@@ -47,6 +49,9 @@ func findContainer(v View, attached []attachment, ref string) (container, error)
 		name := plan.ContainerName(a)
 		slot, _, _ := strings.Cut(strings.TrimPrefix(name, a.ServiceName+"."), ".")
 		c := container{name: name, hasGateway: a.WayOut}
+		if spec := a.Task.Spec.ContainerSpec; spec != nil {
+			c.hosts = spec.Hosts
+		}
 		for _, at := range a.Task.NetworksAttachments {
 			for _, n := range v.Networks {
 				for _, p := range at.Addresses {

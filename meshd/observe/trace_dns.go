@@ -14,6 +14,9 @@ func (t *tracer) resolve(host string) []netip.Addr {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{addr.Unmap()}
 	}
+	if addrs, found := t.resolveByHosts(host); found {
+		return addrs
+	}
 	client, mesh := t.resolverClient()
 	if !mesh {
 		t.broken("name", "only tasks use meshd's resolver; other containers use the engine's", "%s is not on the ingress network, from which the resolver takes queries", t.from.name)

@@ -38,7 +38,7 @@ func (t *tracer) throughGateway(addr netip.Addr) bool {
 			"%s: the kernel has no route through node %s: connections are refused", setting, nodeName(gateway))
 	default:
 		t.ok("egress", "%s: the packet leaves through node %s, with %s as its source", setting, nodeName(gateway), source)
-		t.trace.Reaches = true
+		t.leaves()
 	}
 	return true
 }

@@ -61,7 +61,7 @@ func (t *tracer) resolveByPolicy(host string) (addrs []netip.Addr, handled bool)
 	if !slices.ContainsFunc(w.Policy.To.Rules, func(r policy.Rule) bool { return r.Peer.MatchesName(name) }) {
 		return nil, false
 	}
-	t.ok("name", "%s is an outside name for which the container has no address yet: only the rules are checked", host)
+	t.unseen("name", "%s is an outside name for which the container has no address yet: only the rules are checked", host)
 	t.trace.Reaches = t.judge(policy.End{Workload: w}, policy.End{External: true, Names: []string{name}}, t.port)
 	return nil, true
 }

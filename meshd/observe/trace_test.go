@@ -19,6 +19,8 @@ func steps(tr Trace) string {
 		hop := s.Hop
 		if !s.OK {
 			hop += "!"
+		} else if s.Unseen {
+			hop += "?"
 		}
 		out = append(out, hop)
 	}
@@ -43,10 +45,10 @@ func TestTrace(t *testing.T) {
 		"foreign":             {to: "10.0.2.2", want: from + "network!", says: "which client.1.t3 is not on"},
 		"mesh":                {to: "10.255.0.11", want: from + "network!", says: "not each other"},
 		"unknown name":        {to: "nowhere", want: from + "name!", says: "unknown"},
-		"world":               {to: "192.0.2.80:443", want: from + "egress", says: "this node's own routing", reaches: true},
+		"world":               {to: "192.0.2.80:443", want: from + "egress firewall?", says: "this node's own routing", reaches: true},
 		"published here":      {to: "198.18.0.1:8080", want: from + "port endpoint endpoint tunnel mtu", says: "port 8080/tcp of this node of service web", reaches: true},
-		"published":           {to: "node2:8080", want: from + "name port endpoint endpoint tunnel mtu", says: "of node node2 of service web", reaches: true},
-		"not published":       {to: "198.18.0.2:81", want: from + "egress", says: "publishes no port 81", reaches: true},
+		"published":           {to: "node2:8080", want: from + "name port endpoint endpoint tunnel mtu firewall?", says: "of node node2 of service web", reaches: true},
+		"not published":       {to: "198.18.0.2:81", want: from + "egress firewall?", says: "publishes no port 81", reaches: true},
 		"world, isolated":     {to: "192.0.2.80:443", want: from + "egress!", says: "dropped (internal)", change: (*fakes).isolate},
 		"published, isolated": {to: "198.18.0.1:8080", want: from + "egress!", says: "dropped (internal)", change: (*fakes).isolate},
 		"network, isolated":   {to: "10.0.1.11", want: from + "network endpoint", says: "on this node, interface mvport-t1", reaches: true, change: (*fakes).isolate},

@@ -18,6 +18,7 @@ func TestWaysOut(t *testing.T) {
 		run  func(*testing.T, *cluster)
 	}{
 		{"beside the engine's networks", testBesideEngineNetworks},
+		{"ports of plain containers", testPlainNeighbours},
 		{"internal networks", testInternalNetworks},
 		{"settings of builds", testBuildSettings},
 	} {
@@ -90,6 +91,38 @@ func testBesideEngineNetworks(t *testing.T, c *cluster) {
 	c.mustDocker("node1", "rm", "-f", "three", "moved")
 	c.mustDocker("node2", "rm", "-f", "far")
 	c.mustDocker("node1", "network", "rm", "a-own", "z-own")
+}
+
+// testPlainNeighbours calls between a task and containers on the engine's bridges of the same node.
+func testPlainNeighbours(t *testing.T, c *cluster) {
+	c.mustDocker("node1", "network", "create", "own")
+	ports := map[string]string{"bridge": "8075", "own": "8076"}
+	for network, port := range ports {
+		c.leadsTo("node1", port, c.mustDocker("node1", "run", "-d", "--name", "on-"+network, "--network", network, "--add-host", "host:host-gateway", "-p", port+":8080", image))
+	}
+	c.serve("--name", "caller", "--host", "host:host-gateway", "--constraint", "node.role==manager", "--publish", "8077:8080")
+	c.running("node1", "caller", 1)
+	task := c.tasks("node1", "caller")[0]
+	caller := task.Name + "." + task.ID
+	if r := c.on("node1", "sysctl", "-ew", "net.bridge.bridge-nf-call-iptables=1"); r.code != 0 {
+		t.Fatal(r)
+	}
+	for _, host := range []string{c.address("node1"), "host"} {
+		for network, port := range ports {
+			for from, to := range map[string]string{caller: host + ":" + port, "on-" + network: host + ":8077"} {
+				c.eventually(from+" reaches "+to, func() error {
+					if r := c.docker("node1", "exec", from, "sample", "get", "-timeout", "2s", "http://"+to+"/"); r.code != 0 {
+						return fmt.Errorf("%v", r)
+					}
+					return nil
+				})
+			}
+		}
+		if r := c.meshctl("node1", "net", "trace", caller, host+":8075"); r.code != 0 || !strings.Contains(r.out, "unseen") {
+			t.Errorf("the trace to %s does not say what it cannot judge: %v", host, r)
+		}
+	}
+	c.mustDocker("node1", "rm", "-f", "on-bridge", "on-own")
 }
 
 func testInternalNetworks(t *testing.T, c *cluster) {

@@ -120,6 +120,8 @@ func printTrace(w io.Writer, format string, t report.Trace) error {
 		mark := "ok"
 		if !s.OK {
 			mark = "BROKEN"
+		} else if s.Unseen {
+			mark = string(report.Unseen)
 		}
 		fmt.Fprintf(w, "%-9s  %-6s  %s\n", s.Hop, mark, s.Says)
 		if s.Advice != "" {

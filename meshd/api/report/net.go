@@ -66,17 +66,19 @@ type Flow struct {
 type Trace struct {
 	From, To string
 	Steps    []Step
-	// Reaches reports whether at least one path reaches the destination.
+	// Reaches reports whether at least one path reaches the destination, or a step that is Unseen.
 	Reaches bool
 }
 
 // Step is one decision on the path.
 type Step struct {
-	// Hop is the kind of step: container, name, network, policy, vip, port, endpoint, tunnel, direct, encryption, mtu, response or egress.
+	// Hop is the kind of step: container, name, network, policy, vip, port, endpoint, tunnel, direct, encryption, mtu, response, egress or firewall.
 	Hop string
 	// Says describes the decision.
 	Says string
 	// OK is false if the path ends here. Advice then says what to do.
 	OK     bool
 	Advice string
+	// Unseen is true if the trace cannot judge this step. OK is then true as well.
+	Unseen bool `json:",omitempty"`
 }
