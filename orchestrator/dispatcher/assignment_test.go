@@ -56,6 +56,7 @@ func TestAssignmentHasTheTasksOwnPorts(t *testing.T) {
 	w.change(func(tx *store.Tx) {
 		s := *tx.Service("db")
 		s.Endpoint.Ports = []swarm.PortConfig{host(0), mesh}
+		s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: s.Endpoint.Ports}
 		tx.Update(&s)
 	})
 	w.store.View(func(v *store.View) {

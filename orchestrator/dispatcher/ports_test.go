@@ -1,6 +1,7 @@
 package dispatcher
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -13,14 +14,22 @@ func TestRemovedPortDoesNotOpenOnOtherAddresses(t *testing.T) {
 	ports := []swarm.PortConfig{{PublishedPort: 80}, {PublishedPort: 5432}}
 	s := &store.Service{}
 	s.Endpoint = swarm.Endpoint{Spec: swarm.EndpointSpec{Ports: ports}, Ports: ports}
-	s.PreviousSpec = &swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: map[string]string{label.Publish: "lo"}}}
 	s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: ports[:1]}
-	if got := openPorts(s); len(got) != 1 || got[0] != ports[0] {
-		t.Errorf("open ports are %v, want only 80", got)
-	}
 	task := &store.Task{}
 	task.Status.PortStatus.Ports = ports
-	if got := keptPorts(s, task); len(got) != 1 || got[0] != ports[0] {
-		t.Errorf("the task keeps %v, want only 80", got)
+	private := swarm.Annotations{Labels: map[string]string{label.Publish: "lo"}}
+	for name, c := range map[string]struct {
+		previous *swarm.ServiceSpec
+		want     int
+	}{
+		"update":        {&swarm.ServiceSpec{Annotations: private, EndpointSpec: &s.Endpoint.Spec}, 1},
+		"rollback":      {nil, 1},
+		"second update": {&s.Spec, 1},
+		"unrestricted":  {&swarm.ServiceSpec{EndpointSpec: &s.Endpoint.Spec}, 2},
+	} {
+		s.PreviousSpec = c.previous
+		if open, kept, want := openPorts(s), keptPorts(s, task), ports[:c.want]; !slices.Equal(open, want) || !slices.Equal(kept, want) {
+			t.Errorf("%s: the service has %v and the task %v, want %v", name, open, kept, want)
+		}
 	}
 }
