@@ -7,6 +7,7 @@
 package dataplane
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -328,11 +329,12 @@ func failedNetworks(err error) (vnis map[uint32]bool, confined bool) {
 // input returns everything that the desired state depends on.
 func (d *Dataplane) input(self Identity, view agent.View, m *machineState) plan.Input {
 	floating := d.currentFloating()
+	proxy := cmp.Or(d.cfg.Web, &Web{})
 	return plan.Input{
 		Self: self.NodeID, SelfAddr: self.Addr, DataPathPort: self.Port, WireGuardPort: self.WireGuardPort, KeyEpoch: view.KeyEpoch,
 		Nodes: view.Nodes, Dead: d.Masked(), Doubted: d.doubts(view), Networks: view.Networks, Tasks: view.Tasks, Exposed: view.Exposed, Forwards: d.cfg.Web.known(),
 		Interfaces: m.interfaces, PublishOn: d.cfg.PublishOn, Upstreams: m.upstreams, UpstreamOptions: m.upstreamOptions,
-		Enforcing: d.cfg.Policy.Active(), Floating: floating.interfaces, Holders: floating.holders,
+		Enforcing: d.cfg.Policy.Active(), Floating: floating.interfaces, Holders: floating.holders, HTTP: proxy.HTTP, HTTPS: proxy.HTTPS,
 	}
 }
 

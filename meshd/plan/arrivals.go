@@ -2,7 +2,10 @@ package plan
 
 import (
 	"cmp"
+	"net"
+	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -35,23 +38,52 @@ func Arrivals(t protocol.Assignment, e protocol.Endpoint) (out []Arrival) {
 	return out
 }
 
-// visitorPorts returns policy.State.VisitorPorts: ping, the ports of HTTP, and those that services publish on every node.
-func visitorPorts(ingress protocol.Network) []policy.Ports {
-	numbers := map[policy.Protocol][]uint16{policy.TCP: {80, 443}, policy.UDP: {443}}
-	for _, s := range ingress.Services {
-		for _, p := range s.Ports {
-			kind := policy.Protocol(protocolOf(p))
-			numbers[kind] = append(numbers[kind], uint16(p.PublishedPort))
+// visitorPorts returns policy.State.VisitorPorts and VisitorPortsAt: ping, the ports of HTTP, and those that services publish on every
+// node. It assumes that the other nodes have the flags of this one. The names of their interfaces are unknown, and select nothing.
+func visitorPorts(in Input, ingress protocol.Network, nodes []netip.Addr) (all []policy.Ports, at map[netip.Addr][]policy.Ports) {
+	one := func(kind policy.Protocol, port uint16) policy.Ports {
+		return policy.Ports{Protocol: kind, First: port, Last: port}
+	}
+	all, at = []policy.Ports{{Protocol: policy.ICMP}}, map[netip.Addr][]policy.Ports{}
+	for kind, addresses := range map[policy.Protocol][]string{
+		policy.TCP: slices.Concat([]string{":80", ":443"}, in.HTTP, in.HTTPS), policy.UDP: append([]string{":443"}, in.HTTPS...),
+	} {
+		for _, address := range addresses {
+			_, text, _ := net.SplitHostPort(address)
+			if port, _ := strconv.ParseUint(text, 10, 16); port != 0 {
+				all = append(all, one(kind, uint16(port)))
+			}
 		}
 	}
-	out := []policy.Ports{{Protocol: policy.ICMP}}
-	for _, kind := range []policy.Protocol{policy.TCP, policy.UDP} {
-		for _, port := range slices.Sorted(slices.Values(numbers[kind])) {
-			if last := &out[len(out)-1]; last.Protocol == kind && port-last.Last <= 1 {
-				last.Last = port
-			} else {
-				out = append(out, policy.Ports{Protocol: kind, First: port, Last: port})
+	known := local{PublishOn: in.PublishOn, Interfaces: slices.Concat(in.Interfaces, in.Floating, []Interface{{Addrs: nodes}})}
+	for _, s := range ingress.Services {
+		for _, p := range s.Ports {
+			port := one(policy.Protocol(protocolOf(p)), uint16(p.PublishedPort))
+			addrs, everywhere := publishAddrs(known, s.Labels, p.PublishedPort)
+			if everywhere {
+				all = append(all, port)
 			}
+			for _, a := range addrs {
+				at[a] = append(at[a], port)
+			}
+		}
+	}
+	for a, ports := range at {
+		at[a] = joinPorts(ports)
+	}
+	return joinPorts(all), at
+}
+
+// joinPorts makes sorted ranges of single ports.
+func joinPorts(ports []policy.Ports) (out []policy.Ports) {
+	slices.SortFunc(ports, func(a, b policy.Ports) int {
+		return cmp.Or(cmp.Compare(a.Protocol, b.Protocol), cmp.Compare(a.First, b.First))
+	})
+	for _, p := range ports {
+		if i := len(out) - 1; i >= 0 && out[i].Protocol == p.Protocol && p.First-out[i].Last <= 1 {
+			out[i].Last = p.Last
+		} else {
+			out = append(out, p)
 		}
 	}
 	return out

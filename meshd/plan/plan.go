@@ -55,6 +55,8 @@ type Input struct {
 	// PublishOn lists the addresses that published ports listen on if their service does not choose any; see
 	// CheckAddresses. If it is empty, they listen on all addresses.
 	PublishOn string
+	// HTTP and HTTPS are the listen addresses of the HTTP proxy.
+	HTTP, HTTPS []string
 	// Upstreams are the node's own resolvers.
 	Upstreams []netip.AddrPort
 	// UpstreamOptions configures queries to Upstreams.

@@ -24,7 +24,8 @@ func (c *Compiler) assemblePolicy(in Input) policy.State {
 	for _, n := range in.Networks {
 		s.Routes = append(s.Routes, c.parts[n.ID].policyRoutes()...)
 		if n.Ingress {
-			s.IngressVNI, s.Restricted, s.Nodes, s.VisitorPorts = n.VNI, n.Restricted, allNodeAddrs(in), visitorPorts(n)
+			s.IngressVNI, s.Restricted, s.Nodes = n.VNI, n.Restricted, allNodeAddrs(in)
+			s.VisitorPorts, s.VisitorPortsAt = visitorPorts(in, n, s.Nodes)
 			for _, sub := range n.Subnets {
 				s.Gateways = append(s.Gateways, sub.Gateway)
 			}

@@ -1,6 +1,9 @@
 package policy
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // Equal reports whether two workloads are the same. Both may be nil.
 func (w *Workload) Equal(v *Workload) bool {
@@ -20,5 +23,6 @@ func (s State) Equal(t State) bool {
 // SameOutside reports whether two states differ at most in their workloads.
 func (s State) SameOutside(t State) bool {
 	return s.IngressVNI == t.IngressVNI && slices.Equal(s.Gateways, t.Gateways) && slices.Equal(s.Nodes, t.Nodes) &&
-		slices.Equal(s.Restricted, t.Restricted) && slices.Equal(s.Routes, t.Routes) && slices.Equal(s.VisitorPorts, t.VisitorPorts)
+		slices.Equal(s.Restricted, t.Restricted) && slices.Equal(s.Routes, t.Routes) && slices.Equal(s.VisitorPorts, t.VisitorPorts) &&
+		maps.EqualFunc(s.VisitorPortsAt, t.VisitorPortsAt, slices.Equal)
 }

@@ -52,7 +52,7 @@ func (x *Index) Ends(c Connection) (source, destination End) {
 
 // Destination returns the far end of a connection that leaves through the ingress network, without DNS names.
 func (s State) Destination(a netip.Addr) End {
-	return End{Addr: a, External: true, Node: s.isNode(a), visitorPorts: s.VisitorPorts}
+	return End{Addr: a, External: true, Node: s.isNode(a), visitorPorts: append(slices.Clip(s.VisitorPorts), s.VisitorPortsAt[a]...)}
 }
 
 func (s State) isNode(a netip.Addr) bool {

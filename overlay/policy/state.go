@@ -11,6 +11,8 @@ type State struct {
 	Nodes []netip.Addr
 	// VisitorPorts are the ports of nodes that are meant for visitors; see Rule.PortsAt. A state that an earlier version saved has none.
 	VisitorPorts []Ports `json:",omitempty"`
+	// VisitorPortsAt has those that are published only on some addresses.
+	VisitorPortsAt map[netip.Addr][]Ports `json:",omitempty"`
 	// Restricted are ranges that a workload reaches only if it has a rule for a range within them.
 	Restricted []netip.Prefix
 	// Workloads are those on the node's networks, sorted by ID. They are never modified, so an equal pointer means no change.

@@ -103,7 +103,7 @@ func (e *Enforcer) complete(s policy.State) policy.State {
 	}
 	if s.IngressVNI == 0 { // the node has left its swarm
 		s.IngressVNI, s.Gateways, s.Nodes, s.Restricted = old.IngressVNI, old.Gateways, old.Nodes, old.Restricted
-		s.VisitorPorts = old.VisitorPorts
+		s.VisitorPorts, s.VisitorPortsAt = old.VisitorPorts, old.VisitorPortsAt
 	}
 	for i, w := range s.Workloads {
 		s.Workloads[i] = without(w, func(a policy.Address) bool { return lingering[placeOf(a)] })
