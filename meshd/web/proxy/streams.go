@@ -22,10 +22,25 @@ func (x *exchange) admission() *admission {
 	return &admission{x.request, x.start, x.client, x.host, x.user, x.target}
 }
 
-// valid reports whether a view still admits the request. Its route may have got another name, or another service.
-func (a *admission) valid(v *view) bool {
+// successors returns the targets that may continue the request. Its route may have got another name, or another service. A wider route of
+// another service does not keep a removed one alive.
+func (a *admission) successors(v *view) []*target {
 	at, was := v.places[v.table.Match(a.host, a.request.URL.Path)], a.target
-	return at != nil && slices.ContainsFunc(at.targets, func(t *target) bool {
+	if at == nil {
+		return nil
+	}
+	if now := v.targets[was.key]; now != nil && now.Path == was.Path && now.Match == was.Match && slices.Equal(now.Hosts, was.Hosts) {
+		return at.targets
+	}
+	return slices.DeleteFunc(slices.Clone(at.targets), func(t *target) bool {
+		return t.service.ID != was.service.ID && (t.Path != was.Path || t.Match != was.Match || !slices.Contains(was.Hosts, at.Host))
+	})
+}
+
+// valid reports whether a view still admits the request.
+func (a *admission) valid(v *view) bool {
+	was := a.target
+	return slices.ContainsFunc(a.successors(v), func(t *target) bool {
 		// An address that leaves the node ends nothing, because a floating address takes its connections along.
 		return t == was || !t.Block && t.allowed(a.client) && (t.Publish == was.Publish || t.published(a.request)) &&
 			(t.ForwardAuth == "" || t.ForwardAuth == was.ForwardAuth) && a.validLogin(v, t) && a.validCertificate(v, t)
@@ -57,10 +72,10 @@ func (x *exchange) watchAdmission(abort func()) (release func()) {
 	s, a := &x.proxy.streams, x.admission()
 	s.mu.Lock()
 	s.open[a] = abort
-	s.mu.Unlock()
-	if v := x.proxy.view.Load(); v.targets[a.target.key] != a.target && !a.valid(v) {
-		abort()
+	if v := x.proxy.view.Load(); v.targets[a.target.key] != a.target {
+		s.check(a, v)
 	}
+	s.mu.Unlock()
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -72,9 +87,23 @@ func (x *exchange) watchAdmission(abort func()) (release func()) {
 func (s *streams) review(v *view) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for a, abort := range s.open {
-		if !a.valid(v) {
-			abort()
-		}
+	for a := range s.open {
+		s.check(a, v)
+	}
+}
+
+// check ends a stream that a view does not admit. An ordinary request gets time to finish if its route is just gone. The caller holds s.mu.
+func (s *streams) check(a *admission, v *view) {
+	const grace = 2 * time.Second
+	if len(a.successors(v)) == 0 && a.request.Header.Get("Upgrade") == "" {
+		time.AfterFunc(grace, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if abort := s.open[a]; abort != nil {
+				abort()
+			}
+		})
+	} else if !a.valid(v) {
+		s.open[a]()
 	}
 }

@@ -24,6 +24,7 @@ func TestStreamsEndWithTheirAdmission(t *testing.T) {
 		{" publish=eth9", "a" + hash, false},
 		{" block=true", "a" + hash, false},
 		{" host=b.example", "a" + hash, false},
+		{" host=c.example", "a" + hash, false}, // with a response that ends soon
 		{" forward-auth=login", "a" + hash, false},
 	} {
 		for _, upgrade := range []bool{false, true} {
@@ -40,14 +41,15 @@ func TestStreamsEndWithTheirAdmission(t *testing.T) {
 				io.WriteString(conn, "more")
 			})
 			put := func(labels, users string) {
-				s := web.State{Services: []web.Service{service("s", "host=a.example tls=off auth=users"+labels, server)}}
+				s := web.State{Services: []web.Service{service("s", "host=www.a.example tls=off auth=users"+labels, server)}}
+				s.Services = append(s.Services, service("other", "host=*.a.example tls=off", server))
 				if users != "" {
 					s.Secrets = map[string][]byte{"users": []byte(users)}
 				}
 				n.put(s)
 			}
 			put("", "a"+hash)
-			req, _ := http.NewRequest(http.MethodGet, "http://a.example/", nil)
+			req, _ := http.NewRequest(http.MethodGet, "http://www.a.example/", nil)
 			if upgrade {
 				req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
 			}
@@ -57,11 +59,12 @@ func TestStreamsEndWithTheirAdmission(t *testing.T) {
 				t.Fatal(res, err)
 			}
 			put(c.labels, c.users)
-			if c.stays {
+			stays := c.stays || c.labels == " host=c.example" && !upgrade
+			if stays {
 				change()
 			}
 			late := time.AfterFunc(deadline, change)
-			if text, _ := io.ReadAll(res.Body); string(text) == "more" != c.stays {
+			if text, _ := io.ReadAll(res.Body); string(text) == "more" != stays {
 				t.Errorf("%+v, upgrade %v: got %q after the change", c, upgrade, text)
 			}
 			late.Stop()
