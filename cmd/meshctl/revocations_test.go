@@ -20,6 +20,7 @@ func TestCommandsWaitForRevocations(t *testing.T) {
 	for _, command := range []string{"swarm update --http-proxies 10.0.0.0/8", "service rm shop_web", "stack rm shop", "compose -p shop down"} {
 		s.wantOf(1, command, late)
 	}
+	s.policy(1, "wait --timeout 0 shop", late)
 }
 
 func TestPortsThatCannotBeRestricted(t *testing.T) {

@@ -61,9 +61,9 @@ func losesItem(old, next string) bool {
 	return old != "" && loses(strings.Split(old, ","), strings.Split(next, ","), same)
 }
 
-// losesAddress compares two values of label.Publish. An empty one selects all addresses.
+// losesAddress compares two values of label.Publish. An empty one selects the default of each node, which may be all addresses or few.
 func losesAddress(old, next string) bool {
-	return next != "" && (old == "" || losesItem(old, next) || strings.HasSuffix(next, publish.WithinDefault) && !strings.HasSuffix(old, publish.WithinDefault))
+	return next != old && (old == "" || losesItem(old, next) || strings.HasSuffix(next, publish.WithinDefault) && !strings.HasSuffix(old, publish.WithinDefault))
 }
 
 // lostRanges returns the IDs of the networks on which a service loses a range.

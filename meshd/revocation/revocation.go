@@ -31,7 +31,7 @@ func Find(v *store.View, events []store.Event) (out []dispatcher.Revocation) {
 		case *store.Service:
 			r = ofService(v, o, active(e.Old), active(e.New))
 		case *store.Secret:
-			if old, _ := e.Old.(*store.Secret); old != nil && !bytes.Equal(old.Spec.Data, o.Spec.Data) {
+			if old, _ := e.Old.(*store.Secret); old == nil || e.New == nil || !bytes.Equal(old.Spec.Data, o.Spec.Data) {
 				r = ofSecret(v, o)
 			}
 		case *store.Cluster:
@@ -41,6 +41,16 @@ func Find(v *store.View, events []store.Event) (out []dispatcher.Revocation) {
 		}
 		if r.Names != nil {
 			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// Held returns the Names of the services whose next version takes access away, but waits for a hook or a dependency.
+func Held(v *store.View) (out [][]string) {
+	for _, s := range v.Services() {
+		if s.Hold != nil && Narrows(v, s.Active(), &s.Spec) {
+			out = append(out, namesOf(s))
 		}
 	}
 	return out

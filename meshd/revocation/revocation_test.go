@@ -45,6 +45,9 @@ func view(t *testing.T, fn func(*store.View)) {
 	n.ID, n.IPAMOptions = "net", &swarm.IPAMOptions{Configs: []swarm.IPAMConfig{{Subnet: netip.MustParsePrefix("10.0.1.0/24")}}}
 	if err := store.Transact(t.Context(), s, s.Local(), func(tx *store.Tx) error {
 		tx.Create(n)
+		held := service("held", "").(*store.Service)
+		held.Hold, held.PreviousSpec = &store.Hold{Serving: 1}, active(service("held", "80"))
+		tx.Create(held)
 		tx.Create(cluster(label.Traefik, "on"))
 		tx.Create(service("other", "http.host=other.example http.auth=users http.certificate=cert"))
 		return nil
@@ -63,9 +66,9 @@ func TestServices(t *testing.T) {
 			}
 		}
 		for _, wideNarrow := range [][2]string{
-			{"80", "-"}, {"80 81", "80"}, {"80", "80 publish.80=lo"}, {"80 publish=lo,eth0", "80 publish=lo"}, {"80", "80 ingress=local"},
+			{"80", "-"}, {"80 81", "80"}, {"80 publish=lo,eth0", "80 publish=lo"}, {"80", "80 ingress=local"},
 			{"egress=node1", "-"}, {"ranges=10.8.0.0/16", "ranges=10.8.0.0/24"},
-			{web, "-"}, {web + "http.auth=u", "-"}, {"http.host=a.example,b.example", web}, {web, web + "publish=lo"}, {web, web + "http.block=true"},
+			{web, "-"}, {web + "http.auth=u", "-"}, {"http.host=a.example,b.example", web}, {web, web + "http.block=true"},
 			{web, web + "http.allow=10.0.0.0/8"}, {web + "http.allow=10.0.0.0/8", web + "http.allow=10.0.0.0/9"},
 			{web, web + "http.auth=u"}, {web + "http.users=a" + hash + ",b" + hash, web + "http.users=a" + hash},
 			{web, web + "http.client-ca=ca"}, {web, web + "http.forward-auth=login"}, {web + "http.tls=optional", web},
@@ -74,12 +77,20 @@ func TestServices(t *testing.T) {
 			check(wideNarrow[0], wideNarrow[1], true)
 			check(wideNarrow[1], wideNarrow[0], false)
 		}
+		for _, s := range []string{"80 ", web} {
+			check(s, s+"publish=lo", true)
+			check(s+"publish=lo", s, true)
+		}
+		check("80", "80 publish.80=lo", true)
 		check("", "egress=node1", true)
 		check(web, web+"http.admin.path=/admin http.admin.auth=u", true)
 		check("-", "http.host=other.example http.path=/admin http.block=true", true)
 		check("-", "http.host=other.example http.path=/api", false)
 		check(web+"80 http.auth=u", web+"80 http.auth=u http.timeout=5s lb=rr", false)
 		check("", "-", false)
+		if got := Held(v); len(got) != 1 || got[0][0] != "service/held" {
+			t.Errorf("held are %v, want one service", got)
+		}
 	})
 }
 
@@ -95,6 +106,8 @@ func TestSecretsAndSwarm(t *testing.T) {
 			want      string
 		}{
 			{secret("users", "a"), secret("users", "b"), "service/other"},
+			{secret("users", "a"), nil, "service/other"},
+			{nil, secret("users", "a"), "service/other"},
 			{secret("cert", "a"), secret("cert", "b"), ""},
 			{cluster(label.Traefik, "on"), cluster(label.Traefik, "off"), "swarm"},
 			{cluster(label.Traefik, "off"), cluster(label.Traefik, "on"), ""},

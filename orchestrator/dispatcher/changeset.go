@@ -83,7 +83,7 @@ func (c *changeSet) add(e store.Event) {
 			!reflect.DeepEqual(trust(oldCluster), trust(newCluster)) || !reflect.DeepEqual(encryption(oldCluster), encryption(newCluster))
 		c.http = c.http || !maps.Equal(httpLabels(oldCluster), httpLabels(newCluster))
 	case store.KindSecret:
-		c.http = c.http || e.Object().(*store.Secret).Versions.Changes > 0
+		c.http = true
 	case store.KindAddress:
 		c.floating = true
 	default: // other kinds reach nodes only with tasks

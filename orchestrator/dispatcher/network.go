@@ -2,6 +2,7 @@ package dispatcher
 
 import (
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"net/netip"
 	"slices"
@@ -75,8 +76,12 @@ func networkHeader(v *store.View, n *store.Network) protocol.Network {
 		for _, a := range v.Addresses() {
 			addresses = append(addresses, a.Address)
 		}
-		if index := v.SecretsChanged(); index > 0 {
-			http[protocol.SecretsChanged] = fmt.Sprint(index)
+		var ids uint32
+		for _, s := range v.Secrets() {
+			ids += crc32.ChecksumIEEE([]byte(s.ID))
+		}
+		if ids != 0 && http != nil {
+			http[protocol.SecretsChanged] = fmt.Sprint(v.SecretsChanged(), ids)
 		}
 	}
 	return protocol.Network{

@@ -44,6 +44,7 @@ func TestNetworksOfNodes(t *testing.T) {
 	}}
 	mesh := protocol.Network{
 		ID: meshNet, Name: "mesh-net", Revision: w.index(), VNI: 4096, Ingress: true,
+		HTTP: map[string]string{protocol.SecretsChanged: "0 2044708022"},
 		Subnets: []protocol.Subnet{{
 			Prefix: netip.MustParsePrefix("10.255.0.0/16"), Gateway: netip.MustParseAddr("10.255.0.1"),
 		}},

@@ -33,6 +33,8 @@ type policyAck struct {
 	Behind      map[string]bool `json:",omitempty"`
 	Error       string          `json:",omitempty"`
 	ProxyBehind bool            `json:",omitempty"`
+	// Revocations says that Behind covers them. With earlier managers, it covers only policy.
+	Revocations bool `json:",omitempty"`
 	// Age is the time since the last acknowledgement.
 	Age time.Duration
 }
@@ -51,7 +53,7 @@ func (s *session) policyAck(v *store.View, now time.Time) policyAck {
 	networks := networksOf(v, s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := policyAck{Error: s.ack.PolicyError, ProxyBehind: s.ack.ProxyBehind, Age: now.Sub(s.ackedAt)}
+	out := policyAck{Error: s.ack.PolicyError, ProxyBehind: s.ack.ProxyBehind, Revocations: true, Age: now.Sub(s.ackedAt)}
 	for _, n := range networks {
 		due := max(s.openedAt, s.policyAt[n.ID], s.resetAt)
 		if n.Spec.Ingress {

@@ -27,6 +27,9 @@ type Revocation struct {
 	Missing []protocol.MissingNode
 }
 
+// maxRevocations limits the list while a node stays away. The oldest ones are merged into one without names.
+const maxRevocations = 1000
+
 // revocations has those that are not in force yet. Every manager follows all of them, so a new leader has nothing to learn.
 type revocations struct {
 	follower sync.WaitGroup
@@ -34,6 +37,7 @@ type revocations struct {
 	mu        sync.Mutex
 	open      []*Revocation // oldest first
 	following bool
+	hurry     func() // ends the pause of the follower; may be nil
 }
 
 // Revocations returns those that were committed before the call and are not in force yet. It asks no other node.
@@ -41,6 +45,9 @@ func (d *Dispatcher) Revocations(ctx context.Context) (out []Revocation, _ error
 	err := d.waitApplied(ctx)
 	d.revoked.mu.Lock()
 	defer d.revoked.mu.Unlock()
+	if d.revoked.hurry != nil {
+		d.revoked.hurry()
+	}
 	for _, r := range d.revoked.open {
 		out = append(out, *r)
 	}
@@ -69,6 +76,12 @@ func (d *Dispatcher) observeRevocations(ctx context.Context, v *store.View, even
 		}
 		d.revoked.open = append(slices.DeleteFunc(d.revoked.open, replaced), &r)
 	}
+	if extra := len(d.revoked.open) - maxRevocations; extra > 0 {
+		d.revoked.open = slices.Replace(d.revoked.open, 0, extra+1, &Revocation{Time: d.revoked.open[extra].Time, Missing: all})
+	}
+	if d.revoked.hurry != nil {
+		d.revoked.hurry()
+	}
 	if !d.revoked.following {
 		d.revoked.following = true
 		d.revoked.follower.Go(func() { d.followRevocations(ctx) })
@@ -78,18 +91,22 @@ func (d *Dispatcher) observeRevocations(ctx context.Context, v *store.View, even
 
 // followRevocations runs while there are some. It does not wait for a client to ask, because a node may hold a change and die later.
 func (d *Dispatcher) followRevocations(ctx context.Context) {
-	const shortest, longest = 50 * time.Millisecond, time.Second
-	for pause := shortest; tick.Sleep(ctx, pause); {
+	const shortest, longest, partOfAge = 50 * time.Millisecond, 30 * time.Second, 8
+	for took := shortest; tick.Sleep(ctx, max(shortest, took)); {
+		pause, hurry := context.WithCancel(ctx)
 		d.revoked.mu.Lock()
 		open := slices.Clone(d.revoked.open)
-		d.revoked.following = len(open) > 0
+		d.revoked.following, d.revoked.hurry = len(open) > 0, hurry
 		d.revoked.mu.Unlock()
 		if len(open) == 0 {
+			hurry()
 			return
 		}
 		began := time.Now()
 		d.confirm(ctx, open)
-		pause = max(shortest, time.Since(began), min(time.Since(open[len(open)-1].Time)/2, longest))
+		took = time.Since(began)
+		tick.Sleep(pause, min(time.Since(open[len(open)-1].Time)/partOfAge, longest))
+		hurry()
 	}
 }
 
@@ -102,11 +119,13 @@ func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
 			if n := v.Ingress(); n != nil {
 				c.ingress = n.ID
 			}
-			if r.Waits != nil {
-				allWait[i], someWait[i] = r.Waits(v)
-			}
+			reached := false
 			for _, m := range r.Missing {
 				c.nodes[m.ID] = v.Node(m.ID)
+				reached = reached || placement.Reached(c.nodes[m.ID])
+			}
+			if allWait[i] = !reached; reached && r.Waits != nil { // a node that returns meanwhile waits for the next round
+				allWait[i], someWait[i] = r.Waits(v)
 			}
 		})
 	}
@@ -122,8 +141,13 @@ func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
 			if n == nil || !placement.Reached(n) && (n.Stopping || n.Status.Message == protocol.LeftMessage) {
 				continue // it serves nothing until a manager sends it the state
 			}
-			if allWait[i] || slices.Contains(someWait[i], n.ID) || c.acks[n.ID].ProxyBehind {
+			switch {
+			case slices.Contains(someWait[i], n.ID):
+				missing[n.ID] = protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodeUpdating}
+			case allWait[i] || c.acks[n.ID].ProxyBehind:
 				missing[n.ID] = protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodePending}
+			case !c.acks[n.ID].Revocations:
+				missing[n.ID] = protocol.MissingNode{ID: n.ID, Hostname: n.Hostname(), Reason: protocol.NodeUnconfirmed}
 			}
 			for _, network := range append([]string{c.ingress}, r.Networks...) {
 				c.judge(n, network, missing)

@@ -1,6 +1,8 @@
 package dispatcher
 
 import (
+	"context"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -63,4 +65,66 @@ func TestRevocations(t *testing.T) {
 		down("n3", true)
 		expect("")
 	})
+}
+
+func TestOldRevocationsCostLittle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		var rounds atomic.Int64
+		d := w.start(Config{Config: liveness.Config{NodeID: "n1", Heartbeat: time.Hour}, Revokes: func(*store.View, []store.Event) (out []Revocation) {
+			for i := range maxRevocations {
+				out = append(out, Revocation{Names: []string{strconv.Itoa(i)}})
+			}
+			return append(out, Revocation{Names: []string{"last"}, Waits: func(*store.View) (bool, []string) { return rounds.Add(1) > 0, nil }})
+		}})
+		time.Sleep(5 * time.Minute)
+		before := rounds.Load()
+		w.labelService("web", labels{"a": "b"})
+		time.Sleep(time.Second)
+		if before > 100 || rounds.Load() < before+2 {
+			t.Errorf("%d rounds in five minutes, and %d after a new revocation", before, rounds.Load())
+		}
+		if open, _ := d.Revocations(t.Context()); len(open) != maxRevocations || open[0].Names != nil {
+			t.Errorf("%d revocations, want %d with the oldest merged", len(open), maxRevocations)
+		}
+	})
+}
+
+// olderManager is a liveness.Caller that reaches a manager whose acknowledgements cover only policy.
+type olderManager struct{}
+
+func (olderManager) Call(_ context.Context, _, _ string, _, out any) error {
+	if acks, ok := out.(*policyAcks); ok {
+		*acks = policyAcks{"n1": {}}
+	}
+	return nil
+}
+
+func TestOlderManagerConfirmsNoRevocation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t)
+		w.start(Config{}) // makes n1 a manager
+		d := w.start(Config{Config: liveness.Config{
+			NodeID: "n2", Caller: olderManager{}, Leader: func() (string, string, bool) { return "n1", "n1:2377", false },
+		}})
+		r := &Revocation{Missing: []protocol.MissingNode{{ID: "n1"}}}
+		if d.confirm(t.Context(), []*Revocation{r}); len(r.Missing) != 1 || r.Missing[0].Reason != protocol.NodeUnconfirmed {
+			t.Errorf("missing are %v, want n1 as unconfirmed", r.Missing)
+		}
+	})
+}
+
+func TestCreatedAndRemovedSecretsAreAnnounced(t *testing.T) {
+	w, s := newTestCluster(t), &store.Secret{}
+	s.ID, s.Spec.Name = "users", "users"
+	stamp := func() (out string) {
+		w.store.View(func(v *store.View) { out = networkHeader(v, v.Ingress()).HTTP[protocol.SecretsChanged] })
+		return out
+	}
+	for _, change := range []func(*store.Tx){func(tx *store.Tx) { tx.Create(s) }, func(tx *store.Tx) { tx.Remove(tx.Secret(s.ID)) }} {
+		before := stamp()
+		if w.change(change); stamp() == before {
+			t.Errorf("the stamp is still %q", before)
+		}
+	}
 }

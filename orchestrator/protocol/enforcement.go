@@ -41,4 +41,8 @@ const (
 	NodeFailing Reason = "failing"
 	// NodeUnsupported has a meshd that is too old, or a kernel that cannot filter.
 	NodeUnsupported Reason = "unsupported"
+	// NodeUpdating has a task that keeps a removed host port until it is replaced.
+	NodeUpdating Reason = "updating"
+	// NodeUnconfirmed has a manager that is too old to follow revocations.
+	NodeUnconfirmed Reason = "unconfirmed"
 )

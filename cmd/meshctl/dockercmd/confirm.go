@@ -25,7 +25,7 @@ func Confirm(dockerCLI command.Cli, cmd *cobra.Command, names func(args []string
 
 // AwaitRevocations is the wait of Confirm. The timeout counts from began, and may be zero.
 func AwaitRevocations(ctx context.Context, dockerCLI command.Cli, began time.Time, timeout time.Duration, names []string) error {
-	w := policies.Waiter{Daemon: dockerCLI.Client(), Timeout: policies.DefaultTimeout, Err: dockerCLI.Err()}
+	w := policies.Waiter{Daemon: dockerCLI.Client(), Timeout: policies.DefaultTimeout, Patient: timeout == 0, Err: dockerCLI.Err()}
 	if timeout > 0 {
 		w.Timeout = timeout - time.Since(began)
 	}

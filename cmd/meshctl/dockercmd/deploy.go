@@ -28,6 +28,8 @@ func AwaitResults(there *CLI, all []*cobra.Command) {
 		}
 	}
 	Confirm(there, Find(Find(all, "service").Commands(), "rm"), Named("service"))
+	Confirm(there, Find(Find(all, "secret").Commands(), "rm"), Named("secret"))
+	Confirm(there, Find(Find(all, "secret").Commands(), "create"), func(args []string) []string { return []string{"secret/" + args[0]} })
 	Confirm(there, Find(Find(all, "swarm").Commands(), "update"), func([]string) []string { return []string{"swarm"} })
 }
 

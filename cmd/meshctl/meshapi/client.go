@@ -120,16 +120,20 @@ func Refusal(resp *http.Response) error {
 		return err
 	}
 	var refusal struct{ Message string }
-	if json.Unmarshal(text, &refusal) != nil || refusal.Message == "" {
-		return fmt.Errorf("meshd returned %s: is it an older version, or Docker Engine's own socket?", resp.Status)
+	own := json.Unmarshal(text, &refusal) == nil && refusal.Message != ""
+	message := terminal.Printable(refusal.Message)
+	if !own {
+		message = fmt.Sprintf("meshd returned %s: is it an older version, or Docker Engine's own socket?", resp.Status)
 	}
-	if resp.StatusCode == http.StatusServiceUnavailable {
-		return errdefs.ErrUnavailable.WithMessage(terminal.Printable(refusal.Message))
+	switch status := resp.StatusCode; {
+	case own && status == http.StatusServiceUnavailable:
+		return errdefs.ErrUnavailable.WithMessage(message)
+	case own && status == http.StatusNotFound:
+		return errdefs.ErrNotFound.WithMessage(message)
+	case status == http.StatusForbidden, status == http.StatusNotFound, status == http.StatusMethodNotAllowed, status == http.StatusNotImplemented:
+		return errdefs.ErrNotImplemented.WithMessage(message) // at least for this client
 	}
-	if resp.StatusCode == http.StatusNotFound {
-		return errdefs.ErrNotFound.WithMessage(terminal.Printable(refusal.Message))
-	}
-	return errors.New(terminal.Printable(refusal.Message))
+	return errors.New(message)
 }
 
 // Explain replaces the error for a route that the daemon does not have.

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/containerd/errdefs"
+
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/api/report"
@@ -18,38 +20,54 @@ func (w Waiter) AfterChange(ctx context.Context, began time.Time, names []string
 	return stored(w.awaitRevocations(ctx, began, names))
 }
 
-// awaitRevocations only warns of changes before since, so that a dead node does not fail every deploy. It waits for nodes that are down
-// only if since is zero.
+// awaitRevocations fails for a node that is down only if it lacks a known change after since, so that it does not fail every deploy. It
+// waits for such nodes only if since is zero.
 func (w Waiter) awaitRevocations(ctx context.Context, since time.Time, names []string) error {
 	api, deadline := meshapi.NewLasting(w.Daemon), time.Now().Add(w.Timeout)
 	defer api.Close()
-	ctx, cancel := context.WithDeadline(ctx, deadline.Add(grace))
-	defer cancel()
 	recent := func(n report.LateNode) bool { return n.Age <= time.Since(since) }
-	awaited := func(n report.LateNode) bool { return recent(n) && (n.Reason != "down" || since.IsZero()) }
-	for first := true; ; first = false {
+	awaited := func(n report.LateNode) bool {
+		return n.Reason != report.LateUnconfirmed && (n.Reason != "down" || since.IsZero())
+	}
+	for first, before := true, 0; ; first = false {
 		var late []report.LateNode
-		err := api.Get(ctx, report.RevocationsPath, url.Values{"name": names}, &late)
-		if first && err != nil && !temporary(err) {
+		request, cancel := context.WithDeadline(ctx, deadline.Add(grace))
+		err := api.Get(request, report.RevocationsPath, url.Values{"name": names}, &late)
+		cancel()
+		if first && (errdefs.IsNotFound(err) || errdefs.IsNotImplemented(err)) {
 			return nil // an older daemon, or a proxy that passes only Docker's API
 		}
-		if (err != nil || slices.ContainsFunc(late, awaited)) && time.Now().Before(deadline) && ctx.Err() == nil {
+		late = slices.DeleteFunc(late, func(n report.LateNode) bool { return len(n.Changes) == 0 && !recent(n) })
+		if w.Patient && len(late) < before && slices.ContainsFunc(late, func(n report.LateNode) bool { return n.Reason == report.LateUpdating }) {
+			deadline = time.Now().Add(w.Timeout)
+		}
+		before = len(late)
+		if (temporary(err) || slices.ContainsFunc(late, awaited)) && time.Now().Before(deadline) && ctx.Err() == nil {
 			<-time.After(poll)
 			continue
 		}
 		if err != nil {
 			return fmt.Errorf("cannot tell whether it is in force: %w", err)
 		}
-		var lines []string
-		for _, n := range late {
-			if len(lines) < maxObstacles && (recent(n) || n.Reason != pending && len(n.Changes) > 0) {
-				lines = append(lines, n.String())
-			}
+		return w.concludeLate(late, func(n report.LateNode) bool {
+			return awaited(n) || n.Reason == "down" && recent(n) && len(n.Changes) > 0
+		})
+	}
+}
+
+// concludeLate returns an error for the nodes that fail the command, and warns of the others.
+func (w Waiter) concludeLate(late []report.LateNode, fails func(report.LateNode) bool) error {
+	var lines, advice []string
+	for i, n := range late {
+		if fails(n) && len(lines) < maxObstacles {
+			lines, advice = append(lines, n.String()), append(advice, n.Advice())
+		} else if i < maxObstacles {
+			printLines(w.Err, "Warning: ", n.String()+"; "+n.Advice())
 		}
-		if slices.ContainsFunc(late, recent) {
-			return fmt.Errorf("not in force everywhere: %s; %s", terminal.Printable(strings.Join(lines, "; ")), report.LateAdvice)
-		}
-		printLines(w.Err, "Warning: ", lines...)
+	}
+	if lines == nil {
 		return nil
 	}
+	slices.Sort(advice)
+	return fmt.Errorf("not in force everywhere: %s", terminal.Printable(strings.Join(append(lines, slices.Compact(advice)...), "; ")))
 }

@@ -37,6 +37,8 @@ type Waiter struct {
 	// Timeout limits the wait. If it is zero, the Waiter asks once.
 	Timeout  time.Duration
 	Out, Err io.Writer
+	// Patient starts the Timeout again whenever a rolling update closes a host port on another node.
+	Patient bool
 }
 
 // SetDefault sets the default of a stack or a network, and waits for its members.
@@ -79,7 +81,7 @@ func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
 func (w Waiter) Wait(ctx context.Context, names ...string) error {
 	began := time.Now()
 	p, err := w.follow(ctx, url.Values{"name": names}, inForce)
-	if err == nil && inForce(p) {
+	if err == nil && inForce(p) || errdefs.IsNotFound(err) { // nodes may still serve what is removed
 		w.Timeout = max(0, w.Timeout-time.Since(began))
 		if err := w.awaitRevocations(ctx, time.Time{}, names); err != nil {
 			return err

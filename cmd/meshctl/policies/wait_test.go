@@ -3,6 +3,7 @@ package policies
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -60,9 +61,50 @@ func TestWaitNamesWhatIsNotEnforced(t *testing.T) {
 		"some services in audit mode":             {Workloads: []report.WorkloadPolicy{{Mode: report.PolicyAudited}}, Restricted: []string{"192.0.2.0/24"}},
 	} {
 		var out strings.Builder
-		err := Waiter{Daemon: clitest.Daemon(t, clitest.Answer(p)), Out: &out, Err: &out}.Wait(t.Context())
+		mux := http.NewServeMux()
+		mux.Handle(report.PolicyPath, clitest.Answer(p))
+		err := Waiter{Daemon: clitest.Daemon(t, mux.ServeHTTP), Out: &out, Err: &out}.Wait(t.Context())
 		if got := fmt.Sprint(&out, err); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestAfterChange(t *testing.T) {
+	late := func(reason string, age time.Duration, changes ...string) http.HandlerFunc {
+		return clitest.Answer([]report.LateNode{{MissingNode: report.MissingNode{ID: "a", Reason: reason}, Age: age, Changes: changes}})
+	}
+	status := func(code int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }
+	}
+	for name, c := range map[string]struct {
+		response http.HandlerFunc
+		fails    bool
+		want     string
+	}{
+		"older daemon":  {status(404), false, ""},
+		"proxy":         {status(403), false, ""},
+		"server error":  {status(500), true, "cannot tell"},
+		"repeated":      {late(pending, time.Hour, "web"), true, "node a (pending)"},
+		"restart":       {late("down", 0), false, "Warning: node a (down)"},
+		"older manager": {late(report.LateUnconfirmed, 0, "web"), false, "until it is upgraded"},
+		"held":          {late(report.LateHeld, 0, "web"), true, "web has not started"},
+		"stuck update":  {late(report.LateUpdating, 0, "web"), true, "keeps its host port"},
+	} {
+		var out strings.Builder
+		err := Waiter{Daemon: clitest.Daemon(t, c.response), Err: &out}.AfterChange(t.Context(), time.Now(), nil)
+		if got := fmt.Sprint(&out, err); err != nil != c.fails || !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q and failure %v", name, got, c.want, c.fails)
+		}
+	}
+}
+
+func TestWaitLastsWhileAnUpdateProceeds(t *testing.T) {
+	var requests atomic.Int64
+	daemon := clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
+		clitest.Answer(slices.Repeat([]report.LateNode{{MissingNode: report.MissingNode{Reason: report.LateUpdating}}}, 13-int(requests.Add(1))))(w, r)
+	})
+	if err := (Waiter{Daemon: daemon, Timeout: 10 * poll, Patient: true}).AfterChange(t.Context(), time.Now(), nil); err != nil {
+		t.Error(err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -33,8 +34,15 @@ func revocationsOf(ctx context.Context, c member.Control, names []string) ([]rep
 			return name == own || name == short || kind == "id" && strings.HasPrefix(own, name)
 		})
 	}
-	all, err := c.Revocations(ctx)
 	out, at := []report.LateNode{}, map[string]int{}
+	c.Store().View(func(v *store.View) { // first, since the end of a hold is a revocation
+		for _, own := range revocation.Held(v) {
+			if len(names) == 0 || slices.ContainsFunc(own, selected) {
+				out = append(out, report.LateNode{MissingNode: report.MissingNode{Reason: report.LateHeld}, Changes: own[:1]})
+			}
+		}
+	})
+	all, err := c.Revocations(ctx)
 	for _, r := range slices.Backward(all) {
 		if len(names) > 0 && len(r.Names) > 0 && !slices.ContainsFunc(r.Names, selected) {
 			continue
@@ -61,11 +69,11 @@ func accessFindings(ctx context.Context, c member.Control) (out []doctor.Finding
 	late, _ := revocationsOf(ctx, c, nil) // an error only means that the newest may be missing
 	for _, n := range late {
 		level := doctor.Problem
-		if len(n.Changes) == 0 {
+		if len(n.Changes) == 0 || n.Reason == report.LateUnconfirmed {
 			level = doctor.Unseen
 		}
 		if n.Age > underWay || n.Reason == string(protocol.NodeDown) {
-			out = append(out, doctor.Finding{Check: check, Level: level, Says: n.String(), Advice: report.LateAdvice})
+			out = append(out, doctor.Finding{Check: check, Level: level, Says: n.String(), Advice: n.Advice()})
 		}
 	}
 	c.Store().View(func(v *store.View) {

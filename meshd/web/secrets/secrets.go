@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,7 +21,7 @@ import (
 )
 
 const (
-	// refresh is how long secrets are cached. Managers announce new data, but not that a secret was removed and recreated under the same name.
+	// refresh is how long secrets are cached. Earlier managers do not announce that a secret was removed and recreated under the same name.
 	refresh = time.Minute
 	// retry is the pause after a failed request.
 	retry = 2 * time.Second
@@ -43,6 +44,7 @@ type Cache struct {
 
 	mu       sync.Mutex
 	names    []string // the secrets that services refer to
+	guards   []string // those with users or client authorities
 	stamp    string   // the last argument of Of
 	data     map[string][]byte
 	fetched  time.Time
@@ -55,17 +57,22 @@ func New(cfg Config) *Cache { return &Cache{cfg: cfg} }
 // Of returns the cached secrets that the services' labels and acme refer to. It does not block; missing secrets are fetched in the
 // background. All are fetched again when stamp changes, and are outdated until then.
 func (c *Cache) Of(services []web.Service, acme web.ACME, stamp string) (_ map[string][]byte, outdated bool) {
-	var names []string
+	var names, guards []string
 	if acme.Binding != "" && len(services) > 0 {
 		names = append(names, acme.Binding)
 	}
 	for _, s := range services {
 		names = append(names, route.Secrets(s.Labels)...)
+		routes, _ := route.Parse(s.Labels)
+		for _, r := range routes {
+			guards = append(guards, r.Auth, r.ClientCA)
+		}
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.guards = guards
 	if !slices.Equal(c.names, names) || c.stamp != stamp {
 		c.names, c.stamp, c.fetched = names, stamp, time.Time{}
 		maps.DeleteFunc(c.data, func(name string, _ []byte) bool { return !slices.Contains(names, name) })
@@ -95,6 +102,7 @@ func (c *Cache) fetch() {
 		}
 		c.mu.Lock()
 		current := slices.Equal(names, c.names) && stamp == c.stamp
+		c.fillRemoved(data)
 		changed := c.fetched.IsZero() || !maps.EqualFunc(data, c.data, bytes.Equal)
 		if current {
 			c.data, c.fetched, c.fetching = data, time.Now(), false
@@ -109,6 +117,18 @@ func (c *Cache) fetch() {
 	}
 }
 
+// fillRemoved completes a reply. A removed guard is empty, so that the proxy can tell it from one that is being fetched. Other secrets
+// stay until the next refresh, so that a certificate can be removed and created again.
+func (c *Cache) fillRemoved(data map[string][]byte) {
+	for name, old := range c.data {
+		if data[name] == nil && slices.Contains(c.guards, name) {
+			data[name] = []byte{}
+		} else if data[name] == nil && c.fetched.IsZero() {
+			data[name] = old
+		}
+	}
+}
+
 // requestSecrets gets secrets from a manager, in several parts if they are large.
 func (c *Cache) requestSecrets(names []string, stamp string) (map[string][]byte, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
@@ -117,7 +137,7 @@ func (c *Cache) requestSecrets(names []string, stamp string) (map[string][]byte,
 	if err != nil {
 		return nil, err
 	}
-	index, _ := strconv.ParseUint(stamp, 10, 64) // it is empty until a secret changes
+	index, _ := strconv.ParseUint(strings.Split(stamp, " ")[0], 10, 64) // it may be empty
 	all := map[string][]byte{}
 	for missing := names; len(missing) > 0; {
 		var r reply

@@ -134,3 +134,11 @@ func TestSecretsAreOutdatedAfterAChange(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovedSecrets(t *testing.T) {
+	c, got := &Cache{data: map[string][]byte{"users": {1}, "tls": {1}}, fetching: true}, map[string][]byte{}
+	c.Of([]web.Service{{Labels: map[string]string{"mesh.http.host": "a.example", "mesh.http.auth": "users", "mesh.http.certificate": "tls"}}}, web.ACME{}, "0 1")
+	if c.fillRemoved(got); fmt.Sprint(got) != "map[tls:[1] users:[]]" {
+		t.Errorf("got %v, want the certificate and no users", got)
+	}
+}
