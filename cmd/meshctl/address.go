@@ -1,9 +1,8 @@
 package main
 
 import (
-	"time"
-
 	"errors"
+	"time"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
