@@ -162,11 +162,16 @@ func outgoing(x ipvs.Connection, a netip.Addr, tasks map[netip.Addr]string) bool
 }
 
 func (c *Carrier) handleStay(_ context.Context, caller string, m message) (message, error) {
-	return message{}, c.withRelay(m.Addr, caller, func(_ *move, r *relay) {
+	err := c.withRelay(m.Addr, caller, func(_ *move, r *relay) {
 		r.renew(m.Via)
 		r.All, r.Callers = m.All, m.Callers
 		signal(c.wake)
 	})
+	// A refusal makes the caller reset its connections, but the next holder may have a relay for them.
+	if err != nil && !slices.Contains([]string{"", c.cfg.Self, caller}, c.cfg.Locate(m.Addr).Holder) {
+		err = errors.New("another node holds the address")
+	}
+	return message{}, err
 }
 
 // entries returns the old and the new entry node. The balancer changes only connections that have entered at the caller.
