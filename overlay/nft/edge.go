@@ -190,7 +190,7 @@ func (e Edge) rules() []edgeRule {
 	add(edgeArrive, "entry", "", tunnel, direction(original), noEntryNode(), markConnection())
 	add(edgeArrive, "entry", "udp", tunnel, direction(original), protocol(unix.IPPROTO_UDP), markConnection())
 	add(edgeArrive, "entry", "answers", tunnel, direction(reply), unmark()) // replies are routed by their destination address
-	add(edgeArrive, "return", "", container, direction(reply), markByConnection())
+	add(edgeArrive, "return", "2", container, direction(reply), markByConnection())
 	add(edgeArrive, "answers", "", direction(reply), unrelated(), accept())
 	for _, s := range networks { // only packets with both addresses in a network are routed into it
 		add(edgeArrive, "closed", s.String(), fromOthers(), inside(s, source4, source6), inside(s, destination4, destination6), drop())

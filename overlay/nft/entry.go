@@ -1,9 +1,13 @@
 package nft
 
 import (
+	"errors"
+
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
+	"github.com/ti-mo/conntrack"
+	"golang.org/x/sys/unix"
 )
 
 // A connection to a published port has the mark of the node where it entered the cluster, and answers return
@@ -15,7 +19,28 @@ func PutUp(mark uint32) error { return changeSets(upElement(mark), (*nftables.Co
 
 // DeleteUp reverts PutUp. Clients may then reach the same tasks through other nodes, with the same ports.
 func DeleteUp(mark uint32) error {
-	return changeSets(upElement(mark), (*nftables.Conn).SetDeleteElements)
+	// In this order, no other node takes a connection between the dump and its update.
+	return errors.Join(unpin(mark), changeSets(upElement(mark), (*nftables.Conn).SetDeleteElements))
+}
+
+// pinned is a bit of MarkPrefix. A connection without it is still answered through its node, but its mark is never in setUp.
+const pinned = 0x01000000
+
+// unpin lets the open TCP connections of a node follow their next packet, even if the node is up again by then. It may have rebooted.
+func unpin(mark uint32) error {
+	return withConntrack("unpin connections", func(c *conntrack.Conn) error {
+		flows, err := c.DumpFilter(conntrack.Filter{Mark: mark, Mask: ^uint32(0)}, nil)
+		for _, f := range flows {
+			if tcp := f.ProtoInfo.TCP; tcp == nil || tcp.State >= tcpTimeWait {
+				continue
+			}
+			err := c.Update(conntrack.Flow{TupleOrig: f.TupleOrig, TupleReply: f.TupleReply, Zone: f.Zone, Mark: mark &^ pinned})
+			if err != nil && !errors.Is(err, unix.ENOENT) {
+				return err
+			}
+		}
+		return err
+	})
 }
 
 // Up lists the marks of the nodes that are up.
@@ -62,11 +87,13 @@ func markConnection() []expr.Any {
 		&expr.Ct{Key: expr.CtKeyMARK, Register: register, SourceRegister: true})
 }
 
-// markByConnection: ct mark & 0xff000000 == 0x6d000000 meta mark set ct mark.
+// markByConnection: (ct mark | pinned) & 0xff000000 == 0x6d000000 meta mark set ct mark | pinned.
 func markByConnection() []expr.Any {
-	return append(isNodeMark(&expr.Ct{Key: expr.CtKeyMARK, Register: register}),
-		&expr.Ct{Key: expr.CtKeyMARK, Register: register},
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: register, SourceRegister: true})
+	load, pin := &expr.Ct{Key: expr.CtKeyMARK, Register: register}, &expr.Bitwise{
+		SourceRegister: register, DestRegister: register, Len: 4,
+		Mask: binaryutil.NativeEndian.PutUint32(^uint32(pinned)), Xor: binaryutil.NativeEndian.PutUint32(pinned),
+	}
+	return append(isNodeMark(load, pin), load, pin, &expr.Meta{Key: expr.MetaKeyMARK, Register: register, SourceRegister: true})
 }
 
 // unmark: meta mark & 0xff000000 == 0x6d000000 meta mark set 0.
@@ -77,6 +104,6 @@ func unmark() []expr.Any {
 }
 
 // isNodeMark matches if the mark that load reads identifies a node.
-func isNodeMark(load expr.Any) []expr.Any {
-	return append([]expr.Any{load}, masked(0xff000000, expr.CmpOpEq, MarkPrefix)...)
+func isNodeMark(load ...expr.Any) []expr.Any {
+	return append(load, masked(0xff000000, expr.CmpOpEq, MarkPrefix)...)
 }

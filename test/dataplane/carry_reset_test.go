@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/test/eventually"
@@ -73,6 +74,44 @@ func TestLostConnectionsAreReset(t *testing.T) {
 			l.wantResets("after a power cut of the old holder", own)
 		})
 	}
+}
+
+func TestIdleConnectionsGoOn(t *testing.T) {
+	l := newMovingLab(t, "bridge bridge bridge")
+	a, b, c := l.nodes[0], l.nodes[1], l.nodes[2]
+	l.out[l.tasks[0]], l.out[l.tasks[1]] = true, true
+	l.settle()
+	outage := func() { // of a, as the task's node sees it
+		o := l.overlayOf(c)
+		o.Peers[0].Silent = true
+		l.ask(c, request{Overlay: &o})
+		l.settle()
+	}
+
+	l.toTasks("tcp")
+	outage()
+	l.allWork("after a false alarm")
+
+	outage()
+	own := l.relayed(b)
+	l.do(c, "prepare", b)
+	l.do(c, "take", nil)
+	l.route(c)
+	l.holder = c
+	l.do(b, "release", c)
+	time.Sleep(2 * time.Second) // the first holder hears of the second move late
+	l.tell(c)
+	l.check(own.works())
+	l.allWork("after two moves")
+
+	l.failOver(a)
+	idle := l.connect("tcp", "", l.at(published))
+	outage()
+	l.check(in(a.ns, func() error { return netlink.ConntrackTableFlush(netlink.ConntrackTable) })) // a reboot
+	l.do(b, "take", nil)
+	l.route(b)
+	l.check(idle.SetDeadline(deadline()))
+	l.check(idle.mirrors("tcp", []byte("after a reboot")))
 }
 
 func TestOutgoingConnectionsAfterFailovers(t *testing.T) {
