@@ -336,12 +336,16 @@ bench-dns: setup build
 bench-scale: go-is-there
 	go run ./test/scale $(ARGS)
 
-# The Docker Engine of Debian's testing suite, with its client, containerd and runc. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make bench
+# Docker Engine 29, with the client, containerd and runc of Debian's testing suite. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make bench
 engine: build/engine/dockerd
 
-build/engine/dockerd: test/engine.sh
-	@echo "unpacking the Docker Engine of Debian's testing suite below build/engine"
-	@test/engine.sh testing build/engine
+build/engine/dockerd: test/current-engine.sh build/debian-engine/dockerd | go-is-there
+	@echo "building the current Docker Engine, $@ (the first time takes some minutes)"
+	@test/current-engine.sh
+
+build/debian-engine/dockerd: test/engine.sh
+	@echo "unpacking the Docker Engine of Debian's testing suite below build/debian-engine"
+	@test/engine.sh testing build/debian-engine
 
 # The oldest engine that meshd supports, Debian 12's 20.10, in the same form.
 .PHONY: old-engine

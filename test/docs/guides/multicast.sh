@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-all_found() { [ "$(meshctl service logs --raw robots_arm | grep -c 'new$')" -ge 6 ]; }
+all_found() { [ "$(meshctl service logs robots_arm | tee /dev/stderr | grep -c 'new$')" -ge 6 ]; }
 
 follow enable-multicast
 await enable-multicast-2
