@@ -86,6 +86,11 @@ func (r *Runner) configure(ctx context.Context, o *client.NetworkCreateOptions, 
 		}
 		return fmt.Errorf("network %s on node %s is not a configuration network; create one with \"docker network create --config-only\"", from, d.Hostname)
 	}
+	if len(config.IPAM.Config) == 0 && config.IPAM.Driver == "default" {
+		if config.IPAM.Config, err = r.subnetsOf(ctx, config.Network, o.Driver); err != nil {
+			return fmt.Errorf("cannot read the subnets of configuration network %s: %w", from, convertError(err))
+		}
+	}
 	o.IPAM, o.Options = &config.IPAM, config.Options
 	if config.EnableIPv6 {
 		o.EnableIPv4, o.EnableIPv6 = &config.EnableIPv4, &config.EnableIPv6 // older engines ignore EnableIPv4
@@ -97,6 +102,20 @@ func (r *Runner) configure(ctx context.Context, o *client.NetworkCreateOptions, 
 	maps.Copy(labels, o.Labels)
 	o.Labels = labels
 	return nil
+}
+
+// subnetsOf reads the subnets of a configuration network from a temporary network, because Engine 29 reports only allocated ones.
+func (r *Runner) subnetsOf(ctx context.Context, config network.Network, driver string) ([]network.IPAMConfig, error) {
+	name := "mesh-config-" + config.ID
+	_, err := r.engine().NetworkCreate(ctx, name, client.NetworkCreateOptions{Driver: driver, ConfigFrom: config.Name})
+	if err != nil && !errdefs.IsConflict(err) { // an interrupted call leaves it behind
+		return nil, err
+	}
+	res, err := r.engine().NetworkInspect(ctx, name, client.NetworkInspectOptions{})
+	if err == nil {
+		_, err = r.engine().NetworkRemove(ctx, name, client.NetworkRemoveOptions{})
+	}
+	return res.Network.IPAM.Config, err
 }
 
 // replaceFormer removes the engine's network of a removed cluster network that had the same
