@@ -104,7 +104,14 @@ func (c *cluster) wrap(daemon string) (set func(node, flags string)) {
 		}
 		c.env = append(c.env, "PATH="+dir+":"+os.Getenv("PATH"))
 	}
-	script := fmt.Sprintf("#!/bin/sh\nfor n in %s/*.flags; do\n\tname=$(basename $n .flags)\n\tcase \"$*\" in */$name/*) exec %s \"$@\" $(cat $n);; esac\ndone\nexec %[2]s \"$@\"\n", dir, own)
+	script := fmt.Sprintf(`#!/bin/sh
+for n in %s/*.flags; do
+	case "$*" in */$(basename $n .flags)/*) set -- "$@" $(cat $n); break;; esac
+done
+# With this backend, the engine does not turn on forwarding, and refuses to start without it.
+case "$*" in *=nftables*) sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1;; esac
+exec %s "$@"
+`, dir, own)
 	if err := os.WriteFile(path, []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}

@@ -5,13 +5,19 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/labname"
 )
 
 // TestWaysOut tests the default route of containers that are also on networks of the engine, and of containers on internal networks.
+// From Engine 29, node1 has the firewall backend nftables.
 func TestWaysOut(t *testing.T) {
 	requireMachine(t)
-	c := up(t, labname.Of("e2e-ways"), "--nodes", "2", "--managers", "1", "--engine-bridge")
+	c := prepare(t, labname.Of("e2e-ways"))
+	if strings.Contains(c.must(lab.Engine, "--help"), "--firewall-backend") {
+		c.wrap(lab.Engine)("node1", "--firewall-backend=nftables")
+	}
+	c.up("--nodes", "2", "--managers", "1", "--engine-bridge")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	for _, step := range []struct {
 		name string
