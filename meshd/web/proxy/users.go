@@ -58,6 +58,9 @@ var errLogins = errors.New("too many wrong passwords; wait a minute")
 
 // check reports whether a user name and password are valid.
 func (u *users) check(ctx context.Context, client netip.Addr, name, password string) (bool, error) {
+	if name == "" && password == "" { // a browser's first request guesses nothing
+		return false, nil
+	}
 	sum := sha256.Sum256([]byte(password))
 	if u.trusts(name, sum) {
 		return true, nil

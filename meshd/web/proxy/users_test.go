@@ -19,6 +19,11 @@ func TestManyPasswordsAtATime(t *testing.T) {
 		t.Fatal(err)
 	}
 	u.logins = newLimiter(route.Rate{Requests: maxLogins, Per: 24 * time.Hour}) // allows no further attempt during the test
+	for range 2 * maxLogins {
+		if ok, err := u.check(t.Context(), netip.MustParseAddr("192.0.2.1"), "", ""); ok || err != nil {
+			t.Fatalf("a request without a login: %v, %v; want it refused and not counted", ok, err)
+		}
+	}
 	var tried atomic.Int64
 	var all sync.WaitGroup
 	for i := range 10 * maxLogins {
