@@ -13,7 +13,7 @@ func TestCommandsWaitForRevocations(t *testing.T) {
 	s.want(1, "deploy", "the change is stored, but", late)
 	s.want(0, "deploy --detach", "!node3")
 	s.Control.RevokedAgo = time.Hour
-	s.want(0, "deploy", "Warning: "+late)
+	s.want(1, "deploy", late)
 	s.policy(1, "wait --timeout 0 shop", late)
 	s.Control.RevokedAgo = 0
 	s.wantOf(0, "service rm shop_cache", "!node3")

@@ -94,11 +94,13 @@ func (v View) notFoundError(ref string, addr netip.Addr) error {
 	}
 	names := make([]string, 0, len(v.Tasks))
 	for _, a := range v.Tasks {
-		names = append(names, plan.ContainerName(a))
+		if name := plan.ContainerName(a); name != "" {
+			names = append(names, name)
+		}
 	}
 	if len(names) == 0 {
 		return rpc.Errorf(errdefs.ErrNotFound, "no container %s on this node, which has no tasks", ref)
 	}
 	slices.Sort(names)
-	return rpc.Errorf(errdefs.ErrNotFound, "no container %s on this node; its containers are %s", ref, strings.Join(names, ", "))
+	return rpc.Errorf(errdefs.ErrNotFound, "no container %s on this node; its containers are %s; others cannot be traced", ref, strings.Join(names, ", "))
 }

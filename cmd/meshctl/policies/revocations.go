@@ -15,13 +15,13 @@ import (
 	"github.com/meshd/meshd/meshd/api/report"
 )
 
-// AfterChange waits until all nodes refuse what a command has taken away from the named objects since it began.
+// AfterChange waits until all nodes refuse what was taken away from the objects of a command.
 func (w Waiter) AfterChange(ctx context.Context, began time.Time, names []string) error {
 	return stored(w.awaitRevocations(ctx, began, names))
 }
 
-// awaitRevocations fails for a node that is down only if it lacks a known change after since, so that it does not fail every deploy. It
-// waits for such nodes only if since is zero.
+// awaitRevocations fails for a node that is down only if it lacks a known change of the named objects. That may be an earlier one, so
+// that a second try does not pass. It waits for such nodes only if since is zero.
 func (w Waiter) awaitRevocations(ctx context.Context, since time.Time, names []string) error {
 	api, deadline := meshapi.NewLasting(w.Daemon), time.Now().Add(w.Timeout)
 	defer api.Close()
@@ -50,7 +50,7 @@ func (w Waiter) awaitRevocations(ctx context.Context, since time.Time, names []s
 			return fmt.Errorf("cannot tell whether it is in force: %w", err)
 		}
 		return w.concludeLate(late, func(n report.LateNode) bool {
-			return awaited(n) || n.Reason == "down" && recent(n) && len(n.Changes) > 0
+			return awaited(n) || n.Reason == "down" && len(n.Changes) > 0
 		})
 	}
 }

@@ -81,13 +81,18 @@ func (w Waiter) Restrict(ctx context.Context, r report.Restriction) error {
 func (w Waiter) Wait(ctx context.Context, names ...string) error {
 	began := time.Now()
 	p, err := w.follow(ctx, url.Values{"name": names}, inForce)
-	if err == nil && inForce(p) || errdefs.IsNotFound(err) { // nodes may still serve what is removed
+	var late error
+	if err == nil || errdefs.IsNotFound(err) { // nodes may still serve what is removed
 		w.Timeout = max(0, w.Timeout-time.Since(began))
-		if err := w.awaitRevocations(ctx, time.Time{}, names); err != nil {
-			return err
+		if late = w.awaitRevocations(ctx, time.Time{}, names); late != nil && inForce(p) {
+			return late
 		}
 	}
-	return w.conclude(p, err)
+	if err := errors.Join(late, w.conclude(p, err)); err != nil {
+		return err
+	}
+	printLines(w.Err, "", "No node is known to lack a change of ports or routes.")
+	return nil
 }
 
 // AfterDeploy waits for services that have converged, if they have or had a policy. labelled says that their labels show that.
