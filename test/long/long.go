@@ -1,0 +1,20 @@
+// Package long tells tests whether they are part of make test-long, which adds repetitions and slow cases.
+//
+// This package is internal to meshd. Other modules should not import it.
+package long
+
+import (
+	"os"
+	"testing"
+)
+
+// Run reports whether this is the long run.
+func Run() bool { return os.Getenv("MESHD_TEST_LONG") != "" }
+
+// Only skips a test outside of the long run.
+func Only(t testing.TB) {
+	t.Helper()
+	if !Run() {
+		t.Skip("make test-long runs this test, and so does MESHD_TEST_LONG=1")
+	}
+}
