@@ -52,6 +52,7 @@ func folderRules() []folderRule {
 		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
 		{"test/eventually", nil, "the tests of every package import it"},
+		{"test/long", nil, "the tests of every package import it"},
 		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
 	}
 }
@@ -149,7 +150,7 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
-		if withinAny(folder, []string{"test/eventually", "test/example", "test/fields"}) && (f.test || slices.Contains(f.imports, "testing")) {
+		if withinAny(folder, []string{"test/eventually", "test/example", "test/fields", "test/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
 		if ours && !withinAny(folder, append(rule.may, rule.folder)) {
