@@ -12,7 +12,7 @@ import (
 // hostname calls a server from a container, and returns the server's hostname.
 func (c *cluster) hostname(node, container, url string) (string, error) {
 	c.t.Helper()
-	r := c.docker(node, "exec", container, "sample", "get", "-timeout", "2s", "-field", "hostname", url)
+	r := c.inContainer(node, container, "sample", "get", "-timeout", "2s", "-field", "hostname", url)
 	if r.code != 0 {
 		return "", fmt.Errorf("%s from %s: %v", url, container, r)
 	}
@@ -153,6 +153,7 @@ func testAttached(t *testing.T, c *cluster) {
 	c.must("meshctl", "lab", "start", "--name", c.name, "node2")
 	c.finds("node1", "first", two, "two")
 	c.finds("node2", "two", one, "first")
+	c.mustDocker("node2", "exec", "two", "true")
 	c.must("meshctl", "lab", "kill", "--name", c.name, "node2")
 	c.lost("node1", "first", "two")
 	c.must("meshctl", "lab", "start", "--name", c.name, "node2")

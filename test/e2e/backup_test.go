@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -143,6 +144,7 @@ func (c *cluster) startObjectStore() {
 	server := exec.Command("ip", "netns", "exec", c.name+"-client", program,
 		"--access", "lab", "--secret", "secret", "--region", "eu-test-1", "--port", addr, "posix", "--sidecar", c.t.TempDir(), data)
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	runtime.LockOSThread() // the signal comes when this thread ends, and commands on nodes end the threads that they get
 	if err := server.Start(); err != nil {
 		c.t.Fatal(err)
 	}

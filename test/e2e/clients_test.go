@@ -14,7 +14,7 @@ import (
 )
 
 // clients returns the official clients on this machine: the one that the other tests use, an old one from the distribution, and a new one from Docker's own
-// packages or from make engine. Clients of the same version are included once.
+// packages or from make engine. Clients of the same version are included once. Only the long run uses more than the first.
 func clients(t *testing.T) []string {
 	t.Helper()
 	var found, versions []string
@@ -33,7 +33,7 @@ func clients(t *testing.T) []string {
 		t.Fatal("no official client on this machine; make setup installs one")
 	}
 	t.Logf("%q", versions)
-	return found
+	return inLongRun(found, found[:1])
 }
 
 // as runs the client at a path against a node.

@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/long"
 )
 
 // labName is the lab of TestCluster.
@@ -150,26 +151,27 @@ func (c *cluster) run(t *testing.T, what string, args ...string) result {
 
 func (c *cluster) runEnv(what string, env []string, args ...string) result {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
-	defer cancel()
-	path := args[0]
-	if p := filepath.Join(c.bin, path); isFile(p) {
-		path = p
-	}
-	cmd := exec.CommandContext(ctx, path, args[1:]...)
-	cmd.Env = slices.Concat(os.Environ(), c.env, env)
-	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	err := cmd.Run()
-	r := result{out: strings.TrimSpace(out.String()), err: strings.TrimSpace(errs.String())}
-	var exit *exec.ExitError
-	switch {
-	case errors.As(err, &exit):
-		r.code = exit.ExitCode()
-	case err != nil:
+	r, err := c.capture((*exec.Cmd).Run, env, args)
+	if err != nil {
 		c.t.Fatalf("%s: %v: %v", what, args, err)
 	}
 	return r
+}
+
+// capture executes a command with run. It returns an error if the command has no exit status.
+func (c *cluster) capture(run func(*exec.Cmd) error, env, args []string) (result, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, c.resolve(args)[0], args[1:]...)
+	cmd.Env = slices.Concat(os.Environ(), c.env, env)
+	var out, errs bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	err := run(cmd)
+	r := result{out: strings.TrimSpace(out.String()), err: strings.TrimSpace(errs.String())}
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		r.code, err = exit.ExitCode(), nil
+	}
+	return r, err
 }
 
 func isFile(path string) bool {
@@ -226,12 +228,6 @@ func (c *cluster) refused(r result, want string) {
 func (c *cluster) outside(args ...string) result {
 	c.t.Helper()
 	return c.run(c.t, "outside", append([]string{"ip", "netns", "exec", c.name + "-client"}, c.resolve(args)...)...)
-}
-
-// on runs a command in a node's namespaces.
-func (c *cluster) on(node string, args ...string) result {
-	c.t.Helper()
-	return c.run(c.t, "on", append([]string{"meshctl", "lab", "exec", "--name", c.name, node, "--"}, c.resolve(args)...)...)
 }
 
 func (c *cluster) resolve(args []string) []string {
@@ -297,18 +293,13 @@ type task struct{ ID, Name, Node string }
 // and not a program.
 func (c *cluster) tasks(node, service string) []task {
 	c.t.Helper()
-	api, err := client.New(client.WithHost("unix://" + c.socket(node)))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer api.Close()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
-	defer cancel()
-	list, err := api.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service).Add("desired-state", "running")})
+	list, err := callAPI(c, node, func(ctx context.Context, api *client.Client) (client.TaskListResult, error) {
+		return api.TaskList(ctx, client.TaskListOptions{Filters: client.Filters{}.Add("service", service).Add("desired-state", "running")})
+	})
 	if err != nil {
 		return nil
 	}
-	nodes, err := api.NodeList(ctx, client.NodeListOptions{})
+	nodes, err := callAPI(c, node, listNodes)
 	if err != nil {
 		return nil
 	}
@@ -331,27 +322,26 @@ func (c *cluster) tasks(node, service string) []task {
 	return out
 }
 
-// in runs a command in a task's container.
-func (c *cluster) in(tk task, args ...string) result {
-	c.t.Helper()
-	container := tk.Name + "." + tk.ID
-	return c.docker(tk.Node, append([]string{"exec", container}, args...)...)
-}
-
-// pid returns the process ID of a task's first process on its node.
-func (c *cluster) pid(tk task) (pid int) {
-	c.t.Helper()
-	if _, err := fmt.Sscan(c.mustDocker(tk.Node, "inspect", "--format", "{{.State.Pid}}", tk.Name+"."+tk.ID), &pid); err != nil {
-		c.t.Fatal(err)
-	}
-	return pid
-}
-
 // readyNodes returns an error unless a manager lists n ready nodes.
 func readyNodes(c *cluster, node string, n int) error {
-	r := c.docker(node, "node", "ls", "--format", "{{.Status}}")
-	if got := strings.Count(r.out, "Ready"); got != n {
-		return fmt.Errorf("%d nodes are ready, want %d: %v", got, n, r)
+	nodes, err := callAPI(c, node, listNodes)
+	if err != nil {
+		return err
+	}
+	states := map[swarm.NodeState][]string{}
+	for _, item := range nodes.Items {
+		states[item.Status.State] = append(states[item.Status.State], item.Description.Hostname)
+	}
+	if len(states[swarm.NodeStateReady]) != n {
+		return fmt.Errorf("the nodes are %v, want %d ready ones", states, n)
 	}
 	return nil
+}
+
+// inLongRun returns all in the long run, and otherwise few.
+func inLongRun[T any](all, few T) T {
+	if long.Run() {
+		return all
+	}
+	return few
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -47,12 +48,12 @@ func testVIP(t *testing.T, c *cluster) {
 	want := len(c.tasks("node1", "api"))
 	for _, from := range c.tasks("node1", "web") {
 		hosts := map[string]int{}
-		for range 20 {
-			r := c.in(from, "sample", "get", "-field", "hostname", "http://api:8080/")
-			if r.code != 0 {
-				t.Fatalf("%s calls api: %v", from.Name, r)
-			}
-			hosts[r.out]++
+		r := c.in(from, "sample", "get", "-n", "20", "-field", "hostname", "http://api:8080/")
+		if r.code != 0 {
+			t.Fatalf("%s calls api: %v", from.Name, r)
+		}
+		for host := range strings.FieldsSeq(r.out) {
+			hosts[host]++
 		}
 		if len(hosts) != want {
 			t.Errorf("20 calls from %s reached %v, want %d tasks", from.Node, hosts, want)
@@ -125,13 +126,19 @@ func testIsolation(t *testing.T, c *cluster) {
 // reachesNone checks that none of the addresses answers on the sample's ports, by TCP or UDP.
 func (c *cluster) reachesNone(from task, addrs []string) {
 	c.t.Helper()
+	var all sync.WaitGroup
+	defer all.Wait()
 	for _, addr := range addrs {
-		if r := c.in(from, "sample", "get", "-timeout", "1s", "http://"+net.JoinHostPort(addr, "8080")+"/"); r.code == 0 {
-			c.t.Errorf("%s reaches %s on a network that it is not on: %v", from.Name, addr, r)
-		}
-		if r := c.in(from, "sample", "udp", "-timeout", "1s", net.JoinHostPort(addr, "9000")); r.code == 0 {
-			c.t.Errorf("%s reaches %s by UDP on a network that it is not on: %v", from.Name, addr, r)
-		}
+		all.Go(func() {
+			if r := c.in(from, "sample", "get", "-timeout", "1s", "http://"+net.JoinHostPort(addr, "8080")+"/"); r.code == 0 {
+				c.t.Errorf("%s reaches %s on a network that it is not on: %v", from.Name, addr, r)
+			}
+		})
+		all.Go(func() {
+			if r := c.in(from, "sample", "udp", "-timeout", "1s", net.JoinHostPort(addr, "9000")); r.code == 0 {
+				c.t.Errorf("%s reaches %s by UDP on a network that it is not on: %v", from.Name, addr, r)
+			}
+		})
 	}
 }
 

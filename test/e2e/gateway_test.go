@@ -117,7 +117,7 @@ func testPlainNeighbours(t *testing.T, c *cluster) {
 		for network, port := range ports {
 			for from, to := range map[string]string{caller: host + ":" + port, "on-" + network: host + ":8077"} {
 				c.eventually(from+" reaches "+to, func() error {
-					if r := c.docker("node1", "exec", from, "sample", "get", "-timeout", "2s", "http://"+to+"/"); r.code != 0 {
+					if r := c.inContainer("node1", from, "sample", "get", "-timeout", "2s", "http://"+to+"/"); r.code != 0 {
 						return fmt.Errorf("%v", r)
 					}
 					return nil
@@ -144,7 +144,7 @@ func testInternalNetworks(t *testing.T, c *cluster) {
 		if got := c.gateway("node1", container); got != "" {
 			t.Errorf("%s is on an internal network only and has a default route by %s", container, got)
 		}
-		if r := c.docker("node1", "exec", container, "sample", "get", "-timeout", "2s", "http://"+c.address("node2")+":8074/"); !strings.Contains(r.err, "unreachable") {
+		if r := c.inContainer("node1", container, "sample", "get", "-timeout", "2s", "http://"+c.address("node2")+":8074/"); !strings.Contains(r.err, "unreachable") {
 			t.Errorf("%s calls a node: %v", container, r)
 		}
 		c.finds("node1", container, fellow, "fellow")
@@ -160,7 +160,7 @@ func testInternalNetworks(t *testing.T, c *cluster) {
 	// Another network gives a running container a default route.
 	c.mustDocker("node1", "network", "connect", "open", "in")
 	c.eventually("the container reaches a node", func() error {
-		if r := c.docker("node1", "exec", "in", "sample", "get", "-timeout", "2s", "http://"+c.address("node2")+":8074/"); r.code != 0 {
+		if r := c.inContainer("node1", "in", "sample", "get", "-timeout", "2s", "http://"+c.address("node2")+":8074/"); r.code != 0 {
 			return fmt.Errorf("%v", r)
 		}
 		return nil

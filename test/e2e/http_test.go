@@ -109,7 +109,7 @@ func testHTTPRules(t *testing.T, c *cluster) {
 }
 
 var (
-	updates    = flag.Int("e2e.updates", 2, "number of rolling updates under requests by host name")
+	updates    = flag.Int("e2e.updates", inLongRun(2, 1), "number of rolling updates under requests by host name")
 	scaleDowns = flag.Int("e2e.scaledowns", 1, "number of times that the service loses most of its tasks then")
 )
 
@@ -157,7 +157,7 @@ func testHTTPChanges(t *testing.T, c *cluster, nodes []string) {
 	old := c.replaceProxy("node3")
 	update("--force") // ends the last WebSockets
 	c.eventually("the replaced proxy has ended", func() error {
-		if r := c.run(t, "look for a process", "meshctl", "lab", "exec", "--name", c.name, "node3", "--", "kill", "-0", strconv.Itoa(old)); r.code == 0 {
+		if r := c.on("node3", "kill", "-0", strconv.Itoa(old)); r.code == 0 {
 			return fmt.Errorf("process %d still runs", old)
 		}
 		return nil

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
@@ -278,18 +279,24 @@ func testIsolationByIPv6(t *testing.T, c *cluster) {
 		forbidden = append(forbidden, c.meshAddr(tk, "GlobalIPv6Address"))
 	}
 	own := c.addressesOf("node1")
+	var all sync.WaitGroup
+	defer all.Wait()
 	for _, addr := range forbidden {
 		url := "http://" + net.JoinHostPort(addr, "8080") + "/"
-		if r := c.in(api, "sample", "get", "-timeout", "500ms", url); r.code == 0 {
-			t.Errorf("api reaches %s on a network that it is not on: %v", addr, r)
-		}
+		all.Go(func() {
+			if r := c.in(api, "sample", "get", "-timeout", "1s", url); r.code == 0 {
+				t.Errorf("api reaches %s on a network that it is not on: %v", addr, r)
+			}
+		})
 		// A machine on the nodes' link that routes packets for the address to a node must not reach it, either.
 		if r := c.outside("ip", "-6", "route", "replace", addr, "via", own[len(own)-1]); r.code != 0 {
 			t.Fatalf("route: %v", r)
 		}
-		if r := c.outside("sample", "get", "-timeout", "500ms", url); r.code == 0 {
-			t.Errorf("a machine outside reaches %s: %v", addr, r)
-		}
+		all.Go(func() {
+			if r := c.outside("sample", "get", "-timeout", "1s", url); r.code == 0 {
+				t.Errorf("a machine outside reaches %s: %v", addr, r)
+			}
+		})
 	}
 }
 

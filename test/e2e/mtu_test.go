@@ -16,7 +16,7 @@ type underlay struct {
 	routed bool
 }
 
-// testLargeTransfers changes the underlay while tasks are running. On each one, 10 MB must pass in both directions without any configuration.
+// testLargeTransfers changes the underlay while tasks are running. On each one, large transfers must pass in both directions without any configuration.
 func testLargeTransfers(t *testing.T, c *cluster) {
 	for _, u := range []underlay{
 		{mtu: [2]int{9000, 9000}},
@@ -85,10 +85,10 @@ func (c *cluster) wayOut(tk task) string {
 	return ""
 }
 
-// transfers waits until transfers of 10 MB to and from web succeed at each address. run executes the client.
+// transfers waits until large transfers to and from web succeed at each address. run executes the client.
 func (c *cluster) transfers(what string, to []string, run func(args ...string) result) {
 	c.t.Helper()
-	args := []string{"sample", "transfer", "-timeout", "5s"}
+	args := []string{"sample", "transfer", "-timeout", "5s", "-bytes", strconv.Itoa(inLongRun(10<<20, 1<<20))}
 	for _, addr := range to {
 		args = append(args, "http://"+net.JoinHostPort(addr, "8080"))
 	}

@@ -29,7 +29,7 @@ func TestPartition(t *testing.T) {
 	c := up(t, partitionLab, "--nodes", "4", "--managers", "3")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	c.mustDocker("node1", "network", "create", "--driver", "overlay", "net")
-	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--replicas", "6", "--network", "net",
+	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "web", "--replicas", "6", "--network", "net", "--restart-delay", "1s",
 		"--publish", "8080:8080", "--publish", "9000:9000/udp", image)
 	c.mustDocker("node1", "service", "create", "-d", "--no-resolve-image", "--name", "caller", "--mode", "global", "--network", "net", image, "sleep")
 	c.running("node1", "web", 6)
@@ -38,8 +38,8 @@ func TestPartition(t *testing.T) {
 		name string
 		run  func(*testing.T, *cluster)
 	}{
-		{"meshd killed under load", func(t *testing.T, c *cluster) { testDaemonUnderLoad(t, c, syscall.SIGKILL, "") }},
-		{"meshd upgraded under load", func(t *testing.T, c *cluster) { testDaemonUnderLoad(t, c, syscall.SIGTERM, next) }},
+		{"meshd killed under load", func(t *testing.T, c *cluster) { testDaemonUnderLoad(t, c, "node2", syscall.SIGKILL, "") }},
+		{"meshd upgraded under load", func(t *testing.T, c *cluster) { testDaemonUnderLoad(t, c, "node4", syscall.SIGTERM, next) }},
 		{"engine killed and restarted", testEngineUnderLoad},
 		{"worker cut off", testWorkerCutOff},
 		{"leader cut off", testLeaderCutOff},
@@ -225,7 +225,7 @@ const nextLayout = "vnext"
 func anotherBuild(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "meshd")
-	build := exec.Command("go", "build", "-ldflags", "-X github.com/meshd/meshd/ipvs/ebpf.layoutVersion="+nextLayout, "-o", path, "../../cmd/meshd")
+	build := exec.Command("go", "build", "-ldflags", "-s -w -X github.com/meshd/meshd/ipvs/ebpf.layoutVersion="+nextLayout, "-o", path, "../../cmd/meshd")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %v\n%s", build, err, out)
 	}
@@ -255,9 +255,10 @@ func (c *cluster) signal(node, daemon string, sig syscall.Signal) {
 }
 
 // testDaemonUnderLoad stops and starts meshd while clients run. Neither new nor existing connections may fail, which they would if meshd started with an empty
-// data plane. If build is not empty, the nodes are upgraded to that build.
-func testDaemonUnderLoad(t *testing.T, c *cluster, sig syscall.Signal, build string) {
-	for _, node := range []string{"node4", "node2"} {
+// data plane. If build is not empty, the nodes are upgraded to that build. Outside of the long run, it tests only the usual node.
+func testDaemonUnderLoad(t *testing.T, c *cluster, usual string, sig syscall.Signal, build string) {
+	nodes := []string{"node4", "node2"} // a worker and a manager
+	for _, node := range inLongRun(nodes, []string{usual}) {
 		before := ids(c.tasks("node1", "web"))
 		k := c.call(node, "node1").vip(node).vip("node1").hold()
 		from := time.Now()

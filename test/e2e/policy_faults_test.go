@@ -171,7 +171,7 @@ func (d policyDrill) rebootWithoutManager() {
 		d.must("meshctl", "lab", "kill", "--name", d.name, node)
 		d.must("meshctl", "lab", "start", "--name", d.name, node)
 		d.eventually("the containers on "+node+" run again", func() error {
-			if r := d.docker(node, "exec", "client", "sample", "get", "http://"+addr+":8080/"); r.code == 0 {
+			if r := d.inContainer(node, "client", "sample", "get", "http://"+addr+":8080/"); r.code == 0 {
 				d.t.Fatalf("a forbidden call on %s succeeded", node)
 			} else if !strings.Contains(r.out+r.err, addr) {
 				return fmt.Errorf("%v", r)
@@ -180,12 +180,12 @@ func (d policyDrill) rebootWithoutManager() {
 		})
 		if node == "node3" { // without eBPF, networks have no routes until a manager responds
 			d.eventually("an allowed call succeeds", func() error {
-				if r := d.docker(node, "exec", "client", "sample", "udp", addr+":9000"); r.code != 0 {
+				if r := d.inContainer(node, "client", "sample", "udp", addr+":9000"); r.code != 0 {
 					return fmt.Errorf("%v", r)
 				}
 				return nil
 			})
-			if r := d.docker(node, "exec", "client", "sample", "get", "http://"+addr+":8080/"); r.code == 0 {
+			if r := d.inContainer(node, "client", "sample", "get", "http://"+addr+":8080/"); r.code == 0 {
 				d.t.Error("a forbidden call succeeded once the server was ready")
 			}
 		}

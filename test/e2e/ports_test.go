@@ -212,7 +212,7 @@ func testPlainContainers(t *testing.T, c *cluster) {
 		t.Cleanup(func() { c.docker("node2", "rm", "-f", name) })
 		for to, seen := range map[string]string{c.address("node2"): prefix, prefix + "1": prefix, c.address("node1"): c.address("node2")} {
 			c.eventually(fmt.Sprintf("a container on %s reaches %s", network, to), func() error {
-				r := c.docker("node2", "exec", name, "sample", "get", "-timeout", "2s", "-field", "client", "http://"+to+":8700/")
+				r := c.inContainer("node2", name, "sample", "get", "-timeout", "2s", "-field", "client", "http://"+to+":8700/")
 				if r.code != 0 || !strings.HasPrefix(r.out, seen) {
 					return fmt.Errorf("%v, want %s seen", r, seen)
 				}

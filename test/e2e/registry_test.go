@@ -235,7 +235,7 @@ func testRefused(t *testing.T, r *registry) {
 	r.complains("stranger", "node3 Rejected", "access denied to image "+image, "no basic auth credentials (--with-registry-auth")
 	r.remove("stranger")
 
-	r.must(r.other, "node1", append(on, "wrong", "--with-registry-auth", image)...)
+	r.must(r.other, "node1", append(on, "wrong", "--with-registry-auth", "--restart-delay", "1s", image)...)
 	r.complains("wrong", "node3 Rejected", "access denied to image "+image, "nauthorized") // Engine 29: "401 Unauthorized"
 	r.must(r.known, "node1", "service", "update", "-q", "-d", "--with-registry-auth", "wrong")
 	r.versionRuns("wrong", "2", 1)

@@ -28,7 +28,7 @@ func requireMachine(t *testing.T) {
 			t.Fatalf("bin/%s is missing; run make build", b)
 		}
 	}
-	t.Parallel() // a lab mostly waits for timers, and each has its own name
+	labs.wait(t) // a lab mostly waits for timers, and each has its own name
 }
 
 func TestCluster(t *testing.T) {
@@ -159,7 +159,7 @@ func testService(t *testing.T, c *cluster) {
 	c.mustDocker("node2", "network", "create", "--driver", "overlay", "--attachable", "--subnet", "10.90.0.0/24", "back")
 	c.must("meshctl", "-H", "unix://"+c.socket("node1"), "service", "create", "--name", "api", "--network", "front",
 		"--network", "back", "--replicas", "2", "--env", "GREETING=hello", "--detach=false", "--update-monitor", "100ms", "-q", image)
-	c.mustDocker("node3", "service", "create", "--name", "web", "--network", "front", "--replicas", "4",
+	c.mustDocker("node3", "service", "create", "--name", "web", "--network", "front", "--replicas", "4", "--restart-delay", "1s",
 		"--publish", "8080:8080", "--publish", "9000:9000/udp", "--detach=false", "--update-monitor", "100ms", "-q", image)
 	c.running("node1", "api", 2)
 	c.running("node2", "web", 4)
