@@ -38,7 +38,7 @@ func TestDashboard(t *testing.T) {
 }
 
 // testReasons checks that a new user finds out on the first page why services do not start, and what to do.
-func testReasons(_ *scene, p *page) {
+func testReasons(s *scene, p *page) {
 	for _, texts := range [][]string{
 		{"office_wiki", "No node can run the task", "node.labels.disk==ssd", "docker node update --label-add disk=ssd"},
 		{"office_crm", "The image 127.0.0.1:5000/shop:2 does not exist", "docker service update --image"},
@@ -47,6 +47,9 @@ func testReasons(_ *scene, p *page) {
 		{"office_search", "needs more memory than the service's limit of 8MiB", "docker service update --limit-memory 16M office_search"},
 	} {
 		p.see(texts...)
+	}
+	if !wantPictures { // these services would keep the machine busy with new containers
+		s.meshctl("service", "rm", "office_search", "office_mail")
 	}
 }
 
@@ -149,6 +152,7 @@ func testSettings(s *scene, p *page) {
 			p.t.Errorf("want a stack file with %q, got:\n%s\nstack config: %v\n%s", want, file, err, out)
 		}
 	}
+	s.meshctl("service", "rm", "office_chat") // it restarts all the time
 }
 
 // figures matches the processor and the memory in a row.

@@ -6,12 +6,14 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
+var wantPictures = os.Getenv("MESHD_PICTURES") != ""
+
 // takePictures writes the pictures of the documentation, if the environment asks for them.
 func takePictures(s *scene, p *page) {
-	if os.Getenv("MESHD_PICTURES") == "" {
+	if !wantPictures {
 		return
 	}
-	s.meshctl("service", "rm", "office_crm", "office_mail", "office_chat", "shop_console")
+	s.meshctl("service", "rm", "office_crm", "office_mail", "shop_console")
 	s.meshctl("node", "promote", "node2", "node3")
 	browse(p.t)
 	p.open("map")

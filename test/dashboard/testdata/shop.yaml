@@ -33,6 +33,7 @@ services:
     image: meshd/sample:latest
     networks: [front]
     command: [sh, -c, "echo '<img src=x onerror=alert(1)> &amp; text'; exec sleep 100000"]
+    stop_grace_period: 1s
     volumes: ["/usr:/usr:ro", "/usr/bin:/bin:ro", "/usr/lib:/lib:ro", "/usr/lib64:/lib64:ro"]
 networks:
   front:
