@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/long"
 )
 
 // parameters are the flags of a run. The same seed leads to the same steps.
@@ -21,8 +23,12 @@ type parameters struct {
 }
 
 func flags() parameters {
+	length := 30 * time.Second
+	if long.Run() {
+		length = time.Minute
+	}
 	return parameters{
-		time:  flag.Duration("churn.time", time.Minute, "duration of the steps of one seed"),
+		time:  flag.Duration("churn.time", length, "duration of the steps of one seed"),
 		seed:  flag.Uint64("churn.seed", 0, "seed of the steps; 0: a different one each time"),
 		seeds: flag.Int("churn.seeds", 1, "number of consecutive seeds to test, each with its own cluster"),
 		limit: flag.Duration("churn.limit", time.Second, "how long answers may be wrong after all nodes have acknowledged a change"),
