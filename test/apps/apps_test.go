@@ -26,10 +26,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// chooseSeed returns the seed of a drill, or skips it if it cannot run.
+// chooseSeed returns the seed of a drill, or skips it if it cannot run. Drills mostly wait, and so run beside each other.
 func chooseSeed(t *testing.T) uint64 {
 	if os.Getuid() != 0 || testing.Short() {
 		t.Skip("SKIPPED: the drills need root, and are not short")
+	}
+	if *stepsFlag == 0 { // the operator's disks change PATH
+		t.Parallel()
 	}
 	return cmp.Or(*seedFlag, rand.Uint64())
 }

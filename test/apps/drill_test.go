@@ -57,7 +57,7 @@ func newDrill(t *testing.T, services ...service) *drill {
 
 // start starts a lab with the meshd in $MESHD or bin, and removes it at the end of the test.
 func (d *drill) start(o lab.Options, images ...string) {
-	o.Name, d.images, d.nodes = labname.Of("apps"), images, map[string]node{}
+	o.Name, d.images, d.nodes = labname.Of("apps-"+strings.ToLower(strings.TrimPrefix(d.t.Name(), "Test"))), images, map[string]node{}
 	d.must(labname.Clear(d.t.Context(), o.Name))
 	d.t.Cleanup(func() {
 		d.resuming.Wait()
