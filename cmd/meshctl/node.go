@@ -66,7 +66,7 @@ func nodeAllow(dockerCLI command.Cli) *cobra.Command {
 }
 
 func nodeUpgrade(dockerCLI command.Cli) *cobra.Command {
-	var pkg, user string
+	var o nodes.UpgradeOptions
 	cmd := &cobra.Command{
 		Use:   "upgrade --package FILE [NODE...]",
 		Short: "Upgrade meshd on one node after the other, over ssh",
@@ -78,14 +78,15 @@ func nodeUpgrade(dockerCLI command.Cli) *cobra.Command {
 			"address and its host name. With an ssh:// context, it also tries the address through that manager.\n\n" + sshHelp + "\n\n" +
 			"The level of the swarm is held until all nodes are upgraded, so that they can go back. See \"meshctl swarm level --help\".",
 		RunE: func(cmd *cobra.Command, refs []string) error {
-			return nodes.Upgrade(cmd.Context(), dockerCLI, refs, pkg, user)
+			return nodes.Upgrade(cmd.Context(), dockerCLI, refs, o)
 		},
 	}
-	cmd.Flags().StringVar(&pkg, "package", "", "`File` or URL of the .deb or .rpm of the version to install")
-	cmd.Flags().StringVar(&user, "user", "", "`User` on the nodes: root, or one who may use sudo without a password (default: that of the label, the context or your ssh configuration, then root)")
-	if err := cmd.MarkFlagRequired("package"); err != nil {
-		panic(err) // the flag is defined above
-	}
+	cmd.Flags().StringVar(&o.Package, "package", "", "`File` or URL of the .deb or .rpm of the version to install")
+	cmd.Flags().StringVar(&o.User, "user", "", "`User` on the nodes: root, or one who may use sudo without a password (default: that of the label, the context or your ssh configuration, then root)")
+	cmd.Flags().BoolVar(&o.Check, "check", false, "Only name the services that an upgrade to the version of this meshctl can take down; exit with 3 if there are any")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "Upgrade even if that can take services down")
+	cmd.MarkFlagsOneRequired("package", "check")
+	cmd.MarkFlagsMutuallyExclusive("check", "force")
 	return cmd
 }
 

@@ -60,6 +60,14 @@ func Disjoint(a, b string) bool {
 	return errFirst == nil && errSecond == nil
 }
 
+// Omits reports whether a list has addresses or prefixes other than loopback, and none that overlaps a routable address or prefix.
+func Omits(list, addr string) bool {
+	selectors, _ := Parse(list)
+	selectors = slices.DeleteFunc(selectors, func(s Selector) bool { return s.device != "" || s.prefix.Addr().IsLoopback() })
+	a, err := Parse(addr)
+	return err == nil && a[0].prefix.Addr().IsGlobalUnicast() && len(selectors) > 0 && !slices.ContainsFunc(selectors, a[0].overlaps)
+}
+
 // Selector selects addresses of the node: those of an interface, or those within a prefix.
 type Selector struct {
 	device string

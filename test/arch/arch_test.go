@@ -47,6 +47,7 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward", "overlay/tick"}, "a laptop passes connections on in the same form as a node"},
 		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/publish"}, "lists read the addresses of a port as nodes do"},
 		{"cmd/meshctl/loginproxy", []string{"cmd", "meshd", "orchestrator/redact", "certs/durable"}, "it hides the same values from viewers that errors hide"},
+		{"cmd/meshctl/nodes", []string{"cmd", "meshd", "orchestrator/label", "orchestrator/publish", "orchestrator/store", "overlay/policy"}, "before an upgrade, it reads labels as the new version will"},
 		{"cmd/meshctl/oneoff", []string{"cmd/meshctl", "meshd/api/report", "orchestrator/store", "overlay/tick"}, "a client renews the lease that the store defines"},
 		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/tasklife", "overlay/tick"}, "it only uses the API, and polls it"},
 		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},

@@ -66,6 +66,7 @@ if ! patiently rpm -U --nosignature --replacepkgs --oldpackage "$dir/meshd.rpm";
 	grep -q 'Failed dependencies' "$dir/log" || not_installed
 	patiently dnf install -y --setopt=localpkg_gpgcheck=0 "$dir/meshd.rpm" || not_installed
 fi
+! grep -q 'earlier meshd keeps running' "$dir/log" || not_installed # rpm ignores that the package's script has stopped the upgrade
 `,
 }
 
@@ -76,7 +77,7 @@ trap 'rm -rf "$dir"' EXIT
 not_installed() { cat "$dir/log" >&2; fail "cannot install the package: remove the cause above, and run the command again"; }
 patiently() {
 	n=0
-	until root "$@" >"$dir/log" 2>&1; do
+	until root ${MESHD_UPGRADE:+env MESHD_UPGRADE="$MESHD_UPGRADE"} "$@" >"$dir/log" 2>&1; do
 		grep -Eq 'locked by .* process|Could not get lock|transaction lock.*temporarily' "$dir/log" && [ $n -lt 600 ] || return 1
 		[ $n -gt 0 ] || echo "waiting for another package manager to finish"
 		n=$((n + 1))

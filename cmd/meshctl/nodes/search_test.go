@@ -20,7 +20,7 @@ c) refuse "Could not resolve hostname c" ;;
 	cli := newCLI(t, "ssh://admin@gate:2222/run/meshd/meshd.sock", nodeAt("a", "192.0.2.1"), nodeAt("b", "192.0.2.2"), nodeAt("c", "192.0.2.3"), nodeAt("d", "192.0.2.4"))
 	cli.api.nodes[1].Spec.Labels = map[string]string{label.SSH: "ops@public"}
 	cli.api.failOnce = errors.New("ssh has exited")
-	if err := Upgrade(t.Context(), cli, nil, m.write("new.deb", "2"), ""); err != nil {
+	if err := Upgrade(t.Context(), cli, nil, UpgradeOptions{Package: m.write("new.deb", "2")}); err != nil {
 		t.Fatal(err)
 	}
 	m.want("log", "aid dpkg 2\nbid dpkg 2\ncid dpkg 2\ndid dpkg 2\n")
@@ -38,7 +38,7 @@ func TestUpgradeOnManager(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			m := newMachines(t, logins)
 			cli := newCLI(t, connect.DefaultHost, nodeAt("local", "192.0.2.1"), nodeAt("worker", "192.0.2.2"))
-			if err := Upgrade(t.Context(), cli, nil, m.write("new.rpm", "2"), ""); err != nil {
+			if err := Upgrade(t.Context(), cli, nil, UpgradeOptions{Package: m.write("new.rpm", "2")}); err != nil {
 				t.Fatal(err)
 			}
 			m.want("log", "localid rpm 2\nworkerid rpm 2\n")
@@ -49,13 +49,13 @@ func TestUpgradeOnManager(t *testing.T) {
 func TestUpgradeSaysWhyItFails(t *testing.T) {
 	m := newMachines(t, `root@192.0.2.2) node=workerid ;;`)
 	cli, file := newCLI(t, connect.DefaultHost, nodeAt("local", "192.0.2.1"), nodeAt("worker", "192.0.2.2")), m.write("new.deb", "2")
-	wantError(t, Upgrade(t.Context(), cli, nil, file, "ops"), "nothing was changed", "ssh ops@192.0.2.2: Permission denied", "ssh ops@worker: ")
+	wantError(t, Upgrade(t.Context(), cli, nil, UpgradeOptions{Package: file, User: "ops"}), "nothing was changed", "ssh ops@192.0.2.2: Permission denied", "ssh ops@worker: ")
 	m.want("log", "")
 	if len(cli.api.spec.Labels) > 0 {
 		t.Errorf("the swarm has the labels %v, want no change", cli.api.spec.Labels)
 	}
 	m.stub("dpkg", "echo No space left on device; exit 2")
-	wantError(t, Upgrade(t.Context(), cli, nil, file, ""), "node local", "No space left on device")
+	wantError(t, Upgrade(t.Context(), cli, nil, UpgradeOptions{Package: file}), "node local", "No space left on device")
 }
 
 func TestUpgradeNeedsTheNewDaemon(t *testing.T) {

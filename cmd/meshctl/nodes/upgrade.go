@@ -22,13 +22,19 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
+// UpgradeOptions are the flags of `node upgrade`.
+type UpgradeOptions struct {
+	Package, User string
+	Check, Force  bool
+}
+
 // Upgrade installs a package on the nodes in refs, or on all nodes, one after the other.
-func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, pkg, user string) error {
-	if pkg == "" {
+func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o UpgradeOptions) error {
+	if o.Package == "" && !o.Check {
 		return errors.New("--package is empty: want a .deb or .rpm")
 	}
 	api := dockerCLI.Client()
-	file, err := readPackage(ctx, pkg)
+	file, err := readPackage(ctx, o.Package)
 	if err != nil {
 		return err
 	}
@@ -40,15 +46,21 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, pkg, use
 	if err != nil {
 		return err
 	}
-	f, logins := newFinder(dockerCLI, user), map[string]login{}
+	f, logins := newFinder(dockerCLI, o.User), map[string]login{}
 	for _, n := range nodes {
 		if logins[n.ID], err = f.node(ctx, n, n.ID == info.Info.Swarm.NodeID); err != nil {
 			return fmt.Errorf("cannot run commands on node %s, so nothing was changed:\n%w\n"+
 				"Name the user with --user, or say how ssh reaches the node: meshctl node update --label-add %s=USER@HOST %s", n.Description.Hostname, err, label.SSH, n.ID)
 		}
 	}
+	script := installScripts[path.Ext(o.Package)] + rejoinScript
+	if o.Force {
+		script = "MESHD_UPGRADE=force\n" + script
+	} else if err := checkRisks(ctx, api, nodes, logins); err != nil || o.Check {
+		return err
+	}
 	return upgradeAll(ctx, api, dockerCLI.Out(), nodes, func(n swarm.Node) (version string, err error) {
-		facts, err := logins[n.ID].run(ctx, installScripts[path.Ext(pkg)]+rejoinScript, bytes.NewReader(file), dockerCLI.Out(), io.Discard)
+		facts, err := logins[n.ID].run(ctx, script, bytes.NewReader(file), dockerCLI.Out(), io.Discard)
 		if err != nil {
 			return "", err
 		}

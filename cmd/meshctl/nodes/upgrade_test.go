@@ -21,6 +21,7 @@ type fakeSwarm struct {
 	client.APIClient
 	spec       swarm.Spec
 	nodes      []swarm.Node
+	services   []swarm.Service
 	conflicted bool
 	failOnce   error // of the next NodeInspect
 	dial       func(context.Context) (net.Conn, error)
