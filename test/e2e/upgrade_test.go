@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,11 +12,14 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/long"
 	"github.com/meshd/meshd/test/probe"
 )
 
-var upgrade = flag.Bool("e2e.upgrade", false, "build the last release of level 1, and upgrade a cluster of it")
+// What "swarm level" and "node inspect" show after an upgrade.
+var newestLevel, newestCapability = fmt.Sprint("Level: ", store.Capability), fmt.Sprintf(`"mesh.capability": "%d"`, store.Capability)
 
 // levelOneRelease is the last release whose nodes report no capability.
 const levelOneRelease = "8b1f74e5"
@@ -34,7 +36,7 @@ func buildRelease(t *testing.T, commit string) string {
 	return filepath.Join(strings.TrimSpace(string(dir)), "meshd")
 }
 
-// upgraded is a lab of three managers that begins with an earlier release. Its node4 is removed.
+// upgraded is a lab that begins with an earlier release.
 type upgraded struct {
 	*cluster
 	old, next string // paths of meshd
@@ -49,14 +51,13 @@ var largeSecret = strings.Repeat("sesame.", 30000)
 
 // TestUpgrade upgrades a cluster node by node under load, goes back while the level is held, and lets the level rise.
 func TestUpgrade(t *testing.T) {
-	if !*upgrade {
-		t.Skip("SKIPPED: it builds an earlier release; run make test-upgrade")
-	}
+	long.Only(t)
 	requireMachine(t)
 	c := &upgraded{cluster: prepare(t, labname.Of("e2eupgrade")), old: buildRelease(t, levelOneRelease), next: filepath.Join(binDir(t), "meshd")}
 	c.env = append(c.env, "MESHD="+c.old)
 	c.up("--nodes", "4", "--managers", "3")
 	c.populate()
+	c.checkRouteRisks()
 	c.checkStack()
 	managers := []string{"node1", "node2", "node3"}
 	containers := c.containers(managers)
@@ -79,17 +80,17 @@ func TestUpgrade(t *testing.T) {
 	c.showsOn("node2", "swarm level", "upgrade meshd on node1;")
 	c.restart("node1", c.next)
 	c.mustDocker("node1", "swarm", "update", "--task-history-limit", "4")
-	c.shows("swarm level", "Level: 1 Supported: 3 Held by: administrator To rise: release")
+	c.shows("swarm level", fmt.Sprintf("Level: 1 Supported: %d Held by: administrator To rise: release", store.Capability))
 	if r := c.meshctl("node1", "node", "ls"); strings.Contains(r.out, "unknown") || !strings.Contains(r.out, "MESHD VERSION") {
 		t.Errorf("want the versions of all nodes, got %v", r)
 	}
 
 	c.restart("node2", c.old)
 	c.shows("swarm level --release", "released")
-	c.shows("swarm level", "Level: 1 Supported: 3 To rise: upgrade meshd on node2")
+	c.shows("swarm level", fmt.Sprintf("Level: 1 Supported: %d To rise: upgrade meshd on node2", store.Capability))
 	c.mustDocker("node2", "config", "create", "written-after-going-back", c.root)
 	c.restart("node2", c.next)
-	c.shows("swarm level", "Level: 3")
+	c.shows("swarm level", newestLevel)
 
 	k.callFor(2 * time.Second)
 	k.none(from)
@@ -118,6 +119,21 @@ func (c *upgraded) populate() {
 	c.shows("http root", "BEGIN CERTIFICATE")
 	c.root = temporary(c.t, c.meshctl("node1", "http", "root").out+"\n")
 	c.certificate = c.served("node1")
+}
+
+// risks runs the check that the package runs on node1.
+func (c *upgraded) risks() result {
+	return c.on("node1", "env", "PATH="+c.bin+":"+os.Getenv("PATH"), "meshctl", "--host", "unix:///run/meshd/meshd.sock", "node", "upgrade", "--check", "node1")
+}
+
+// checkRouteRisks checks that the upgrade would stop for a site that only the earlier release serves.
+func (c *upgraded) checkRouteRisks() {
+	c.mesh("node1", "swarm", "update", "--traefik-labels", "on")
+	c.create("blog", "--replicas", "0", "--label", "mesh.publish=lo", "--label", "traefik.http.routers.blog.rule=Host(`blog.example.com`)", image)
+	r := c.risks()
+	c.refused(r, "blog: mesh.publish will restrict")
+	c.refused(r, "traefik.enable")
+	c.mustDocker("node1", "service", "rm", "blog")
 }
 
 // served returns the certificates that a node presents.
@@ -205,7 +221,7 @@ func (c *upgraded) checkOldNode() {
 		token := c.mustDocker("node1", "swarm", "join-token", "--quiet", role)
 		return c.docker("node4", "swarm", "join", "--advertise-addr", c.address("node4"), "--token", token, c.address("node1"))
 	}
-	const refusal = "node node4 cannot become a manager: the swarm is at level 3"
+	refusal := fmt.Sprint("node node4 cannot become a manager: the swarm is at level ", store.Capability)
 	c.refused(join("manager"), refusal)
 	if r := join("worker"); r.code != 0 {
 		c.t.Fatalf("join as a worker: %v", r)

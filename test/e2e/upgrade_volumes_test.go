@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/client/pkg/versions"
 
 	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/long"
 )
 
 // levelTwoRelease is the last release that knows a volume only by its name and node.
@@ -21,9 +22,7 @@ const levelTwoRelease = "d37aca29"
 
 // TestUpgradeVolumes upgrades a cluster with volumes node by node. Each volume has the name of the service that writes to it.
 func TestUpgradeVolumes(t *testing.T) {
-	if !*upgrade {
-		t.Skip("SKIPPED: it builds an earlier release; run make test-upgrade")
-	}
+	long.Only(t)
 	requireMachine(t)
 	c := &upgraded{cluster: prepare(t, labname.Of("e2eupvolumes")), old: buildRelease(t, levelTwoRelease), next: filepath.Join(binDir(t), "meshd")}
 	c.env = append(c.env, "MESHD="+c.old)
@@ -31,17 +30,18 @@ func TestUpgradeVolumes(t *testing.T) {
 	c.up("--nodes", "3", "--managers", "2")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	c.mesh("node1", "volume", "target", "set", target)
+	c.checkAnycastRisk()
 	c.populateVolumes()
 
 	nodes := []string{"node2", "node1", "node3"} // the level rises while the worker has the earlier release
 	containers, backups := c.containers(nodes), c.backups("moved")
 	for _, node := range nodes {
 		c.start(node, c.next)
-		c.shows("node inspect "+node, `"mesh.capability": "3"`)
+		c.shows("node inspect "+node, newestCapability)
 		c.shows("node ls --format {{.Status}}", "Ready Ready Ready")
 		c.mesh("node1", "volume", "backup", "series")
 	}
-	c.shows("swarm level", "Level: 3")
+	c.shows("swarm level", newestLevel)
 	c.checkSeries()
 	join := c.adviceForSplit()
 	if now := c.containers(nodes); !slices.Equal(now, containers) {
@@ -56,6 +56,14 @@ func TestUpgradeVolumes(t *testing.T) {
 	c.checkPrune()
 	c.mesh("node1", "volume", "restore", "--yes", "--id", backups[1], "moved")
 	c.reads("moved", "before the move")
+}
+
+// checkAnycastRisk checks that the upgrade would stop for a port that the earlier release has opened on an address of lo.
+func (c *upgraded) checkAnycastRisk() {
+	c.create("anycast", "--replicas", "0", "--publish", "8080:8080", "--label", "mesh.publish="+c.address("node1"), image)
+	c.script("node1", "ip address add 192.0.2.53/32 dev lo")
+	c.refused(c.risks(), "anycast: it will not be published on 192.0.2.53")
+	c.mustDocker("node1", "service", "rm", "anycast")
 }
 
 func (c *upgraded) populateVolumes() {
