@@ -1,5 +1,3 @@
-// Package arch checks which folders may import which, and in which folders each kernel interface and large library may be used. See
-// docs/architecture.md.
 package arch
 
 import (
@@ -205,7 +203,7 @@ func TestOtherPackagesAreInternal(t *testing.T) {
 		if f.comment == "" || f.main || f.test || within(f.folder, "test") || !strings.HasPrefix(f.comment, "Package ") {
 			continue
 		}
-		importable := slices.Contains(publicPackages(), f.folder)
+		importable := slices.Contains(PublicPackages(), f.folder)
 		if strings.Contains(f.comment, notice) == importable {
 			t.Errorf("%s: only the comments of packages that are not importable say %q, and all of them do", f.path, notice)
 		}

@@ -12,26 +12,6 @@ import (
 	"testing"
 )
 
-// publicPackages returns the packages that other modules may import.
-func publicPackages() []string {
-	return []string{
-		"meshd", "certs", "dns", "dns/ebpf", "ipvs", "ipvs/ebpf", "ipvs/lvs", "ipvs/nat",
-		"overlay", "overlay/attach", "overlay/attach/netopt", "overlay/wireguard",
-	}
-}
-
-// exempt returns the members by which the daemon's own parts call each other. A program that runs a daemon needs none of them. They stay
-// exported for compatibility, but to declare their types public would freeze the whole control plane.
-func exempt() []string {
-	return strings.Fields(`
-		meshd.Daemon.Attach meshd.Daemon.Examine meshd.Daemon.Examiner meshd.Daemon.Manager meshd.Daemon.Membership
-		meshd.Daemon.Node meshd.Daemon.Observe meshd.Daemon.Ports meshd.Daemon.Restore meshd.Daemon.Status
-		meshd.Daemon.TryContainer meshd.Standalone.AsLeader meshd.Standalone.ClusterStats meshd.Standalone.Journal
-		meshd.Standalone.Vault meshd.Standalone.VolumeProgress
-		meshd.Standalone.Lags meshd.Standalone.Members meshd.Standalone.Probe meshd.Standalone.Propose meshd.Standalone.Stats
-		meshd.Standalone.Enforcement meshd.Standalone.Revocations meshd.Standalone.Store meshd.Standalone.Watched meshd.Standalone.Without`)
-}
-
 // A program that uses the public packages must not have to import another one. An alias in a public package makes a type public.
 func TestPublicAPINamesNoInternalType(t *testing.T) {
 	objects := publicObjects(t)
@@ -50,11 +30,11 @@ func TestPublicAPINamesNoInternalType(t *testing.T) {
 		}
 	}
 	for name, internal := range api.leaks {
-		if !slices.Contains(exempt(), name) {
+		if !slices.Contains(Exempt(), name) {
 			t.Errorf("%s names the internal type %s", name, internal)
 		}
 	}
-	for _, name := range exempt() {
+	for _, name := range Exempt() {
 		if api.leaks[name] == "" {
 			t.Errorf("%s names no internal type: remove its exemption", name)
 		}
@@ -126,7 +106,7 @@ func (s surface) visit(name string, t types.Type) {
 func publicObjects(t *testing.T) (out []types.Object) {
 	t.Helper()
 	var paths []string
-	for _, folder := range publicPackages() {
+	for _, folder := range PublicPackages() {
 		paths = append(paths, module+"/"+folder)
 	}
 	list := exec.CommandContext(t.Context(), "go", append([]string{"list", "-export", "-f", "{{.Export}}"}, paths...)...)
