@@ -12,9 +12,9 @@ import (
 )
 
 var (
-	// fixedWord matches what a program may compare with, unless its field has prose for people.
-	fixedWord  = regexp.MustCompile(`^\w[\w./-]*( [\w./-]+){0,2}$`)
-	proseField = regexp.MustCompile(`^(Says|Advice|Err|Error|Message|Notes?|Problems?|Warnings?|Why)$`)
+	// fixedWord matches what a program may compare with, unless its field has prose or the name of a node.
+	fixedWord = regexp.MustCompile(`^\pL[\w./-]*( [\w./-]+){0,2}$`)
+	freeField = regexp.MustCompile(`^(Says|Advice|Err|Error|Message|Notes?|Problems?|Warnings?|Why|Hostname|Nodes?|NodeID|Peer)$`)
 )
 
 // body records the JSON of the values that e may have.
@@ -98,7 +98,7 @@ func (s *tree) field(path string, f *types.Var, tag string, outer []types.Type) 
 		if !strings.Contains(options, "omit") {
 			s.facts[path+" when empty"] = ""
 		}
-		if strings.HasSuffix(kind, "string") && !proseField.MatchString(f.Name()) {
+		if strings.HasSuffix(kind, "string") && !freeField.MatchString(f.Name()) {
 			s.words(path, f)
 		}
 	}
