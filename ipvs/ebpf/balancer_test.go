@@ -11,9 +11,12 @@ func TestConforms(t *testing.T) {
 	for _, mode := range []Mode{ModePacket, ModeSocket} {
 		t.Run(string(mode), func(t *testing.T) {
 			ipvstest.Conform(t, func(t *testing.T) func() ipvstest.Holder {
-				r := newRigIn(t, mode)
+				r, opened := newRigIn(t, mode), false
 				return func() ipvstest.Holder {
-					r.restart()
+					if opened {
+						r.restart()
+					}
+					opened = true
 					return r.b
 				}
 			})

@@ -267,7 +267,7 @@ func TestIngressWithoutFreePorts(t *testing.T) {
 }
 
 func TestMissingForwardingProgram(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(vipState(backend("10.1.0.2")))
 	for slot := uint32(4); slot < 8; slot++ {
 		if err := r.hooks.Delete(slot); err != nil {

@@ -44,7 +44,7 @@ func (r *rig) linkPin(hook string) string {
 
 // The first of the node's addresses determines where connections to 127.0.0.1 and ::1 go, but the map is unordered.
 func TestFirstAddressesAreReadBack(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	state := publishedState(nodeA, ipvs.TCP, backend(task))
 	state.NodeAddrs = nil
 	for i := range 20 {
@@ -59,7 +59,7 @@ func TestFirstAddressesAreReadBack(t *testing.T) {
 
 // Every change by another program is reported, and the next Set repairs it.
 func TestDamageIsReportedAndRepaired(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	state := publishedState(nodeA, ipvs.TCP, backend(task))
 	state.Services[0].Ejection = ipvs.Ejection{After: 5, Within: 30e9, First: 10e9, Longest: 60e9}
 	if got := r.damage(); len(got) != 0 {

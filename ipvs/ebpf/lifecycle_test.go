@@ -30,7 +30,7 @@ func (r *rig) hooked() int {
 }
 
 func TestNewChangesNothingBeforeSet(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	if n := r.hooked(); n != 0 {
 		t.Errorf("%d slots taken by New", n)
 	}
@@ -41,7 +41,7 @@ func TestNewChangesNothingBeforeSet(t *testing.T) {
 }
 
 func TestCloseAndRemove(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(publishedState(nodeA, ipvs.TCP, backend(task)))
 	if err := r.b.Close(); err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestCloseAndRemove(t *testing.T) {
 }
 
 func TestHooksReplaced(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(ipvs.State{})
 	if err := r.hooks.Unpin(); err != nil {
 		t.Fatal(err)
@@ -87,7 +87,7 @@ func TestMissingOverlay(t *testing.T) {
 
 // One of a connection's two entries may be evicted before the other.
 func TestEvictedReverseEntryIsRestored(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(vipState(backend("10.1.0.2")))
 	r.container(net1, tcp("10.1.0.9:40000", vip+":80", syn))
 	forget := func(direction byte) {
@@ -122,7 +122,7 @@ func TestEvictedReverseEntryIsRestored(t *testing.T) {
 
 // This measures Set with many services and backends. Run with -v to see the figures.
 func TestLargeState(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	const services, backends = 300, 60
 	s := ipvs.State{MeshVNI: mesh}
 	for i := range services {
@@ -162,7 +162,7 @@ func TestLargeState(t *testing.T) {
 
 // A service that cannot be written does not block writing other services or removing old ones.
 func TestErrorOfOneServiceDoesNotBlockOthers(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	at := func(vip string, backends ...ipvs.Backend) ipvs.Service {
 		return ipvs.Service{Key: ipvs.Key{VNI: net1, VIP: netip.MustParseAddr(vip)}, Backends: backends}
 	}
@@ -211,7 +211,7 @@ func TestErrorOfOneServiceDoesNotBlockOthers(t *testing.T) {
 
 // After a downgrade, the overlay looks for our programs in mesh_hooks.
 func TestProgramsAreInTheFormerArray(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	former, err := ebpf.NewMap(&ebpf.MapSpec{Type: ebpf.ProgramArray, KeySize: 4, ValueSize: 4, MaxEntries: 8})
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 
 // Set returns an error for a service that does not fit. A service that is already in the map keeps working and can be removed.
 func TestFullMapError(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(publishedState(nodeA, ipvs.TCP, backend(task)))
 	info, err := r.b.objects.Slots.Info()
 	if err != nil {

@@ -71,7 +71,7 @@ func (c *connections) goOn(what string) {
 }
 
 func TestConnectionsSurviveAnotherLayout(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(busyState("10.1.0.90"))
 	before := r.begin(20000, 20100)
 	former := filepath.Join(r.dir, "ipvs", layoutVersion)
@@ -96,7 +96,7 @@ func TestConnectionsSurviveAnotherLayout(t *testing.T) {
 
 // A different map size also counts as a different layout.
 func TestConnectionsSurviveAnotherSize(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(busyState())
 	before := r.begin(20000, 20100)
 	if err := r.b.Close(); err != nil {
@@ -113,7 +113,7 @@ func TestConnectionsSurviveAnotherSize(t *testing.T) {
 
 // Full maps grow, even twice in one Set, without affecting any connection.
 func TestConnectionsSurviveGrowth(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.b.Close()
 	r.backends = 8
 	r.start()
@@ -144,7 +144,7 @@ func TestConnectionsSurviveGrowth(t *testing.T) {
 
 // If a process dies before its programs are active, the old programs keep the connections. The next process takes them over.
 func TestInterruptedUpgrade(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(busyState())
 	before := r.begin(20000, 20010)
 	r.upgrade()
@@ -181,7 +181,7 @@ func (r *rig) takeSlots(s ipvs.State) {
 
 // During an upgrade, the old programs handle the connections that have not been copied yet.
 func TestFormerProgramsKeepTheirConnections(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	r.set(busyState())
 	before := r.begin(20000, 20010)
 	r.takeSlots(busyState())
@@ -202,7 +202,7 @@ func TestFormerProgramsKeepTheirConnections(t *testing.T) {
 // would treat it as a new connection from a port that is in use, and change its source port.
 func TestPortsStayWhileConnectionsAreMigrated(t *testing.T) {
 	const nodeC = "192.0.2.3"
-	r := newRig(t)
+	r := newOwnRig(t)
 	state := publishedState(nodeB, ipvs.TCP, backend(task))
 	r.set(state)
 	type connection struct{ via, from, seen string }
@@ -241,7 +241,7 @@ func TestPortsStayWhileConnectionsAreMigrated(t *testing.T) {
 
 // A reply that the task's node could not send directly returns through the entry node.
 func TestAnswersReturnWhileConnectionsAreMigrated(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	state := returnState(nodeA, ipvs.TCP, backend(task))
 	r.set(state)
 	const before, meanwhile = "198.51.100.7:40001", "198.51.100.7:40002"
@@ -255,7 +255,7 @@ func TestAnswersReturnWhileConnectionsAreMigrated(t *testing.T) {
 
 // Affinity applies from the first packet that the new programs see.
 func TestAffinityWhileConnectionsAreMigrated(t *testing.T) {
-	r := newRig(t)
+	r := newOwnRig(t)
 	state := vipState(backend("10.1.0.2"), backend("10.1.0.3"), backend("10.1.0.4"))
 	state.Services[0].Affinity = time.Hour
 	r.set(state)

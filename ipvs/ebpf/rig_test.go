@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/test/long"
 )
 
 // forwarded plus the slot number is what the stubs for the overlay's forwarding programs return.
@@ -31,8 +32,8 @@ type rig struct {
 	t           testing.TB
 	dir         string
 	b           *Balancer
-	hooks       *ebpf.Map
-	ifindex     uint32 // of the ingress interface
+	hooks       *ebpf.Map // only with newOwnRig
+	ifindex     uint32    // of the ingress interface
 	mode        Mode
 	connections uint32
 	backends    uint32 // initial capacity, or zero for the default
@@ -43,12 +44,13 @@ func newBPFFS(t testing.TB) string {
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: needs root for BPF")
 	}
+	long.SkipShort(t)
 	dir := t.TempDir()
 	if err := unix.Mount("bpf", dir, "bpf", 0, ""); err != nil {
 		t.Fatalf("mount bpffs: %v", err)
 	}
 	t.Cleanup(func() {
-		if err := unix.Unmount(dir, 0); err != nil {
+		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
 			t.Errorf("unmount bpffs: %v", err)
 		}
 	})
@@ -93,12 +95,13 @@ func newRigIn(t testing.TB, mode Mode) *rig {
 	return newRigOf(t, mode, 4096)
 }
 
-// newRigOf returns a rig that tracks the given number of connections.
-func newRigOf(t testing.TB, mode Mode, connections uint32) *rig {
+// newOwnRig returns a rig that no other test uses, for a test that replaces or removes programs, maps or pins.
+func newOwnRig(t testing.TB) *rig {
 	t.Helper()
 	dir := newBPFFS(t)
-	r := &rig{t: t, dir: dir, hooks: newHooks(t, dir), ifindex: 1, mode: mode, connections: connections}
+	r := &rig{t: t, dir: dir, hooks: newHooks(t, dir), ifindex: 1, mode: ModeAuto, connections: 4096}
 	r.start()
+	t.Cleanup(func() { r.b.Close() })
 	return r
 }
 
@@ -112,7 +115,6 @@ func (r *rig) start() {
 		r.t.Fatal(err)
 	}
 	r.b = b
-	r.t.Cleanup(func() { b.Close() })
 }
 
 // restart simulates a restart of the process.
