@@ -40,6 +40,7 @@ func newBehaving(t *testing.T, env ...string) *behaving {
 }
 
 func TestBehave(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []string{"socket", "packet"} {
 		t.Run(mode, func(t *testing.T) {
 			b := newBehaving(t, "DATAPLANE_TEST_MODE="+mode)
@@ -51,6 +52,7 @@ func TestBehave(t *testing.T) {
 // With IPVS, virtual IPs are balanced inside of containers. The node still balances published ports, and connections of containers that IPVS does not cover yet.
 // After a restart, a node may use another balancer.
 func TestVIPsByIPVS(t *testing.T) {
+	t.Parallel()
 	if err := lvs.Supported(); err != nil {
 		t.Skipf("SKIPPED: %v; make test-vm runs this test on kernels with IPVS", err)
 	}

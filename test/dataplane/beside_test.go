@@ -31,6 +31,7 @@ table ip nat {
 // A service is published both by meshd and by a Docker swarm on the same nodes. New connections go to meshd as soon as it has a backend, and to the Docker swarm
 // when it has none. Existing connections do not move.
 func TestPublishedPortBesideDockerSwarm(t *testing.T) {
+	t.Parallel()
 	for _, driver := range []overlay.Driver{overlay.DriverEBPF, overlay.DriverBridge} {
 		t.Run(string(driver), func(t *testing.T) {
 			l := newLab(t, "DATAPLANE_TEST_DRIVER="+string(driver))

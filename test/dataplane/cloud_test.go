@@ -13,6 +13,7 @@ import (
 // Machines behind the nodes' default route may have addresses in the subnet of an overlay network, even those of its containers and its
 // virtual IP. Only the containers on that network lose them.
 func TestOutsideAddressesInAnOverlaySubnet(t *testing.T) {
+	t.Parallel()
 	for _, driver := range []string{"ebpf", "bridge"} {
 		t.Run(driver, func(t *testing.T) {
 			l := newLab(t, "DATAPLANE_TEST_DRIVER="+driver)

@@ -5,12 +5,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -49,6 +52,9 @@ func TestMain(m *testing.M) {
 			os.Exit(1)
 		}
 		return
+	}
+	if n := runtime.NumCPU(); n > 1 { // labs mostly wait, but a single processor means an emulated machine
+		_ = flag.Set("test.parallel", strconv.Itoa(min(2*n, 8))) // a cgroup takes 64 programs of a kind
 	}
 	os.Exit(m.Run())
 }

@@ -29,6 +29,7 @@ func (l *lab) inTunnels() (packets int) {
 
 // Nodes on one link send each other the packets of published ports without the tunnel, for any client.
 func TestPublishedPortWithoutTunnel(t *testing.T) {
+	t.Parallel()
 	for name, env := range map[string]string{"tcx": "", "clsact": "DATAPLANE_TEST_NOTCX=1"} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t, "DATAPLANE_TEST_DIRECT=1", env)
@@ -81,6 +82,7 @@ func TestPublishedPortWithoutTunnel(t *testing.T) {
 
 // Frames from a peer reach only published ports. Frames from other machines reach nothing.
 func TestForgedFramesToPublishedPorts(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, "DATAPLANE_TEST_DIRECT=1")
 	l.transport = overlay.TransportDirect
 	c := l.task(l.nodes[0])

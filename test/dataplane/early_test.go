@@ -15,6 +15,7 @@ import (
 // A connected UDP socket reaches the current task of a published port, whatever happened to the port since the socket connected. Log drivers keep such a socket as long as
 // their container runs.
 func TestConnectedUDPSocketFollowsThePort(t *testing.T) {
+	t.Parallel()
 	eachDriver(t, func(t *testing.T, l *lab) {
 		l.dual = true
 		n := l.nodes[0]

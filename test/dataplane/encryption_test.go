@@ -17,6 +17,7 @@ const wireGuardPort = 51820
 
 // With an encrypted mesh network, data of connections to published ports is encrypted between the nodes.
 func TestEncryptedIngressShowsNothing(t *testing.T) {
+	t.Parallel()
 	for name, env := range map[string][]string{"tcx": nil, "clsact": {"DATAPLANE_TEST_NOTCX=1"}} {
 		t.Run(name, func(t *testing.T) {
 			l := newLab(t, env...)

@@ -23,6 +23,7 @@ const intruder = "198.0.2.1"
 // Without eBPF, answers also return to the node where the connection entered. Another node must not receive them by choosing a similar address or by forging
 // packets.
 func TestAnswersReturnToTheEntryNode(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, "DATAPLANE_TEST_DRIVER=bridge")
 	entry, home := l.nodes[0], l.nodes[1]
 	l.sh("ip", "-n", l.client, "addr", "add", intruder+"/32", "dev", "eth0")
@@ -64,6 +65,7 @@ func TestAnswersReturnToTheEntryNode(t *testing.T) {
 
 // A node reaches only the published ports of containers on other nodes, although the mesh network connects all of them.
 func TestOtherNodesReachOnlyPublishedPorts(t *testing.T) {
+	t.Parallel()
 	ways := map[string][]string{"tcx": {"DATAPLANE_TEST_MODE=socket"}, "clsact": {"DATAPLANE_TEST_NOTCX=1"}, "without programs": {"DATAPLANE_TEST_DRIVER=bridge"}}
 	if lvs.Supported() == nil {
 		ways["IPVS, without programs"] = []string{"DATAPLANE_TEST_DRIVER=bridge", "DATAPLANE_TEST_IPVS=1"}

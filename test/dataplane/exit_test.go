@@ -16,9 +16,10 @@ import (
 	"github.com/meshd/meshd/overlay/overlaytest"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
-var allExits = flag.Bool("exits.all", false, "test fixed outgoing addresses with all pairs of drivers")
+var allExits = flag.Bool("exits.all", long.Run(), "test fixed outgoing addresses with all pairs of drivers")
 
 // fixed are the addresses from which connections must come.
 var fixed = addrs("192.0.2.10", "2001:db8::10")
@@ -127,6 +128,7 @@ func (l *exitLab) leaksNothing(when string) {
 }
 
 func TestExits(t *testing.T) {
+	t.Parallel()
 	setups := []string{"ebpf bridge", "bridge ebpf"}
 	if *allExits {
 		setups = append(setups, "ebpf ebpf", "ebpf ebpf encrypted", "bridge bridge")

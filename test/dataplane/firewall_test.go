@@ -28,6 +28,7 @@ const closedByPolicy = "whatever is not accepted"
 // Rules of the host's packet filter also apply to published ports, in any table. A default policy does not, as with Docker. Tasks still see the client's address.
 // Open connections continue.
 func TestHostFirewallDecidesOnPublishedPorts(t *testing.T) {
+	t.Parallel()
 	l := newLab(t)
 	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
 	l.settle()
@@ -89,8 +90,7 @@ func firewalled(l *lab, what, ns, network, to string, through bool, seen string)
 }
 
 // The first datagram of a flow may be large and fragmented.
-func TestLargeFirstDatagrams(t *testing.T) {
-	l := newLab(t)
+func testLargeFirstDatagrams(t *testing.T, l *lab) {
 	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
 	l.serve(near.ns, taskPort)
 	l.serve(far.ns, taskPort)
@@ -110,5 +110,4 @@ func TestLargeFirstDatagrams(t *testing.T) {
 			s.Close()
 		}
 	}
-	l.blame()
 }

@@ -14,6 +14,7 @@ import (
 
 // Tasks whose networks are all internal answer clients of their published ports. They cannot connect to outside addresses or to published ports themselves.
 func TestInternalNetworkWithPublishedPorts(t *testing.T) {
+	t.Parallel()
 	for name, env := range map[string][]string{
 		"tcx, sockets":     {"DATAPLANE_TEST_MODE=socket"},
 		"clsact, packets":  {"DATAPLANE_TEST_NOTCX=1", "DATAPLANE_TEST_MODE=packet"},

@@ -14,6 +14,7 @@ import (
 // The host's IPsec policies apply to answers of published ports, as they do to packets of its processes. A policy that blocks packets to a client blocks its
 // answers. All others are sent through the kernel's output path.
 func TestIPsecPoliciesSeeAnswers(t *testing.T) {
+	t.Parallel()
 	for _, v6 := range []bool{false, true} {
 		t.Run(fmt.Sprintf("IPv6 %v", v6), func(t *testing.T) {
 			l := newLab(t)
@@ -73,6 +74,7 @@ func (l *lab) sealed(ns, own, other string) {
 
 // A client behind an IPsec tunnel reaches published ports. It accepts no answers outside of the tunnel.
 func TestPublishedPortThroughIPsec(t *testing.T) {
+	t.Parallel()
 	try := "ip xfrm state add src 192.0.2.1 dst 192.0.2.2 proto esp spi 1 mode tunnel aead 'rfc4106(gcm(aes))' 0x000102030405060708090a0b0c0d0e0f10111213 128"
 	if out, err := exec.Command("unshare", "--net", "sh", "-c", try).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: no ESP (%s); make test-vm runs this test on kernels with ESP", out)

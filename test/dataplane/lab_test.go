@@ -9,7 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -18,6 +20,7 @@ import (
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/wireguard"
+	"github.com/meshd/meshd/test/long"
 )
 
 const (
@@ -42,6 +45,11 @@ type lab struct {
 	nodes  []*node
 	tasks  []*task
 	env    []string
+	// owner is the test that created the lab. retired counts the containers of its finished subtests, see share.
+	owner   *testing.T
+	retired int
+	// pause is the time between the messages of a stream.
+	pause time.Duration
 	// out contains the tasks that are not backends.
 	out map[*task]bool
 	// spread may change the load balancing of the virtual IP.
@@ -83,7 +91,11 @@ type task struct {
 
 func newLab(t *testing.T, env ...string) *lab {
 	t.Helper()
-	return newMixedLab(t, [2][]string{}, env...)
+	l := newMixedLab(t, [2][]string{}, env...)
+	if !long.Run() {
+		l.pause = 2 * time.Millisecond
+	}
+	return l
 }
 
 // newMixedLab is like newLab, with further variables for each node.
@@ -92,7 +104,8 @@ func newMixedLab(t *testing.T, own [2][]string, env ...string) *lab {
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: needs root for network namespaces")
 	}
-	l := &lab{t: t, env: env, out: map[*task]bool{}}
+	skipSlow(t)
+	l := &lab{t: t, owner: t, env: env, out: map[*task]bool{}}
 	l.hub = l.namespace("hub")
 	l.sh("ip", "-n", l.hub, "link", "add", "br0", "type", "bridge")
 	l.sh("ip", "-n", l.hub, "link", "set", "br0", "up")
@@ -141,7 +154,7 @@ func (l *lab) task(n *node) *task {
 // taskOn is like task. Without user, the container is on the mesh network only.
 func (l *lab) taskOn(n *node, user bool) *task {
 	l.t.Helper()
-	i := byte(len(l.tasks) + 2)
+	i := byte(l.retired + len(l.tasks) + 2)
 	c := &task{ns: l.namespace("c"), node: n, mesh: netip.AddrFrom4([4]byte{10, 255, 0, i}), user: netip.AddrFrom4([4]byte{10, 0, 1, i})}
 	mesh := []netip.Prefix{netip.PrefixFrom(c.mesh, 16)}
 	if l.dual {
@@ -290,12 +303,14 @@ func (l *lab) blame() {
 	}
 }
 
+// namespaces counts the namespaces of all labs, for unique names.
+var namespaces atomic.Int64
+
 func (l *lab) namespace(kind string) string {
 	l.t.Helper()
-	l.seq++
-	ns := fmt.Sprintf("dp%d-%s%d", os.Getpid(), kind, l.seq)
+	ns := fmt.Sprintf("dp%d-%s%d", os.Getpid(), kind, namespaces.Add(1))
 	l.sh("ip", "netns", "add", ns)
-	l.t.Cleanup(func() { _ = exec.Command("ip", "netns", "del", ns).Run() })
+	l.owner.Cleanup(func() { _ = exec.Command("ip", "netns", "del", ns).Run() })
 	l.sh("ip", "-n", ns, "link", "set", "lo", "up")
 	return ns
 }

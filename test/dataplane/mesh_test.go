@@ -16,6 +16,7 @@ func (n *node) published() string { return fmt.Sprintf("%s:%d", n.addr, publishe
 
 // A published port answers on every node, wherever the tasks are. The task sees the client's own address.
 func TestPublishedPortShowsTheClient(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, l *lab) {
 		near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
 		l.settle()
@@ -37,6 +38,7 @@ func TestPublishedPortShowsTheClient(t *testing.T) {
 
 // The data path that a node chooses automatically must work on any kernel. make test-vm runs this test on old ones.
 func TestChosenDataPathWorks(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, "DATAPLANE_TEST_DRIVER=auto")
 	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
 	l.settle()
@@ -81,26 +83,22 @@ func allNodesAnswer(l *lab, near, far *task) {
 }
 
 // One client port is used for connections through both nodes at once, to a task on either of them.
-func TestPublishedPortSameClientPortThroughBothNodes(t *testing.T) {
-	for _, home := range []int{0, 1} {
-		t.Run(fmt.Sprintf("task on node %d", home+1), func(t *testing.T) {
-			l := newLab(t)
-			only := l.task(l.nodes[home])
-			l.settle()
-			l.serve(only.ns, taskPort)
-			for _, network := range []string{"tcp4", "udp4"} {
-				sameClientPort(l, network)
-			}
-			l.blame()
-		})
+func testSameClientPortThroughBothNodes(_ *testing.T, l *lab) {
+	for i, home := range l.nodes {
+		only := l.task(home)
+		l.only(only)
+		l.serve(only.ns, taskPort)
+		for _, network := range []string{"tcp4", "udp4"} {
+			sameClientPort(l, network, 62000+i) // above the ephemeral ports
+		}
 	}
 }
 
-func sameClientPort(l *lab, network string) {
+func sameClientPort(l *lab, network string, port int) {
 	l.t.Helper()
 	var sessions []*session
 	for _, n := range l.nodes {
-		s, err := dial(l.client, network, clientAddr+":45000", n.published())
+		s, err := dial(l.client, network, fmt.Sprint(clientAddr, ":", port), n.published())
 		if err != nil {
 			l.t.Fatalf("%s through %s: %v", network, n.addr, err)
 		}
@@ -120,45 +118,43 @@ func sameClientPort(l *lab, network string) {
 }
 
 // The node itself reaches published ports by its address and by loopback addresses.
-func TestPublishedPortFromTheNodeItself(t *testing.T) {
-	each(t, func(t *testing.T, l *lab) {
-		far := l.task(l.nodes[1])
-		near := l.task(l.nodes[0])
+func testPublishedPortFromTheNodeItself(t *testing.T, l *lab) {
+	far := l.task(l.nodes[1])
+	near := l.task(l.nodes[0])
+	l.settle()
+	l.serve(far.ns, taskPort)
+	l.serve(near.ns, taskPort)
+	for _, out := range []*task{near, far} {
+		l.out = map[*task]bool{out: true}
 		l.settle()
-		l.serve(far.ns, taskPort)
-		l.serve(near.ns, taskPort)
-		for _, out := range []*task{near, far} {
-			l.out = map[*task]bool{out: true}
-			l.settle()
-			for _, network := range []string{"tcp", "udp"} {
-				for to, peer := range map[string]string{
-					l.nodes[0].published():    l.nodes[0].published(),
-					"127.0.0.1:8080":          "127.0.0.1:8080",
-					"[::ffff:127.0.0.1]:8080": "127.0.0.1:8080",
-					"[::1]:8080":              "[::1]:8080",
-				} {
-					s, err := call(l.nodes[0].ns, network, to, 8000)
-					if err != nil {
-						t.Errorf("%s %s: %v", network, to, err)
-						continue
-					}
-					if s.seen.Addr() != l.nodes[0].addr || s.RemoteAddr().String() != peer {
-						t.Errorf("%s %s: the task sees %v, the client sees %v", network, to, s.seen, s.RemoteAddr())
-					}
+		for _, network := range []string{"tcp", "udp"} {
+			for to, peer := range map[string]string{
+				l.nodes[0].published():    l.nodes[0].published(),
+				"127.0.0.1:8080":          "127.0.0.1:8080",
+				"[::ffff:127.0.0.1]:8080": "127.0.0.1:8080",
+				"[::1]:8080":              "[::1]:8080",
+			} {
+				s, err := call(l.nodes[0].ns, network, to, 8000)
+				if err != nil {
+					t.Errorf("%s %s: %v", network, to, err)
+					continue
 				}
-				if err := unconnected(l.nodes[0].ns, "127.0.0.1:8080"); err != nil {
-					t.Errorf("sendto: %v", err)
+				if s.seen.Addr() != l.nodes[0].addr || s.RemoteAddr().String() != peer {
+					t.Errorf("%s %s: the task sees %v, the client sees %v", network, to, s.seen, s.RemoteAddr())
 				}
 			}
+			if err := unconnected(l.nodes[0].ns, "127.0.0.1:8080"); err != nil {
+				t.Errorf("sendto: %v", err)
+			}
 		}
-		s, err := call(l.nodes[1].ns, "tcp4", l.nodes[0].published(), 100)
-		if err != nil || s.seen.Addr() != l.nodes[1].addr {
-			t.Errorf("from the task's node through the other one: %+v, %v", s, err)
-		}
-		if _, err := call(far.ns, "tcp4", "127.0.0.1:8080", 1); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("published ports on a container's own loopback address: %v", err)
-		}
-	})
+	}
+	s, err := call(l.nodes[1].ns, "tcp4", l.nodes[0].published(), 100)
+	if err != nil || s.seen.Addr() != l.nodes[1].addr {
+		t.Errorf("from the task's node through the other one: %+v, %v", s, err)
+	}
+	if _, err := call(far.ns, "tcp4", "127.0.0.1:8080", 1); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("published ports on a container's own loopback address: %v", err)
+	}
 }
 
 // unconnected sends a datagram from an unconnected socket. The answer must come from the same address.
@@ -186,8 +182,7 @@ func unconnected(ns, to string) error {
 	return err
 }
 
-func TestPublishedPortFromContainers(t *testing.T) {
-	l := newLab(t)
+func testPublishedPortFromContainers(t *testing.T, l *lab) {
 	client, near, far := l.task(l.nodes[0]), l.task(l.nodes[0]), l.task(l.nodes[1])
 	l.settle()
 	for _, c := range []*task{client, near, far} {
@@ -206,11 +201,11 @@ func TestPublishedPortFromContainers(t *testing.T) {
 			}
 		}
 	}
-	l.blame()
 }
 
 // Published ports on loopback are balanced by the kernel, also while the daemon is not running.
 func TestLoopbackWithoutADaemon(t *testing.T) {
+	t.Parallel()
 	l := newLab(t)
 	far := l.task(l.nodes[1])
 	l.settle()
@@ -237,6 +232,7 @@ func TestLoopbackWithoutADaemon(t *testing.T) {
 
 // A node and its containers reach a task of that node through another node, although the connection returns with the node's own address.
 func TestPublishedPortLeadsBack(t *testing.T) {
+	t.Parallel()
 	l := newPolicyLab(t, policySetups()[0])
 	defer l.blame()
 	home, server := l.nodes[0], l.tasks[0]

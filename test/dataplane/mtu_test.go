@@ -25,6 +25,7 @@ const transfer = 2 << 20
 // Large transfers through published ports and virtual IPs succeed between machines with different MTUs without any configuration, although no router reports packets
 // that are too long.
 func TestMachinesOfDifferentMTU(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ client, entry, task int }{{9000, 1500, 9000}, {9000, 1280, 9000}} {
 		t.Run(fmt.Sprintf("client %d, entry %d, task's node %d", c.client, c.entry, c.task), func(t *testing.T) {
 			l := newLab(t)
@@ -59,6 +60,7 @@ func TestMachinesOfDifferentMTU(t *testing.T) {
 // If a task answers with datagrams that are too long for the client's link, its kernel learns the MTU and fragments them. TCP connections continue with shorter segments
 // than negotiated.
 func TestLongAnswersFitTheClientsLink(t *testing.T) {
+	t.Parallel()
 	for _, v6 := range []bool{false, true} {
 		t.Run(fmt.Sprintf("IPv6 %v", v6), func(t *testing.T) {
 			l := newLab(t)

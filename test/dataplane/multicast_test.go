@@ -30,6 +30,7 @@ type multicastLab struct {
 }
 
 func TestMulticast(t *testing.T) {
+	t.Parallel()
 	l := newMulticastLab(t)
 	defer l.blame()
 	t.Log("without the option")

@@ -58,6 +58,7 @@ func lookUpName(c *task, name string, limit time.Duration) (out []string, err er
 
 // The kernel answers queries that are repeated, with the resolver's newest answer, and stops when the resolver ends.
 func TestKernelAnswersRepeatedQueries(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, l *lab) {
 		l.resolver = 7953
 		c := l.task(l.nodes[0])

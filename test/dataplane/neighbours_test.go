@@ -58,6 +58,7 @@ func (l *lab) neighbour(n *node, bridge string, i byte) neighbour {
 // Tasks and their neighbours on bridges reach each other, whether or not bridges call the packet filter. The first node's own link
 // is a bridge too, as on a host of virtual machines.
 func TestNeighbours(t *testing.T) {
+	t.Parallel()
 	if _, err := os.Stat("/proc/sys/net/bridge"); err != nil {
 		t.Skip("SKIPPED: needs the module br_netfilter")
 	}

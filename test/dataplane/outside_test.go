@@ -12,6 +12,7 @@ import (
 // Only containers on a network may reach it. Packets from a machine on the nodes' link, or from a container on a bridge of the engine, must not reach tasks by
 // virtual IP or by their own addresses, though the node would route them.
 func TestNetworksAreIsolated(t *testing.T) {
+	t.Parallel()
 	for _, driver := range []string{"ebpf", "bridge"} {
 		t.Run(driver, func(t *testing.T) {
 			l := newLab(t, "DATAPLANE_TEST_DRIVER="+driver)

@@ -13,12 +13,13 @@ import (
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/policytest"
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 var (
 	policySeed  = flag.Uint64("policy.seed", 1, "the first seed of TestPolicy")
 	policySeeds = flag.Uint64("policy.seeds", 4, "the number of random states for each setup of TestPolicy")
-	policyAll   = flag.Bool("policy.all", false, "run TestPolicy with more combinations of drivers and transports")
+	policyAll   = flag.Bool("policy.all", long.Run(), "run TestPolicy with more combinations of drivers and transports")
 )
 
 func policySetups() []policySetup {
@@ -45,6 +46,7 @@ func policySetups() []policySetup {
 
 // The filters of both drivers treat real packets as policy.Decide says, and keep the other promises of policy.Filter.
 func TestPolicy(t *testing.T) {
+	t.Parallel()
 	for i, setup := range policySetups() {
 		t.Run(setup.name, func(t *testing.T) {
 			l := newPolicyLab(t, setup)

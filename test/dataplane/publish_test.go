@@ -53,33 +53,31 @@ func (l *lab) publishOn(addrs ...string) {
 	l.settle()
 }
 
-func TestPublishedOnChosenAddresses(t *testing.T) {
-	each(t, func(t *testing.T, l *lab) {
-		far := l.task(l.nodes[1])
-		l.secondLink()
-		l.publishOn()
-		l.serve(far.ns, taskPort)
-		eventually.True(l.t, "published ports are open on the second device", func() bool {
-			s, err := call(l.client, "tcp4", secondNode+":8080", 1)
-			return err == nil && s.seen.Addr() == netip.MustParseAddr(secondClient)
-		})
-		const first = "192.0.2.1"
-		for _, c := range []struct {
-			on             []string
-			outside, local []string // the addresses on which the client and the node itself get an answer
-		}{
-			{nil, []string{first, secondNode}, []string{first, secondNode, "127.0.0.1", "::1"}},
-			{[]string{secondNode}, []string{secondNode}, []string{secondNode}},
-			{[]string{first, "127.0.0.1"}, []string{first}, []string{first, secondNode, "127.0.0.1", "::1"}},
-			{[]string{"127.0.0.1"}, nil, []string{first, secondNode, "127.0.0.1", "::1"}},
-		} {
-			l.publishOn(c.on...)
-			for _, network := range []string{"tcp", "udp"} {
-				answersAt(l, fmt.Sprintf("%s on %v", network, c.on), l.client, network, []string{first, secondNode}, c.outside)
-				answersAt(l, fmt.Sprintf("%s on %v", network, c.on), l.nodes[0].ns, network, []string{first, secondNode, "127.0.0.1", "::1"}, c.local)
-			}
-		}
+func testPublishedOnChosenAddresses(t *testing.T, l *lab) {
+	far := l.task(l.nodes[1])
+	l.secondLink()
+	l.publishOn()
+	l.serve(far.ns, taskPort)
+	eventually.True(l.t, "published ports are open on the second device", func() bool {
+		s, err := call(l.client, "tcp4", secondNode+":8080", 1)
+		return err == nil && s.seen.Addr() == netip.MustParseAddr(secondClient)
 	})
+	const first = "192.0.2.1"
+	for _, c := range []struct {
+		on             []string
+		outside, local []string // the addresses on which the client and the node itself get an answer
+	}{
+		{nil, []string{first, secondNode}, []string{first, secondNode, "127.0.0.1", "::1"}},
+		{[]string{secondNode}, []string{secondNode}, []string{secondNode}},
+		{[]string{first, "127.0.0.1"}, []string{first}, []string{first, secondNode, "127.0.0.1", "::1"}},
+		{[]string{"127.0.0.1"}, nil, []string{first, secondNode, "127.0.0.1", "::1"}},
+	} {
+		l.publishOn(c.on...)
+		for _, network := range []string{"tcp", "udp"} {
+			answersAt(l, fmt.Sprintf("%s on %v", network, c.on), l.client, network, []string{first, secondNode}, c.outside)
+			answersAt(l, fmt.Sprintf("%s on %v", network, c.on), l.nodes[0].ns, network, []string{first, secondNode, "127.0.0.1", "::1"}, c.local)
+		}
+	}
 }
 
 // answersAt calls all addresses. Those in want must answer, and the others must refuse.
@@ -98,8 +96,7 @@ func answersAt(l *lab, what, ns, network string, all, want []string) {
 }
 
 // A node without a task refuses connections, so that an external load balancer removes it.
-func TestPublishedForLocalTasksOnly(t *testing.T) {
-	l := newLab(t)
+func testPublishedForLocalTasksOnly(t *testing.T, l *lab) {
 	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
 	l.serve(near.ns, taskPort)
 	l.serve(far.ns, taskPort)
@@ -132,7 +129,6 @@ func TestPublishedForLocalTasksOnly(t *testing.T) {
 			t.Errorf("%s through the other: %v", network, err)
 		}
 	}
-	l.blame()
 }
 
 // plain starts a container as the engine does on its own bridge, with masquerading.
@@ -155,40 +151,38 @@ func (l *lab) plain(n *node) string {
 
 // A container on the engine's bridge reaches published ports on every address of every node. The task sees the container's address, or the node's if the engine
 // masquerades it.
-func TestPublishedPortFromPlainContainers(t *testing.T) {
-	each(t, func(t *testing.T, l *lab) {
-		near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
-		l.serve(near.ns, taskPort)
-		l.serve(far.ns, taskPort)
-		bridge := netip.MustParseAddr("172.17.0.1")
-		l.change = func(n *node, s *ipvs.State) {
-			if n == l.nodes[0] {
-				s.NodeAddrs = append(s.NodeAddrs, bridge)
-			}
+func testPublishedPortFromPlainContainers(t *testing.T, l *lab) {
+	near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
+	l.serve(near.ns, taskPort)
+	l.serve(far.ns, taskPort)
+	bridge := netip.MustParseAddr("172.17.0.1")
+	l.change = func(n *node, s *ipvs.State) {
+		if n == l.nodes[0] {
+			s.NodeAddrs = append(s.NodeAddrs, bridge)
 		}
-		plain := l.plain(l.nodes[0])
+	}
+	plain := l.plain(l.nodes[0])
+	l.settle()
+	eventually.True(l.t, "published ports are open on the bridge", func() bool {
+		_, err := call(plain, "tcp4", l.nodes[0].published(), 1)
+		return err == nil
+	})
+	own := netip.MustParseAddr("172.17.0.2")
+	for _, only := range []*task{near, far} {
+		l.out = map[*task]bool{near: true, far: true}
+		delete(l.out, only)
 		l.settle()
-		eventually.True(l.t, "published ports are open on the bridge", func() bool {
-			_, err := call(plain, "tcp4", l.nodes[0].published(), 1)
-			return err == nil
-		})
-		own := netip.MustParseAddr("172.17.0.2")
-		for _, only := range []*task{near, far} {
-			l.out = map[*task]bool{near: true, far: true}
-			delete(l.out, only)
-			l.settle()
-			for _, network := range []string{"tcp4", "udp4"} {
-				for to, seen := range map[netip.Addr]netip.Addr{l.nodes[0].addr: own, bridge: own, l.nodes[1].addr: l.nodes[0].addr} {
-					s, err := call(plain, network, netip.AddrPortFrom(to, published).String(), 5000)
-					if err != nil || s.server != only.ns || s.seen.Addr() != seen {
-						t.Errorf("%s to %s for %s: %+v, %v; want the client %s", network, to, only.mesh, s, err, seen)
-					}
+		for _, network := range []string{"tcp4", "udp4"} {
+			for to, seen := range map[netip.Addr]netip.Addr{l.nodes[0].addr: own, bridge: own, l.nodes[1].addr: l.nodes[0].addr} {
+				s, err := call(plain, network, netip.AddrPortFrom(to, published).String(), 5000)
+				if err != nil || s.server != only.ns || s.seen.Addr() != seen {
+					t.Errorf("%s to %s for %s: %+v, %v; want the client %s", network, to, only.mesh, s, err, seen)
 				}
 			}
 		}
-		s, err := call(l.nodes[0].ns, "tcp4", netip.AddrPortFrom(bridge, published).String(), 100)
-		if err != nil || s.seen.Addr() != l.nodes[0].addr { // the engine's rule also masquerades the bridge's address on lo
-			t.Errorf("from the node itself to the bridge's address: %+v, %v", s, err)
-		}
-	})
+	}
+	s, err := call(l.nodes[0].ns, "tcp4", netip.AddrPortFrom(bridge, published).String(), 100)
+	if err != nil || s.seen.Addr() != l.nodes[0].addr { // the engine's rule also masquerades the bridge's address on lo
+		t.Errorf("from the node itself to the bridge's address: %+v, %v", s, err)
+	}
 }

@@ -36,6 +36,7 @@ func (l *lab) awaitUplink(node netip.Addr) {
 // Answers follow the node's current routes and rules, not the path of the connection's first packet. The test changes them during open connections: with a rule for
 // the node's address, with another route, and with another uplink after a failure.
 func TestAnswersFollowTheRoutes(t *testing.T) {
+	t.Parallel()
 	for _, v6 := range []bool{false, true} {
 		t.Run(fmt.Sprintf("IPv6 %v", v6), func(t *testing.T) { testAnswersFollowTheRoutes(t, v6) })
 	}

@@ -52,6 +52,7 @@ func (l *lab) connected(ns string, to netip.AddrPort) int {
 }
 
 func TestSocketsConnectDirectlyToBackends(t *testing.T) {
+	t.Parallel()
 	for mode, want := range map[string]bool{"socket": true, "auto": true, "packet": false} {
 		t.Run(mode, func(t *testing.T) {
 			l := newLab(t, "DATAPLANE_TEST_MODE="+mode)
@@ -161,6 +162,7 @@ func datagrams(l *lab, client, first *task) {
 
 // If the socket itself is connected to a backend, the connection is reset when the backend is removed, as without that optimization.
 func TestSocketIsResetWithItsBackend(t *testing.T) {
+	t.Parallel()
 	l := newLab(t, "DATAPLANE_TEST_MODE=socket")
 	client, far := l.task(l.nodes[0]), l.task(l.nodes[1])
 	l.out[client] = true

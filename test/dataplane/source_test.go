@@ -65,6 +65,7 @@ func (l *lab) encryptUserNetwork() {
 
 // Both nodes advertise an address that their routes do not choose as the source.
 func TestFloatingAdvertisedAddress(t *testing.T) {
+	t.Parallel()
 	for name, floating := range map[string][2]string{"IPv4": {"203.0.113.1", "203.0.113.2"}, "IPv6": {"2001:db8:f::1", "2001:db8:f::2"}} {
 		t.Run(name, func(t *testing.T) {
 			eachDriver(t, func(t *testing.T, l *lab) {
@@ -106,6 +107,7 @@ func TestFloatingAdvertisedAddress(t *testing.T) {
 
 // The second node advertises an address that is on none of its interfaces. A router translates it.
 func TestAdvertisedAddressBehindNAT(t *testing.T) {
+	t.Parallel()
 	eachDriver(t, func(t *testing.T, l *lab) {
 		const private = "172.31.0.2"
 		hidden, router := l.nodes[1], l.namespace("router")

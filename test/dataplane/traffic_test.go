@@ -204,7 +204,7 @@ func (l *lab) stream(ns, network, to string) *stream {
 			select {
 			case <-st.stop:
 				return
-			default:
+			case <-time.After(l.pause):
 			}
 			if st.err = s.echo(network, 32); st.err != nil {
 				st.failed.Add(1)

@@ -23,6 +23,7 @@ func each(t *testing.T, test func(t *testing.T, l *lab)) {
 }
 
 func TestVIP(t *testing.T) {
+	t.Parallel()
 	each(t, func(t *testing.T, l *lab) {
 		client := l.task(l.nodes[0])
 		near, far := l.task(l.nodes[0]), l.task(l.nodes[1])
@@ -98,24 +99,23 @@ func vipSpreads(l *lab, client, near, far *task) {
 	l.check(err)
 }
 
-func TestVIPHairpin(t *testing.T) {
-	each(t, func(t *testing.T, l *lab) {
-		only := l.task(l.nodes[0])
-		l.settle()
-		l.serve(only.ns, taskPort)
-		for _, network := range []string{"tcp4", "udp4"} {
-			for _, size := range []int{16, 8000} {
-				s, err := call(only.ns, network, fmt.Sprintf("%s:%d", vip, taskPort), size)
-				// With translation in the socket, the connection does not leave the container.
-				if err != nil || s.server != only.ns || (s.seen.Addr().String() != vip && s.seen.Addr() != only.user) {
-					t.Errorf("%s: %+v, %v", network, s, err)
-				}
+func testVIPHairpin(t *testing.T, l *lab) {
+	only := l.task(l.nodes[0])
+	l.settle()
+	l.serve(only.ns, taskPort)
+	for _, network := range []string{"tcp4", "udp4"} {
+		for _, size := range []int{16, 8000} {
+			s, err := call(only.ns, network, fmt.Sprintf("%s:%d", vip, taskPort), size)
+			// With translation in the socket, the connection does not leave the container.
+			if err != nil || s.server != only.ns || (s.seen.Addr().String() != vip && s.seen.Addr() != only.user) {
+				t.Errorf("%s: %+v, %v", network, s, err)
 			}
 		}
-	})
+	}
 }
 
 func TestVIPConnectionsOutliveProcessAndDraining(t *testing.T) {
+	t.Parallel()
 	l := newLab(t)
 	client := l.task(l.nodes[0])
 	l.out[client] = true
@@ -168,8 +168,7 @@ func TestVIPConnectionsOutliveProcessAndDraining(t *testing.T) {
 }
 
 // If a task does not listen on the port, its refusal reaches clients of the virtual IP and of the published port.
-func TestClosedPortsAreRefusedByTheTask(t *testing.T) {
-	l := newLab(t)
+func testClosedPortsAreRefusedByTheTask(t *testing.T, l *lab) {
 	client := l.task(l.nodes[0])
 	only := l.task(l.nodes[1])
 	for _, home := range []*task{only, l.task(l.nodes[0])} {
@@ -189,5 +188,4 @@ func TestClosedPortsAreRefusedByTheTask(t *testing.T) {
 			}
 		}
 	}
-	l.blame()
 }

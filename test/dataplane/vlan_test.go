@@ -35,6 +35,7 @@ func (l *lab) onVLAN(id byte, bridged bool) netip.Addr {
 
 // Published ports answer on a node's VLAN addresses, whether network cards or kernels tag the frames.
 func TestPublishedPortOnVLANs(t *testing.T) {
+	t.Parallel()
 	try := "ip link add eth0 type dummy && ip link add link eth0 name eth0.9 type vlan id 9"
 	if out, err := exec.Command("unshare", "--net", "sh", "-c", try).CombinedOutput(); err != nil {
 		t.Skipf("SKIPPED: no VLANs (%s); make test-vm runs this test on kernels with VLANs", out)

@@ -163,11 +163,13 @@ func (l *lab) serves(c *task, ns string, from, to netip.Addr) {
 }
 
 func TestPublishedPortThroughVPN(t *testing.T) {
+	t.Parallel()
 	eachDriver(t, func(t *testing.T, l *lab) { testPublishedPortThroughVPN(t, l, "tun") }, "DATAPLANE_TEST_DIRECT=1")
 }
 
 // The same with the kernel's own tunnels.
 func TestPublishedPortThroughIPTunnels(t *testing.T) {
+	t.Parallel()
 	for kind := range vpnKinds {
 		t.Run(kind, func(t *testing.T) {
 			if out, err := exec.Command("unshare", "--net", "ip", "link", "add", vpnDevice, "type", kind, "external").CombinedOutput(); err != nil {
@@ -248,6 +250,7 @@ func (l *lab) bridge() bool { return strings.Contains(strings.Join(l.env, " "), 
 
 // The nodes reach each other only through a VPN, whose routes appear after the overlay has started.
 func TestVPNBetweenNodes(t *testing.T) {
+	t.Parallel()
 	eachDriver(t, func(t *testing.T, l *lab) {
 		l.dual, l.transport = true, overlay.TransportDirect
 		a, b := vpnEndOf(l.nodes[0].ns, "", 1), vpnEndOf(l.nodes[1].ns, "", 2)
