@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 // stream sends small datagrams from one container to another's echo server until stopped, and counts those
@@ -45,13 +46,17 @@ func (s *stream) run(c net.Conn) {
 			}
 		}
 	}
+	pause := time.Millisecond
+	if long.Run() {
+		pause = 0 // finds shorter outages, but keeps a processor busy
+	}
 	for {
 		select {
 		case <-s.stop:
 			await(patience)
 			s.lost.Store(unanswered)
 			return
-		default:
+		case <-time.After(pause):
 		}
 		s.sent.Add(1)
 		unanswered++
@@ -111,7 +116,6 @@ func TestTrafficDuringRestart(t *testing.T) {
 }
 
 func TestAttachBeforeFirstState(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testAttachBeforeFirstState)
 }
 

@@ -20,7 +20,6 @@ func (n *node) iptables(args string) (out string) {
 }
 
 func TestDockerUserRules(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testContainersReachTheWorldThroughDockersFirewall)
 }
 

@@ -31,7 +31,6 @@ func (l *lab) privateLink(n *node) (addrs []string) {
 }
 
 func TestNodeDoesNotBecomeARouter(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
 		l := newLab(t, 1, env...)
 		n := l.nodes[0]

@@ -12,7 +12,6 @@ import (
 
 // A redundant change would wake the watcher, which would repeat the change.
 func TestIdleNodeChangesNothing(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testIdleNodeChangesNothing)
 }
 

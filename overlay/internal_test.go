@@ -43,7 +43,6 @@ func (l *lab) unreachable(ns string, addrs ...string) {
 }
 
 func TestInternalNetworks(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testInternalNetworks)
 }
 
@@ -92,7 +91,6 @@ func testInternalNetworks(t *testing.T, d Driver, env ...string) {
 // A restart must not open external access, either for existing containers or for those that start before the
 // first state.
 func TestInternalNetworksDuringRestart(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testInternalNetworksDuringRestart)
 }
 
@@ -129,7 +127,6 @@ func testInternalNetworksDuringRestart(t *testing.T, d Driver, env ...string) {
 
 // A container may delete its interface on the internal network. The delay before it is restored grows each time.
 func TestInternalNetworkWithoutInterface(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
 		l := newLab(t, 1, env...)
 		l.internal = map[uint32]bool{userNetwork(2).VNI: true}
@@ -190,7 +187,6 @@ func TestIsolate(t *testing.T) {
 // An ICMP error may quote a connection that its sender is not part of. On internal networks it must not carry data to the other end of such a
 // connection.
 func TestInternalNetworksWithForgedErrors(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, d Driver, env ...string) {
 		l := newLab(t, 1, env...)
 		l.internal = map[uint32]bool{userNetwork(2).VNI: true}

@@ -79,7 +79,6 @@ func (r receiver) comes(l *lab, send func()) {
 // Tunnelled packets are accepted from nodes only: not from a machine outside, and not from a container, whose
 // packets leave with its node's address.
 func TestForgedTunnelPackets(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testTunnelledPacketsAreTakenFromNodesOnly)
 }
 
@@ -249,7 +248,6 @@ func TestTaggedFrames(t *testing.T) {
 // An ICMP error belongs to the connection that it quotes. It must come from a container that could be the
 // connection's other end.
 func TestForgedICMPErrors(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, d Driver, env ...string) {
 		l := newLab(t, 1, env...)
 		n := l.nodes[0]
@@ -331,7 +329,6 @@ func (l *lab) injectFrame(ns string, frame []byte) {
 // Through the tunnel, a node reaches containers of another node, but no process of the node itself: the mesh network's gateway
 // is an address of each node. The other node's firewall may have rules for the devices on which machines reach it.
 func TestTunnelLeadsToContainersOnly(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
 		l := newLab(t, 2, env...)
 		a := l.nodes[0].container().process().join(userNetwork(1), "10.0.1.2", "fd00:0:0:1::2").join(meshNetwork(), "10.255.0.2", "fd00:255::2")
@@ -351,7 +348,6 @@ func TestTunnelLeadsToContainersOnly(t *testing.T) {
 
 // No external machine can reach a container on the mesh network, even with packets that connection tracking finds invalid.
 func TestInvalidPacketsFromOutside(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
 		l := newLab(t, 1, env...)
 		n := l.nodes[0]

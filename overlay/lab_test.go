@@ -63,7 +63,7 @@ func TestMain(m *testing.M) {
 }
 
 // labsPerProcessor is how many tests run at the same time. They mostly wait.
-const labsPerProcessor = 2
+const labsPerProcessor = 4
 
 // inParallel has the names of the tests that called parallel.
 var inParallel sync.Map
@@ -90,6 +90,7 @@ func everyWay() map[string][]string {
 // onEachDriver runs a test with both drivers.
 func onEachDriver(t *testing.T, test func(t *testing.T, d Driver, env ...string)) {
 	t.Helper()
+	parallel(t)
 	t.Run("ebpf", func(t *testing.T) { test(t, DriverEBPF) })
 	t.Run("bridge", func(t *testing.T) { test(t, DriverBridge, onBridge) })
 }
@@ -240,6 +241,7 @@ func newLabOn(t *testing.T, six bool, nodes int, env ...string) *lab {
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: needs root for network namespaces")
 	}
+	skipSlow(t)
 	parallel(t)
 	l := &lab{t: t, six: six, number: labs.Add(1)}
 	l.hub = l.namespace("hub")

@@ -97,7 +97,6 @@ func (c *container) hasMTU(mtu int) bool {
 const transfer = 10 << 20
 
 func TestUnderlayMTU(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testUnderlayMTU)
 }
 

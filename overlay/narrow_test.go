@@ -13,7 +13,6 @@ import (
 // All containers of a node have the MTU of its narrowest path to another node. Routers report it by ICMP, and
 // containers must not be able to.
 func TestForgedPathMTU(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, d Driver, env ...string) {
 		l := newLab(t, 2, append(env, "OVERLAY_TEST_NODIRECT=1")...)
 		a := l.nodes[0].container().process().join(userNetwork(1), "10.0.1.2").join(meshNetwork(), "10.255.0.2")

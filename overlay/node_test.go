@@ -73,7 +73,6 @@ func (l *lab) stateOf(n *node, containers []*container) State {
 
 // Any node can announce an address that a route on other nodes prohibits.
 func TestUnreachablePeer(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
 		l := newLab(t, 2, env...)
 		for i, kind := range []string{"prohibit", "blackhole", "unreachable"} {
@@ -196,7 +195,6 @@ func testForgedSources(t *testing.T, d Driver, env ...string) {
 }
 
 func TestUnknownPeer(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testTunnelTakesPacketsFromPeersOnly)
 }
 
@@ -219,7 +217,6 @@ func testTunnelTakesPacketsFromPeersOnly(t *testing.T, d Driver, env ...string) 
 }
 
 func TestMeshNetwork(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testMeshNetwork)
 }
 
@@ -261,7 +258,6 @@ func testMeshNetwork(t *testing.T, d Driver, env ...string) {
 }
 
 func TestDetach(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testDetach)
 }
 
@@ -344,7 +340,6 @@ func TestEmptyStateRemovesEverything(t *testing.T) {
 
 // A machine outside may have an address in the subnet of a network, even that of a container. Only containers on that network lose it.
 func TestOutsideAddressInASubnet(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
 		l := newLab(t, 1, env...)
 		n := l.nodes[0]

@@ -13,7 +13,6 @@ const closedFirewall = `table inet own { chain input { type filter hook input pr
 	ct state established,related accept; iif lo accept; meta l4proto { icmp, ipv6-icmp } accept; }; }`
 
 func TestPortsOpenForNodesOnly(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, func(t *testing.T, _ Driver, env ...string) {
 		l := newLab(t, 2, env...)
 		n, peer := l.nodes[0], l.nodes[1]

@@ -22,7 +22,6 @@ func (l *lab) addressed(containers ...*container) {
 }
 
 func TestContainersReachEachOtherByIPv6(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testContainersReachEachOtherByIPv6)
 }
 
@@ -66,7 +65,6 @@ func testContainersReachEachOtherByIPv6(t *testing.T, d Driver, env ...string) {
 }
 
 func TestIPv6UnderlaysCarryLargeTransfers(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testIPv6UnderlaysCarryLargeTransfers)
 }
 
@@ -147,7 +145,6 @@ func testForgedIPv6Sources(t *testing.T, d Driver, env ...string) {
 }
 
 func TestMeshNetworkEgressByIPv6(t *testing.T) {
-	parallel(t)
 	onEachDriver(t, testMeshNetworkEgressByIPv6)
 }
 
