@@ -140,6 +140,7 @@ func TestAcceptNeedsLockAndLeadership(t *testing.T) {
 	g := r.give(Append)
 	b := backupOf(r.upload(g, "snapshots", g.master.seal("x")), "")
 	next := rig{New(r.cfg), t, r.target}
+	next.secret.cost = r.secret.cost
 	r.cfg.Confirm = func(context.Context) error { return errors.New("deposed") }
 	wantError(t, g.Accept(t.Context(), b), "deposed")
 	next.give(pruning) // the lock of the former leader is no obstacle

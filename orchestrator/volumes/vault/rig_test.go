@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/volumes/restic/restictest"
 	"github.com/meshd/meshd/orchestrator/volumes/retention"
+	"github.com/meshd/meshd/test/long"
 )
 
 const (
@@ -54,7 +55,12 @@ func newCluster(t testing.TB) *Vault {
 	c := &store.Cluster{}
 	c.ID, c.Level = store.NewID(), store.LevelKinds
 	storetest.Create(t, s, p, c)
-	return New(Config{NodeID: "leader", Store: s, Proposer: p, Confirm: context.Cause, Restic: restictest.Program(t), Log: slog.New(slog.DiscardHandler)})
+	v := New(Config{NodeID: "leader", Store: s, Proposer: p, Confirm: context.Cause, Restic: restictest.Program(t), Log: slog.New(slog.DiscardHandler)})
+	if v.secret.cost != chosenCost {
+		t.Fatalf("scrypt has the cost %d, want %d", v.secret.cost, chosenCost)
+	}
+	v.secret.cost = long.Size(randomCost, chosenCost)
+	return v
 }
 
 func newRig(t testing.TB, target store.BackupTarget) rig {
@@ -112,6 +118,7 @@ func (r rig) backUp() (id, content string) {
 }
 
 func (r rig) save(content string) (id string) {
+	long.SkipShort(r.t)
 	g := r.give(Append)
 	defer g.Close()
 	file := filepath.Join(r.t.TempDir(), "file")

@@ -56,14 +56,14 @@ type Vault struct {
 	lists map[string]map[string]entry
 
 	stretching sync.Mutex
-	// secret caches the key for the ID and the password in secretOf.
+	// secret caches the key for the ID and the password in secretOf. The next key has the same cost.
 	secret   passwordKey
 	secretOf [2]string
 }
 
 // New returns a Vault.
 func New(cfg Config) *Vault {
-	return &Vault{cfg: cfg, large: semaphore.NewWeighted(maxFile), grants: map[string]*Grant{}, lists: map[string]map[string]entry{}}
+	return &Vault{cfg: cfg, secret: passwordKey{cost: chosenCost}, large: semaphore.NewWeighted(maxFile), grants: map[string]*Grant{}, lists: map[string]map[string]entry{}}
 }
 
 // target is an open target.
@@ -116,7 +116,7 @@ func (v *Vault) keyOf(t target) passwordKey {
 	v.stretching.Lock()
 	defer v.stretching.Unlock()
 	if of := [2]string{t.ID, t.Password}; of != v.secretOf {
-		v.secret, v.secretOf = stretch(t.Password, t.ID, chosenCost), of
+		v.secret, v.secretOf = stretch(t.Password, t.ID, v.secret.cost), of
 	}
 	return v.secret
 }
