@@ -18,10 +18,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/test/long"
 )
 
 var (
-	linearSeeds = flag.Uint64("linear.seeds", 3, "how many histories are checked, from -sim.seed on")
+	linearSeeds = flag.Uint64("linear.seeds", long.Size[uint64](1, 3), "how many histories are checked, from -sim.seed on")
 	linearCalls = flag.Int("linear.calls", 60, "requests of each client in a history")
 )
 

@@ -18,10 +18,11 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/long"
 )
 
 var (
-	operatorSeeds = flag.Uint64("operator.seeds", 3, "number of simulations with a tired operator")
+	operatorSeeds = flag.Uint64("operator.seeds", long.Size[uint64](1, 3), "number of simulations with a tired operator")
 	operatorSteps = flag.Int("operator.steps", 25, "random steps of the operator in each simulation")
 )
 

@@ -18,11 +18,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 var (
 	simSeed  = flag.Uint64("sim.seed", 1, "first seed of the simulations")
-	simSeeds = flag.Uint64("sim.seeds", 2, "number of simulations, each with the next seed")
+	simSeeds = flag.Uint64("sim.seeds", long.Size[uint64](1, 2), "number of simulations, each with the next seed")
 	simSteps = flag.Int("sim.steps", 120, "random steps of each simulation")
 )
 

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/long"
 )
 
 // replica is the state that a node has after its messages.
@@ -67,10 +68,7 @@ func networkText(t *testing.T, n protocol.Network) string {
 // current state.
 func TestRevisions(t *testing.T) {
 	const node = "n1"
-	steps := 400
-	if testing.Short() {
-		steps = 100
-	}
+	steps := long.Size(100, 400)
 	w := newTestCluster(t)
 	d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
 	a := connect(t, d, node)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/long"
 )
 
 func TestNetworksOfNodes(t *testing.T) {
@@ -144,7 +145,7 @@ func TestChangeSetIsComplete(t *testing.T) {
 	nodes := []string{"n1", "n2", "n3"}
 	sessions, replicas := map[string]*session{}, map[string]*replica{}
 	deltas, snapshots := 0, 0
-	for step := range 3000 {
+	for step := range long.Size(1000, 3000) {
 		w.change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
 		commit := <-watcher.C
 		changes := newChangeSet()

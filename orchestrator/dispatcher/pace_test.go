@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 // A node may change the status of its tasks often, but every change is written to the raft log.
@@ -33,10 +34,7 @@ func TestLogLimit(t *testing.T) {
 		w.add(task("other", "web", "n2", 250, swarm.TaskStateAssigned))
 		d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
 		stored, rejected := 0, 0
-		reports := 20
-		if testing.Short() {
-			reports = 11 // just above the burst
-		}
+		reports := long.Size(11, 20) // 11 is just above the burst
 		for i := range reports {
 			var r protocol.StatusReport
 			for n := range tasks {

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 const testLimit = 30 * time.Second
@@ -42,10 +43,7 @@ func (f *fixture) testAgent(t *testing.T) {
 	dir := t.TempDir()
 	stop := f.startAgent(t, m, dir)
 	defer func() { stop() }()
-	n := 20
-	if testing.Short() {
-		n = 4
-	}
+	n := long.Size(4, 20)
 	var tasks []protocol.Assignment
 	for i := range n {
 		a := testTask(fmt.Sprintf("ag%d", i)).Assignment

@@ -10,8 +10,7 @@ import (
 )
 
 // An early task is rejected if it could not start, and starts otherwise.
-func TestEarlyChecks(t *testing.T) {
-	f := newFixture(t)
+func (f *fixture) testEarlyChecks(t *testing.T) {
 	for i, tc := range []struct {
 		spec swarm.ContainerSpec
 		want string

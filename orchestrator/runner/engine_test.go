@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 // testImage belongs to a registry that rejects connections at once, so that tests never access
@@ -54,6 +55,7 @@ func newEmptyEngine(t *testing.T) *testEngine {
 	if _, err := exec.LookPath("dockerd"); err != nil {
 		t.Skip("SKIPPED: no dockerd on this machine")
 	}
+	long.SkipShort(t)
 	dir, err := os.MkdirTemp("", "runner") // sockets need a short path
 	if err != nil {
 		t.Fatal(err)
@@ -157,7 +159,7 @@ func (e *testEngine) removeCgroups(t *testing.T) {
 func (e *testEngine) importImage(t *testing.T) {
 	t.Helper()
 	bin := filepath.Join(e.dir, "task")
-	build := exec.Command("go", "build", "-o", bin, "./testdata/task")
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", bin, "./testdata/task")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)

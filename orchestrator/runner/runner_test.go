@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 // TestEngine uses one engine for all tests, because starting an engine takes longer than the
@@ -50,6 +51,7 @@ func TestEngine(t *testing.T) {
 	t.Run("local networks", f.testLocalNetworks)
 	t.Run("describe", f.testDescribe)
 	t.Run("engine restart", f.testEngineRestart)
+	t.Run("early checks", f.testEarlyChecks)
 	f.stopRun() // the agent calls Run itself
 	t.Run("agent", f.testAgent)
 }
@@ -308,10 +310,7 @@ func (f *fixture) testGrace(t *testing.T) {
 }
 
 func (f *fixture) testParallel(t *testing.T) {
-	n := 12
-	if testing.Short() {
-		n = 4
-	}
+	n := long.Size(4, 12)
 	begin := time.Now()
 	var wg sync.WaitGroup
 	for i := range n {

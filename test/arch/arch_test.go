@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -221,9 +222,17 @@ func within(path, folder string) bool {
 
 func goFiles(t *testing.T) []file {
 	t.Helper()
-	root, err := filepath.Abs("../..")
+	files, err := parseFiles()
 	if err != nil {
 		t.Fatal(err)
+	}
+	return files
+}
+
+var parseFiles = sync.OnceValues(func() ([]file, error) {
+	root, err := filepath.Abs("../..")
+	if err != nil {
+		return nil, err
 	}
 	var files []file
 	err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -253,8 +262,5 @@ func goFiles(t *testing.T) []file {
 		files = append(files, f)
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return files
-}
+	return files, err
+})

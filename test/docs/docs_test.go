@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/long"
 )
 
 const root = "../.."
@@ -40,6 +42,7 @@ func documents(t *testing.T) map[string]string {
 func TestCommandsExist(t *testing.T) {
 	targets := makeTargets(t)
 	h := helper{program: buildMeshctl(t), known: map[string]help{}}
+	t.Run("checks catch", h.testChecksCatch)
 	seen := 0
 	for name, text := range documents(t) {
 		for _, words := range commandsIn(text) {
@@ -65,8 +68,7 @@ func TestCommandsExist(t *testing.T) {
 }
 
 // The checks must detect errors.
-func TestChecksCatch(t *testing.T) {
-	h := helper{program: buildMeshctl(t), known: map[string]help{}}
+func (h *helper) testChecksCatch(t *testing.T) {
 	for line, good := range map[string]bool{
 		"lab up --nodes 3 --managers 3":                        true,
 		"lab up --name other --bare":                           true,
@@ -166,8 +168,9 @@ func missingTarget(targets, words []string) string {
 
 func buildMeshctl(t *testing.T) string {
 	t.Helper()
+	long.SkipShort(t)
 	program := filepath.Join(t.TempDir(), "meshctl")
-	if out, err := exec.Command("go", "build", "-o", program, root+"/cmd/meshctl").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", program, root+"/cmd/meshctl").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	return program

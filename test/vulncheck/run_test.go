@@ -9,14 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/meshd/meshd/test/long"
 )
 
 // The script distinguishes three outcomes. testdata/db contains a vulnerability in a function of net/url. One program in testdata/module calls it, and the other
 // one does not.
 func TestOutcomes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds govulncheck")
-	}
+	long.Only(t) // builds govulncheck
 	script, err := filepath.Abs("run.sh")
 	if err != nil {
 		t.Fatal(err)

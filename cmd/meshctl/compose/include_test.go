@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/test/long"
 )
 
 // Labels from files are the same as those of compose-go.
@@ -71,6 +72,7 @@ func TestMessagesAboutIncludedFiles(t *testing.T) {
 }
 
 func TestIncludeCycles(t *testing.T) {
+	long.SkipShort(t)
 	for path, want := range map[string]string{"compose.yaml": "include cycle", "[/dev/null, $SELF]": "include itself"} {
 		file := clitest.File(t, "include: [{path: "+path+"}]")
 		t.Setenv("SELF", file)

@@ -9,10 +9,13 @@ import (
 	"testing"
 
 	"github.com/compose-spec/compose-go/v2/schema"
+
+	"github.com/meshd/meshd/test/long"
 )
 
 // Keys of nested objects have an effect or are reported, too.
 func TestNestedKeysAreSupportedOrReported(t *testing.T) {
+	long.SkipShort(t)
 	t.Setenv("KEY", "sesame")
 	dir := t.TempDir()
 	for name, text := range map[string]string{

@@ -10,6 +10,8 @@ import (
 
 	dockerloader "github.com/docker/cli/cli/compose/loader"
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/test/long"
 )
 
 func awkwardTexts(n int) []string {
@@ -24,7 +26,7 @@ func awkwardTexts(n int) []string {
 }
 
 func TestYAMLKeepsEveryText(t *testing.T) {
-	for _, text := range awkwardTexts(5000) {
+	for _, text := range awkwardTexts(long.Size(1000, 5000)) {
 		want := map[string]any{"a": map[string]any{"list": []any{text, map[string]any{"k" + text: text}}, "none": nil}}
 		if got, err := toMap(want); !reflect.DeepEqual(got, want) {
 			t.Fatalf("%q in flow style: got %q, %v", text, got, err)

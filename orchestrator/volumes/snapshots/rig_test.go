@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/mirror"
 	"github.com/meshd/meshd/orchestrator/volumes/restic/restictest"
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 // rig is a node with the real restic, a repository in a folder, and the volumes a and b. Tests play the containers in its hooks.
@@ -51,6 +52,9 @@ func (e remapped) DataRoot(context.Context) (dir string, uid, gid int, err error
 func newRig(t *testing.T) *rig {
 	if os.Getuid() != 0 {
 		t.Skip("SKIPPED: the jail needs root")
+	}
+	if t.Name() != "TestVolumesAreFromOneMoment" { // one backup and restore remains for the race detector
+		long.SkipShort(t)
 	}
 	t.Parallel()
 	nothing := func() {}
