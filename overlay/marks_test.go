@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/test/long"
 )
 
 func peersOf(addrs []netip.Addr) (out []Peer) {
@@ -34,7 +35,7 @@ func TestMarksAreUnique(t *testing.T) {
 	var held objects
 	var here []netip.Addr
 	had := map[uint32]netip.Addr{} // marks assigned since the last restart, and those in use at that restart
-	for step := range 2000 {
+	for step := range long.Size(500, 2000) {
 		switch n := r.IntN(20); {
 		case n < 12:
 			here = append(here, colliding(r))

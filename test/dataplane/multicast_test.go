@@ -29,8 +29,8 @@ type multicastLab struct {
 	sockets map[*task][2]*net.UDPConn
 }
 
+// It runs alone, since its flood needs a processor to exceed the limit.
 func TestMulticast(t *testing.T) {
-	t.Parallel()
 	l := newMulticastLab(t)
 	defer l.blame()
 	t.Log("without the option")
