@@ -78,8 +78,8 @@ func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *e
 			instead = fmt.Sprintf("; the one on %s is not newer", hostname(v, self))
 		}
 	}
-	return choice{local: o, note: fmt.Sprintf("uses the local image %s (%.19s) from %s, because %s%s",
-		n.Tagged(), o.Digest, hostname(v, origin), explain(failed), instead)}
+	return choice{local: o, note: fmt.Sprintf("uses the local image %s (%.19s) from %s%s%s",
+		n.Tagged(), o.Digest, hostname(v, origin), explain(n, own, failed), instead)}
 }
 
 // mayDowngrade reports whether there are signs that the registry has a tag, although it does not say so now. own or last must be set.
@@ -97,14 +97,18 @@ func replaces(v *store.View, own *ownImage, last *store.Image, pinnedHere bool) 
 		own.built().Equal(last.Built) && v.Image(last.Repository+"@"+own.ID) == nil // reproducible builds all have the same time
 }
 
-func explain(failed *engine.FailedLookup) string {
+// explain returns why the registry's image is not used. Docker Hub is asked about every name without a host, so a missing connection to
+// it is not worth a mention, unless the image may have come from there.
+func explain(n catalog.Name, own *ownImage, failed *engine.FailedLookup) string {
 	switch {
 	case registries.Missing(failed.Reason):
-		return "the registry does not have it"
+		return ", because the registry does not have it"
 	case failed.Rejected:
-		return "the registry does not have it or denies access"
+		return ", because the registry does not have it or denies access"
+	case registries.Of(n.Repository) == "docker.io" && strings.Contains(failed.Reason, "dial tcp") && (own == nil || own.neverPulled(n.Repository)):
+		return ""
 	}
-	return "the lookup in the registry failed: " + failed.Reason
+	return ", because the lookup in the registry failed: " + failed.Reason
 }
 
 func hostname(v *store.View, id string) string {

@@ -91,6 +91,11 @@ func (i *ownImage) mayBeStale(repository string) bool {
 	return from || !known && registries.Of(repository) != "docker.io"
 }
 
+func (i *ownImage) neverPulled(repository string) bool {
+	from, known := i.fromRegistry(repository)
+	return known && !from
+}
+
 func (i *ownImage) built() time.Time {
 	at, _ := time.Parse(time.RFC3339Nano, i.Created) // the time is optional
 	return at.UTC()

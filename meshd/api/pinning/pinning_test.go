@@ -178,3 +178,23 @@ func TestWrongArchitecture(t *testing.T) {
 		t.Error("the refused image is stored")
 	}
 }
+
+func TestOfflineLookupIsMentionedOnlyIfItMatters(t *testing.T) {
+	const offline = "dial tcp: no such host"
+	for title, tt := range map[string]struct {
+		name, digests string
+		mentioned     bool
+	}{
+		"built":          {"app:1", "", false},
+		"own registry":   {"r.test/app:1", "", true},
+		"pulled":         {"app:1", `"app@` + digest("e") + `"`, true},
+		"unknown origin": {"app:1", `"app@` + digest("a") + `"`, true},
+	} {
+		r := newRig(t, offline)
+		r.Engine.Built = map[string]string{tt.name: image("a", `,"RepoDigests":[`+tt.digests+`]`)}
+		notes := apitest.Decode[swarm.ServiceCreateResponse](r.create(r.resolve(tt.name)).Want(201, "local image")).Warnings
+		if got := strings.Contains(fmt.Sprint(notes), offline); got != tt.mentioned {
+			t.Errorf("%s: the notes %q mention the lookup: %t, want %t", title, notes, got, tt.mentioned)
+		}
+	}
+}
