@@ -8,10 +8,8 @@ export CGO_ENABLED := 0
 .PHONY: demo demo-down build packages sample voting-images apps-images registry prometheus object-store acme-server setup check fuzz lint vulncheck test test-apps test-vm test-race test-race-e2e test-upgrade test-migration test-hosts test-packages test-setup test-traefik-move test-traefik-labels test-renewals test-h2spec traefik bench bench-dns bench-http bench-net bench-policy test-policy bench-encryption bench-failover bench-scale bench-swarm engine generate go-is-there browser linters pictures
 .DEFAULT_GOAL := build
 
-# Says what is missing before it builds anything.
 demo: go-is-there
-	@test/setup.sh lab $(if $(and $(wildcard build/voting/databases.tar),$(wildcard build/guestbook/bases.tar)),,images)
-	@$(MAKE) --no-print-directory build voting-images guestbook-images
+	@test/demo/prepare.sh
 	@test/demo/demo.sh
 
 # Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.
@@ -36,10 +34,10 @@ build/restic/restic: cmd/packaging/restic.sh | go-is-there
 packages: go-is-there
 	@cmd/packaging/build.sh $(ARCH)
 
-# The same source gives the same image ID.
+# The same source in the same directory gives the same image ID. -trimpath would compile the standard library a second time.
 sample: go-is-there
 	@echo "building the sample image, build/sample.tar"
-	@go build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/sample ./test/sample
+	@go build -buildvcs=false -ldflags='-s -w -buildid=' -o bin/sample ./test/sample
 	@go run ./test/sample/image bin/sample build/sample.tar
 
 # The voting app's images, examples/voting: its programs, and Redis and PostgreSQL from this distribution's packages.
@@ -47,7 +45,7 @@ voting-images: build/voting/app.tar build/voting/databases.tar
 
 build/voting/app.tar: $(wildcard examples/voting/*.go) examples/voting/go.sum examples/voting/images.sh test/images.sh | go-is-there
 	@echo "building the voting app's image, $@"
-	@go build -C examples/voting -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o ../../bin/voting .
+	@go build -C examples/voting -buildvcs=false -ldflags='-s -w -buildid=' -o ../../bin/voting .
 	@examples/voting/images.sh app bin/voting $@
 
 build/voting/databases.tar: examples/voting/images.sh examples/voting/postgres.sh test/images.sh test/unpack.sh | go-is-there

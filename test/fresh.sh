@@ -3,7 +3,8 @@
 # caches with this machine. Its mounts and processes end with the command, and its files stay in build/fresh until the next run.
 #
 #	fresh.sh make demo demo-down
-#	KEEP=1 fresh.sh bash    continues with the files of the last run
+#	KEEP=1 fresh.sh bash         continues with the files of the last run
+#	COLD=1 fresh.sh make demo    starts with empty caches of Go and apt, like a new user, and prints the time
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 PATH=$PATH:/usr/local/go/bin:/usr/sbin:/sbin
@@ -41,11 +42,14 @@ enter() {
 	mount -t proc proc "$root/proc"
 	mount -t tmpfs -o mode=755 tmpfs "$root/run"
 	mount -t tmpfs -o nosuid,nodev tmpfs "$root/tmp" # as Debian 13 does
-	for name in /dev /sys "$GOROOT" "$GOCACHE" "$GOMODCACHE"; do bind "$name" "$name"; done
+	for name in /dev /sys "$GOROOT"; do bind "$name" "$name"; done
 	[ ! -d /lib/modules ] || bind /lib/modules /lib/modules
 	bind "$dir/clone" "$checkout" # Go's cache depends on the path
-	bind "$dir/debs" "$checkout/build/debs"
-	bind "$dir/archives" /var/cache/apt/archives
+	if [ -z "${COLD:-}" ]; then
+		for name in "$GOCACHE" "$GOMODCACHE"; do bind "$name" "$name"; done
+		bind "$dir/debs" "$checkout/build/debs"
+		bind "$dir/archives" /var/cache/apt/archives
+	fi
 	cd "$root"
 	pivot_root . mnt
 	export PATH=$GOROOT/bin:/usr/sbin:/usr/bin HOME=/root LANG=C.UTF-8
@@ -58,7 +62,8 @@ if [ "${1:?usage: fresh.sh COMMAND...}" = --inside ]; then
 	enter
 	# The cgroups of labs would outlive the namespaces.
 	trap 'for lab in /run/meshd/*/; do [ ! -d "$lab" ] || bin/meshctl lab down --name "$(basename "$lab")"; done' EXIT
-	"${@:2}" # this shell is process 1, and reaps orphans meanwhile
+	TIMEFORMAT=${COLD:+fresh.sh: %0R s, with %0U + %0S s of processor time}
+	time "${@:2}" # this shell is process 1, and reaps orphans meanwhile
 	exit
 fi
 test/setup.sh debian

@@ -58,8 +58,8 @@ meshctl lab load --name "$lab" build/sample.tar || fail "the image could not be 
 
 say "Create an overlay network and two services on it"
 mesh network create --driver overlay demo >/dev/null || fail "network create"
-mesh service create --detach --no-resolve-image --name api --network demo --replicas 2 meshd/sample:latest >/dev/null || fail "service create api"
-mesh service create --detach --no-resolve-image --name web --network demo --replicas 3 --publish "$port:8080" --label "mesh.http.host=$host" meshd/sample:latest >/dev/null || fail "service create web"
+mesh service create --detach --name api --network demo --replicas 2 meshd/sample:latest >/dev/null || fail "service create api"
+mesh service create --detach --name web --network demo --replicas 3 --publish "$port:8080" --label "mesh.http.host=$host" meshd/sample:latest >/dev/null || fail "service create web"
 within 60 all_run api 2 >/dev/null || fail "the tasks of service api do not run"
 within 60 all_run web 3 >/dev/null || fail "the tasks of service web do not run"
 
@@ -102,7 +102,7 @@ say "Deploy the stack of examples/voting, and vote at https://vote.voting.intern
 for image in app databases; do meshctl lab load --name "$lab" "build/voting/$image.tar" >/dev/null || fail "build/voting/$image.tar could not be loaded"; done
 mesh node update --label-add data=here node1 >/dev/null || fail "node update"
 od -An -N16 -tx1 /dev/urandom | tr -d ' ' | mesh secret create voting-password - >/dev/null || fail "secret create"
-mesh stack deploy --detach --resolve-image never --compose-file examples/voting/stack.yaml voting || fail "stack deploy"
+mesh stack deploy --detach --compose-file examples/voting/stack.yaml voting || fail "stack deploy"
 voting() {
 	local site=$1.voting.internal
 	shift
@@ -146,6 +146,10 @@ shown "${deploy[@]}" || fail "the change could not be deployed"
 all_serve '^Welcome to the Harbour Inn.Nice place \| [0-9-]+$'
 shown stack history guestbook
 
+# A first run must show no error that is none.
+errors=$(mesh node ps --filter desired-state=running --no-trunc --format '{{if .Error}}{{.Name}}: {{.Error}}{{end}}' node1 node2 node3)
+[ -z "$errors" ] || fail "tasks report errors: $errors"
+
 say "Done. Commands to try:"
 cat <<END
   export PATH=$PWD/bin:\$PATH
@@ -159,6 +163,7 @@ cat <<END
   meshctl stack deploy --build -c $app/compose.yaml guestbook    # after a change in $app
   meshctl lab kill$name_lab node3    # power failure; then run docker service ps web again
   meshctl lab logs$name_lab node1
+  make build    # adds restic, which backups of volumes need
 Clean up:
   ${for_lab}make demo-down
 END

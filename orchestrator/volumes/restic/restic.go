@@ -121,16 +121,12 @@ func (p Program) find(ctx context.Context) (string, error) {
 	if path, err := exec.LookPath(beside); err == nil {
 		return path, nil
 	}
-	path, err := exec.LookPath("restic")
-	if err != nil {
-		return "", fmt.Errorf("%s is missing: install meshd's package, or restic 0.18 or later", beside)
-	}
 	var major, minor int
-	out, _ := exec.CommandContext(ctx, path, "version").Output() // without output, the version counts as too old
+	out, _ := exec.CommandContext(ctx, "restic", "version").Output() // without output, the version counts as too old
 	if _, err := fmt.Sscanf(string(out), "restic %d.%d", &major, &minor); err != nil || major == 0 && minor < 18 {
-		return "", fmt.Errorf("%s is missing, and %s is not restic 0.18 or later", beside, path)
+		return "", fmt.Errorf(`%s is missing: run "make build" in meshd's source, or install its package, or restic 0.18 or later`, beside)
 	}
-	return path, nil
+	return exec.LookPath("restic")
 }
 
 type limitedBuffer struct{ data bytes.Buffer }
