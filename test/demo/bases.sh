@@ -19,5 +19,5 @@ root "$work/python" python3-pip python3-psycopg2
 cat "$work"/python/usr/share/ca-certificates/mozilla/*.crt | install -D -m 644 /dev/stdin "$work/python/etc/ssl/certs/ca-certificates.crt"
 # pip finds the driver installed, under the name of its wheel.
 install -D -m 644 /dev/stdin "$work/python/usr/lib/python3/dist-packages/psycopg2_binary-2.9.dist-info/METADATA" <<<$'Metadata-Version: 2.1\nName: psycopg2-binary\nVersion: 2.9'
-image python:3-slim "$work/python" "{\"Env\":[$path,\"PIP_BREAK_SYSTEM_PACKAGES=1\",\"PIP_NO_INDEX=1\"]}"
+image python:3-slim "$work/python" "{\"Env\":[$path,\"PIP_BREAK_SYSTEM_PACKAGES=1\",\"PIP_NO_INDEX=1\",\"PIP_ROOT_USER_ACTION=ignore\"]}"
 save "$output"
