@@ -3,9 +3,12 @@
 #   build.sh [TARGET...]    all targets unless given
 # An architecture, such as amd64, gives a .deb and an .rpm. SYSTEM/ARCHITECTURE, such as darwin/arm64, gives an archive of meshctl.
 # The same commit gives the same bytes on every machine. Tags give the version (cmd/version).
+# For tests, QUICK=1 packs the programs of make build instead, which suit only this machine. It writes no .rpm, and does not compress the .deb.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 dist=$(realpath -m "${DIST:-dist}")
+tree=$PWD formats=(deb rpm) nfpm_version=v2.48.0
+nfpm=$tree/build/nfpm/$nfpm_version/nfpm
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -25,18 +28,27 @@ export SOURCE_DATE_EPOCH
 
 build() { go build -trimpath -buildvcs=true -ldflags='-s -w -buildid=' "$@"; }
 
-build -o bin/ ./cmd/packaging/archive
+host=$(go env GOHOSTARCH)
+if [ -z "${QUICK:-}" ]; then
+	build -o bin/ ./cmd/packaging/archive
+else
+	go build -C "$tree" -o "$PWD/bin/" ./cmd/packaging/archive
+	install -D -t "bin/$host" "$tree"/bin/{meshd,meshd-http,meshctl}
+	install -D -t "bin/linux-$host" "$tree/bin/meshctl"
+	cp -r "$tree/build/restic" "bin/$host"
+	echo 'deb: {compression: none}' >>cmd/packaging/nfpm.yaml
+	formats=(deb)
+fi
 VERSION=$(bin/archive version)
 export VERSION
 
-host=$(go env GOHOSTARCH)
 programs() {
 	[ -d "bin/$1" ] || GOOS=linux GOARCH=$1 build -o "bin/$1/" ./cmd/meshd ./cmd/meshd-http ./cmd/meshctl
 }
 
 # Makes what the packages of all architectures share.
 prepare() {
-	GOBIN=$work go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
+	[[ -n ${QUICK:-} && -x $nfpm ]] || GOBIN=${nfpm%/*} go install "github.com/goreleaser/nfpm/v2/cmd/nfpm@$nfpm_version"
 	programs "$host"
 	mkdir -p bin/man bin/completion
 	for shell in bash zsh fish; do "bin/$host/meshctl" completion "$shell" >"bin/completion/$shell"; done
@@ -50,14 +62,14 @@ prepare() {
 packages() {
 	[ -d bin/man ] || prepare
 	programs "$1"
-	GOOS=linux GOARCH=$1 cmd/packaging/restic.sh "bin/$1/restic"
-	for format in deb rpm; do ARCH=$1 "$work/nfpm" package -f cmd/packaging/nfpm.yaml -p "$format" -t "$dist/" >/dev/null; done
+	[ -d "bin/$1/restic" ] || GOOS=linux GOARCH=$1 cmd/packaging/restic.sh "bin/$1/restic"
+	for format in "${formats[@]}"; do ARCH=$1 "$nfpm" package -f cmd/packaging/nfpm.yaml -p "$format" -t "$dist/" >/dev/null; done
 }
 
 archive() {
 	local format=tar.gz
 	[ "$1" != windows ] || format=zip
-	GOOS=$1 GOARCH=$2 build -o "bin/$1-$2/" ./cmd/meshctl
+	[ -d "bin/$1-$2" ] || GOOS=$1 GOARCH=$2 build -o "bin/$1-$2/" ./cmd/meshctl
 	bin/archive "$format" "bin/$1-$2"/meshctl* >"$dist/meshctl_${VERSION}_$1_$2.$format"
 }
 

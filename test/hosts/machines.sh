@@ -13,6 +13,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 PATH=$PATH:/usr/sbin:/sbin
 dir=$PWD/build/hosts
+unified=$([ -e /sys/fs/cgroup/cgroup.controllers ] && echo 1 || echo 0)
 release=${DEBIAN:-13}
 base=$dir/base-$release
 packages=docker.io,iptables,procps,ufw,firewalld,dnsmasq,nftables,iproute2,dbus,openssh-server,systemd,systemd-sysv,ca-certificates,sudo,curl
@@ -23,12 +24,13 @@ case $release in
 esac
 
 build_base() {
-	[ "$(cat "$base/done" 2>/dev/null)" != "$packages" ] || return 0
 	test/setup.sh debian hosts >&2
+	mkdir -p "$dir"
+	echo "module hosts" >"$dir/go.mod" # keeps ./... out of it
+	[ "$(cat "$base/done" 2>/dev/null)" != "$packages" ] || return 0
 	echo "machines.sh: building a Debian $release with its Docker Engine and firewalls (some minutes)" >&2
 	rm -rf "$base"
-	mkdir -p "$dir"
-	debootstrap --variant=minbase --include=ca-certificates $suite "$base" >/dev/null
+	unshare --mount debootstrap --variant=minbase --include=ca-certificates $suite "$base" >/dev/null
 	cp -a /etc/apt/apt.conf.d/. "$base/etc/apt/apt.conf.d/" # for example a proxy
 	echo force-unsafe-io >"$base/etc/dpkg/dpkg.cfg.d/unsafe-io"
 	cp /etc/resolv.conf "$base/etc/resolv.conf"
@@ -90,11 +92,48 @@ prepare() {
 	unit "$r/root" condition 'After=docker.service' 'if [ -x /etc/condition ]; then /etc/condition; fi'
 }
 
+# cgroups prints the directories of a new cgroup with the given name, one for each hierarchy. Without its own cgroups, the systemd of a machine would
+# change and remove those of other machines and of labs.
+cgroups() {
+	local controllers path
+	[ "$unified" = 0 ] || { echo "/sys/fs/cgroup/$1"; return; }
+	while IFS=: read -r _ controllers path; do
+		controllers=${controllers#name=}
+		path=/sys/fs/cgroup/${controllers:-unified}${path%/}
+		[ ! -d "$path" ] || echo "$path/$1"
+	done </proc/self/cgroup
+}
+
+# exec_in_cgroups LIST COMMAND...
+exec_in_cgroups() {
+	local group file
+	while read -r group; do
+		mkdir "$group"
+		for file in cpuset.cpus cpuset.mems; do [ ! -e "$group/../$file" ] || cat "$group/../$file" >"$group/$file"; done
+		echo $BASHPID >"$group/cgroup.procs"
+	done <"$1"
+	exec "${@:2}"
+}
+
+# remove_cgroups waits until the processes of the machine in a directory have ended.
+remove_cgroups() {
+	local group deadline=$((SECONDS + 120))
+	[ -e "$1/cgroups" ] || return 0
+	while read -r group; do
+		until [ ! -d "$group" ] || find "$group" -depth -type d -delete 2>/dev/null; do
+			[ $SECONDS -lt $deadline ] || { echo "machines.sh: $group still has processes" >&2; return 1; }
+			sleep 0.1
+		done
+	done <"$1/cgroups"
+}
+
 # boot starts a machine with three links. The first one has its address.
 boot() {
 	local name=$1 i=$2 r=$dir/$1/$2 links=()
 	for n in 0 1 2; do links+=("--network-veth-extra=m$i-$n:host$n"); done
-	SYSTEMD_SECCOMP=0 SYSTEMD_NSPAWN_API_VFS_WRITABLE=1 SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=0 \
+	remove_cgroups "$r"
+	cgroups "meshd-machine-$name-$i" >"$r/cgroups"
+	SYSTEMD_SECCOMP=0 SYSTEMD_NSPAWN_API_VFS_WRITABLE=1 SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=$unified exec_in_cgroups "$r/cgroups" \
 		setsid nsenter --net="/run/netns/$name" systemd-nspawn -q -D "$r/root" -b --register=no --keep-unit -M "$name-$i" "${links[@]}" --capability=all \
 		--bind="$r/docker":/var/lib/docker --bind="$r/containerd":/var/lib/containerd --bind=/dev/net/tun --console=passive >"$r/log" 2>&1 </dev/null 3>&- &
 	echo $! >"$r/pid"
@@ -135,15 +174,14 @@ reboot | restart)
 down)
 	[ -d "$dir/$2" ] || exit 0
 	for r in "$dir/$2"/*/; do
-		p=$(cat "$r/pid")
+		p=$(cat "$r/pid" 2>/dev/null) || continue
+		# systemd-nspawn removes its files in /run when its init has ended.
 		# shellcheck disable=SC2046
-		kill -KILL $(pgrep -P "$p") "$p" 2>/dev/null || true
+		kill -KILL $(pgrep -P "$p" || echo "$p") 2>/dev/null || true
 	done
-	sleep 1
+	for r in "$dir/$2"/*/; do remove_cgroups "$r" || true; done
 	for r in "$dir/$2"/*/; do umount -R "$r/root" 2>/dev/null || umount -l "$r/root" 2>/dev/null || true; done
 	ip netns del "$2" 2>/dev/null || true
-	# Removes the empty cgroups of the stopped machines. Those of running machines are not empty.
-	find /sys/fs/cgroup/*/payload -depth -type d -exec rmdir {} \; 2>/dev/null || true
 	rm -rf "${dir:?}/$2"
 	;;
 *) sed -n '2,11s/^# \?//p' "${BASH_SOURCE[0]}" >&2; exit 2 ;;

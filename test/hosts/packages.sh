@@ -28,11 +28,6 @@ start_at_once() { m sh -c 'systemctl daemon-reload && systemctl start meshd mesh
 flags() { m sed -i "s/^MESHD_FLAGS=.*/MESHD_FLAGS=\"$1\"/" /etc/default/meshd; }
 wrong_flag() { flags "--gossip-port 0" && ! m systemctl restart meshd && m journalctl -u meshd | grep 'meshd: --gossip-port 0 is not in 1-65535'; }
 runs_unit() { same "$1" "$(m realpath "$(m systemctl show --value -p FragmentPath meshd)")" && m meshctl node ls | grep 'Ready.*Leader'; }
-restores_volume() {
-	m docker volume create data && m mknod /var/lib/docker/volumes/data/_data/disk b 7 0 && m mkdir /srv/backups &&
-		m meshctl volume target set /srv/backups && within m meshctl volume backup data &&
-		m meshctl volume restore data --as copy && m test -b /var/lib/docker/volumes/copy/_data/disk
-}
 no_proxy() { ! m pgrep -x meshd-http; }
 right_flag() { flags "--log-level DEBUG" && within m meshctl node ls; }
 
@@ -61,7 +56,6 @@ m sh -c 'echo word | meshctl secret create key -' >/dev/null
 # The unit's restrictions must allow a secret's mode to have the setuid bit.
 check "a service with a secret" m timeout 60 meshctl service create -q --no-resolve-image --name web --secret source=key,mode=04444 -p 8080:8080 meshd/sample:latest
 check "a service responds" within answers
-check "the unit allows a backup and a restore of a volume" restores_volume
 
 follow 1 docs/api.md#over-tcp
 follow 1 docs/api.md#over-tcp-2

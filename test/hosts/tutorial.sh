@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
 # Runs docs/tutorial.md and docs/laptop.md as they stand, and then upgrades the cluster. Three Debian 13 machines have a user with sudo, like those of a
 # cloud. A fourth is the laptop, where an ordinary user types everything. The machines have no uplink, so their engines are installed beforehand.
+# Without MESHD_TEST_LONG=1, it packs the programs of bin/, skips scaling and updates, and ends after the reboot.
 #   tutorial.sh [DIST]    a directory with the package and the archive of meshctl; by default they are built
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 [ "$(id -u)" -eq 0 ] || { echo "tutorial.sh: machines need root" >&2; exit 1; }
 PATH=$PATH:/usr/sbin:/sbin
-lab=tutorial$$
+lab=tutorial$$ long=${MESHD_TEST_LONG:-}
 work=$(mktemp -d)
 . test/hosts/checks.sh
+. test/hosts/units.sh
 . test/docs/page.sh
 . test/docs/internet.sh
 home=build/hosts/$lab/4/root/home/me
@@ -61,7 +63,8 @@ says() {
 
 trap tear_down EXIT
 arch=$(go env GOHOSTARCH) dist=${1:-$work/dist}
-[ $# -gt 0 ] || DIST=$dist cmd/packaging/build.sh "$arch" "linux/$arch" >/dev/null
+ls bin/meshd-restic build/{manual/{registry,internet},registry,s3,acme,guestbook} >/dev/null 2>&1 || make -s build manual-servers guestbook-images
+[ $# -gt 0 ] || QUICK=$([ -n "$long" ] || echo 1) DIST=$dist cmd/packaging/build.sh "$arch" "linux/$arch" >/dev/null
 DEBIAN=13 test/hosts/machines.sh up "$lab" 4
 start_internet "$lab" 10.0.0.254 10.0.0.{1,2,3}
 prepare 4 laptop me
@@ -73,7 +76,7 @@ for i in 1 2 3; do
 	m "$i" sh -c 'systemctl restart docker && systemctl enable --quiet --now ssh'
 done
 cp -r "$dist" "$home/dist"
-cp "$dist"/meshd_*_"$arch".deb "$home/meshd.deb"
+ln "$home"/dist/meshd_*_"$arch".deb "$home/meshd.deb"
 
 page=docs/laptop.md
 follow install-meshctl
@@ -81,10 +84,15 @@ follow install-meshctl
 page=docs/tutorial.md
 follow install-docker
 follow set-up-the-first-server
+check "the units are valid" units_are_valid 1
+[ "$failed" -eq 0 ] || exit 1
 follow set-up-the-first-server-2
 follow create-the-cluster
+check "the unit allows a backup and a restore of a volume" restores_volume 1
 follow create-the-cluster-2
 await create-the-cluster-3
+check "server3 takes over Docker's socket" m 3 meshctl setup --yes --docker-socket
+[ "$failed" -eq 0 ] || exit 1
 follow store-the-passwords
 follow deploy-the-application
 [ "$failed" -eq 0 ] || exit 1
@@ -92,18 +100,26 @@ await open-it
 await open-it-2
 check "log in and store something" api categories -d '{"title": "kept"}'
 for i in 2 3; do check "server$i serves it too" within has_data --connect-to "::server$i:"; done
-start_requests
-follow scale-it
-follow scale-it-2
-check "all tasks are measured" within says 0 '^feeds_web 3 [1-9]' as_reader meshctl service stats --format '{{.Name}} {{.Tasks}} {{.MemUsage}}'
-follow update-it-without-downtime
-fails update-it-without-downtime-2
-check_requests
+if [ -n "$long" ]; then
+	start_requests
+	follow scale-it
+	follow scale-it-2
+	check "all tasks are measured" within says 0 '^feeds_web 3 [1-9]' as_reader meshctl service stats --format '{{.Name}} {{.Tasks}} {{.MemUsage}}'
+	follow update-it-without-downtime
+	fails update-it-without-downtime-2
+	check_requests
+fi
 await reboot-a-server
-follow reboot-a-server-2
+check docs/tutorial.md#reboot-a-server-2 run_block '@(0|255)' reboot-a-server-2 # the reboot may close the connection first
 test/hosts/machines.sh restart "$lab" 3
+check "the units start at boot" units_run 3
+check "the node has stopped its tasks before the reboot" m 3 journalctl -u meshd --grep 'all tasks have stopped'
+check "Docker's socket leads to the cluster" within m 3 timeout 20 docker node ls
+check "the sockets are closed to other users" sockets_are_private 3
 await reboot-a-server-3
 check "the data is still there" within has_data
+check "meshd comes back after a crash" survives_crash 3
+[ -n "$long" ] || exit "$failed"
 
 # The new package and the administrator have both changed the settings, and another package manager is at work.
 newer_package "$home/meshd.deb" "$home/new.deb"
