@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -64,7 +63,7 @@ func (m machine) boot(ctx context.Context, command []string) (int, error) {
 	}
 	defer stop()
 
-	qemu := exec.CommandContext(ctx, "qemu-system-x86_64", m.arguments(k, scratch)...)
+	qemu := child(ctx, "qemu-system-x86_64", m.arguments(k, scratch)...)
 	// qemu opens /dev/stdout again, which would truncate a file. The wrapper makes os/exec use a pipe.
 	qemu.Stdout, qemu.Stderr = struct{ io.Writer }{os.Stdout}, os.Stderr
 	err = qemu.Run()
@@ -137,7 +136,7 @@ func virtiofsd() (program string, options []string) {
 // changes go to an overlay in its memory.
 func shareRoot(ctx context.Context, socket string) (stop func(), err error) {
 	program, options := virtiofsd()
-	serve := exec.CommandContext(ctx, program, append(options, "--socket-path="+socket)...)
+	serve := child(ctx, program, append(options, "--socket-path="+socket)...)
 	var said strings.Builder
 	serve.Stderr = &said
 	if err := serve.Start(); err != nil {

@@ -22,6 +22,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/meshd/meshd/test/vm/guest"
 )
 
@@ -45,7 +47,9 @@ func main() {
 		fmt.Fprintln(os.Stderr, "usage: vm [FLAGS] PACKAGE-FOLDER [GO-TEST-ARG...]\n       vm [FLAGS] PROGRAM [ARG...]")
 		os.Exit(statusFailed)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	// go run and go test do not end their child when they are killed. The call fails only for an invalid signal.
+	_ = unix.Prctl(unix.PR_SET_PDEATHSIG, uintptr(unix.SIGTERM), 0, 0, 0)
 	run := m.run
 	if info, err := os.Stat(flag.Arg(0)); err == nil && info.IsDir() {
 		run = m.test
@@ -62,6 +66,13 @@ func main() {
 	os.Exit(status)
 }
 
+// child returns a command that ends with ctx, and with this process even if that is killed.
+func child(ctx context.Context, program string, arguments ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, arguments...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
 // test calls go test for a package and has it run the test binary with this program.
 func (m machine) test(ctx context.Context, arguments []string) (int, error) {
 	self, err := os.Executable()
@@ -69,7 +80,7 @@ func (m machine) test(ctx context.Context, arguments []string) (int, error) {
 		return 0, err
 	}
 	again := fmt.Sprintf("%s -kernel %s -memory %d -processors %d -timeout %v", self, m.kernel, m.memory, m.processors, m.timeout)
-	test := exec.CommandContext(ctx, "go", append([]string{"test", "-count=1", "-timeout", m.timeout.String(), "-exec", again}, arguments...)...)
+	test := child(ctx, "go", append([]string{"test", "-count=1", "-timeout", m.timeout.String(), "-exec", again}, arguments...)...)
 	test.Env = append(os.Environ(), "CGO_ENABLED=0")
 	test.Stdout, test.Stderr = os.Stdout, os.Stderr
 	err = test.Run()
