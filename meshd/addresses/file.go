@@ -2,10 +2,12 @@ package addresses
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
 
 	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/meshd/carry"
@@ -87,7 +89,7 @@ func (f *stateFile) save(s saved) error {
 	switch {
 	case err != nil || bytes.Equal(data, f.written):
 	case len(s.View.Addresses) == 0:
-		err = unlessMissing(os.Remove(f.path))
+		err = unlessMissing(cmp.Or(os.Remove(f.path), durable.SyncDir(filepath.Dir(f.path))))
 	default:
 		err = durable.WriteFile(f.path, data)
 	}

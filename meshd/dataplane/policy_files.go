@@ -91,7 +91,7 @@ func (f *policyFile) replace(s policy.State, sync bool) error {
 		if _, err := os.Lstat(f.path); errors.Is(err, fs.ErrNotExist) { // on a read-only disk, Remove would fail
 			return nil
 		}
-		return os.Remove(f.path)
+		return errors.Join(os.Remove(f.path), durable.SyncDir(filepath.Dir(f.path)))
 	}
 	data, err := json.Marshal(s)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/rpc"
 )
@@ -84,7 +85,7 @@ func (m *Membership) forget() error {
 	for _, path := range []string{m.cfg.Dir.Record(), m.cfg.Dir.Certificates(), m.cfg.Dir.Raft(), m.cfg.Dir.Agent(), m.cfg.Dir.Restic()} {
 		errs = append(errs, os.RemoveAll(path))
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, durable.SyncDir(string(m.cfg.Dir)))...)
 }
 
 func (m *Membership) removeTasks(ctx context.Context) {
