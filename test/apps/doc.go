@@ -24,5 +24,7 @@
 //
 // $MESHD and $MESHCTL select other programs than those in bin.
 //
-// A power cut in a lab ends all processes of a node, but keeps the page cache. So the drills do not test whether a database syncs its files.
+// A power cut in a lab ends all processes of a node, but keeps the page cache. Only TestBlackout finds a missing sync: its nodes are on loop
+// devices that lose unsynced data. It cuts the power of all nodes right after joins, a leave, the first start of PostgreSQL and of a site with HTTPS, and a
+// rotation of the CA. The cluster must recover without help, with every acknowledged key, secret and certificate.
 package apps
