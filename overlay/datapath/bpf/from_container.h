@@ -183,12 +183,8 @@ int from_container(struct __sk_buff *skb)
 	skb->cb[1] = required;
 	if (in->flags & IFACE_MESH && may_be_query(skb))
 		bpf_tail_call(skb, &mesh_queries, 0);
-	if (required) {
-		next_stage(skb, MESH_QUERIES);
-		return drop(DROP_NO_STAGE);
-	}
-	bpf_tail_call(skb, &mesh_stages, MESH_BALANCE_CONTAINER);
-	return forward_from(skb, in, &p);
+	next_stage(skb, MESH_QUERIES);
+	return drop(DROP_NO_STAGE);
 }
 
 #endif
