@@ -96,7 +96,8 @@ func (c *Carrier) forgetStale(a netip.Addr) error {
 	c.look(a, func(m *move) {
 		if m.Drain != nil {
 			list = slices.DeleteFunc(list, func(x ipvs.Connection) bool {
-				return m.Drain.steps[x.Translation] != followed && x.Phase == ipvs.Open && alive(x)
+				step := m.Drain.steps[x.Translation]
+				return step != followed && (step != disowned || x.Idle < linkSettle) && x.Phase == ipvs.Open && alive(x)
 			})
 		}
 	})
@@ -128,11 +129,30 @@ func (c *Carrier) admit(caller string, m message) (device int, err error) {
 	return device, err
 }
 
+// handleAdopt also returns the callers of open connections that it refuses because another one has their ports. Their packets are never relayed.
 func (c *Carrier) handleAdopt(_ context.Context, caller string, m message) (out message, err error) {
 	device, err := c.admit(caller, m)
-	if err == nil {
-		list := slices.DeleteFunc(m.Connections, func(x ipvs.Connection) bool { return x.To.Addr() != m.Addr })
-		out.Connections, err = c.cfg.Balancer.Adopt(list, device)
+	if err != nil {
+		return out, err
+	}
+	list := slices.DeleteFunc(m.Connections, func(x ipvs.Connection) bool { return x.To.Addr() != m.Addr })
+	refused := map[nft.Caller]bool{}
+	for _, x := range list {
+		if x.Phase == ipvs.Open {
+			refused[callerOf(x)] = true
+		}
+	}
+	out.Connections, err = c.cfg.Balancer.Adopt(list, device)
+	for _, x := range out.Connections {
+		delete(refused, callerOf(x))
+	}
+	if len(refused) > 0 {
+		own, _ := c.cfg.Balancer.Offer(m.Addr) // the next round asks again
+		for _, x := range own {
+			if refused[callerOf(x)] {
+				out.Callers = append(out.Callers, callerOf(x))
+			}
+		}
 	}
 	return out, err
 }

@@ -14,8 +14,8 @@ type step uint8
 
 const (
 	staying step = iota
-	// disowned connections are unknown to their task's node, or belong to an earlier holder there. So are closing ones that
-	// the holder refuses, since their client usually has a new connection with the same ports.
+	// disowned connections are unknown to their task's node, or belong to an earlier holder there. So are those whose ports
+	// another connection has on the holder, and closing ones that it refuses. This node may never see their end.
 	disowned
 	adopted
 	// followed connections do not need this node any more.
@@ -135,7 +135,7 @@ func (d *drainer) send(ctx context.Context, list []ipvs.Connection, node, to str
 		if err != nil {
 			return err
 		}
-		if list = d.record(list, res.Connections, r.done, r.skipped); len(list) == 0 {
+		if list = d.record(list, res, r.done, r.skipped); len(list) == 0 {
 			break
 		}
 	}
@@ -143,22 +143,26 @@ func (d *drainer) send(ctx context.Context, list []ipvs.Connection, node, to str
 }
 
 // record notes the result of a request, and returns the connections for which it has succeeded. The other node cannot add any.
-func (d *drainer) record(sent, returned []ipvs.Connection, done, skipped step) (list []ipvs.Connection) {
-	succeeded := make(map[ipvs.Translation]bool, len(returned))
-	for _, x := range returned {
+func (d *drainer) record(sent []ipvs.Connection, res message, done, skipped step) (list []ipvs.Connection) {
+	succeeded := make(map[ipvs.Translation]bool, len(res.Connections))
+	for _, x := range res.Connections {
 		succeeded[x.Translation] = true
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, x := range sent {
-		d.drain.steps[x.Translation] = skipped
-		if succeeded[x.Translation] {
-			d.drain.steps[x.Translation], list = done, append(list, x)
+		switch {
+		case succeeded[x.Translation]:
+			if list = append(list, x); done != staying || d.drain.steps[x.Translation] != disowned { // the holder may refuse it again
+				d.drain.steps[x.Translation] = done
+			}
 			if done == followed && x.Phase == ipvs.Open {
 				d.moved++
 			}
-		} else if x.Phase > ipvs.Open {
+		case x.Phase > ipvs.Open || slices.Contains(res.Callers, callerOf(x)):
 			d.drain.steps[x.Translation] = disowned
+		default:
+			d.drain.steps[x.Translation] = skipped
 		}
 	}
 	return list

@@ -118,6 +118,8 @@ func (t carryTable) add(c Carry) {
 			t.arrive.add(stray, match, r.To.dup())
 			relayed = append(relayed, match)
 		}
+		// The entry of an ended connection with the same ports accepts any reset. The former holder's socket would wait for minutes.
+		t.arrive.add(within(host, destination4, destination6), inState(expr.CtStateBitESTABLISHED), isReset(), listed, r.To.dup())
 	}
 	for _, match := range relayed { // after all former holders have their copy
 		t.arrive.add(stray, match, drop())
@@ -161,6 +163,14 @@ func (t carryTable) addCallers(v6 bool, callers []Caller) []expr.Any {
 		&expr.Payload{DestRegister: behind + 2, Base: expr.PayloadBaseTransportHeader, Offset: destinationPort, Len: 2},
 		&expr.Lookup{SourceRegister: register, SetName: name},
 	}
+}
+
+// isReset: tcp flags & rst != 0.
+func isReset() []expr.Any {
+	const flags, rst = 13, 0x04
+	return append(protocol(unix.IPPROTO_TCP), transport(flags, 1),
+		&expr.Bitwise{SourceRegister: register, DestRegister: register, Len: 1, Mask: []byte{rst}, Xor: []byte{0}},
+		&expr.Cmp{Op: expr.CmpOpNeq, Register: register, Data: []byte{0}})
 }
 
 // unknown: ct state new,invalid.
