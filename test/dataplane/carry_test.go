@@ -14,9 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
-var carryAll = flag.Bool("carry.all", false, "move addresses in all setups, and with faults")
+var carryAll = flag.Bool("carry.all", long.Run(), "move addresses in all setups, and with faults")
 
 func TestConnectionsSurviveMoves(t *testing.T) {
 	setups := []string{"ebpf bridge ebpf", "bridge ebpf bridge IPv6 cloud"}
