@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Checks the source code without running it: formatting, vet, golangci-lint, and that the compiled BPF objects match their source. make linters installs the
-# tools; what is missing is skipped, and with CI set that is an error.
+# Checks the source code without running it: formatting, vet, golangci-lint, and that the compiled BPF objects match their source. make lint installs the
+# tools; what is missing is skipped, and with CI set that is an error. Arguments select packages.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 exec </dev/null
 failed=0
+[ $# -gt 0 ] || set -- ./...
 say()     { echo "lint: $*"; }
 problem() { echo "lint: FAIL: $*" >&2; failed=1; }
 skip()    { if [ -n "${CI:-}" ]; then problem "$*"; else say "$*"; fi; }
@@ -31,7 +32,9 @@ unformatted=$(sources '*.go' | xargs -0r gofmt -l)
 [ -z "$unformatted" ] || problem "not gofmt'd: $unformatted"
 
 clang=$(git grep -ho 'bpf2go -cc [^ ]*' -- '*.go' | awk '{print $3}' | sort -u | head -n 1)
-if [ -n "$clang" ] && command -v "$clang" >/dev/null; then
+if ! [[ "$*" =~ \.\.\.|ebpf|datapath ]]; then
+	say "none of these packages has BPF objects"
+elif [ -n "$clang" ] && command -v "$clang" >/dev/null; then
 	say "generated BPF objects"
 	generated_are_current
 else
@@ -40,10 +43,10 @@ fi
 
 if [ -x build/lint/golangci-lint ]; then
 	say "golangci-lint, which includes go vet"
-	build/lint/golangci-lint run ./... || problem "golangci-lint"
+	build/lint/golangci-lint run "$@" || problem "golangci-lint"
 else
-	skip "no golangci-lint: make linters installs it"
+	skip "no golangci-lint: make lint installs it"
 	say "go vet"
-	go vet ./... || problem "go vet"
+	go vet "$@" || problem "go vet"
 fi
 exit $failed

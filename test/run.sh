@@ -1,93 +1,99 @@
 #!/usr/bin/env bash
-# Runs all tests: those of the dashboard's scripts, the end-to-end tests and drills in labs, the commands of the documentation, and the tests of
-# the packages, some of them with other kernels. Then it checks that nothing is left behind. No test runs a second time, and no result comes from
-# Go's cache. The last line has the format of go test. The script does not read from the terminal.
+# Runs the steps of make test. No test runs a second time, and no result comes from Go's cache. build/test keeps the logs.
+#   run.sh            all steps but those that only CI adds
+#   run.sh ci         all steps
+#   run.sh STEP...    only these; "help" lists them. $ARGS goes to go test
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-exec </dev/null
-# Less garbage collection, as compilers, clients and engines are started thousands of times. Labs pass it on to their daemons.
-export GOGC=${GOGC:-200}
-began=$SECONDS failed=() background='' background_log=$(mktemp)
-trap '[ -z "$background" ] || kill -- "-$background"; rm -f "$background_log"' EXIT
+script=test/run.sh results=build/test
+. test/steps.sh
 
-step() {
-	local name=$1 from=$SECONDS
-	shift
-	printf '\n=== %s\n' "$name"
-	if "$@"; then
-		printf -- '--- ok: %s (%ds)\n' "$name" $((SECONDS - from))
-	else
-		printf -- '--- FAIL: %s (%ds): %s\n' "$name" $((SECONDS - from)) "${*:1:3} ..."
-		failed+=("$name")
-	fi
+# light lists the packages whose tests can run at the lowest priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
+light() {
+	go list ./meshd ./certs/... ./cmd/... ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,docs,forward,vulncheck}/... |
+		grep -vE '/(meshctl/lab|api/(networks|system)|backup/recall|web/proxy|orchestrator/(admission|bulk|consensus|rpc|runner|tunnel))$'
 }
 
-# tests is go test without its cache. make lint runs vet.
-tests() { go test -count=1 -vet=off -timeout 30m "$@"; }
-export -f tests
-# Labs show their progress on a terminal. A log is easier to read without it: the messages of a failed test then follow its name.
-verbose=$([ ! -t 1 ] || echo -v)
-
-# with_engine runs a command with the engine and the client in a directory below build. TestCluster checks that it got the engine's storage driver.
-with_engine() {
-	local -A driver=([engine]=overlayfs [old-engine]=overlay2)
-	MESHD_TEST_STORAGE=${driver[$1]} PATH=$PWD/build/$1:$PATH "${@:2}"
+# heavy lists the others. Those with the longest tests come first, so that none of them runs alone at the end.
+heavy() {
+	without_labs ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
+		grep -vxFf <(light)
 }
 
-# start_background runs a command in the processor time that labs leave while they wait for timers. Linux shares processors between sessions first (sched(7),
-# "autogroup"), so the command needs a session of its own, with the lowest priority.
-start_background() {
-	setsid nice -n 19 bash -c 'echo 19 2>/dev/null >/proc/self/autogroup; "$@"' bash "$@" >"$background_log" 2>&1 &
-	background=$!
+# whole clusters through the built binaries, with the upgrade from the last release
+step_e2e() { tests -parallel 2 ./test/e2e/...; }
+# the dashboard in Chromium
+step_dashboard() { tests ./test/dashboard; }
+# the quick guides of the manual, or those in PAGES
+step_guides() {
+	test/docs/lab.sh ${PAGES:-compose source stacks volumes databases volume-backups jobs order http http-access traefik publishing multicast policy data-path api backups upgrades lab}
+}
+# the package on Debian machines, in a short form of the tutorial
+step_install() { test/hosts/tutorial.sh; }
+# real databases lose no write in faults
+step_drills() { tests ./test/apps; }
+# updates and moves from Docker Swarm lose no call
+step_churn() { tests -p 1 ./test/churn ./test/migration; }
+# packages that need the kernel or real time
+step_system() { tests -p $(($(nproc) * 2)) $(heavy); }
+# all other packages, with the promises to programs
+step_units() { tests -p 2 $(light); }
+# types, tests and bundle of the dashboard's scripts
+step_ui() { meshd/dashboard/ui/check.sh; }
+# the data plane on Debian's kernels, in virtual machines
+step_kernels() { test/vm/run.sh test; }
+# the steps leave nothing behind
+step_leftovers() { nothing_left; }
+# CI adds: the linters
+step_lint() { make --no-print-directory lint; }
+# CI adds: the race detector, where goroutines share most
+step_race() {
+	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,node,dataplane,carry,addresses} ./meshd/web/{proxy,certificates,secrets} ./dns \
+		./orchestrator/{dispatcher,runner,rpc,consensus,admission,agent,logs,store,tunnel,liveness}
+}
+# CI adds: meshctl for macOS and Windows
+step_portable() { GOGC=400 DIST=$results/dist cmd/packaging/build.sh darwin/arm64 windows/amd64; }
+
+# lane NICENESS STEP... runs steps one after the other, beside the other lanes. Linux shares processors between sessions first (sched(7), "autogroup"),
+# so a lane needs a session of its own.
+lane() {
+	setsid nice -n "$1" env --default-signal "$script" --lane "$@" & # bash would have it ignore SIGINT
+	ran+=("${@:2}")
 }
 
-# end_background waits for that command, prints its output, and returns its status.
-end_background() {
-	wait "$background"
-	local status=$?
-	background=
-	cat "$background_log"
-	return $status
+# Labs wait for timers much of the time, so several run at once, and what tolerates pauses gets the rest of the processors.
+run_all() {
+	local first
+	lane 19 ui units ${1:+lint portable}
+	lane 0 e2e
+	first=$!
+	lane 0 guides drills install dashboard
+	wait $first $!
+	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
+	wait $!
+	lane 0 system kernels ${1:+race}
+	wait
 }
 
-# nothing_left compares the machine with its state before the tests. Processes that end with a delay have ten seconds.
-nothing_left() {
-	local deadline=$((SECONDS + 10)) left
-	while left=$(comm -13 <(echo "$before") <(test/leftovers.sh)) && [ -n "$left" ]; do
-		[ $SECONDS -lt $deadline ] || { printf 'left behind:\n%s\n' "$left"; return 1; }
-		sleep 0.5
+if [ "${1:-}" = --lane ]; then
+	echo "$2" 2>/dev/null >/proc/self/autogroup
+	for name in "${@:3}"; do
+		echo "starting $name, with its log in $results/$name.log"
+		output=$(step "$name") # in one piece
+		echo "$output"
 	done
-}
-
-before=$(test/leftovers.sh)
-# The tests of these packages can run in the background: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
-mapfile -t light < <(go list ./certs/... ./cmd/... ./meshd ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,docs,forward,vulncheck}/... |
-	grep -vE '/(meshctl/lab|api/(networks|system)|backup/recall|web/proxy|orchestrator/(admission|bulk|consensus|rpc|runner|tunnel))$')
-# Those with the longest tests come first, so that none of them runs alone at the end.
-mapfile -t heavy < <(go list ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
-	grep -vE '/test/(e2e|apps|churn|migration|dashboard)' | grep -vxFf <(printf '%s\n' "${light[@]}"))
-step "engines, images, servers and browser for tests" make --no-print-directory engine old-engine voting-images guestbook-images apps-images manual-servers prometheus browser
-step "scripts of the dashboard" meshd/dashboard/ui/check.sh
-start_background go list -test -export ./... # compiles the tests, which report errors later
-# A lab keeps one processor busy at most, so that two run at the same time, and for a minute that of the dashboard.
-step "end to end, on the current engine" with_engine engine tests $verbose -parallel 2 ./test/e2e/... ./test/dashboard
-end_background >/dev/null
-start_background tests -p 2 "${light[@]}"
-step "end to end, on Engine 20.10" with_engine old-engine tests $verbose -parallel 2 ./test/e2e -run '^(TestCluster|TestNames|TestPorts)$'
-# One after the other: a task that waits for a processor for seconds loses calls, whatever the cluster does.
-step "updates and migrations without lost calls" with_engine engine tests $verbose -p 1 ./test/churn ./test/migration
-step "drills with databases" with_engine engine tests $verbose ./test/apps
-# The quick guides. make test-manual runs all of them.
-step "guides of the manual" test/docs/lab.sh compose source stacks volumes jobs order http http-access traefik publishing multicast policy data-path api backups upgrades lab
-step "packages that ran in the background" end_background
-# Many tests wait for timers, so that more packages than processors can run at the same time.
-step "packages that need the kernel or real time" with_engine engine tests -p $(($(nproc) * 2)) "${heavy[@]}"
-step "other kernels, in virtual machines" test/vm/run.sh test
-step "nothing left behind" nothing_left
-
-if [ ${#failed[@]} -ne 0 ]; then
-	printf '\nfailed:'; printf ' [%s]' "${failed[@]}"
-	printf '\nFAIL\tgithub.com/meshd/meshd\t%ds\n' $((SECONDS - began))
-	exit 1
+	exit
 fi
-printf '\nok  \tgithub.com/meshd/meshd\t%ds\n' $((SECONDS - began))
+
+[ "$*" = ci ] || check_names "$@"
+make --no-print-directory tools || exit
+rm -rf "$results"
+mkdir -p "$results"
+SECONDS=0 before=$(test/leftovers.sh) ran=()
+trap 'for job in $(jobs -pr); do kill -- "-$job"; done' EXIT
+case $* in
+'' | ci) run_all "$@" ;;
+*) for name; do step "$name"; ran+=("$name"); done ;;
+esac
+step leftovers
+summarize "${ran[@]}" leftovers

@@ -21,6 +21,8 @@
 //	                device between the same nodes
 //	bench failover  power cuts of the leader and of workers, until others have
 //	                taken over
+//	bench scale     the managers' memory and processor time in test/scale, against
+//	                the base; further arguments go to that program
 //	bench swarm     create, update, failures, requests, DNS, idle daemons: the
 //	                same services on Docker Swarm and on meshd
 //	bench turnover  calls by host name that are lost while a service changes:
@@ -91,6 +93,9 @@ func run(ctx context.Context) error {
 	traefik := flag.String("traefik", "build/bench/conda/bin/traefik", "turnover: path of Traefik")
 	registry := flag.String("registry", "build/registry/usr/bin/docker-registry", "deploy: path of the registry for Docker Swarm")
 	flag.Parse()
+	if flag.Arg(0) == "scale" {
+		return benchScale(ctx, *base, *rounds, flag.Args()[1:])
+	}
 	options := netOptions{rounds: *rounds, services: *services, sample: *sample, meshd: *meshd, image: *image}
 	measure, ok := map[string]benchmark{
 		"address":    {3, 3, func(ctx context.Context, l *lab.Lab) error { return benchAddress(ctx, l, options) }},
@@ -114,7 +119,7 @@ func run(ctx context.Context) error {
 		"volumes": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, swarm, turnover or volumes")
+		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, scale, swarm, turnover or volumes")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)

@@ -143,13 +143,15 @@ func TestArchitectureNamesThePackages(t *testing.T) {
 
 func makeTargets(t *testing.T) []string {
 	t.Helper()
-	raw, err := os.ReadFile(root + "/Makefile")
-	if err != nil {
-		t.Fatal(err)
-	}
 	var targets []string
-	for _, m := range regexp.MustCompile(`(?m)^([a-z][a-z0-9-]*):`).FindAllStringSubmatch(string(raw), -1) {
-		targets = append(targets, m[1])
+	for _, file := range []string{"Makefile", "test/tools.mk", "test/bench/bench.mk"} {
+		raw, err := os.ReadFile(root + "/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile(`(?m)^([a-z][a-z0-9-]*):`).FindAllStringSubmatch(string(raw), -1) {
+			targets = append(targets, m[1])
+		}
 	}
 	return targets
 }

@@ -2,11 +2,12 @@
 # Runs the tests in the table "tests" with other kernels, each kernel in its own virtual machine. If this machine cannot run virtual machines, the script prints
 # why and succeeds. If CI is set, it fails instead.
 #   run.sh test       the rows of make test
-#   run.sh test-vm    all rows, and a lab with two nodes
+#   run.sh long       all rows, and a lab with two nodes
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 exec </dev/null
-target=${1:?usage: run.sh test|test-vm}
+export MESHD_TEST_LONG=1 # the rows select the cases
+target=${1:?usage: run.sh test|long}
 
 # without prints why this machine cannot run virtual machines, and exits.
 without() {
@@ -50,7 +51,7 @@ for job in "${running[@]}"; do
 	wait "$job" || failed=1
 done
 
-if [ "$target" = test-vm ]; then
+if [ "$target" = long ]; then
 	compile ./test/e2e
 	under 6.12 2 "./test/e2e -run=TestKernelsBalancer" || failed=1
 fi

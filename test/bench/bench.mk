@@ -1,0 +1,71 @@
+# The benchmarks. docs/benchmarks.md has their methods and figures.
+
+.PHONY: bench bench-net bench-policy bench-encryption bench-failover bench-steady bench-swarm bench-deploy bench-volumes bench-http bench-dns bench-scale bench-compose
+
+# bench, bench-net and bench-swarm fail if the working tree is worse than the revision BASE, by default the last release. BASE= compares with none.
+BASE ?= $(shell cat test/last-release)
+ROUNDS ?= 8
+COMPARE = -rounds $(ROUNDS) $(if $(BASE),-base "$(or $(shell PATH="$(PATH)" test/build-revision.sh '$(BASE)'),$(error cannot build $(BASE)))")
+
+bench: setup build ## the start of tasks, against the last release
+	go run ./test/bench $(COMPARE) create
+
+bench-net: setup build bench-policy ## the network, against the last release
+	go run ./test/bench $(COMPARE) net
+
+bench-policy: setup build ## 10,000 rules against none
+	go run ./test/bench -rounds 80 policy
+
+# With this machine's WireGuard, then with that of a kernel in a virtual machine.
+bench-encryption: setup build bin/vm ## an encrypted network against plain WireGuard
+	go build -o bin/ ./test/bench
+	bin/bench -rounds 5 encryption
+	bin/vm -kernel 6.12 -memory 4096 -timeout 60m bin/bench -rounds 5 encryption
+
+# Measures failover after the holder of a floating address, the leader or a worker loses power. Takes a quarter of an hour.
+bench-failover: setup build build/bench/keepalived.tar ## the pauses after power cuts
+	go run ./test/bench -rounds 10 address
+	go run ./test/bench -rounds 20 failover
+
+# Fails if a floating address moves within an hour in which all processors are busy.
+bench-steady: setup build build/bench/keepalived.tar ## false moves of a floating address under load
+	go run ./test/bench -rounds 60 steady
+
+build/bench/keepalived.tar: test/bench/keepalived-image.sh test/images.sh test/unpack.sh | go-is-there
+	@test/bench/keepalived-image.sh $@
+
+# Compares services and the network on Docker Swarm and on meshd. The parts that need IPVS then run in a virtual machine whose kernel has it.
+bench-swarm: setup build bin/vm ## services and the network, against Docker Swarm and the last release
+	go build -o bin/ ./test/bench
+	status=0; \
+	bin/bench $(COMPARE) swarm || status=1; \
+	bin/bench $(COMPARE) -services 0 net || status=1; \
+	bin/vm -kernel 6.12 -memory 6144 -timeout 3h bin/bench $(COMPARE) -nodes 2 -tasks 3 -figures requests,update swarm && exit $$status
+
+# From a finished build until three nodes serve it: Docker Swarm with a registry, and meshd without.
+bench-deploy: setup build engine build/registry/usr/bin/docker-registry ## from a build to all nodes, against Docker Swarm
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) deploy
+
+# Moves and backups of volumes beside rsync and restic. It needs 20 GB of disk.
+bench-volumes: setup build build/apps/databases.tar build/bench/rsync.tar ## moves and backups, against rsync and restic
+	@test/setup.sh rsync
+	go run ./test/bench -rounds 3 volumes
+
+build/bench/rsync.tar: test/bench/rsync-image.sh test/images.sh test/unpack.sh | go-is-there
+	@test/bench/rsync-image.sh $@
+
+# The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
+bench-http: setup build ## the HTTP proxy against others
+	@test/bench/http/setup.sh
+	go run ./test/bench/http
+
+bench-dns: setup build ## the resolver against others
+	@test/bench/dns/setup.sh
+	go run ./test/bench/dns -coredns build/bench/coredns
+
+# A thousand simulated nodes under three real managers: some minutes, 2 GB of memory. ARGS="-nodes 100 -services 90 -large 1000" makes it smaller.
+bench-scale: go-is-there ## a thousand simulated nodes
+	go run ./test/scale $(ARGS)
+
+bench-compose: tools ## compose up against stack deploy
+	@test/docs/lab.sh -- "$(CURDIR)/test/compose/bench.sh"

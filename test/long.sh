@@ -1,0 +1,136 @@
+#!/usr/bin/env bash
+# Runs all that CI leaves out, which takes most of a day on an idle machine. It goes on after a failure, and build/long keeps the logs and the results.
+#   long.sh            the steps that have not passed on this revision; with RESUME=1, on any revision
+#   long.sh STEP...    only these, whatever their last result; "help" lists them. $ARGS goes to go test
+set -uo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+script=test/long.sh results=build/long limit=3h
+. test/steps.sh
+export MESHD_TEST_LONG=1
+
+need() { make --no-print-directory "$@"; }
+e2e() { tests ./test/e2e -v -parallel 1 -run "^Test($1)\$" "${@:2}"; }
+
+# conda PROGRAM DIRECTORY prints the path of a program from conda-forge.
+conda() {
+	[ -x "$2/bin/$1" ] || micromamba create -q -y -p "$PWD/$2" -c conda-forge "$1" >&2 || return
+	echo "$PWD/$2/bin/$1"
+}
+
+# all guides of the manual, or those in PAGES
+step_guides() { test/docs/lab.sh ${PAGES:-}; }
+# all packages without labs, with their repetitions
+step_units() { tests -p "$(nproc)" $(without_labs ./...); }
+# all end-to-end tests with their repetitions, and upgrades from earlier releases
+step_e2e() { tests -p 1 -parallel 2 ./test/e2e/... ./test/dashboard ./test/migration; }
+# clusters on Engine 20.10 and on that of Debian's testing suite
+step_engines() {
+	for engine in old-engine debian-engine; do tests -parallel 2 ./test/e2e -run '^Test(Cluster|Names|Ports|WaysOut)$'; done
+}
+# the data plane and a lab on Linux 6.12, 6.1 and 5.10
+step_kernels() { CI=1 test/vm/run.sh long; }
+# the whole control plane with the race detector
+step_race() { race_tests ./meshd/... ./orchestrator/... ./certs/... ./dns/...; }
+# the end-to-end tests with daemons that detect data races
+step_race-e2e() { MESHD_TEST_LONG='' test/e2e/race.sh ${ARGS:-}; }
+# clusters and elections in virtual time, with hundreds of seeds
+step_simulations() {
+	tests ./meshd -run 'TestClusterUnderRandomActions|TestLinearisable|TestTiredOperator' -sim.seed 100 -sim.seeds 50 -sim.steps 300 -linear.seeds 500 -operator.seeds 200
+	tests ./overlay/floating/elect -elect.seeds 100
+}
+# databases through 200 faults, transfers through power cuts, and 60 mistakes of an operator
+step_drills() {
+	test/setup.sh disks
+	tests ./test/apps -v -apps.faults=200 -apps.every-cut -apps.steps=60
+}
+# volumes on disks that fill up or lose unsynced data, and transfers on a slow link
+step_disks() {
+	test/setup.sh disks
+	tests ./orchestrator/volumes/disk -disk.loop
+	tests ./orchestrator/volumes/mirror -run TestRandomChanges -mirror.seeds 50
+	tests ./orchestrator/bulk -run TestSlowLink -v -link.mbit=10 -link.flows=4
+}
+# half an hour of random changes loses no request
+step_churn() { tests ./test/churn -churn.time=10m -churn.seeds=3; }
+# all pairs of calls without a pause, and 50 updates behind the HTTP proxy
+step_updates() { MESHD_TEST_ROUNDS=40 e2e 'Sequences|HTTP' -e2e.updates=50 -e2e.scaledowns=20; }
+# builds and pulls while registries stall and nodes lose power
+step_images() { e2e 'Voting|ImageFaults|Source' -e2e.rollouts=20 -e2e.slow-registry -e2e.image-faults -e2e.source; }
+# real packets obey random rules in all setups, also through faults and 50 updates
+step_policy() {
+	tests ./test/dataplane -run '^TestPolicy$' -policy.all -policy.seeds 30
+	e2e 'Policy|PolicyFaults' -e2e.policy-faults -e2e.policy-updates 50
+}
+# floating addresses through moves, power cuts and partitions, with both drivers
+step_addresses() {
+	tests ./test/dataplane -run 'Exits|Moves|Connections' -exits.all -carry.all
+	e2e Entry -e2e.entry-faults
+	e2e Entry -e2e.entry-faults -e2e.entry-bridge node2,node3
+}
+# an hour of encrypted traffic while keys change
+step_keys() { tests ./test/e2e -v -run TestNetworkCanBeSeen/encryption -e2e.rotating=1h; }
+# a year of certificate renewals with faults
+step_renewals() { tests ./meshd/web/certificates -run TestYear -certificates.day=500ms; }
+# the HTTP proxy passes each case of h2spec that Go's own server passes
+step_h2spec() {
+	need build/h2spec/h2spec
+	tests ./meshd/web/proxy -run TestH2spec -h2spec "$PWD/build/h2spec/h2spec"
+}
+# labels mean the same as in a real Traefik (or TRAEFIK), and HTTPS moves from it without a lost request
+step_traefik() {
+	TRAEFIK=${TRAEFIK:-$(conda traefik build/bench/conda)}
+	tests ./meshd/web/proxy -run 'TestLabels.*Traefik' -traefik.compare="$TRAEFIK"
+	test/migration/traefik.sh
+	MODE=host test/migration/traefik.sh
+}
+# containers are the same as from a real Docker Compose (or COMPOSE)
+step_compose() {
+	COMPOSE=${COMPOSE:-$(conda docker-compose build/compose)}
+	test/compose/compare.sh "$COMPOSE"
+}
+# a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
+step_migration() {
+	need bin/vm
+	bin/vm -kernel 6.12 -processors 1 -memory 4096 -timeout 40m test/migration/ingress.sh ${NODES:-}
+}
+# Debian machines with ufw, firewalld and the like, or those in HOSTS
+step_hosts() { test/hosts/run.sh ${HOSTS:-}; }
+# the package is reproducible, and is installed, upgraded, removed and purged
+step_packages() { test/hosts/packages.sh; }
+# setup, join, upgrade and undo on Debian machines, also beside a Docker swarm
+step_setup() {
+	test/hosts/setup.sh
+	test/hosts/beside.sh
+}
+# the whole tutorial from a laptop, over ssh
+step_tutorial() { test/hosts/tutorial.sh; }
+# make demo and make test, or GOALS, in a clone on a minimal Debian 13
+step_fresh() { env -u STEP -u MESHD_TEST_LONG test/fresh.sh make ${GOALS:-demo demo-down test}; }
+# each fuzzer for two minutes, or FUZZTIME
+step_fuzz() { test/fuzz.sh; }
+# known vulnerabilities; skipped without the public database
+step_vulncheck() { test/vulncheck/run.sh || return $(($? == 2 ? skipped : 1)); }
+# a thousand simulated nodes, against the last release
+step_scale() { go run ./test/bench -rounds 3 -base "$(test/build-revision.sh "$(cat test/last-release)" ./test/scale)" scale ${ARGS:-}; }
+# services and the network, against the last release and Docker Swarm
+step_speed() { PATH=$PWD/build/engine:$PATH need bench-swarm; }
+# the steps leave nothing behind
+step_leftovers() { nothing_left; }
+
+passed() {
+	local result revision
+	read -r result _ revision 2>/dev/null <"$results/$1.result" && [ "$result" = ok ] && [[ -n ${RESUME:-} || $revision == "$(revision)" ]]
+}
+
+check_names "$@"
+need tools || exit
+# A step that was narrowed must not count as passed in a later run.
+[ -z "${ARGS:-}${PAGES:-}${HOSTS:-}${NODES:-}${GOALS:-}${FUZZ:-}${FUZZTIME:-}" ] || results+=/partial
+mkdir -p "$results"
+before=$(test/leftovers.sh) names=${*:-$(all_steps | grep -vx leftovers)}
+trap 'exit 130' INT
+for name in $names; do
+	if [ $# -gt 0 ] || ! passed "$name"; then step "$name"; fi
+done
+step leftovers
+summarize $names leftovers

@@ -1,0 +1,87 @@
+# The programs and images that tests need. None is installed on the machine, and none is a dependency of this module.
+
+.PHONY: tools engine bin/vm
+TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
+	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble)
+
+tools: setup build voting-images guestbook-images $(TOOLS) ## all that go test needs: engines, images, servers and a browser
+	@test/setup.sh browser
+	@test/build-revision.sh "$$(cat test/last-release)" >/dev/null
+
+bin/vm: go-is-there
+	@test/vm/setup.sh
+	@go build -o $@ ./test/vm
+
+# The images of the drills, test/apps: their client, and PostgreSQL, Redis, etcd, MariaDB and SQLite from this distribution's packages.
+build/apps/client.tar: $(wildcard test/apps/client/*.go) test/apps/images.sh test/images.sh | go-is-there
+	@echo "building the client of the drills, $@"
+	@go build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/apps-client ./test/apps/client
+	@test/apps/images.sh client bin/apps-client $@
+
+build/apps/databases.tar: test/apps/images.sh test/apps/witness.sh test/images.sh test/unpack.sh | go-is-there
+	@echo "making an image of PostgreSQL, Redis and etcd, $@ (the first time takes a minute or two)"
+	@test/apps/images.sh databases $@
+
+build/apps/sql.tar: test/apps/images.sh test/apps/sql.sh test/apps/witness.sh test/images.sh test/unpack.sh | go-is-there
+	@echo "making an image of MariaDB and SQLite, $@"
+	@test/apps/images.sh sql $@
+
+# Debian's docker-registry for the tests, unpacked only: the package would run it as a service of this machine.
+build/registry/usr/bin/docker-registry: test/unpack.sh
+	@echo "unpacking docker-registry below build/registry"
+	@test/unpack.sh build/registry docker-registry
+	@touch $@
+
+# Debian's Prometheus for the tests of deploy/monitoring, unpacked only, too. In the lab it runs in a container, with its C library.
+# promtool is a package of its own since Debian 13.
+build/prometheus/usr/bin/prometheus: test/unpack.sh
+	@echo "unpacking Prometheus below build/prometheus"
+	@test/unpack.sh build/prometheus prometheus $$(apt-cache pkgnames promtool) libc6
+	@touch $@
+
+# A server with the S3 protocol for tests of backups, from its source.
+build/s3/versitygw: | go-is-there
+	@echo "building versitygw, $@ (the first time takes a minute or two)"
+	@cd / && GOBIN="$(CURDIR)/build/s3" GOFLAGS=-trimpath go install -ldflags='-s -w' github.com/versity/versitygw/cmd/versitygw@v1.8.0
+
+# An ACME server for tests of certificates, from its source.
+build/acme/pebble: | go-is-there
+	@echo "building pebble, $@"
+	@cd / && GOBIN="$(CURDIR)/build/acme" GOFLAGS=-trimpath go install -ldflags='-s -w' github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3
+
+# What the commands of the manual expect on the internet.
+build/manual/registry: test/docs/images.sh test/images.sh $(wildcard test/sample/*.go) | sample
+	@echo "making the images of the manual, $@"
+	@test/suite.sh trixie test/docs/images.sh $@
+
+build/manual/internet: test/docs/internet/main.go | go-is-there
+	@go build -o $@ ./test/docs/internet
+
+build/clang/clang-14: test/clang.sh
+	@echo "unpacking clang of Debian 12 below build/clang"
+	@test/clang.sh
+
+build/lint/golangci-lint: test/tools.mk | go-is-there
+	@echo "building golangci-lint, $@ (the first time takes some minutes)"
+	@cd / && GOBIN="$(CURDIR)/build/lint" GOFLAGS=-trimpath go install -ldflags='-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+	@touch $@
+
+build/h2spec/h2spec: | go-is-there
+	@echo "building h2spec, $@"
+	@cd / && GOBIN="$(CURDIR)/build/h2spec" go install github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible
+
+# Docker Engine 29, with the client, containerd and runc of Debian's testing suite. Other targets use them if they come first in PATH: PATH="$$PWD/build/engine:$$PATH" make bench
+engine: build/engine/dockerd ## build the current Docker Engine in build/engine
+
+build/engine/dockerd: test/current-engine.sh build/debian-engine/dockerd | go-is-there
+	@echo "building the current Docker Engine, $@ (the first time takes some minutes)"
+	@test/current-engine.sh
+
+build/debian-engine/dockerd: test/engine.sh
+	@echo "unpacking the Docker Engine of Debian's testing suite below build/debian-engine"
+	@test/engine.sh testing build/debian-engine
+
+# The oldest engine that meshd supports, Debian 12's 20.10, in the same form.
+build/old-engine/dockerd: test/engine.sh
+	@echo "unpacking the Docker Engine of Debian 12 below build/old-engine"
+	@test/engine.sh bookworm build/old-engine
