@@ -11,16 +11,16 @@ export CGO_ENABLED := 0
 help:
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / {printf "make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-demo: go-is-there
+demo: go-is-there ## start a cluster on this machine, with apps on it
 	@test/demo/prepare.sh
 	@test/demo/demo.sh
 
 # Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.
-demo-down:
+demo-down: ## remove that cluster
 	@[ -x bin/meshctl ] || $(MAKE) build
 	@bin/meshctl lab down --name $${LAB:-lab}
 
-build: go-is-there sample restic
+build: go-is-there sample restic ## the programs, in bin/
 	@echo "building bin/meshd, bin/meshd-http and bin/meshctl (the first time takes a minute or two)"
 	@go build -o bin/ ./cmd/meshd ./cmd/meshd-http ./cmd/meshctl
 
@@ -34,7 +34,7 @@ build/restic/restic: cmd/packaging/restic.sh | go-is-there
 	@cmd/packaging/restic.sh build/restic
 
 # In dist/: .deb and .rpm for amd64 and arm64, and archives of meshctl for Linux, macOS and Windows. ARCH="amd64 darwin/arm64" selects some.
-packages: go-is-there
+packages: go-is-there ## the packages and archives, in dist/
 	@cmd/packaging/build.sh $(ARCH)
 
 # The same source in the same directory gives the same image ID. -trimpath would compile the standard library a second time.

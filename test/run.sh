@@ -10,7 +10,7 @@ script=test/run.sh results=build/test
 
 # light lists the packages whose tests can run at the lowest priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
 light() {
-	go list ./meshd ./certs/... ./cmd/... ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,docs,forward,vulncheck}/... |
+	go list ./meshd ./certs/... ./cmd/... ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
 		grep -vE '/(meshctl/lab|api/(networks|system)|backup/recall|web/proxy|orchestrator/(admission|bulk|consensus|rpc|runner|tunnel))$'
 }
 
@@ -21,7 +21,7 @@ heavy() {
 }
 
 # whole clusters through the built binaries, with the upgrade from the last release
-step_e2e() { tests -parallel 2 ./test/e2e/...; }
+step_e2e() { tests -parallel 3 ./test/e2e/...; }
 # the dashboard in Chromium
 step_dashboard() { tests ./test/dashboard; }
 # the quick guides of the manual, or those in PAGES
@@ -31,7 +31,7 @@ step_guides() {
 # the package on Debian machines, in a short form of the tutorial
 step_install() { test/hosts/tutorial.sh; }
 # real databases lose no write in faults
-step_drills() { tests ./test/apps; }
+step_drills() { tests -parallel 3 ./test/apps; }
 # updates and moves from Docker Swarm lose no call
 step_churn() { tests -p 1 ./test/churn ./test/migration; }
 # packages that need the kernel or real time

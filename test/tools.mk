@@ -6,6 +6,7 @@ TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar app
 
 tools: setup build voting-images guestbook-images $(TOOLS) ## all that go test needs: engines, images, servers and a browser
 	@test/setup.sh browser
+	@test/hosts/machines.sh base
 	@test/build-revision.sh "$$(cat test/last-release)" >/dev/null
 
 bin/vm: go-is-there
@@ -15,7 +16,7 @@ bin/vm: go-is-there
 # The images of the drills, test/apps: their client, and PostgreSQL, Redis, etcd, MariaDB and SQLite from this distribution's packages.
 build/apps/client.tar: $(wildcard test/apps/client/*.go) test/apps/images.sh test/images.sh | go-is-there
 	@echo "building the client of the drills, $@"
-	@go build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/apps-client ./test/apps/client
+	@go build -buildvcs=false -ldflags='-s -w -buildid=' -o bin/apps-client ./test/apps/client
 	@test/apps/images.sh client bin/apps-client $@
 
 build/apps/databases.tar: test/apps/images.sh test/apps/witness.sh test/images.sh test/unpack.sh | go-is-there

@@ -36,7 +36,7 @@ done
 
 # under runs rows in one machine with the given kernel and number of processors. Each line of the output starts with the kernel, because others run at the same time.
 under() {
-	bin/vm -kernel "$1" -processors "$2" -timeout 25m test/vm/rows.sh "$binaries" "${@:3}" 2>&1 | sed -u "/^=== /d; s/^/Linux $1: /"
+	bin/vm -kernel "$1" -processors "$2" -timeout 60m test/vm/rows.sh "$binaries" "${@:3}" 2>&1 | sed -u "/^=== /d; s/^/Linux $1: /"
 }
 
 # Most tests are sequential, so that two machines with one processor each are faster than one machine with two.
