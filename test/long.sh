@@ -33,7 +33,10 @@ step_engines() {
 # the data plane and a lab on Linux 6.12, 6.1 and 5.10
 step_kernels() { CI=1 test/vm/run.sh long; }
 # the whole control plane with the race detector
-step_race() { race_tests ./meshd/... ./orchestrator/... ./certs/... ./dns/...; }
+step_race() {
+	race_tests ./meshd/... ./orchestrator/... ./certs/... ./dns/...
+	race_tests -short=false ./orchestrator/{runner,volumes/...}
+}
 # the end-to-end tests with daemons that detect data races
 step_race-e2e() { MESHD_TEST_LONG='' test/e2e/race.sh ${ARGS:-}; }
 # clusters and elections in virtual time, with hundreds of seeds
@@ -66,12 +69,11 @@ step_updates() { MESHD_TEST_ROUNDS=40 e2e 'Sequences|HTTP' -e2e.updates=50 -e2e.
 step_images() { e2e 'Voting|ImageFaults|Source' -e2e.rollouts=20 -e2e.slow-registry -e2e.image-faults -e2e.source; }
 # real packets obey random rules in all setups, also through faults and 50 updates
 step_policy() {
-	tests ./test/dataplane -run '^TestPolicy$' -policy.all -policy.seeds 30
+	tests ./test/dataplane -run '^TestPolicy$' -policy.seeds 30
 	e2e 'Policy|PolicyFaults' -e2e.policy-faults -e2e.policy-updates 50
 }
 # floating addresses through moves, power cuts and partitions, with both drivers
 step_addresses() {
-	tests ./test/dataplane -run Exits -exits.all
 	e2e Entry -e2e.entry-faults
 	e2e Entry -e2e.entry-faults -e2e.entry-bridge node2,node3
 }

@@ -50,7 +50,7 @@ func newRig(t *testing.T) *rig {
 		t.Skip("SKIPPED: needs root for network namespaces")
 	}
 	if err := Supported(); err != nil {
-		t.Skipf("SKIPPED: %v; make test-vm runs it on kernels that have it", err)
+		t.Skipf("SKIPPED: %v; make test-long STEP=kernels runs it on kernels that have it", err)
 	}
 	r := &rig{t: t, vip: vip}
 	r.hub = r.namespace("hub")

@@ -45,7 +45,7 @@ func TestContainerCanRefuseAnMTU(t *testing.T) {
 		return err
 	})
 	if !supported {
-		t.Skip("SKIPPED: this kernel has no team devices; make test-vm runs it on one that has")
+		t.Skip("SKIPPED: this kernel has no team devices; make test-long STEP=kernels runs it on one that has")
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -36,7 +36,7 @@ func TestPublishedPortShowsTheClient(t *testing.T) {
 	})
 }
 
-// The data path that a node chooses automatically must work on any kernel. make test-vm runs this test on old ones.
+// The data path that a node chooses automatically must work on any kernel. make test-long STEP=kernels runs this test on old ones.
 func TestChosenDataPathWorks(t *testing.T) {
 	t.Parallel()
 	l := newLab(t, "DATAPLANE_TEST_DRIVER=auto")

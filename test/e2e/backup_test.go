@@ -135,7 +135,7 @@ func (c *cluster) startObjectStore() {
 	c.t.Helper()
 	const program = "../../build/s3/versitygw"
 	if !isFile(program) {
-		c.t.Fatal("build/s3 is missing; run make object-store")
+		c.t.Fatal("build/s3 is missing; run make tools")
 	}
 	addr, data := net.JoinHostPort(c.addressesOf(lab.Client)[0], "7070"), c.t.TempDir()
 	if err := os.Mkdir(filepath.Join(data, "bucket"), 0o700); err != nil {

@@ -17,11 +17,11 @@ import (
 var ipvsLab = labname.Of("e2eipvs")
 
 // TestKernelsBalancer uses the kernel's IPVS for virtual IPs, on a node with eBPF and on one without. It is short and has no tight timeouts, since kernels with
-// IPVS often run with an emulated processor (make test-vm).
+// IPVS often run with an emulated processor (make test-long STEP=kernels).
 func TestKernelsBalancer(t *testing.T) {
 	requireMachine(t)
 	if err := lvs.Supported(); err != nil {
-		t.Skipf("SKIPPED: %v; make test-vm runs this test on a kernel with IPVS", err)
+		t.Skipf("SKIPPED: %v; make test-long STEP=kernels runs this test on a kernel with IPVS", err)
 	}
 	c := prepare(t, ipvsLab)
 	flags := c.wrap(lab.Meshd)

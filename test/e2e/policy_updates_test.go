@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/test/probe"
 )
 
-var policyUpdates = flag.Int("e2e.policy-updates", inLongRun(2, 1), "number of updates in TestPolicy; make test-policy runs 50")
+var policyUpdates = flag.Int("e2e.policy-updates", inLongRun(2, 1), "number of updates in TestPolicy; make test-long STEP=policy runs 50")
 
 // testUpdatesUnderPolicy replaces the tasks of both web servers, and of three clients that call from their first moment. vote accepts the
 // friend and not the stranger. The prisoner may not call the outside.

@@ -72,7 +72,7 @@ func (r *registry) launch() {
 	r.t.Helper()
 	program, err := filepath.Abs("../../build/registry/usr/bin/docker-registry")
 	if err != nil || !isFile(program) {
-		r.t.Fatal("build/registry is missing; run make registry")
+		r.t.Fatal("build/registry is missing; run make tools")
 	}
 	log, err := os.OpenFile(filepath.Join(r.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {

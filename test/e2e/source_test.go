@@ -26,7 +26,7 @@ type guestbook struct {
 // power on the way, except that of the database.
 func TestSource(t *testing.T) {
 	if !*sourceDrill {
-		t.Skip("takes some minutes; run make test-source")
+		t.Skip("takes some minutes; run make test-long STEP=images")
 	}
 	requireMachine(t)
 	c := up(t, labname.Of("e2e-source"), "--nodes", "3", "--managers", "3")

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Moves a service from a Docker swarm to meshd and back while clients call its published port on all nodes, and fails if a call is lost. The routing
-# mesh of Docker Swarm needs IPVS, so "make test-migration" runs this in a virtual machine whose kernel has it.
+# mesh of Docker Swarm needs IPVS, so "make test-long STEP=migration" runs this in a virtual machine whose kernel has it.
 #   ingress.sh [NODES]    by default 3; each needs a good part of an emulated processor
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

@@ -22,7 +22,7 @@ const (
 
 func TestAlerts(t *testing.T) {
 	if _, err := os.Stat(promtool); err != nil {
-		t.Skip("no promtool: make prometheus unpacks it")
+		t.Skip("no promtool: make tools unpacks it")
 	}
 	for _, args := range [][]string{{"check", "config", files + "prometheus.yml"}, {"test", "rules", "alerts.yml"}} {
 		if out, err := exec.Command(promtool, args...).CombinedOutput(); err != nil {

@@ -15,7 +15,7 @@ var day = flag.Duration("certificates.day", 0, "run TestYear with days of this l
 // every 60, and each of them meets another fault.
 func TestYear(t *testing.T) {
 	if *day == 0 {
-		t.Skip("takes minutes: make test-renewals")
+		t.Skip("takes minutes: make test-long STEP=renewals")
 	}
 	dir, names, hosts := t.TempDir(), certificatestest.NewDNS(t), []string{"a.year.example", "b.year.example"}
 	nodes := []*node{newNode(dir), newNode(dir), newNode(dir)}

@@ -19,12 +19,12 @@ import (
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 )
 
-var h2spec = flag.String("h2spec", "", "`path` of h2spec; make test-h2spec sets it")
+var h2spec = flag.String("h2spec", "", "`path` of h2spec; make test-long STEP=h2spec sets it")
 
 // The proxy passes each case of h2spec that Go's own server passes, with TLS and without.
 func TestH2spec(t *testing.T) {
 	if *h2spec == "" {
-		t.Skip("run make test-h2spec")
+		t.Skip("run make test-long STEP=h2spec")
 	}
 	app := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)

@@ -49,7 +49,7 @@ func TestLabelsForTraefik(t *testing.T) {
 
 func TestLabelsMeanTheSameInTraefik(t *testing.T) {
 	if *traefikProgram == "" {
-		t.Skip("make test-traefik-labels runs this test")
+		t.Skip("make test-long STEP=traefik runs this test")
 	}
 	table := readTraefikTable(t)
 	api := httptest.NewServer(table)

@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// Bucket starts an S3 server and returns a folder in one of its buckets. `make object-store` builds the server.
+// Bucket starts an S3 server and returns a folder in one of its buckets. `make tools` builds the server.
 func Bucket(t *testing.T) store.ObjectStore {
 	t.Helper()
 	program := "build/s3/versitygw"
@@ -26,7 +26,7 @@ func Bucket(t *testing.T) store.ObjectStore {
 		}
 	}
 	if _, err := os.Stat(program); err != nil {
-		t.Skip("no S3 server: make object-store")
+		t.Skip("no S3 server: make tools")
 	}
 	addr := rpctest.FreeAddr(t)
 	data, side, users := t.TempDir(), t.TempDir(), t.TempDir()

@@ -47,7 +47,7 @@ func StartWith(t testing.TB, names *DNS, httpPort, httpsPort int, more map[strin
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(program); err != nil {
-		t.Skip("no ACME server: make acme-server")
+		t.Skip("no ACME server: make tools")
 	}
 	dir, listen, manage := t.TempDir(), FreeAddress(t), FreeAddress(t)
 	cert, roots := Certificate(t, "localhost")
