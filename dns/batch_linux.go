@@ -14,11 +14,11 @@ import (
 
 const (
 	// batchSize is the maximum number of datagrams per system call.
-	batchSize = 32
+	batchSize = 16
 	// querySize is the size of the receive buffer for one query. Longer queries are truncated.
 	querySize = 4096
 	// maxReceives limits the system calls of one read. That many can drain a full receive buffer.
-	maxReceives = 128
+	maxReceives = 256
 )
 
 // rawAddr is a client's address as the kernel returns it.
