@@ -11,7 +11,7 @@ import (
 const prefix = "mesh."
 
 // plain matches the parts of a key that a suggestion may repeat.
-var plain = regexp.MustCompile(`^[\w.-]{1,80}$`)
+var plain = regexp.MustCompile(`^[\w.-]+$`)
 
 // looksOurs reports whether a key begins like a label of meshd, as Mesh.publish, meshd.publish and mesh_publish also do.
 func looksOurs(key string) bool { return len(key) > 4 && strings.EqualFold(key[:4], "mesh") }
@@ -36,7 +36,7 @@ func closest(key string) (likely string) {
 		}
 	}
 	names := slices.Concat(known[onService], known[onTask], known[onNode], known[onCluster])
-	if parts := strings.SplitN(key, ".", 3); len(parts) == 3 && plain.MatchString(parts[2]) {
+	if parts := strings.SplitN(key, ".", 3); len(parts) == 3 && len(parts[2]) <= 80 && plain.MatchString(parts[2]) {
 		for _, family := range families {
 			try(strings.ToLower(parts[0]+"."+parts[1]+"."), family, parts[2])
 		}

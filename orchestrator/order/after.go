@@ -29,7 +29,7 @@ const (
 	maxDependencies = 256
 )
 
-var serviceName = regexp.MustCompile(`^[a-zA-Z0-9_.-]{1,255}$`)
+var serviceName = regexp.MustCompile(`^[a-zA-Z0-9_.-]+$`)
 
 // Dependency is an entry of label.After.
 type Dependency struct {
@@ -61,7 +61,7 @@ func ParseAfter(value string) (out []Dependency, _ error) {
 			d.Condition = Condition(strings.TrimSpace(condition))
 		}
 		switch {
-		case !serviceName.MatchString(name):
+		case len(name) > 255 || !serviceName.MatchString(name):
 			return nil, fmt.Errorf("label %s: %.80q is not the name of a service; write a list such as db,migrate:completed", label.After, name)
 		case !slices.Contains([]Condition{Started, Healthy, Completed}, d.Condition):
 			return nil, fmt.Errorf("label %s: the condition %.80q of %s is not one of started, healthy, completed", label.After, condition, name)

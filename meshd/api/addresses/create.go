@@ -56,10 +56,10 @@ func create(w http.ResponseWriter, r *http.Request, q request) error {
 }
 
 func (q request) newAddress(spec report.AddressSpec) (*store.Address, error) {
-	if spec.Interface != "" && !interfaceName.MatchString(spec.Interface) {
+	if spec.Interface != "" && (len(spec.Interface) > 15 || !interfaceName.MatchString(spec.Interface)) {
 		return nil, fault.Invalid("%.100q is not the name of an interface", spec.Interface)
 	}
-	if spec.Hook != "" && !hookName.MatchString(spec.Hook) {
+	if spec.Hook != "" && (len(spec.Hook) > 64 || !hookName.MatchString(spec.Hook)) {
 		return nil, fault.Invalid("invalid hook %.100q: give the name of a file in /etc/meshd/hooks, without a path or arguments", spec.Hook)
 	}
 	constraints, err := normalize(spec.Constraints)

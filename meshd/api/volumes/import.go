@@ -30,10 +30,10 @@ import (
 const uploadStall = 5 * time.Minute
 
 // engineVolumeName matches the names that the engine accepts.
-var engineVolumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$`)
+var engineVolumeName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]+$`)
 
 func checkArchiveRequest(v *store.View, name string) error {
-	if !engineVolumeName.MatchString(name) {
+	if len(name) > 255 || !engineVolumeName.MatchString(name) {
 		return fault.Invalid("invalid volume name %.100q: use 2 to 255 letters, digits and _.-, and begin with a letter or digit", name)
 	}
 	return v.Require("exporting and importing volumes", store.Need{Level: store.LevelKinds})

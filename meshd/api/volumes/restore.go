@@ -3,7 +3,6 @@ package volumes
 import (
 	"context"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -17,8 +16,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
 	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
-
-var restoredName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,199}$`)
 
 // restoration is a request to restore a volume, with the backups that it means and the response.
 type restoration struct {
@@ -52,7 +49,7 @@ func restore(w http.ResponseWriter, r *http.Request, c member.Control) error {
 }
 
 func (x *restoration) choose(ctx context.Context, c member.Control, name string) error {
-	if as := x.body.As; as != "" && (!restoredName.MatchString(as) || volumes.Anonymous(as)) {
+	if as := x.body.As; as != "" && (len(as) > 200 || !engineVolumeName.MatchString(as) || volumes.Anonymous(as)) {
 		return fault.Invalid("invalid volume name %q: use 2 to 200 letters, digits and _.-, beginning with a letter or digit", as)
 	}
 	x.request = backups.Request{Volume: name, At: x.body.At, ID: x.body.ID, From: x.body.From, As: x.body.As}

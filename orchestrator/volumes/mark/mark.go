@@ -44,10 +44,10 @@ func (m Mark) Matches(found Mark) bool {
 	return m == "" || string(m) == text
 }
 
-var syntax = regexp.MustCompile(`^[A-Za-z0-9:.+@-]{0,100}$`)
+var syntax = regexp.MustCompile(`^[A-Za-z0-9:.+@-]*$`)
 
 // Valid reports whether a mark may be stored.
-func (m Mark) Valid() bool { return syntax.MatchString(string(m)) }
+func (m Mark) Valid() bool { return len(m) <= 100 && syntax.MatchString(string(m)) }
 
 // Set has the marks of several volumes, by name.
 type Set map[string]Mark
