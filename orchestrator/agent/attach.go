@@ -42,12 +42,12 @@ type attachCalls struct {
 	// local counts the calls in progress by node-local network, whose containers do not exist
 	// yet.
 	local map[string]int
-	// ended gets a value when a call has ended.
-	ended chan struct{}
+	// due gets a value when a call has ended or a session has begun.
+	due chan struct{}
 }
 
 func newAttachCalls() *attachCalls {
-	return &attachCalls{ended: make(chan struct{}, 1), local: map[string]int{}}
+	return &attachCalls{due: make(chan struct{}, 1), local: map[string]int{}}
 }
 
 func (a *attachCalls) begin() (done func()) {
@@ -61,7 +61,7 @@ func (a *attachCalls) begin() (done func()) {
 		a.mu.Lock()
 		a.count--
 		a.mu.Unlock()
-		signal(a.ended)
+		signal(a.due)
 	})
 }
 
@@ -172,17 +172,18 @@ const (
 func (a *Agent) runAttachedReporter(ctx context.Context) error {
 	for {
 		changed, retry := a.reportAttached(ctx)
-		timer := time.NewTimer(retry)
+		var again <-chan time.Time
+		if retry > 0 {
+			again = time.After(retry)
+		}
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return ctx.Err()
 		case <-changed:
-		case <-a.attaching.ended:
-		case <-timer.C:
+		case <-a.attaching.due:
+		case <-again:
 			continue
 		}
-		timer.Stop()
 		if !tick.Sleep(ctx, attachedPause) {
 			return ctx.Err()
 		}
@@ -198,7 +199,7 @@ type sentReport struct {
 }
 
 // reportAttached reports the containers that the engine has, unless the manager has the same
-// report already. If nothing changes before, it is to be called again after retry.
+// report already. If nothing changes before, it is to be called again after retry, unless that is zero.
 func (a *Agent) reportAttached(ctx context.Context) (changed <-chan struct{}, retry time.Duration) {
 	a.attaching.turn.Lock()
 	defer a.attaching.turn.Unlock()
@@ -215,7 +216,7 @@ func (a *Agent) reportAttached(ctx context.Context) (changed <-chan struct{}, re
 	case manager == "":
 		return changed, attachedRetry
 	case known && len(containers) == 0:
-		return changed, tick.Next(attachedPeriod)
+		return changed, 0
 	case known && time.Since(last.at) < attachedPeriod:
 		return changed, attachedPeriod // not on a tick, or all nodes would report at once
 	}
@@ -232,11 +233,9 @@ func (a *Agent) reportAttached(ctx context.Context) (changed <-chan struct{}, re
 	}
 	*last = sentReport{report, manager, time.Now(), !reply.Again && len(reply.Refused) == 0}
 	if !last.settled {
-		retry = attachedRetry
-	} else {
-		retry = attachedPeriod
+		return changed, attachedRetry
 	}
-	return changed, retry
+	return changed, attachedPeriod
 }
 
 // detach disconnects a container from a network after a manager has refused the attachment.

@@ -179,6 +179,7 @@ func (a *Agent) session(ctx context.Context, addr string, factor time.Duration) 
 			}
 			if !received.Swap(true) {
 				a.managers.setConnected(addr)
+				signal(a.attaching.due)
 				a.log.Info("session established", "manager", addr)
 			}
 		})

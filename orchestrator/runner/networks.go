@@ -234,6 +234,13 @@ func (r *Runner) PruneNetworks(ctx context.Context, keep []string) error {
 	if err != nil {
 		return convertError(err)
 	}
+	unwanted := func(s network.Summary) bool {
+		id := r.clusterNetworkID(s.Network)
+		return id != "" && !slices.Contains(keep, id)
+	}
+	if !slices.ContainsFunc(res.Items, unwanted) {
+		return nil // listing the containers costs the engine much more
+	}
 	attached, _, err := r.Attached(ctx) // the engine does not count stopped containers
 	if err != nil {
 		return err
@@ -246,7 +253,7 @@ func (r *Runner) PruneNetworks(ctx context.Context, keep []string) error {
 	var errs []error
 	used := ""
 	for _, s := range res.Items {
-		if id := r.clusterNetworkID(s.Network); id == "" || slices.Contains(keep, id) {
+		if !unwanted(s) {
 			continue
 		}
 		if byHand, err := r.hasUserContainers(ctx, s.Network); byHand || err != nil {
