@@ -55,14 +55,14 @@ func (r *Runner) refreshImage(ctx context.Context, image string, t agent.Task) e
 	err := r.pulls.do(ctx, image+"\x00"+t.RegistryAuth, t.Notify, func(ctx context.Context, progress *pullProgress) error {
 		return r.obtain(ctx, image, t.RegistryAuth, progress)
 	})
-	switch {
+	switch early, isEarly := errors.AsType[noManifest](err); {
 	case err == nil:
 		return nil
 	case errors.Is(err, catalog.ErrNoSource):
 		return &engineError{text: "cannot get image " + image + ": " + errorText(err), class: agent.ErrImage}
 	case connectionFailed(err), versionRejected(err, errorText(err)):
 		return convertError(err)
-	case errors.As(err, &noManifest{}) && r.hasImage(ctx, image):
+	case isEarly && (early.local || r.hasImage(ctx, image)):
 		t.Notify(warning + errorText(err))
 		return nil
 	}
@@ -70,7 +70,11 @@ func (r *Runner) refreshImage(ctx context.Context, image string, t agent.Task) e
 }
 
 // noManifest is an error that occurred before the engine knew the layers of the image.
-type noManifest struct{ error }
+type noManifest struct {
+	error
+	// local is set if the engine was found to have an image of that name. The tasks that share a pull then need not ask.
+	local bool
+}
 
 func (e noManifest) Unwrap() error { return e.error }
 
@@ -81,10 +85,11 @@ func (r *Runner) pull(ctx context.Context, image, auth string, progress *pullPro
 	if err = cmp.Or(context.Cause(ctx), err); err == nil || progress.begun() {
 		return err
 	}
-	if registries.Unreachable(err.Error(), time.Since(began)) && r.hasImage(ctx, image) && !r.mirrored(ctx, image) {
+	took, local := time.Since(began), r.hasImage(ctx, image)
+	if local && registries.Unreachable(err.Error(), took) && !r.mirrored(ctx, image) {
 		r.outages.begin(ctx, image, errorText(err), r.unreachable)
 	}
-	return noManifest{err}
+	return noManifest{err, local}
 }
 
 func (r *Runner) followPull(ctx context.Context, image, auth string, progress *pullProgress) error {

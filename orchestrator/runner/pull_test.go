@@ -130,7 +130,7 @@ func TestPullErrors(t *testing.T) {
 		{errors.New("unauthorized: authentication required"), "given", false, "access denied to image web:1: unauthorized: authentication required"},
 		{errors.New("unexpected status: 401 Unauthorized"), "given", false, "access denied to image web:1: unexpected status: 401 Unauthorized"},
 	} {
-		if early := pullError("web:1", tt.auth, noManifest{tt.err}); errors.Is(early, agent.ErrRegistry) != tt.again || early.Error() != tt.want {
+		if early := pullError("web:1", tt.auth, noManifest{error: tt.err}); errors.Is(early, agent.ErrRegistry) != tt.again || early.Error() != tt.want {
 			t.Errorf("%v before a response: got %q, temporary %v", tt.err, early, errors.Is(early, agent.ErrRegistry))
 		}
 		err := pullError("web:1", tt.auth, tt.err)
