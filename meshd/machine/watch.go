@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -32,11 +33,11 @@ func Watch(ctx context.Context, changed func(), log *slog.Logger, files ...strin
 		}
 		return nil
 	})
-	for _, file := range files {
+	if len(files) > 0 {
 		g.Go(func() error {
-			before := stateOf(file)
+			before := statesOf(files)
 			return tick.Every(ctx, statPeriod, func() {
-				if now := stateOf(file); now != before {
+				if now := statesOf(files); !slices.Equal(now, before) {
 					before = now
 					changed()
 				}
@@ -53,10 +54,12 @@ type fileState struct {
 	mode     fs.FileMode
 }
 
-func stateOf(path string) fileState {
-	info, err := os.Stat(path)
-	if err != nil {
-		return fileState{}
+func statesOf(paths []string) []fileState {
+	states := make([]fileState, len(paths))
+	for i, path := range paths {
+		if info, err := os.Stat(path); err == nil {
+			states[i] = fileState{info.Size(), info.ModTime(), info.Mode()}
+		}
 	}
-	return fileState{info.Size(), info.ModTime(), info.Mode()}
+	return states
 }

@@ -63,15 +63,18 @@ func (r *Recorder) touch(urgent bool) {
 
 // Run writes the file and removes old entries until ctx ends.
 func (r *Recorder) Run(ctx context.Context) error {
-	tidy := time.NewTicker(tidyInterval)
-	defer tidy.Stop()
+	var tidy <-chan time.Time
 	warn := rate.Sometimes{Interval: time.Hour}
 	for {
+		if tidy == nil && !r.empty() {
+			tidy = time.After(tick.Next(tidyInterval))
+		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.wake:
-		case <-tidy.C:
+		case <-tidy:
+			tidy = nil
 			r.expire()
 		}
 		if err := r.Save(); err != nil {
@@ -79,6 +82,12 @@ func (r *Recorder) Run(ctx context.Context) error {
 		}
 		tick.Sleep(ctx, savePause)
 	}
+}
+
+func (r *Recorder) empty() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.learned.rows)+len(r.denied.rows) == 0 && r.lost.IsZero()
 }
 
 func (r *Recorder) expire() {

@@ -6,8 +6,6 @@ import (
 	"net"
 	"slices"
 	"time"
-
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // downCheckPeriod is how often the hub checks for connections to nodes that are down.
@@ -26,6 +24,7 @@ func (h *Hub) track(node string, conn net.Conn) net.Conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.open[c] = struct{}{}
+	h.checks.Start()
 	return c
 }
 
@@ -41,15 +40,17 @@ func (c *hubConn) Close() error {
 // acknowledges nothing, and TCP would retransmit for a quarter of an hour. A limit for that
 // (TCP_USER_TIMEOUT, tcp(7)) would also close connections whose reader pauses.
 func (h *Hub) closeDownNodes(ctx context.Context) {
-	for tick.Wait(ctx, downCheckPeriod) {
-		for _, c := range h.openConns() {
+	h.checks.Run(ctx, downCheckPeriod, func() bool {
+		open := h.openConns()
+		for _, c := range open {
 			if h.cfg.Down(c.node) {
 				h.cfg.Logger.Info("node down, closing its connection", "node", c.node)
 				c.Conn.SetDeadline(time.Now()) // otherwise Close waits to send TLS's close_notify
 				c.Close()
 			}
 		}
-	}
+		return len(open) > 0
+	})
 }
 
 func (h *Hub) openConns() []*hubConn {

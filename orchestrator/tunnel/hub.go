@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/overlay/tick"
 )
 
 // pathInvite asks another manager to invite a node in its session.
@@ -74,6 +75,7 @@ type HubConfig struct {
 // request's URL is the ID of the node.
 type Hub struct {
 	cfg       HubConfig
+	checks    tick.Demand
 	transport *http.Transport
 
 	mu      sync.Mutex
@@ -88,7 +90,7 @@ type invitation struct {
 
 // NewHub returns a Hub. It works only while Run runs.
 func NewHub(cfg HubConfig) *Hub {
-	h := &Hub{cfg: cfg, invited: map[string]invitation{}, open: map[*hubConn]struct{}{}}
+	h := &Hub{cfg: cfg, checks: tick.NewDemand(), invited: map[string]invitation{}, open: map[*hubConn]struct{}{}}
 	h.transport = &http.Transport{
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
 			node, _, err := net.SplitHostPort(addr)

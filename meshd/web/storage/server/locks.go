@@ -16,8 +16,9 @@ import (
 // locks is the cluster's lock table. It exists on the leader, for one term.
 type locks struct {
 	// since is when the table becomes authoritative: all leases of an earlier leader have expired by then.
-	since time.Time
-	ended chan struct{}
+	since  time.Time
+	ended  chan struct{}
+	sweeps tick.Demand
 
 	mu      sync.Mutex // protects the fields below
 	holders map[string]*holder
@@ -40,7 +41,7 @@ type waiter struct {
 
 func newLocks() *locks {
 	return &locks{
-		since: time.Now().Add(message.Lease), ended: make(chan struct{}),
+		since: time.Now().Add(message.Lease), ended: make(chan struct{}), sweeps: tick.NewDemand(),
 		holders: map[string]*holder{}, waiting: map[string][]*waiter{}, held: map[string]int{},
 	}
 }
@@ -51,12 +52,10 @@ const sweepInterval = time.Second
 // run passes expired locks on to their waiters until ctx is done.
 func (l *locks) run(ctx context.Context) {
 	defer close(l.ended)
-	for tick.Wait(ctx, sweepInterval) {
-		l.sweep()
-	}
+	l.sweeps.Run(ctx, sweepInterval, l.sweep)
 }
 
-func (l *locks) sweep() {
+func (l *locks) sweep() (left bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
@@ -68,6 +67,7 @@ func (l *locks) sweep() {
 	for name := range l.waiting {
 		l.grantLocked(name)
 	}
+	return len(l.holders)+len(l.waiting) > 0
 }
 
 // claim releases, renews and requests locks, and returns the tokens of those that the node holds. If nothing changes at once, it
@@ -103,6 +103,7 @@ func (l *locks) begin(node string, req message.LockRequest, granted chan<- struc
 		changed = true
 	}
 	for _, c := range req.Claims {
+		l.sweeps.Start()
 		has := l.takeLocked(node, c)
 		changed = changed || has != c.Held
 		if !has {

@@ -1,0 +1,70 @@
+package meshd
+
+import (
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// idleWork lists the functions that may wake up in a cluster without services, by the beginning of their names.
+var idleWork = []string{
+	// Heartbeats, and the simulated network that carries them.
+	"orchestrator/agent.(*Agent).runAcker", "orchestrator/dispatcher.(*Dispatcher).stream", "orchestrator/liveness.(*Monitor).Run",
+	"orchestrator/rpc/rpctest.",
+	// The records and permissions of nodes.
+	"orchestrator/dispatcher.(*Dispatcher).keepDescribed", "orchestrator/dispatcher.(*Dispatcher).submit",
+	"orchestrator/dispatcher.(*Dispatcher).recordReports", "orchestrator/rpc.(*Server).recheck", "meshd/manager.(*Manager).recall",
+	// The leader's control loops, and the search for unused networks.
+	"orchestrator/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
+}
+
+func TestUnusedFeaturesHaveNoTimers(t *testing.T) {
+	runtime.SetBlockProfileRate(1)
+	defer runtime.SetBlockProfileRate(0)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulation(t, 1, 1, 1)
+		defer s.close()
+		time.Sleep(time.Minute)
+		before := wakeUps()
+		time.Sleep(11 * time.Minute)
+		total := int64(0)
+		for name, n := range wakeUps() {
+			n -= before[name]
+			total += n
+			if n > 0 && !slices.ContainsFunc(idleWork, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+				t.Errorf("%s woke up %d times in an idle cluster, want no timer until its feature is used; see tick.Demand", name, n)
+			}
+		}
+		if total == 0 {
+			t.Error("no wake-ups were counted, want those of the heartbeats")
+		}
+	})
+}
+
+// wakeUps returns how often each function of this module has waited in a select statement or for a channel.
+func wakeUps() map[string]int64 {
+	var records []runtime.BlockProfileRecord
+	n, ok := 0, false
+	for !ok {
+		records = make([]runtime.BlockProfileRecord, n)
+		n, ok = runtime.BlockProfile(records)
+	}
+	counts := map[string]int64{}
+	for _, r := range records[:n] {
+		frames := runtime.CallersFrames(r.Stack())
+		for f, more := frames.Next(); more; f, more = frames.Next() {
+			name, ours := strings.CutPrefix(f.Function, "github.com/meshd/meshd/")
+			if strings.HasPrefix(name, "runtime.") || strings.HasPrefix(name, "overlay/tick.") {
+				continue
+			}
+			if ours {
+				counts[name] += r.Count
+			}
+			break
+		}
+	}
+	return counts
+}
