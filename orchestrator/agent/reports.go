@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/containerd/errdefs"
 
@@ -29,7 +30,9 @@ type reports struct {
 	pending map[string]protocol.StatusUpdate
 	// inFlight is the size of the batch that is being sent.
 	inFlight int
-	wake     chan struct{}
+	// coming counts the workers that may have a new status, and have yet to queue it.
+	coming atomic.Int32
+	wake   chan struct{}
 }
 
 func newReports() *reports {
@@ -76,7 +79,7 @@ func (r *reports) take() []protocol.StatusUpdate {
 func (r *reports) delivered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.pending)+r.inFlight == 0
+	return len(r.pending)+r.inFlight == 0 && r.coming.Load() == 0
 }
 
 // giveBack returns an undelivered batch to the queue, except where a newer status is queued.

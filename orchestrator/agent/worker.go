@@ -242,6 +242,8 @@ func (w *worker) publish(change func(*swarm.TaskStatus)) {
 	next := w.status
 	change(&next)
 	w.releaseLease(&next)
+	w.agent.reports.coming.Add(1)
+	defer w.agent.reports.coming.Add(-1)
 	w.setStatus(func(s *swarm.TaskStatus) {
 		*s = next
 		s.Err = statusText(s.Err)
