@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 script=test/run.sh results=build/test
 . test/steps.sh
 
-# light lists the packages whose tests can run at the lowest priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
+# light lists the packages whose tests can run at a low priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
 light() {
 	go list ./meshd ./certs/... ./cmd/... ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
 		grep -vE '/(meshctl/lab|api/(networks|system)|backup/recall|web/proxy|orchestrator/(admission|bulk|consensus|rpc|runner|tunnel))$'
@@ -64,7 +64,7 @@ lane() {
 # Labs wait for timers much of the time, so several run at once, and what tolerates pauses gets the rest of the processors.
 run_all() {
 	local first
-	lane 19 ui units ${1:+lint portable}
+	lane 10 ui units ${1:+lint portable}
 	lane 0 e2e
 	first=$!
 	lane 0 guides drills install dashboard
