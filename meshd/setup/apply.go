@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/overlay/tick"
 )
@@ -243,5 +245,6 @@ func replace(path, content string, mode os.FileMode) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	return renameio.WriteFile(path, []byte(content), mode, renameio.WithExistingPermissions(), renameio.WithTempDir(filepath.Dir(path)))
+	dir := filepath.Dir(path)
+	return cmp.Or(renameio.WriteFile(path, []byte(content), mode, renameio.WithExistingPermissions(), renameio.WithTempDir(dir)), durable.SyncDir(dir))
 }

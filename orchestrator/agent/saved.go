@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/google/renameio/v2"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/tick"
 )
@@ -74,7 +74,7 @@ func store(dir string, index uint64, assignments []protocol.Assignment) error {
 	if err != nil {
 		return fmt.Errorf("agent: encode assignments: %w", err)
 	}
-	if err := renameio.WriteFile(filepath.Join(dir, savedFile), data, 0o600, renameio.WithTempDir(dir)); err != nil {
+	if err := durable.WriteFile(filepath.Join(dir, savedFile), data); err != nil {
 		return fmt.Errorf("agent: save assignments: %w", err)
 	}
 	return nil
