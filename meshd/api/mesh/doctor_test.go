@@ -58,3 +58,14 @@ func TestVersionsThatDoNotStart(t *testing.T) {
 		}
 	}
 }
+
+func TestHeldVersionLeavesAPortOpen(t *testing.T) {
+	_, c := membertest.New(t)
+	s := &store.Service{Hold: &store.Hold{Serving: 1}}
+	s.ID, s.Spec.Name = "webid", "web"
+	s.PreviousSpec = &swarm.ServiceSpec{EndpointSpec: &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 80}}}}
+	c.Create(t, s)
+	if found := accessFindings(t.Context(), c); len(found) != 1 || !strings.Contains(found[0].Says, "service/web has not started") {
+		t.Errorf("found %+v, want the held service", found)
+	}
+}

@@ -72,7 +72,7 @@ func accessFindings(ctx context.Context, c member.Control) (out []doctor.Finding
 		if len(n.Changes) == 0 || n.Reason == report.LateUnconfirmed {
 			level = doctor.Unseen
 		}
-		if n.Age > underWay || n.Reason == string(protocol.NodeDown) {
+		if n.Age > underWay || n.Reason == report.LateHeld || n.Reason == string(protocol.NodeDown) {
 			out = append(out, doctor.Finding{Check: check, Level: level, Says: n.String(), Advice: n.Advice()})
 		}
 	}
