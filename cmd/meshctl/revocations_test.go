@@ -21,6 +21,8 @@ func TestCommandsWaitForRevocations(t *testing.T) {
 		s.wantOf(1, command, late)
 	}
 	s.policy(1, "wait --timeout 0 shop", late)
+	s.Control.Revoked, s.Control.RevokedAgo = []string{}, time.Hour
+	s.want(0, "deploy", "Warning: node node3 (down) may still allow")
 }
 
 func TestPortsThatCannotBeRestricted(t *testing.T) {

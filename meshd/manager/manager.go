@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"path/filepath"
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -130,14 +131,18 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.admission.Register(mgr.server)
 	mgr.authorizer = admission.NewAuthorizer(admission.AuthorizerConfig{Store: mgr.store, Raft: raft, Self: cfg.NodeID, Managers: cfg.Managers})
 	mgr.server.Authorize(mgr.authorizer)
-	mgr.dispatcher = dispatcher.New(dispatcher.Config{Barrier: raft.Barrier, Electing: raft.Electing, Revokes: revocation.Find, Config: liveness.Config{
+	nodes := liveness.Config{
 		Store: mgr.store, Proposer: raft, NodeID: cfg.NodeID, Caller: cfg.Client, Logger: cfg.Logger,
 		Leader: func() (string, string, bool) {
 			id, addr := raft.Leader()
 			return id, addr, raft.IsLeader()
 		},
 		Members: mgr.memberAddrs, HostResponds: cfg.HostResponds,
-	}})
+	}
+	mgr.dispatcher = dispatcher.New(dispatcher.Config{
+		Config: nodes, Barrier: raft.Barrier, Electing: raft.Electing,
+		Revokes: revocation.Find, RevocationsFile: filepath.Join(cfg.RaftDir, "revocations.json"),
+	})
 	mgr.dispatcher.Register(mgr.server)
 	leader := func() string { _, addr := raft.Leader(); return addr }
 	mgr.fence = fence.NewServer(fence.Config{Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Log: cfg.Logger})

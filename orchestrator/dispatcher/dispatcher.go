@@ -26,6 +26,8 @@ type Config struct {
 	// Revokes returns the changes among the events of a commit that take access away. The events are nil if commits were missed. The caller
 	// supplies it, because the control plane does not know HTTP routes. It may be nil.
 	Revokes func(*store.View, []store.Event) []Revocation
+	// RevocationsFile keeps the open revocations through a restart. It may be empty.
+	RevocationsFile string
 	// DrainTimeout limits the wait for acknowledgements of a drain. Default 2 s.
 	DrainTimeout time.Duration
 }
@@ -81,6 +83,8 @@ func New(cfg Config) *Dispatcher {
 		ready:          make(chan struct{}),
 		sessions:       map[string]*session{},
 	}
+	d.revoked.open = d.loadRevocations()
+	d.revoked.restored = len(d.revoked.open) > 0
 	d.liveness = liveness.New(cfg.Config, d)
 	return d
 }

@@ -21,7 +21,7 @@ type Revocation struct {
 	// Networks are the IDs of the networks that carry the change, beside the ingress network.
 	Networks []string
 	// Waits reports whether a control loop has yet to complete the change, for all nodes or for some. It may be nil.
-	Waits func(*store.View) (all bool, nodes []string)
+	Waits func(*store.View) (all bool, nodes []string) `json:"-"`
 	Time  time.Time
 	// Missing are the nodes that are not known to hold it.
 	Missing []protocol.MissingNode
@@ -33,9 +33,11 @@ const maxRevocations = 1000
 // revocations has those that are not in force yet. Every manager follows all of them, so a new leader has nothing to learn.
 type revocations struct {
 	follower sync.WaitGroup
+	restored bool // some are from the file, and the store may be older than they are; the follower owns it
 
 	mu        sync.Mutex
 	open      []*Revocation // oldest first
+	saved     []byte        // the content of Config.RevocationsFile
 	following bool
 	hurry     func() // ends the pause of the follower; may be nil
 }
@@ -60,7 +62,7 @@ func (d *Dispatcher) observeRevocations(ctx context.Context, v *store.View, even
 		return false
 	}
 	found := d.cfg.Revokes(v, events)
-	if len(found) == 0 {
+	if len(found) == 0 && events != nil {
 		return false
 	}
 	var all []protocol.MissingNode
@@ -112,6 +114,10 @@ func (d *Dispatcher) followRevocations(ctx context.Context) {
 
 // confirm judges the missing nodes again. It reads the store before the acknowledgements, so that those are never about an older state.
 func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
+	// While a manager replays its log, it would take nodes that it has yet to read of for removed.
+	if d.revoked.restored = d.revoked.restored && d.cfg.Barrier != nil && d.cfg.Barrier(ctx) != nil; d.revoked.restored {
+		return
+	}
 	c := census{nodes: map[string]*store.Node{}}
 	allWait, someWait := make([]bool, len(open)), make([][]string, len(open))
 	for i, r := range open {
@@ -156,4 +162,5 @@ func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
 		r.Missing = sortMissing(missing)
 	}
 	d.revoked.open = slices.DeleteFunc(d.revoked.open, func(r *Revocation) bool { return len(r.Missing) == 0 })
+	d.saveRevocations()
 }

@@ -2,6 +2,7 @@ package dispatcher
 
 import (
 	"context"
+	"path/filepath"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -126,5 +127,39 @@ func TestCreatedAndRemovedSecretsAreAnnounced(t *testing.T) {
 		if w.change(change); stamp() == before {
 			t.Errorf("the stamp is still %q", before)
 		}
+	}
+}
+
+func TestRevocationsOutlastARestart(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "revocations.json")
+	// run starts a manager, and returns the revocations that are open some seconds after a change.
+	run := func(found []Revocation, change func(*store.Node)) (open []Revocation) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestCluster(t)
+			w.change(func(tx *store.Tx) {
+				for _, stored := range tx.Nodes() {
+					n := *stored
+					n.Status.State, n.Stopping = swarm.NodeStateDown, n.ID != "n3"
+					change(&n)
+					tx.Update(&n)
+				}
+			})
+			d := w.start(Config{
+				Config: liveness.Config{NodeID: "n1", Heartbeat: time.Minute}, RevocationsFile: file,
+				Revokes: func(*store.View, []store.Event) []Revocation { return found },
+			})
+			time.Sleep(5 * time.Second)
+			open, _ = d.Revocations(t.Context())
+		})
+		return open
+	}
+	nothing := func(*store.Node) {}
+	run([]Revocation{{Names: []string{"service/web"}}}, nothing)
+	if open := run(nil, nothing); len(open) != 1 || open[0].Names[0] != "service/web" || open[0].Missing[0].ID != "n3" {
+		t.Fatalf("after a restart, got %+v, want service/web on n3", open)
+	}
+	run(nil, func(n *store.Node) { n.Stopping = true })
+	if open := run(nil, nothing); len(open) != 0 {
+		t.Errorf("got %+v, want none, because it was in force before the restart", open)
 	}
 }

@@ -21,7 +21,7 @@ func (w Waiter) AfterChange(ctx context.Context, began time.Time, names []string
 }
 
 // awaitRevocations fails for a node that is down only if it lacks a known change of the named objects. That may be an earlier one, so
-// that a second try does not pass. It waits for such nodes only if since is zero.
+// that a second try does not pass. If the manager cannot know what the node lacks, it warns. It waits for such nodes only if since is zero.
 func (w Waiter) awaitRevocations(ctx context.Context, since time.Time, names []string) error {
 	api, deadline := meshapi.NewLasting(w.Daemon), time.Now().Add(w.Timeout)
 	defer api.Close()
@@ -37,7 +37,7 @@ func (w Waiter) awaitRevocations(ctx context.Context, since time.Time, names []s
 		if first && (errdefs.IsNotFound(err) || errdefs.IsNotImplemented(err)) {
 			return nil // an older daemon, or a proxy that passes only Docker's API
 		}
-		late = slices.DeleteFunc(late, func(n report.LateNode) bool { return len(n.Changes) == 0 && !recent(n) })
+		late = slices.DeleteFunc(late, func(n report.LateNode) bool { return len(n.Changes) == 0 && !recent(n) && n.Reason != "down" })
 		if w.Patient && len(late) < before && slices.ContainsFunc(late, func(n report.LateNode) bool { return n.Reason == report.LateUpdating }) {
 			deadline = time.Now().Add(w.Timeout)
 		}
