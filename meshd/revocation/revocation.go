@@ -22,8 +22,8 @@ import (
 
 // Find implements dispatcher.Config.Revokes.
 func Find(v *store.View, events []store.Event) (out []dispatcher.Revocation) {
-	if events == nil && slices.ContainsFunc(v.Services(), func(s *store.Service) bool { return Narrows(v, s.Active(), &swarm.ServiceSpec{}) }) {
-		return []dispatcher.Revocation{{}}
+	if events == nil {
+		return missed(v)
 	}
 	for _, e := range events {
 		var r dispatcher.Revocation
@@ -41,6 +41,20 @@ func Find(v *store.View, events []store.Event) (out []dispatcher.Revocation) {
 		}
 		if r.Names != nil {
 			out = append(out, r)
+		}
+	}
+	return out
+}
+
+// missed returns what the state shows of changes that this manager has not seen: ports that are still being closed, and a doubt about the rest.
+func missed(v *store.View) (out []dispatcher.Revocation) {
+	if slices.ContainsFunc(v.Services(), func(s *store.Service) bool { return Narrows(v, s.Active(), &swarm.ServiceSpec{}) }) {
+		out = append(out, dispatcher.Revocation{})
+	}
+	for _, s := range v.Services() {
+		waits := func(v *store.View) (bool, []string) { return leftOpen(v, v.Service(s.ID)) }
+		if all, nodes := waits(v); all || len(nodes) > 0 {
+			out = append(out, dispatcher.Revocation{Names: namesOf(s), Waits: waits})
 		}
 	}
 	return out

@@ -48,6 +48,9 @@ func view(t *testing.T, fn func(*store.View)) {
 		held := service("held", "").(*store.Service)
 		held.Hold, held.PreviousSpec = &store.Hold{Serving: 1}, active(service("held", "80"))
 		tx.Create(held)
+		closing := service("closing", "").(*store.Service)
+		closing.Endpoint.Spec = *held.PreviousSpec.EndpointSpec
+		tx.Create(closing)
 		tx.Create(cluster(label.Traefik, "on"))
 		tx.Create(service("other", "http.host=other.example http.auth=users http.certificate=cert"))
 		return nil
@@ -118,8 +121,8 @@ func TestSecretsAndSwarm(t *testing.T) {
 				t.Errorf("case %d: %v, want %q", i, got, c.want)
 			}
 		}
-		if got := Find(v, nil); len(got) != 1 {
-			t.Errorf("after missed commits: %v, want one revocation", got)
+		if got := Find(v, nil); len(got) != 2 || got[0].Names != nil || got[1].Names[0] != "service/closing" {
+			t.Errorf("after missed commits: %v, want a doubt about all services, and the port that is still open", got)
 		}
 	})
 }
