@@ -32,6 +32,7 @@ func TestUpgradeLastRelease(t *testing.T) {
 	if r := d.risks(); r.code != 0 {
 		t.Errorf("the upgrade would stop: %v", r)
 	}
+	d.checkAnycastRisk()
 	nodes := []string{"node2", "node3", "node1", "node4"} // as "node upgrade" sorts them
 	d.shows("swarm level --hold", "held")
 	checkCalls := d.load()
@@ -176,4 +177,13 @@ func (d releaseDrill) closePort(manager, port string) {
 	for _, n := range d.nodes() {
 		d.refuses(n.Address + ":" + port)
 	}
+}
+
+// checkAnycastRisk checks that the upgrade would stop for a port that the earlier release has opened on an address of lo.
+func (c *upgraded) checkAnycastRisk() {
+	c.create("anycast", "--replicas", "0", "--publish", "8053:8080", "--label", "mesh.publish="+c.address("node1"), image)
+	c.script("node1", "ip address add 192.0.2.53/32 dev lo")
+	c.refused(c.risks(), "anycast: it will not be published on 192.0.2.53")
+	c.mustDocker("node1", "service", "rm", "anycast")
+	c.script("node1", "ip address delete 192.0.2.53/32 dev lo")
 }

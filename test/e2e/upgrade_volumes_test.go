@@ -30,7 +30,6 @@ func TestUpgradeVolumes(t *testing.T) {
 	c.up("--nodes", "3", "--managers", "2")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	c.mesh("node1", "volume", "target", "set", target)
-	c.checkAnycastRisk()
 	c.populateVolumes()
 
 	nodes := []string{"node2", "node1", "node3"} // the level rises while the worker has the earlier release
@@ -56,14 +55,6 @@ func TestUpgradeVolumes(t *testing.T) {
 	c.checkPrune()
 	c.mesh("node1", "volume", "restore", "--yes", "--id", backups[1], "moved")
 	c.reads("moved", "before the move")
-}
-
-// checkAnycastRisk checks that the upgrade would stop for a port that the earlier release has opened on an address of lo.
-func (c *upgraded) checkAnycastRisk() {
-	c.create("anycast", "--replicas", "0", "--publish", "8080:8080", "--label", "mesh.publish="+c.address("node1"), image)
-	c.script("node1", "ip address add 192.0.2.53/32 dev lo")
-	c.refused(c.risks(), "anycast: it will not be published on 192.0.2.53")
-	c.mustDocker("node1", "service", "rm", "anycast")
 }
 
 func (c *upgraded) populateVolumes() {

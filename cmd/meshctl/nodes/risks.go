@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/docker/cli/cli"
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -23,7 +24,7 @@ import (
 
 // risks lists the changes that can take a service down, by the first level that has them. Each function returns causes with remedies.
 var risks = map[store.Level][]func(survey, swarm.Service) []string{
-	store.LevelKinds: {survey.restrictedRoutes, survey.closedRouters},
+	store.LevelKinds: {survey.restrictedRoutes, survey.closedRouters, survey.secondWriter},
 	store.LevelMarks: {survey.namesOfNodes, survey.anycastAddresses},
 }
 
@@ -42,7 +43,9 @@ fact publish-on "$(root cat "/proc/$(systemctl show -p MainPID --value meshd)/cm
 for name in $(cat); do fact "$name" "$(getent ahosts -- "$name" | cut -d' ' -f1 | xargs)"; done
 `
 
-// checkRisks returns an error that names the services which an upgrade of nodes can take down. The packages' scripts rely on its status.
+const riskAdvice = "\n" + `Change them first, or accept that with "meshctl node upgrade --force"`
+
+// checkRisks returns an error that names the services which an upgrade of nodes can take down.
 func checkRisks(ctx context.Context, api client.APIClient, nodes []swarm.Node, logins map[string]login) error {
 	services, err := api.ServiceList(ctx, client.ServiceListOptions{})
 	if err != nil || len(services.Items) == 0 {
@@ -70,7 +73,7 @@ func checkRisks(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 			for _, risk := range risks[level] {
 				for _, s := range services.Items {
 					for _, cause := range risk(v, s) {
-						found = append(found, terminal.Printable("  "+s.Spec.Name+": "+cause)+"\n")
+						found = append(found, terminal.Printable("  "+s.Spec.Name+": "+cause))
 					}
 				}
 			}
@@ -79,8 +82,7 @@ func checkRisks(ctx context.Context, api client.APIClient, nodes []swarm.Node, l
 	if slices.Sort(found); len(found) == 0 {
 		return nil
 	}
-	return cli.StatusError{StatusCode: 3, Status: "the upgrade can take these services down:\n" + strings.Join(slices.Compact(found), "") +
-		`Change them first, or accept that with "meshctl node upgrade --force"`}
+	return cli.StatusError{StatusCode: 3, Status: "the upgrade can take these services down:\n" + strings.Join(slices.Compact(found), "\n") + riskAdvice}
 }
 
 func (survey) restrictedRoutes(s swarm.Service) []string {
@@ -94,6 +96,18 @@ func (v survey) closedRouters(s swarm.Service) []string {
 	return slices.DeleteFunc(slices.Clone(v.translated[s.Spec.Name].Problems), func(p string) bool {
 		return !label.AsksHTTP(s.Spec.Labels) || !strings.Contains(p, "closed")
 	})
+}
+
+func (survey) secondWriter(s swarm.Service) []string {
+	onNFS := func(m mount.Mount) bool {
+		return !m.ReadOnly && m.VolumeOptions != nil && m.VolumeOptions.DriverConfig != nil && strings.HasPrefix(m.VolumeOptions.DriverConfig.Options["type"], "nfs")
+	}
+	update, container, mode := s.Spec.UpdateConfig, s.Spec.TaskTemplate.ContainerSpec, s.Spec.Mode.Replicated
+	several := mode != nil && mode.Replicas != nil && *mode.Replicas > 1
+	if several || update == nil || update.Order != swarm.UpdateOrderStartFirst || container == nil || !slices.ContainsFunc(container.Mounts, onNFS) {
+		return nil
+	}
+	return []string{"its updates will run two tasks on the volume on NFS; if it is a database, give it the order stop-first"}
 }
 
 // namesWithoutPort returns the DNS names for which no rule of a service has a port. An arbitrary name stands for a wildcard.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -76,12 +77,14 @@ func TestPackageStopsForServicesAtRisk(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, c := range []struct{ status, force, log string }{{"0", "", "restart\n"}, {"1", "", "restart\n"}, {"3", "", ""}, {"3", "force", "restart\n"}} {
+		for _, c := range []struct{ manager, status, force, log string }{
+			{"id", "0", "", "restart\n"}, {"", "1", "", "restart\n"}, {"id", "1", "", ""}, {"id", "3", "", ""}, {"id", "3", "force", "restart\n"},
+		} {
 			m := newMachines(t, "")
 			for _, name := range []string{"systemctl", "deb-systemd-invoke", "deb-systemd-helper"} {
 				m.stub(name, `case $1 in *restart) echo restart >>"$STUBS/log" ;; esac`)
 			}
-			m.stub("meshctl", "echo shop >&2; exit "+c.status)
+			m.stub("meshctl", `[ "$3" != info ] || exec echo `+c.manager+"; echo shop >&2; exit "+c.status)
 			m.stub(tool, m.write("post", strings.ReplaceAll(string(script), "/run/systemd/system", m.dir))+" 2 || [ "+tool+" = rpm ]")
 			t.Setenv("MESHD_UPGRADE", c.force)
 			out, err := exec.Command("sh", "-c", prelude+installScripts["."+path[:3]]).CombinedOutput()
@@ -89,6 +92,19 @@ func TestPackageStopsForServicesAtRisk(t *testing.T) {
 				t.Errorf("%s, %+v: got %v: %s", path, c, err, out)
 			}
 			m.want("log", c.log)
+		}
+	}
+}
+
+func TestSecondWriterOnNFS(t *testing.T) {
+	var s swarm.Service
+	s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{
+		VolumeOptions: &mount.VolumeOptions{DriverConfig: &mount.Driver{Options: map[string]string{"type": "nfs4"}}},
+	}}}
+	for order, want := range map[swarm.UpdateOrder]int{swarm.UpdateOrderStartFirst: 1, swarm.UpdateOrderStopFirst: 0} {
+		s.Spec.UpdateConfig = &swarm.UpdateConfig{Order: order}
+		if got := (survey{}).secondWriter(s); len(got) != want {
+			t.Errorf("%s: got %q, want %d risks", order, got, want)
 		}
 	}
 }

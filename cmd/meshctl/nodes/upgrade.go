@@ -54,10 +54,13 @@ func Upgrade(ctx context.Context, dockerCLI command.Cli, refs []string, o Upgrad
 		}
 	}
 	script := installScripts[path.Ext(o.Package)] + rejoinScript
+	if err := checkRisks(ctx, api, nodes, logins); o.Check || err != nil && !o.Force {
+		return err
+	} else if err != nil {
+		fmt.Fprintln(dockerCLI.Err(), "Warning:", strings.TrimSuffix(err.Error(), riskAdvice))
+	}
 	if o.Force {
 		script = "MESHD_UPGRADE=force\n" + script
-	} else if err := checkRisks(ctx, api, nodes, logins); err != nil || o.Check {
-		return err
 	}
 	return upgradeAll(ctx, api, dockerCLI.Out(), nodes, func(n swarm.Node) (version string, err error) {
 		facts, err := logins[n.ID].run(ctx, script, bytes.NewReader(file), dockerCLI.Out(), io.Discard)
