@@ -119,23 +119,29 @@ step_fresh() { env -u STEP -u MESHD_TEST_LONG test/fresh.sh make ${GOALS:-demo d
 # each fuzzer for two minutes, or FUZZTIME
 step_fuzz() { test/fuzz.sh; }
 # known vulnerabilities; skipped without the public database
-step_vulncheck() { test/vulncheck/run.sh || return $(($? == 2 ? skipped : 1)); }
+step_vulncheck() {
+	local said
+	said=$(test/vulncheck/run.sh 2>&1 | tee /dev/stderr) && return
+	[[ $said == *'cannot be reached'* ]] && return $skipped
+}
 # a thousand simulated nodes, against the last release
-step_scale() { go run ./test/bench -rounds 3 -base "$(test/build-revision.sh "$(cat test/last-release)" ./test/scale)" scale ${ARGS:-}; }
+step_scale() { go run ./test/bench -rounds "${ROUNDS:-8}" -base "$(test/build-revision.sh "$(cat test/last-release)" ./test/scale)" scale ${ARGS:-}; }
 # services and the network, against the last release and Docker Swarm
-step_speed() { PATH=$PWD/build/engine:$PATH need bench-swarm; }
+step_speed() { PATH=$PWD/build/engine:$PATH need -k bench bench-net bench-swarm; }
+# a floating address stays for an hour while all processors are busy
+step_steady() { need bench-steady; }
 # the steps leave nothing behind
 step_leftovers() { nothing_left; }
 
 passed() {
 	local result revision
-	read -r result _ revision 2>/dev/null <"$results/$1.result" && [ "$result" = ok ] && [[ -n ${RESUME:-} || $revision == "$(revision)" ]]
+	read -r result _ revision 2>/dev/null <"$results/$1.result" && [ "$result" = ok ] && [[ -n ${RESUME:-} || $revision == "$started_at" ]]
 }
 
 check_names "$@"
 need tools || exit
 # A step that was narrowed must not count as passed in a later run.
-[ -z "${ARGS:-}${PAGES:-}${HOSTS:-}${NODES:-}${GOALS:-}${FUZZ:-}${FUZZTIME:-}" ] || results+=/partial
+[ -z "${ARGS:-}${PAGES:-}${HOSTS:-}${NODES:-}${GOALS:-}${FUZZ:-}${FUZZTIME:-}${ROUNDS:-}${BASE:-}" ] || results+=/partial
 mkdir -p "$results"
 before=$(test/leftovers.sh) names=${*:-$(all_steps | grep -vx leftovers)}
 trap 'exit 130' INT

@@ -6,6 +6,8 @@ exec </dev/null
 export GOGC=${GOGC:-200} CGO_ENABLED=0
 # The exit status of a step that cannot run on this machine.
 skipped=77
+# The commit from which the programs are built, with the changes of the working tree if it has any.
+started_at=$(git describe --always --exclude '*' --dirty="+$(git diff HEAD | cksum | cut -c 1-6)")
 
 describe_steps() { awk '/^step_[a-z0-9-]+\(\)/ { sub(/^step_/, ""); sub(/\(.*/, ""); printf "  %-14s %s\n", $0, about } { about = substr($0, 3) }' "$script"; }
 all_steps() { describe_steps | awk '{print $1}'; }
@@ -23,18 +25,14 @@ check_names() {
 
 # step runs a step up to its first failed command, and records its result. Bash ignores set -e in a condition, so this must not be called in one.
 step() {
-	local from=$SECONDS result=FAIL revision
-	revision=$(revision)
+	local from=$SECONDS result=FAIL
 	rm -f "$results/$1.result"
 	printf '\n=== %s\n' "$1"
 	(set -e; "step_$1") 2>&1 | tee "$results/$1.log"
 	case ${PIPESTATUS[0]} in 0) result=ok ;; "$skipped") result=SKIP ;; esac
-	echo "$result $((SECONDS - from)) $revision" >"$results/$1.result"
+	echo "$result $((SECONDS - from)) $started_at" >"$results/$1.result"
 	printf -- '--- %s: %s (%ds)\n' "$result" "$1" $((SECONDS - from))
 }
-
-# revision names the commit, and the changes of the working tree if it has any.
-revision() { git describe --always --exclude '*' --dirty="+$(git diff HEAD | cksum | cut -c 1-6)"; }
 
 # summarize prints a table of the given steps, the longest first, and a line in the format of go test. It fails if a step has failed or has no result.
 summarize() {

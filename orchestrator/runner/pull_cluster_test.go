@@ -45,7 +45,7 @@ type imageNode struct {
 func newImageNode(t *testing.T, target string) *imageNode {
 	dir, _ := filepath.Abs("../../build/" + target)
 	if _, err := os.Stat(dir); err != nil {
-		t.Skip("SKIPPED: it needs make " + target)
+		t.Skip("SKIPPED: it needs make tools")
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 	n := &imageNode{Client: newEmptyEngine(t).api}

@@ -86,7 +86,7 @@ func (d *drill) up(o lab.Options) {
 	}
 	for _, image := range d.images {
 		if err := d.lab.Load(d.t.Context(), filepath.Join(root, "build", image)); err != nil {
-			d.t.Fatalf("%v; run make build apps-images", err)
+			d.t.Fatalf("%v; run make tools", err)
 		}
 	}
 }

@@ -79,7 +79,8 @@ for node in node{1,2,3}; do within on "$node" docker pull busybox; done
 if [ "${1:-}" = -- ]; then
 	in_scratch "${@:2}"
 else
-	for guide in ${*:-$(basename -s .sh test/docs/guides/*.sh)}; do
+	# Refused connections outlive their stack, and "policy suggest" would add those of earlier guides.
+	for guide in ${*:-policy $(basename -s .sh test/docs/guides/*.sh | grep -vx policy)}; do
 		in_scratch run_guide "$guide" || { echo "FAIL  docs/$guide.md"; failed=1; within clear_cluster; }
 	done
 fi

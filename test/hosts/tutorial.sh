@@ -63,7 +63,7 @@ says() {
 
 trap tear_down EXIT
 arch=$(go env GOHOSTARCH) dist=${1:-$work/dist}
-ls bin/meshd-restic build/{manual/{registry,internet},registry,s3,acme,guestbook} >/dev/null 2>&1 || make -s build manual-servers guestbook-images
+ls bin/meshd-restic build/{manual/{registry,internet},registry,s3,acme,guestbook} >/dev/null 2>&1 || make -s tools
 [ $# -gt 0 ] || QUICK=$([ -n "$long" ] || echo 1) DIST=$dist cmd/packaging/build.sh "$arch" "linux/$arch" >/dev/null
 DEBIAN=13 test/hosts/machines.sh up "$lab" 4
 start_internet "$lab" 10.0.0.254 10.0.0.{1,2,3}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the tests in the table "tests" with other kernels, each kernel in its own virtual machine. If this machine cannot run virtual machines, the script prints
-# why and succeeds. If CI is set, it fails instead.
+# why and exits with 77. If CI is set, it fails instead.
 #   run.sh test       the rows of make test
 #   run.sh long       all rows, and a lab with two nodes
 set -uo pipefail
@@ -13,7 +13,7 @@ target=${1:?usage: run.sh test|long}
 without() {
 	printf '\nSKIPPED: NO TEST RAN ON OTHER KERNELS: %s\n\n' "$1" >&2
 	[ -z "${CI:-}" ] || exit 1
-	exit 0
+	exit 77
 }
 
 [ "$(uname -m)" = x86_64 ] || without "the virtual machines are x86-64, but this machine is $(uname -m)"
@@ -42,7 +42,7 @@ under() {
 # Most tests are sequential, so that two machines with one processor each are faster than one machine with two.
 failed=0 running=()
 for kernel in $(cut -d ' ' -f 1 <<<"$rows" | sort -u); do
-	[ -e "build/vm/$kernel/vmlinuz" ] || { printf '\nSKIPPED: no test ran on Linux %s: its package could not be downloaded\n\n' "$kernel" >&2; continue; }
+	[ -e "build/vm/$kernel/vmlinuz" ] || { printf '\nSKIPPED: no test ran on Linux %s: its package could not be downloaded\n\n' "$kernel" >&2; failed=77; continue; }
 	mapfile -t own < <(sed -n "s/^$kernel //p" <<<"$rows")
 	under "$kernel" 1 "${own[@]}" &
 	running+=($!)
