@@ -26,7 +26,7 @@ type ownImage struct {
 	Os, Architecture, Variant string
 	Config, RootFS            json.RawMessage
 	RepoDigests               []string
-	Identity                  struct{ Pull []struct{ Repository string } }
+	Identity                  struct{ Pull, Build []struct{ Repository string } }
 	// knowsPulls is set if the engine reports Identity.
 	knowsPulls bool
 	// twin is the digest of the image that was last pinned under the name, if it has the same content and the engine still has it.
@@ -80,6 +80,9 @@ func (i *ownImage) fromRegistry(repository string) (from, known bool) {
 	same := func(ref string) bool { return catalog.Parse(ref).Repository == repository }
 	if !i.hasDigest(i.ID) { // containerd's image store lists a digest for every image, and that is its ID
 		return slices.ContainsFunc(i.RepoDigests, same), true
+	}
+	if len(i.Identity.Build) > 0 && len(i.Identity.Pull) > 0 { // it was pushed, or only used in FROM, which BuildKit records as a pull
+		return false, false
 	}
 	return slices.ContainsFunc(i.Identity.Pull, func(p struct{ Repository string }) bool { return same(p.Repository) }), i.knowsPulls
 }

@@ -124,6 +124,7 @@ func TestWhichImage(t *testing.T) {
 		"runs without digest":    {registry: down, own: built, before: unpinned, says: "may have a newer"},
 		"unknown origin":         {name: "r.test/app:1", registry: down, own: image("a", fmt.Sprintf(ofContainerd, "r.test/app", digest("a"), "")), says: "may have a newer"},
 		"known pull":             {registry: down, own: image("a", fmt.Sprintf(ofContainerd, "app", digest("a"), `{"Repository":"docker.io/library/app"}`)), before: newEngine, says: "may have a newer"},
+		"base of another build":  {registry: denied, own: image("a", fmt.Sprintf(ofContainerd, "app", digest("a"), `{"Repository":"docker.io/library/app"}],"Build":[{}`)), before: newEngine, want: "a", says: "uses the local image"},
 		"on another manager":     {registry: denied, before: elsewhere(2020), want: "b", says: "uses the local image"},
 		"newer there":            {registry: denied, own: built, before: elsewhere(2021), want: "b", says: "is not newer"},
 		"newer here":             {registry: denied, own: built, before: elsewhere(2019), want: "a", says: "uses the local image"},
