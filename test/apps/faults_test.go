@@ -83,10 +83,9 @@ func drain(rng *rand.Rand) fault {
 	}}
 }
 
-// update replaces the tasks of one service of each stack.
+// update replaces the tasks of one service of each stack. It keeps the limits per node: without them, a drain would gather volumes on one
+// node, whose tasks could not all run after the next deploy. So only single replicas have room to start first.
 func update(order string) func(*rand.Rand) fault {
-	// Without room for a second task on the node, start-first would stop the old task first.
-	perNode := map[string]string{"start-first": "0", "stop-first": "1"}[order]
 	return func(rng *rand.Rand) fault {
 		var names []string
 		for _, stack := range stacks {
@@ -94,7 +93,7 @@ func update(order string) func(*rand.Rand) fault {
 		}
 		return fault{fmt.Sprintf("%s update of %v", order, names), func(d *drill) {
 			for _, name := range names {
-				d.replaceTasks(name, "--update-order", order, "--update-parallelism", "1", "--replicas-max-per-node", perNode)
+				d.replaceTasks(name, "--update-order", order, "--update-parallelism", "1")
 			}
 		}}
 	}
