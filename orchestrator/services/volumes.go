@@ -23,7 +23,8 @@ import (
 //	failed                                             is withdrawn if it was ahead; the next one resumes on the old node
 
 const (
-	// stayPoll is how often a task is checked that stays only for its volumes. That depends on other services and on the swarm's labels.
+	// stayPoll is how often a task is checked that stays only for its volumes. That depends on other services, on the swarm's labels,
+	// and on a node without tasks of the service.
 	stayPoll = 5 * time.Second
 	// pastOperation stands for the ID of an operation if a task is misplaced although none is running.
 	pastOperation = "past"
@@ -34,7 +35,7 @@ type data struct {
 	c *cycle
 	// used is set if a version of the service has volumes, and the cluster can have operations on them.
 	used bool
-	// staying is set once stays has returned true.
+	// staying is set once a task was found that waits for its volumes to move.
 	staying bool
 	// locator is valid if used is set.
 	locator volumes.Locator
@@ -82,10 +83,14 @@ func (x *data) relocation(t *store.Task) *store.VolumeOp {
 	if !x.used || c.service.Spec.Mode.Replicated == nil || c.runsOnce() || !placement.Reached(c.nodes[t.NodeID]) || c.nodes[t.NodeID].Stopping {
 		return nil
 	}
-	if op := volumes.OpOf(c.view, t); volumes.Relocates(op) && op.From == t.NodeID && op.Phase != store.OpQueued && x.suits(op.To) {
-		return op
+	op := volumes.OpOf(c.view, t)
+	if !volumes.Relocates(op) || op.From != t.NodeID || op.Phase == store.OpQueued {
+		return nil
 	}
-	return nil
+	if x.staying = true; !x.suits(op.To) {
+		return nil
+	}
+	return op
 }
 
 func (x *data) suits(nodeID string) bool {

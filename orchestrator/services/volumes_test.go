@@ -88,6 +88,23 @@ func TestTaskServesWhileNoNodeFits(t *testing.T) {
 	})
 }
 
+func TestMoveGoesOnWhenItsTargetReturns(t *testing.T) {
+	for _, away := range []func(*store.Node){pauseNode, func(n *store.Node) { n.Status.State = swarm.NodeStateDown }} {
+		runDataCluster(t, func(cl *dataCluster) {
+			cl.deploy(replicas(1), "data")
+			cl.limit = store.OpCopying
+			cl.request(store.MoveVolumes, "n1", "n2")
+			cl.node("n2", away)
+			cl.work(time.Second)
+			cl.node("n2", restoreNode)
+			cl.limit = ""
+			cl.work(2 * stayPoll)
+			cl.expectOps(store.OpDone)
+			cl.expectRunning("n2")
+		})
+	}
+}
+
 func TestDrainDoesNotApplyAFailedUpdate(t *testing.T) {
 	runDataCluster(t, func(cl *dataCluster) {
 		cl.deploy(replicas(1), "data")
