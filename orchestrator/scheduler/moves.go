@@ -219,7 +219,8 @@ func lastFailure(v *store.View, c *store.Volume) (failed store.VolumeOp, retryAt
 	}
 	slices.SortFunc(ops, func(a, b *store.VolumeOp) int { return b.Since.Compare(a.Since) })
 	pause := minMoveRetry
-	if len(ops) > 1 && ops[0].CreatedAt.Sub(ops[1].Since) < 2*maxMoveRetry { // the history is too short to count the attempts
+	// The history is too short to count the attempts. One from before a change of the node may belong to an earlier drain.
+	if len(ops) > 1 && ops[0].CreatedAt.Sub(ops[1].Since) < 2*maxMoveRetry && ops[1].Since.After(v.Node(c.NodeID).UpdatedAt) {
 		pause = min(max(pause, 3*ops[0].CreatedAt.Sub(ops[1].Since)), maxMoveRetry)
 	}
 	return *ops[0], ops[0].Since.Add(pause)

@@ -105,6 +105,23 @@ func TestMoveGoesOnWhenItsTargetReturns(t *testing.T) {
 	}
 }
 
+func TestEarlierDrainDoesNotDelayARetry(t *testing.T) {
+	runDataCluster(t, func(cl *dataCluster) {
+		cl.deploy(replicas(1), "data")
+		cl.limit = store.OpCopying
+		for range 2 {
+			cl.node("n1", restoreNode)
+			cl.work(time.Minute)
+			cl.node("n1", drain)
+			cl.work(time.Second)
+			cl.failOps()
+		}
+		cl.limit = ""
+		cl.work(20 * time.Second)
+		cl.expectOps(store.OpFailed, store.OpFailed, store.OpDone)
+	})
+}
+
 func TestDrainDoesNotApplyAFailedUpdate(t *testing.T) {
 	runDataCluster(t, func(cl *dataCluster) {
 		cl.deploy(replicas(1), "data")
