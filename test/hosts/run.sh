@@ -16,7 +16,7 @@ declare -A on reload
 on[plain]=true
 on[ufw]='ufw --force enable'
 reload[ufw]='ufw reload'
-on[firewalld]='sed -i s/^NftablesTableOwner=yes/NftablesTableOwner=no/ /etc/firewalld/firewalld.conf; systemctl start firewalld' # as meshctl setup does
+on[firewalld]='sed -i s/^NftablesTableOwner=yes/NftablesTableOwner=no/ /etc/firewalld/firewalld.conf; systemctl start firewalld' # as setup and doctor advise
 reload[firewalld]='firewall-cmd -q --reload'
 on[nftables]="printf 'table inet own\ndelete table inet own\ntable inet own {\n chain i { type filter hook input priority 0; policy drop\n ct state established,related accept\n iif lo accept\n icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept\n }\n chain f { type filter hook forward priority 0; policy drop\n }\n}\n' >/etc/own.nft; nft -f /etc/own.nft"
 reload[nftables]='nft -f /etc/own.nft'
