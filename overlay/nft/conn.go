@@ -2,6 +2,7 @@ package nft
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
 	"github.com/google/nftables/xt"
+	"github.com/mdlayher/netlink"
 )
 
 // Table is the name of the main table.
@@ -16,7 +18,7 @@ const Table = "meshd"
 
 // change runs do and commits its changes in one transaction. what names them in errors.
 func change(what string, do func(*nftables.Conn) error, options ...nftables.ConnOption) error {
-	c, err := nftables.New(options...)
+	c, err := nftables.New(append(options, largeBuffers())...)
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
@@ -27,6 +29,13 @@ func change(what string, do func(*nftables.Conn) error, options ...nftables.Conn
 		return fmt.Errorf("nftables: %s: %w", what, err)
 	}
 	return nil
+}
+
+// largeBuffers makes room for a transaction with tens of thousands of rules, and for the kernel's answers. The default is
+// too small for the answers to about a hundred.
+func largeBuffers() nftables.ConnOption {
+	const size = 256 << 20
+	return nftables.WithSockOptions(func(c *netlink.Conn) error { return errors.Join(c.SetWriteBuffer(size), c.SetReadBuffer(size)) })
 }
 
 // remove adds the deletion of a table to the transaction, if the table exists, and returns the table.

@@ -90,7 +90,7 @@ func (f *PolicyFilter) Grant(grants []policy.Grant) error {
 			err = errors.Join(err, s.inParts(c.SetAddElements, list))
 		}
 		return err
-	}, largeBuffers())
+	})
 	if err != nil {
 		f.checked, f.verified = 0, time.Time{}
 	}
@@ -115,7 +115,7 @@ func CanEnforce() error {
 			c.DelTable(t.Table)
 		}
 		return nil
-	}, largeBuffers()))
+	}))
 }
 
 // WatchPolicy is like Watch, for the deletion of PolicyTable or of its fixed rules. Set causes neither while there is a policy.

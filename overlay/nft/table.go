@@ -92,7 +92,7 @@ func (t *wantedTable) apply(last *wantedTable) error {
 		c.DelTable(c.AddTable(t.Table))
 		_, err := t.write(c, heldTable{})
 		return err
-	}, largeBuffers())
+	})
 }
 
 func (t *wantedTable) update(known map[string]*wantedSet) (changed bool, err error) {
@@ -103,14 +103,8 @@ func (t *wantedTable) update(known map[string]*wantedSet) (changed bool, err err
 	err = change("table "+t.Name, func(c *nftables.Conn) error {
 		changed, err = t.write(c, held)
 		return err
-	}, largeBuffers())
+	})
 	return changed, err
-}
-
-// largeBuffers makes room for a transaction with tens of thousands of rules, and for the kernel's answers.
-func largeBuffers() nftables.ConnOption {
-	const size = 256 << 20
-	return nftables.WithSockOptions(func(c *netlink.Conn) error { return errors.Join(c.SetWriteBuffer(size), c.SetReadBuffer(size)) })
 }
 
 // write adds the differences to a transaction. Objects are added before others refer to them, and deleted afterwards.
