@@ -63,7 +63,7 @@ func addSticky(c *nftables.Conn, chain *nftables.Chain, marks []uint32) error {
 	for i, m := range marks {
 		elements[i].Key = binaryutil.NativeEndian.PutUint32(m)
 	}
-	if err := c.AddSet(set, elements); err != nil {
+	if err := addSet(c, set, elements); err != nil {
 		return fmt.Errorf("nftables: VIPs with affinity: %w", err)
 	}
 	c.AddRule(&nftables.Rule{Table: chain.Table, Chain: chain, Exprs: []expr.Any{

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 )
 
@@ -95,7 +97,7 @@ func isTableComplete(sticky []uint32) (bool, error) {
 
 // putTable replaces the table in one transaction. Without marks it only removes the table.
 func putTable(marks map[netip.Addr]uint32, sticky ...uint32) error {
-	c, err := nftables.New()
+	c, err := nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error { return c.SetWriteBuffer(64<<10 + len(marks)*elementSize) }))
 	if err != nil {
 		return fmt.Errorf("nftables: %w", err)
 	}
@@ -109,6 +111,15 @@ func putTable(marks map[netip.Addr]uint32, sticky ...uint32) error {
 		return fmt.Errorf("nftables: table %s: %w", tableName, err)
 	}
 	return nil
+}
+
+// addSet adds the elements in parts, because the length of a netlink attribute has 16 bits.
+func addSet(c *nftables.Conn, set *nftables.Set, elements []nftables.SetElement) error {
+	err := c.AddSet(set, nil)
+	for part := range slices.Chunk(elements, math.MaxUint16/elementSize) {
+		err = errors.Join(err, c.SetAddElements(set, part))
+	}
+	return err
 }
 
 func addTable(c *nftables.Conn, marks map[netip.Addr]uint32, sticky []uint32) error {
@@ -126,7 +137,7 @@ func addTable(c *nftables.Conn, marks map[netip.Addr]uint32, sticky []uint32) er
 				elements = append(elements, nftables.SetElement{Key: a.AsSlice(), Val: binaryutil.NativeEndian.PutUint32(m)})
 			}
 		}
-		if err := c.AddSet(set, elements); err != nil {
+		if err := addSet(c, set, elements); err != nil {
 			return fmt.Errorf("nftables: VIPs' marks: %w", err)
 		}
 		for protocol, bit := range transports() {
