@@ -55,7 +55,7 @@ for name in $(image/bin/busybox --list); do [ "$name" = busybox ] || ln -s busyb
 meshctl lab up --nodes 2 --managers 1 --engine-bridge >/dev/null # Compose needs the engine's packet filter for its ports
 node=$(meshctl lab ls --format '{{.Address}}' | sed -n 1p)
 tar -C image -c . | docker import - busybox >/dev/null
-meshctl image push --cluster busybox >/dev/null # once a build has used it, Engine 29 reports it as pulled from Docker Hub
+meshctl image push --cluster --from "$DOCKER_HOST" busybox >/dev/null # once a build has used it, Engine 29 reports it as pulled from Docker Hub
 
 cp -r "$here/testdata" projects
 # The same files as an editor on Windows saves them: with a byte order mark and CRLF.
