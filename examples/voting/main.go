@@ -1,7 +1,7 @@
 // Command voting is the programs of the voting app that are ours: vote takes votes into a queue in Redis, worker moves them to the
-// database, result counts them.
+// database, result counts them. check is a health check for vote and result.
 //
-//	voting vote|worker|result
+//	voting vote|worker|result|check
 package main
 
 import (
@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -26,9 +27,9 @@ const (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	programs := map[string]func(context.Context) error{"vote": vote, "worker": worker, "result": result}
+	programs := map[string]func(context.Context) error{"vote": vote, "worker": worker, "result": result, "check": check}
 	if len(os.Args) != 2 || programs[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: voting vote|worker|result")
+		fmt.Fprintln(os.Stderr, "usage: voting vote|worker|result|check")
 		os.Exit(2)
 	}
 	if err := programs[os.Args[1]](ctx); err != nil && ctx.Err() == nil {
@@ -48,6 +49,15 @@ func serve(ctx context.Context, handle http.HandlerFunc) error {
 	case <-ctx.Done():
 	}
 	return errors.Join(server.Shutdown(context.WithoutCancel(ctx)), ctx.Err())
+}
+
+// check succeeds if the server in this container listens.
+func check(ctx context.Context) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
 }
 
 // hostname tells who of several tasks answers.

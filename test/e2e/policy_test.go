@@ -105,13 +105,14 @@ func testSilentNodes(t *testing.T, b ballot) {
 	b.policy("wait")
 }
 
-// layout puts clients of the databases on both data paths. The subnet is small, so that new tasks get used addresses.
+// layout puts clients of the databases on both data paths. The subnet is small, so that new tasks get used addresses. Without a health
+// check, a task can get a request before it listens.
 const layout = `
 version: "3.8"
 services:
-  vote: {deploy: {placement: {constraints: [node.role == worker]}}}
+  vote: {healthcheck: &check {test: [CMD, /voting, check], interval: 2s}, deploy: {placement: {constraints: [node.role == worker]}}}
   worker: {deploy: {placement: {constraints: [node.hostname == node3]}}}
-  result: {deploy: {placement: {constraints: [node.hostname == node2]}}}
+  result: {healthcheck: *check, deploy: {placement: {constraints: [node.hostname == node2]}}}
 networks:
   front: {ipam: {config: [{subnet: 10.41.0.0/27}]}}
 `
