@@ -66,6 +66,9 @@ func TestShortcut(t *testing.T) {
 			l := newLab(t, 1, env[0]...)
 			l.nodes = append(l.nodes, l.newNode(2, env[1]))
 			a, b := l.pair()
+			for _, ns := range []string{a.ns, b.ns} { // on a slow processor, tail loss probes repeat segments that were not lost
+				l.sh("ip", "netns", "exec", ns, "sh", "-c", "echo 0 >/proc/sys/net/ipv4/tcp_early_retrans")
+			}
 			l.echo(b.ns)
 			c, err := dial(a.ns, "tcp", "10.0.1.3:7", patience)
 			l.check(err)
@@ -80,7 +83,9 @@ func TestShortcut(t *testing.T) {
 						l.check(exchange(c, size))
 					}
 				})
-				return in, out, l.resent(a.ns)+l.resent(b.ns) == before
+				resent := l.resent(a.ns)+l.resent(b.ns) != before
+				t.Logf("%d bytes: shortcut in %v, out %v; segments resent: %v", size, in, out, resent)
+				return in, out, !resent
 			}
 			for _, offloads := range []string{"on", "off"} { // when off, the kernel splits packets, and computes and verifies checksums
 				for _, n := range l.nodes {
