@@ -16,7 +16,7 @@ go build ./...
 
 # Tests that need root run with make test. They are skipped here because the tests run as nobody in a user namespace.
 drop=()
-[ "$(id -u)" -ne 0 ] || ! unshare --user --map-user=65534 true 2>/dev/null || drop=(-exec 'unshare --user --map-user=65534')
+[ "$(id -u)" -ne 0 ] || ! unshare --user --map-user=65534 --map-group=65534 true 2>/dev/null || drop=(-exec 'unshare --user --map-user=65534 --map-group=65534')
 # Tests wait most of the time. So more packages are tested at a time than there are processors, and the linters use what is left.
 # The pipe carries nothing: it runs both sides at once, and fails if either does.
 nice -n 19 test/lint.sh "${packages[@]}" >&2 | go test -short -p 5 -timeout 3m -vet=off "${drop[@]}" "${packages[@]}"

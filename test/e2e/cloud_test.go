@@ -28,6 +28,7 @@ ip route add 203.0.113.0/24 via 10.0.1.200 src 10.0.1.$0`
 
 // TestCloud runs a swarm in a cloud's subnet: with wide routes, behind 1:1 NAT, and beside other tunnels on its ports.
 func TestCloud(t *testing.T) {
+	requireMachine(t)
 	c := up(t, labname.Of("e2ecloud"), "--nodes", "2", "--bare")
 	c.must("meshctl", "lab", "load", "--name", c.name, "../../build/sample.tar")
 	says := func(r result, want ...string) {
