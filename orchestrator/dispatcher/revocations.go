@@ -62,7 +62,7 @@ func (d *Dispatcher) observeRevocations(ctx context.Context, v *store.View, even
 		return false
 	}
 	found := d.cfg.Revokes(v, events)
-	if len(found) == 0 && events != nil {
+	if len(found) == 0 && events != nil { // at the start, those from the file need the follower too
 		return false
 	}
 	var all []protocol.MissingNode
@@ -114,10 +114,11 @@ func (d *Dispatcher) followRevocations(ctx context.Context) {
 
 // confirm judges the missing nodes again. It reads the store before the acknowledgements, so that those are never about an older state.
 func (d *Dispatcher) confirm(ctx context.Context, open []*Revocation) {
-	// While a manager replays its log, it would take nodes that it has yet to read of for removed.
-	if d.revoked.restored = d.revoked.restored && d.cfg.Barrier != nil && d.cfg.Barrier(ctx) != nil; d.revoked.restored {
+	// Until the store has caught up, a node that it lacks would count as removed.
+	if d.revoked.restored && d.cfg.Barrier != nil && d.cfg.Barrier(ctx) != nil {
 		return
 	}
+	d.revoked.restored = false
 	c := census{nodes: map[string]*store.Node{}}
 	allWait, someWait := make([]bool, len(open)), make([][]string, len(open))
 	for i, r := range open {

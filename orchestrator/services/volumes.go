@@ -87,7 +87,8 @@ func (x *data) relocation(t *store.Task) *store.VolumeOp {
 	if !volumes.Relocates(op) || op.From != t.NodeID || op.Phase == store.OpQueued {
 		return nil
 	}
-	if x.staying = true; !x.suits(op.To) {
+	x.staying = true
+	if !x.suits(op.To) {
 		return nil
 	}
 	return op
