@@ -34,6 +34,16 @@ step() {
 	printf -- '--- %s: %s (%ds)\n' "$result" "$1" $((SECONDS - from))
 }
 
+# failures repeats where a log says what has failed, because CI may show only the end of the output.
+failures() {
+	printf '\n%s:\n' "$1"
+	{
+		grep -aE -m 2 -A 4 --no-group-separator '^(Read|Write|Previous read|Previous write) at 0x' "$1"
+		grep -aE -m 3 -A 3 --no-group-separator '^ *--- FAIL|^panic: |^fatal error: ' "$1" || tail -n 8 "$1"
+		grep -aP -m 3 '^FAIL\t' "$1"
+	} | cut -c 1-300
+}
+
 # summarize prints a table of the given steps, the longest first, and a line in the format of go test. It fails if a step has failed or has no result.
 summarize() {
 	local name result seconds revision verdict='ok  ' rows=''
@@ -44,6 +54,7 @@ summarize() {
 	done
 	printf '\nSTEP           RESULT  SECONDS  REVISION\n'
 	printf %s "$rows" | sort -k 3,3nr
+	for name in $(awk '$2 == "FAIL" { print $1 }' <<<"$rows"); do failures "$results/$name.log"; done
 	printf '\n%s\tgithub.com/meshd/meshd\t%ds\n' "$verdict" $SECONDS
 	[ "$verdict" != FAIL ]
 }
