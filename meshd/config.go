@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 
 	"github.com/meshd/meshd/meshd/dataplane"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/ports"
-	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/membership"
-	"github.com/meshd/meshd/orchestrator/runner"
+	"github.com/meshd/meshd/orchestrator/agent/runner"
 )
 
 // custodian connects the removals of volumes through the API with the agent, which exists only while the node is in a swarm.

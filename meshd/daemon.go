@@ -29,35 +29,35 @@ import (
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/addresses"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/doctor/selftest"
-	"github.com/meshd/meshd/meshd/firewall"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/floating"
+	"github.com/meshd/meshd/meshd/host/firewall"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/meshd/record"
-	"github.com/meshd/meshd/meshd/record/survey"
-	"github.com/meshd/meshd/meshd/sockets"
-	"github.com/meshd/meshd/meshd/usage"
-	"github.com/meshd/meshd/meshd/usage/recorder"
+	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/observe/connections/survey"
+	"github.com/meshd/meshd/meshd/observe/usage"
+	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/web/launch"
-	"github.com/meshd/meshd/orchestrator/catalog"
-	"github.com/meshd/meshd/orchestrator/credentials"
+	"github.com/meshd/meshd/orchestrator/agent/runner"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/images"
+	"github.com/meshd/meshd/orchestrator/images/credentials"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/runner"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/pause"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
-	"github.com/meshd/meshd/orchestrator/volumes/pause"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/attach"
 	"github.com/meshd/meshd/overlay/floating/hook"
@@ -85,7 +85,7 @@ type Daemon struct {
 	proxy    *launch.Proxy
 	observer *observe.Observer
 	recorder *recorder.Recorder
-	record   *record.Recorder
+	record   *connections.Recorder
 	api      *api.Server
 
 	credentials *credentials.Helpers
@@ -169,7 +169,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	d := &Daemon{log: cfg.Logger, credentials: helpers, recorder: recorder.New("/proc", cfg.Logger)}
-	d.record = record.Open(cfg.recordFile(), cfg.Logger)
+	d.record = connections.Open(cfg.recordFile(), cfg.Logger)
 	path, err := d.openDataplane(cfg)
 	if err != nil {
 		return nil, err
@@ -194,7 +194,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
 			Credentials: d.credentials, PolicyError: d.policy.Err, ProxyBehind: d.data.ProxyBehind,
-			Floating: addresses.Machine{
+			Floating: floating.Machine{
 				File: cfg.floatingFile(), MovesFile: cfg.movesFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data, Balancer: d.edge,
 			},
 			Guard: guard.New(cfg.fenceDir()), Handler: calls, Peers: peers, Volumes: d.disk, Ports: cfg.ports(), Version: cfg.Version, Logger: cfg.Logger,
@@ -298,7 +298,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
 	calls.Handle(disk.OrderPath, d.disk)
-	calls.Handle(catalog.PathKeep, catalog.KeepHandler(engine.KeepImage))
+	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
 		calls.Handle("GET "+api.NetPath+path, d.api)
 	}

@@ -22,9 +22,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/meshd/api"
-	"github.com/meshd/meshd/meshd/sockets"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/host/sockets"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // DockerSocketCommand is the first argument by which the program serves Docker's usual socket; see ServeDockerSocket.

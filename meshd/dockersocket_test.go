@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/engine/enginetest"
-	"github.com/meshd/meshd/meshd/sockets"
+	"github.com/meshd/meshd/meshd/host/sockets"
 )
 
 // ask sends one request over a new connection, and returns status and body.

@@ -2,8 +2,8 @@ package meshd
 
 import (
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/meshd/sockets"
-	"github.com/meshd/meshd/orchestrator/volumes/pause"
+	"github.com/meshd/meshd/meshd/host/sockets"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/pause"
 	"github.com/meshd/meshd/overlay/multicast"
 	"github.com/meshd/meshd/overlay/wireguard"
 )

@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/orchestrator/runner"
+	"github.com/meshd/meshd/orchestrator/agent/runner"
 )
 
 // HoldCommand is the first argument that makes a program call Hold.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/bulk"
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/sources"
+	"github.com/meshd/meshd/orchestrator/transport/bulk"
 )
 
 // clusterLink reaches managers and other nodes through the current node. The runner outlives nodes, which end when their role changes.
@@ -33,5 +33,5 @@ func (l clusterLink) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // permit asks a manager whether the caller of a request may have an image.
 func (l clusterLink) permit(r *http.Request, image string) error {
-	return catalog.Client{Call: l.Call}.Permit(r.Context(), image, bulk.Caller(r))
+	return sources.Client{Call: l.Call}.Permit(r.Context(), image, bulk.Caller(r))
 }

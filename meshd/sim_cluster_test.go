@@ -29,10 +29,10 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // A simulation is a whole cluster in this process and in virtual time (testing/synctest). Managers are assembled as in the daemon, with

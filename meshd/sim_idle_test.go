@@ -13,12 +13,12 @@ import (
 var idleWork = []string{
 	// Heartbeats, and the simulated network that carries them.
 	"orchestrator/agent.(*Agent).runAcker", "orchestrator/dispatcher.(*Dispatcher).stream", "orchestrator/liveness.(*Monitor).Run",
-	"orchestrator/rpc/rpctest.",
+	"orchestrator/transport/rpc/rpctest.",
 	// The records and permissions of nodes.
 	"orchestrator/dispatcher.(*Dispatcher).keepDescribed", "orchestrator/dispatcher.(*Dispatcher).submit",
-	"orchestrator/dispatcher.(*Dispatcher).recordReports", "orchestrator/rpc.(*Server).recheck", "meshd/manager.(*Manager).recall",
+	"orchestrator/dispatcher.(*Dispatcher).recordReports", "orchestrator/transport/rpc.(*Server).recheck", "meshd/manager.(*Manager).recall",
 	// The leader's control loops, and the search for unused networks.
-	"orchestrator/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
+	"orchestrator/leader/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
 }
 
 func TestUnusedFeaturesHaveNoTimers(t *testing.T) {
@@ -57,7 +57,7 @@ func wakeUps() map[string]int64 {
 		frames := runtime.CallersFrames(r.Stack())
 		for f, more := frames.Next(); more; f, more = frames.Next() {
 			name, ours := strings.CutPrefix(f.Function, "github.com/meshd/meshd/")
-			if strings.HasPrefix(name, "runtime.") || strings.HasPrefix(name, "overlay/tick.") {
+			if strings.HasPrefix(name, "runtime.") || strings.HasPrefix(name, "meshd/base/tick.") {
 				continue
 			}
 			if ours {

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/orchestrator/volumes/pause"
-	"github.com/meshd/meshd/orchestrator/volumes/restic"
-	"github.com/meshd/meshd/orchestrator/volumes/snapshots"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/pause"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/snapshots"
 )
 
 // registerSnapshots lets the node back up and restore volumes.

@@ -12,13 +12,13 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/manager"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/meshd/sockets"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/liveness"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // managerPart is embedded in Standalone under an unexported name.

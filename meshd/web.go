@@ -8,12 +8,12 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/meshd/dataplane"
-	"github.com/meshd/meshd/meshd/sockets"
+	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/web/launch"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/meshd/web/storage/server"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // listenStorage opens the socket through which this node's HTTP proxy accesses the cluster's certificate storage. Only root may

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // routePoll is the shortest pause between two looks at a new interface, and routeWait how long it is watched. The engine brings it up

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 const (

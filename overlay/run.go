@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/probe"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (

@@ -35,7 +35,7 @@ step_kernels() { CI=1 test/vm/run.sh long; }
 # the whole control plane with the race detector
 step_race() {
 	race_tests ./meshd/... ./orchestrator/... ./certs/... ./dns/...
-	race_tests -short=false ./orchestrator/{runner,volumes/...}
+	race_tests -short=false ./orchestrator/{agent/runner,volumes/...}
 }
 # the end-to-end tests with daemons that detect data races
 step_race-e2e() { MESHD_TEST_LONG='' test/e2e/race.sh ${ARGS:-}; }
@@ -59,7 +59,7 @@ step_disks() {
 	test/setup.sh disks
 	tests ./orchestrator/volumes/disk -disk.loop
 	tests ./orchestrator/volumes/mirror -run TestRandomChanges -mirror.seeds 50
-	tests ./orchestrator/bulk -run TestSlowLink -v -link.mbit=10 -link.flows=4
+	tests ./orchestrator/transport/bulk -run TestSlowLink -v -link.mbit=10 -link.flows=4
 }
 # half an hour of random changes loses no request
 step_churn() { tests ./test/churn -churn.time=10m -churn.seeds=3; }

@@ -10,13 +10,13 @@ script=test/run.sh results=build/test
 
 # light lists the packages whose tests can run at a low priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
 light() {
-	go list ./meshd ./certs/... ./cmd/... ./meshd/{api,backup,dashboard,observe,plan,setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
-		grep -vE '/(meshctl/lab|api/(networks|system)|backup/recall|web/proxy|orchestrator/(admission|bulk|consensus|rpc|runner|tunnel))$'
+	go list ./meshd ./certs/... ./cmd/... ./meshd/{api,backup,dashboard,observe,plan,host/setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
+		grep -vE '/(meshctl/lab|api/(networks|system)|backup/reconnect|web/proxy|orchestrator/(admission|consensus|agent/runner|transport/[a-z]+))$'
 }
 
 # heavy lists the others. Those with the longest tests come first, so that none of them runs alone at the end.
 heavy() {
-	without_labs ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,runner} ./meshd/membership ./overlay/gossip ./orchestrator/rpc ./meshd/web/proxy ./test/scale ./... |
+	without_labs ./test/dataplane ./overlay ./ipvs/ebpf ./orchestrator/{consensus,admission,agent/runner} ./meshd/membership ./overlay/gossip ./orchestrator/transport/rpc ./meshd/web/proxy ./test/scale ./... |
 		grep -vxFf <(light)
 }
 
@@ -48,8 +48,8 @@ step_leftovers() { nothing_left; }
 step_lint() { make --no-print-directory lint; }
 # CI adds: the race detector, where goroutines share most
 step_race() {
-	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,node,dataplane,carry,addresses} ./meshd/web/{proxy,certificates,secrets} ./dns \
-		./orchestrator/{dispatcher,runner,rpc,consensus,admission,agent,logs,store,tunnel,liveness}
+	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,node,dataplane,floating/...} ./meshd/web/{proxy,certificates,secrets} ./dns \
+		./orchestrator/{dispatcher,agent/runner,transport/rpc,consensus,admission,agent,logs,store,transport/tunnel,liveness}
 }
 # CI adds: meshctl for macOS and Windows
 step_portable() { GOGC=400 DIST=$results/dist cmd/packaging/build.sh darwin/arm64 windows/amd64; }

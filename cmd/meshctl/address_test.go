@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 func TestAddressOutput(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/policies"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 const policyNames = "NAME is a stack, a service or a container. It may begin with stack/, service/, container/ or network/."

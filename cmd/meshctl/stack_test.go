@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // shop runs meshctl against the real API, in a folder with a stack file.

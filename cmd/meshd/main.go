@@ -20,7 +20,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/version"
 	"github.com/meshd/meshd/meshd"
-	"github.com/meshd/meshd/meshd/sockets"
+	"github.com/meshd/meshd/meshd/host/sockets"
 )
 
 func main() {

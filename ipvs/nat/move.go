@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/ipvs/track"
+	"github.com/meshd/meshd/ipvs/conntrack"
 )
 
 // A connection has a translating entry on its entry node, and one with that node's mark on the backend's node. If the backend is on the
@@ -20,7 +20,7 @@ var _ ipvs.Mover = (*Balancer)(nil)
 const sharedTime, followedTime = 5 * time.Second, 2 * time.Second
 
 // shared returns the one-way entry for the time before Follow. UDP flows are shared before their address moves, which may take long.
-func shared(e track.Entry) track.Entry {
+func shared(e conntrack.Entry) conntrack.Entry {
 	if e.Protocol == ipvs.UDP {
 		return oneWay(e, time.Minute)
 	}
@@ -29,7 +29,7 @@ func shared(e track.Entry) track.Entry {
 
 // Offer implements ipvs.Mover. It includes the translations of other programs.
 func (b *Balancer) Offer(a netip.Addr) (list []ipvs.Connection, err error) {
-	err = track.With(func(t *track.Table) error {
+	err = conntrack.With(func(t *conntrack.Table) error {
 		entries, err := t.List(a)
 		for _, e := range entries {
 			if e.To.Addr() != a || e.Backend.Addr() == a {
@@ -47,7 +47,7 @@ func (b *Balancer) Offer(a netip.Addr) (list []ipvs.Connection, err error) {
 
 // Share implements ipvs.Mover.
 func (b *Balancer) Share(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ipvs.Connection, error) {
-	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
+	return conntrack.Each(list, func(t *conntrack.Table, c ipvs.Connection) (bool, error) {
 		e, ok := entered(t, c, from, to)
 		switch {
 		case e.Phase == ipvs.Closed:
@@ -70,11 +70,11 @@ func (b *Balancer) Adopt(list []ipvs.Connection, _ int) ([]ipvs.Connection, erro
 		return nil, nil
 	}
 	serving := state.Serving()
-	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
+	return conntrack.Each(list, func(t *conntrack.Table, c ipvs.Connection) (bool, error) {
 		if _, _, ok := serving(c.Translation); !ok {
 			return false, nil
 		}
-		e := track.Entry{Connection: c}
+		e := conntrack.Entry{Connection: c}
 		if here, ok := t.Get(c.Protocol, c.Source, c.Backend); ok {
 			e.Source = here.Source
 			e = shared(e)
@@ -85,7 +85,7 @@ func (b *Balancer) Adopt(list []ipvs.Connection, _ int) ([]ipvs.Connection, erro
 
 // Follow implements ipvs.Mover.
 func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ipvs.Connection, error) {
-	return track.Each(list, func(t *track.Table, c ipvs.Connection) (bool, error) {
+	return conntrack.Each(list, func(t *conntrack.Table, c ipvs.Connection) (bool, error) {
 		e, ok := entered(t, c, from, to)
 		c.Phase = max(c.Phase, e.Phase)
 		switch {
@@ -99,7 +99,7 @@ func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ip
 				return false, nil
 			}
 			c.Source = e.Source
-			return true, swap(t, track.Entry{Connection: c}, oneWay(e, followedTime))
+			return true, swap(t, conntrack.Entry{Connection: c}, oneWay(e, followedTime))
 		}
 		e.Mark = to.Mark
 		return true, t.Update(e)
@@ -107,15 +107,15 @@ func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ip
 }
 
 // Forget implements ipvs.Mover.
-func (b *Balancer) Forget(list []ipvs.Connection) error { return track.Forget(list) }
+func (b *Balancer) Forget(list []ipvs.Connection) error { return conntrack.Forget(list) }
 
 // pinned is the bit that the overlay clears in the mark of a connection whose entry node has been down, see nft.DeleteUp.
 const pinned = 0x01000000
 
 // entered returns the entry for the responses of a connection that has entered at from. A UDP flow follows its client to the next node by itself.
-func entered(t *track.Table, c ipvs.Connection, from, to ipvs.EntryNode) (track.Entry, bool) {
+func entered(t *conntrack.Table, c ipvs.Connection, from, to ipvs.EntryNode) (conntrack.Entry, bool) {
 	if !from.Here() && from.Mark == 0 || !to.Here() && to.Mark == 0 {
-		return track.Entry{}, false
+		return conntrack.Entry{}, false
 	}
 	if from.Here() {
 		e, ok := t.Get(c.Protocol, c.Client, c.To)
@@ -126,18 +126,18 @@ func entered(t *track.Table, c ipvs.Connection, from, to ipvs.EntryNode) (track.
 }
 
 // tunnelled returns the entry for packets that another node has translated.
-func tunnelled(c ipvs.Connection, by ipvs.EntryNode) track.Entry {
+func tunnelled(c ipvs.Connection, by ipvs.EntryNode) conntrack.Entry {
 	c.Client, c.To = c.Source, c.Backend
-	return track.Entry{Connection: c, Mark: by.Mark}
+	return conntrack.Entry{Connection: c, Mark: by.Mark}
 }
 
-func oneWay(e track.Entry, lifetime time.Duration) track.Entry {
+func oneWay(e conntrack.Entry, lifetime time.Duration) conntrack.Entry {
 	e.OneWay, e.Lifetime = true, lifetime
 	return e
 }
 
 // swap gives the responses to next. The former entry stays for packets that are on their way.
-func swap(t *track.Table, next, former track.Entry) error {
+func swap(t *conntrack.Table, next, former conntrack.Entry) error {
 	if err := t.Replace(next); err != nil || former.Phase != ipvs.Open {
 		return err
 	}

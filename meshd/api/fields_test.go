@@ -106,7 +106,8 @@ func testExists(name string) bool {
 	folder, function, _ := strings.Cut(name, ".")
 	declared := regexp.MustCompile(`(?m)^func ` + function + `\(t \*testing\.T`)
 	files, _ := filepath.Glob("../../*/" + folder + "/*_test.go")
-	return slices.ContainsFunc(files, func(file string) bool {
+	deeper, _ := filepath.Glob("../../orchestrator/*/" + folder + "/*_test.go")
+	return slices.ContainsFunc(append(files, deeper...), func(file string) bool {
 		text, _ := os.ReadFile(file)
 		return declared.Match(text)
 	})

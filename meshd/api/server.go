@@ -29,11 +29,11 @@ import (
 	"github.com/meshd/meshd/meshd/api/volumes"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/meshd/ports"
-	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/orchestrator/credentials"
+	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/volumes/archive"
 	"github.com/meshd/meshd/overlay"
 )
@@ -70,7 +70,7 @@ type Config struct {
 	// Observer handles /metrics and /mesh/net. If it is nil, these requests fail.
 	Observer Observer
 	// Record has the connections that policy has refused or audited. If it is nil, requests for them fail.
-	Record *record.Recorder
+	Record *connections.Recorder
 	// Examiner handles /mesh/doctor. If it is nil, these requests fail.
 	Examiner Examiner
 	// HTTPStatus returns what this node serves by host name, or only the route that a URL takes. If it is nil, these requests fail.

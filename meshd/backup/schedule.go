@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/filestore"
+	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/addresses"
+	"github.com/meshd/meshd/orchestrator/floating"
 )
 
 // Address is a floating address. Its name is the address itself.
@@ -25,12 +25,12 @@ func (r Reader) address(name string) (any, *Problem) {
 		return nil, nil
 	}
 	if r.Leader == "" {
-		return Address{Name: name, State: addresses.Unknown}, &Problem{
+		return Address{Name: name, State: floating.Unknown}, &Problem{
 			Level: LevelWarning, Message: "The address still moves when it has to, but the managers cannot record that without a leader.",
 			Advice: "Ask the nodes: `meshctl address ls`",
 		}
 	}
-	s := addresses.Summarize(r.View, a, nil)
+	s := floating.Summarize(r.View, a, nil)
 	out := Address{Name: name, State: s.State, Node: s.NodeID, Standby: s.Standby, Since: s.Since, Reason: s.Reason}
 	if s.Problem == "" {
 		return out, nil

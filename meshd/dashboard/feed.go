@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/trouble"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 const (
@@ -43,7 +43,7 @@ type feed struct {
 	// expiring holds the problems of certificates, by the key of their service. Only the feed's goroutine uses it.
 	expiring map[string]*Problem
 	// trouble does the same for volumes.
-	trouble map[string][]trouble.Trouble
+	trouble map[string][]health.Trouble
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}

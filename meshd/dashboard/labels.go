@@ -1,14 +1,14 @@
 package dashboard
 
 import (
-	"github.com/meshd/meshd/orchestrator/labelcheck"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // withLabels adds the mistakes in an object's labels to its problem, which may be nil. Another problem must not hide them, since a
 // misspelled label can leave a port open.
 func withLabels(p *Problem, o store.Object) *Problem {
-	for _, m := range labelcheck.Object(o) {
+	for _, m := range lint.Object(o) {
 		p = withWarning(p, m.Says, m.Advice)
 	}
 	return p

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/meshd/meshd/orchestrator/scheduler"
+	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 )
 
 // wantedLabel matches a node label constraint whose label needs no shell quoting.

@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/volumes/trouble"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 // Reader reads objects from a view of the store.
@@ -23,7 +23,7 @@ type Reader struct {
 	Now     time.Time
 
 	expiring map[string]*Problem // see feed
-	trouble  map[string][]trouble.Trouble
+	trouble  map[string][]health.Trouble
 }
 
 // Object returns the object for key, or nil if it does not exist. problem is nil if the object has none.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -26,7 +26,7 @@ const maxRefusals = 500
 
 // refusalsOf adds up the refusals of all nodes.
 func refusalsOf(v *store.View, samples map[string]sample) (out []Refusal) {
-	counts := map[record.Key]uint64{}
+	counts := map[connections.Key]uint64{}
 	for _, s := range samples {
 		for _, e := range s.Refusals[:min(len(s.Refusals), observe.MaxRefusals)] {
 			if e.Bounded() {
@@ -35,7 +35,7 @@ func refusalsOf(v *store.View, samples map[string]sample) (out []Refusal) {
 		}
 	}
 	for k, n := range counts {
-		out = append(out, Refusal{peerKey(v, k.From), peerKey(v, k.To), record.PeerText(k.From), record.PeerText(k.To), k.PortText(), string(k.Reason), n})
+		out = append(out, Refusal{peerKey(v, k.From), peerKey(v, k.To), connections.PeerText(k.From), connections.PeerText(k.To), k.PortText(), string(k.Reason), n})
 	}
 	slices.SortFunc(out, func(a, b Refusal) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Source, b.Source), cmp.Compare(a.Destination, b.Destination), cmp.Compare(a.Port, b.Port))

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/trouble"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 // maxTrouble limits the problems of volumes that one object shows.
@@ -19,9 +19,9 @@ func (f *feed) readTrouble(changed keySet) {
 	for k := range f.trouble {
 		changed.add(k)
 	}
-	f.trouble = map[string][]trouble.Trouble{}
+	f.trouble = map[string][]health.Trouble{}
 	f.from.Store().View(func(v *store.View) {
-		for _, t := range trouble.Find(v, time.Now()) {
+		for _, t := range health.Find(v, time.Now()) {
 			k := kindCluster
 			if s := v.ServiceByName(t.Service); s != nil {
 				k = key(kindService, s.ID)

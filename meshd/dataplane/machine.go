@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/dns"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/plan"
 )
 

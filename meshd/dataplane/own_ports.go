@@ -3,7 +3,7 @@ package dataplane
 import (
 	"slices"
 
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/dns/ebpf"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy/lookups"
 )

@@ -12,8 +12,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/web"
 )

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/overlay"
 )
 

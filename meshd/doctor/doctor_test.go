@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/meshd/ports"
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/overlay"
 )
 

@@ -1,6 +1,6 @@
 package doctor
 
-import "github.com/meshd/meshd/meshd/api/report"
+import "github.com/meshd/meshd/meshd/report"
 
 // ClusterLevel reports a level that is held or cannot rise. A hold of the administrator is no problem.
 func ClusterLevel(l report.ClusterLevel) Finding {

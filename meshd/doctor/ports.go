@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/meshd/meshd/meshd/machine"
-	"github.com/meshd/meshd/meshd/ports"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/host/ports"
 )
 
 // takenPort returns the finding for a port that is in use on a machine outside of a swarm.

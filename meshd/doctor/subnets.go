@@ -3,8 +3,8 @@ package doctor
 import (
 	"net/netip"
 
-	"github.com/meshd/meshd/meshd/machine"
-	"github.com/meshd/meshd/orchestrator/ipam"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/hostroute"
 )

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 

@@ -4,17 +4,17 @@ import (
 	"context"
 
 	"github.com/meshd/meshd/meshd/backup"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/web/traefik/stored"
-	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/allocator"
-	"github.com/meshd/meshd/orchestrator/contents"
-	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/deploy/history"
+	"github.com/meshd/meshd/orchestrator/deploy/rotation"
+	"github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/leader"
-	"github.com/meshd/meshd/orchestrator/reaper"
-	"github.com/meshd/meshd/orchestrator/scheduler"
-	"github.com/meshd/meshd/orchestrator/services"
+	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/leader/reaper"
+	"github.com/meshd/meshd/orchestrator/leader/scheduler"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups"
 )
@@ -32,8 +32,8 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "volume operations", Run: func(ctx context.Context) error { return m.operations.Lead(ctx, term, m.volumeActions()) }},
 		{Name: "volume backups", Run: backups.NewLoop(m.store, term, m.log).Run},
 		{Name: "images", Run: func(ctx context.Context) error { return m.catalog.Lead(ctx, term) }},
-		{Name: "addresses", Run: addresses.NewLoop(m.store, term, m.log).Run},
-		{Name: "contents", Run: contents.NewLoop(m.store, term, m.log).Run},
+		{Name: "addresses", Run: floating.NewLoop(m.store, term, m.log).Run},
+		{Name: "contents", Run: rotation.NewLoop(m.store, term, m.log).Run},
 		{Name: "history", Run: history.NewLoop(m.store, term, m.log).Run},
 		{Name: "gossip keys", Run: admission.NewGossipKeys(m.store, m.Node, admission.Rotation{}, m.log).Run},
 		{Name: "encryption keys", Run: admission.NewEncryption(m.store, m.Node, m.log).Run},

@@ -23,25 +23,25 @@ import (
 	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
-	"github.com/meshd/meshd/orchestrator/addresses"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/catalog"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/credentials"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/floating"
+	"github.com/meshd/meshd/orchestrator/images/credentials"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/journal"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/stats"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
-	"github.com/meshd/meshd/orchestrator/volumes/restic"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
 // Manager is one manager's part of the control plane. It implements api.Control.
@@ -64,8 +64,8 @@ type Manager struct {
 	authorizer *admission.Authorizer
 	dispatcher *dispatcher.Dispatcher
 	fence      *fence.Server
-	catalog    *catalog.Server
-	vault      *vault.Vault
+	catalog    *sources.Server
+	vault      *target.Vault
 	hub        *tunnel.Hub
 	operations *operations.Server
 	journal    *journal.Journal
@@ -153,7 +153,7 @@ func Open(cfg Config) (*Manager, error) {
 		Incoming: mgr.server.Tunnels(), PeerOf: rpc.PeerOf, Logger: cfg.Logger,
 	})
 	mgr.hub.Register(mgr.server)
-	mgr.catalog = catalog.NewServer(catalog.Config{
+	mgr.catalog = sources.NewServer(sources.Config{
 		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Nodes: mgr.hub, Log: cfg.Logger,
 	})
 	mgr.catalog.Register(mgr.server)
@@ -162,14 +162,14 @@ func Open(cfg Config) (*Manager, error) {
 	})
 	mgr.operations.Register(mgr.server)
 	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
-	mgr.vault = vault.New(vault.Config{
+	mgr.vault = target.New(target.Config{
 		NodeID: cfg.NodeID, Store: mgr.store, Proposer: raft, Confirm: raft.ConfirmLeader, Call: cfg.Client.Call, Restic: cfg.Restic, Log: cfg.Logger,
 	})
-	vault.Register(mgr.server)
+	target.Register(mgr.server)
 	portcheck.Register(mgr.server, mgr.store)
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)
-	mgr.server.Handle(protocol.PathAddresses, addresses.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
+	mgr.server.Handle(protocol.PathAddresses, floating.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.web = webstorage.New(webstorage.Config{
 		Store: mgr.store, Proposer: raft, Caller: cfg.Client, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
 		Leader: leader,
@@ -185,7 +185,7 @@ func Open(cfg Config) (*Manager, error) {
 func (m *Manager) Store() *store.Store { return m.store }
 
 // Vault implements api.Control.
-func (m *Manager) Vault() *vault.Vault { return m.vault }
+func (m *Manager) Vault() *target.Vault { return m.vault }
 
 // Journal implements api.Control.
 func (m *Manager) Journal() *journal.Journal { return m.journal }

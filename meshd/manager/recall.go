@@ -8,9 +8,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/backup/recall"
+	"github.com/meshd/meshd/meshd/backup/reconnect"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -43,7 +43,7 @@ func (m *Manager) recall(ctx context.Context) error {
 		calls.SetLimit(recallsAtOnce)
 		for _, addr := range nodes {
 			calls.Go(func() error {
-				_ = recall.Call(ctx, m.keeper, netip.AddrPortFrom(addr, own.Port()), own) // most have a manager, or are gone
+				_ = reconnect.Call(ctx, m.keeper, netip.AddrPortFrom(addr, own.Port()), own) // most have a manager, or are gone
 				return nil
 			})
 		}

@@ -10,11 +10,11 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // begin locks for a request that is valid only in a swarm (inSwarm), or only outside of one.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/meshd/ports"
 )
 
 func TestJoinAtDockersPort(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Leave implements api.Node. Without force, the managers decide whether the node may leave. If the node is not running, mayErase decides.

@@ -10,10 +10,10 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/meshd/ports"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/overlay/gossip"
 )
 

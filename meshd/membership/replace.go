@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // start runs a node in the background and makes it the one that Node returns.

@@ -14,13 +14,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // A restore writes a complete membership to a directory of its own. One rename then decides: before it, the node is what it was, and

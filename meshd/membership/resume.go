@@ -11,10 +11,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/node"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // When a daemon starts, it resumes the membership that is on disk. Obstacles are often temporary, for example an address that DHCP has

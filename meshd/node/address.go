@@ -9,9 +9,9 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/meshd/machine"
-	"github.com/meshd/meshd/meshd/ports"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Error texts of Docker.

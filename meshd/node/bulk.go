@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/bulk"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/orchestrator/transport/bulk"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // portRetry is how often a worker tries to open its control port while another program has it.
@@ -32,7 +32,7 @@ func (n *Node) openBulk(usualPort uint16) {
 	}
 	n.Bulk = bulk.New(cfg)
 	if n.Manager != nil {
-		n.Bulk.Handle(vault.Path, n.Manager.Vault())
+		n.Bulk.Handle(target.Path, n.Manager.Vault())
 	}
 }
 

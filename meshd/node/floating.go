@@ -3,16 +3,16 @@ package node
 import (
 	"net/netip"
 
-	"github.com/meshd/meshd/meshd/addresses"
-	"github.com/meshd/meshd/meshd/carry"
+	"github.com/meshd/meshd/meshd/floating"
+	"github.com/meshd/meshd/meshd/floating/handover"
 )
 
 func (n *Node) openFloating() {
-	n.carrier = carry.New(carry.Config{
+	n.carrier = handover.New(handover.Config{
 		Self: n.record.NodeID, Nodes: n.Bulk, Balancer: n.cfg.Floating.Balancer, File: n.cfg.Floating.MovesFile, Logger: n.log,
-		Locate: func(addr netip.Addr) carry.Place {
+		Locate: func(addr netip.Addr) handover.Place {
 			a, holder, device := n.Floating.Locate(addr)
-			return carry.Place{Holder: holder, Candidates: a.Candidates, Device: device, Hook: a.Hook != "", HookTime: a.HookTime()}
+			return handover.Place{Holder: holder, Candidates: a.Candidates, Device: device, Hook: a.Hook != "", HookTime: a.HookTime()}
 		},
 		Reach: n.Liveness.Peers().Reach,
 		Changed: func(draining []netip.Addr) {
@@ -20,7 +20,7 @@ func (n *Node) openFloating() {
 			n.Floating.Wake()
 		},
 	})
-	n.Floating = addresses.New(addresses.Config{
+	n.Floating = floating.New(floating.Config{
 		Machine: n.cfg.Floating, NodeID: n.record.NodeID, Peers: n.Liveness.Peers(), Connected: n.connected, Carrier: n.carrier, Logger: n.log,
 	})
 	n.Liveness.Learn(n.Floating.Gossip())

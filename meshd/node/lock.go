@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // With autolock on, the swarm's unlock key encrypts a manager's data keys. The unlock key is only in the replicated state. After a

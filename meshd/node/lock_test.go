@@ -17,9 +17,9 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
 )
 
 // lockedNode is a manager with locked data, without agent and data plane.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // A machine's address may change, for example with a new DHCP lease. The certificate identifies the node at any address, so the node

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/meshd/meshd/meshd/machine"
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/host/machine"
 )
 
 // networksPoll is how often the machine's networks are checked. A VPN often sets its routes after meshd has started.

@@ -22,20 +22,20 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/addresses"
-	"github.com/meshd/meshd/meshd/carry"
 	"github.com/meshd/meshd/meshd/dataplane"
-	"github.com/meshd/meshd/meshd/machine"
+	"github.com/meshd/meshd/meshd/floating"
+	"github.com/meshd/meshd/meshd/floating/handover"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/manager"
-	"github.com/meshd/meshd/meshd/ports"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/orchestrator/bulk"
-	"github.com/meshd/meshd/orchestrator/credentials"
+	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/tunnel"
-	"github.com/meshd/meshd/orchestrator/volumes/restic"
+	"github.com/meshd/meshd/orchestrator/transport/bulk"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/restic"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -78,7 +78,7 @@ type Config struct {
 	Firewall  Firewall
 	Guard     agent.Guard
 	Volumes   agent.Volumes
-	Floating  addresses.Machine
+	Floating  floating.Machine
 	// Keys returns this node's WireGuard public keys, and a channel that is closed when they have changed.
 	Keys func() ([]wireguard.PublicKey, <-chan struct{})
 	// Direct reports whether this node accepts overlay packets without encapsulation.
@@ -127,8 +127,8 @@ type Node struct {
 	Manager  *manager.Manager
 	Agent    *agent.Agent
 	Liveness *dataplane.Liveness
-	Floating *addresses.Keeper
-	carrier  *carry.Carrier
+	Floating *floating.Keeper
+	carrier  *handover.Carrier
 	Keeper   *certs.Keeper
 	// Vault holds the key of a manager's data. It is nil on workers.
 	Vault *certs.Vault

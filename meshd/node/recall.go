@@ -12,10 +12,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/meshd/backup/recall"
+	"github.com/meshd/meshd/meshd/backup/reconnect"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // After a restore, the only manager may have an address that the other nodes do not know, and the former managers are workers.
@@ -38,7 +38,7 @@ func (n *Node) awaitRecall(ctx context.Context) error {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	calls.Go(func() {
-		recall.Serve(n.port.Recalls(), func(id string, at netip.AddrPort) {
+		reconnect.Serve(n.port.Recalls(), func(id string, at netip.AddrPort) {
 			if lost.Load() {
 				n.log.Info("called by a restored manager", "node", id, "address", at)
 				n.Agent.AddManager(swarm.Peer{NodeID: id, Addr: at.String()})

@@ -11,8 +11,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/certs/durable"
-	"github.com/meshd/meshd/meshd/ports"
+	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/meshd/host/ports"
 )
 
 // Dir is the directory of a node's persistent state.

@@ -9,9 +9,9 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // ErrRoleChanged is the reason why a node ends when the managers have assigned another role to it.

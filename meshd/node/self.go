@@ -5,8 +5,8 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/meshd/meshd/meshd/machine"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/meshd/host/machine"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // ownPort is the network of a manager's client. A manager often calls itself: for its session, as the leader, or through its tunnel. Its

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/observe/connections"
 )
 
 // Activity is what a node is busy with. Who asks twice can compute rates from the counters.
@@ -20,7 +20,7 @@ type Activity struct {
 	// Routes contains the routes of the node's HTTP proxy that have had a request. It is nil if they are not known.
 	Routes map[string]Requests
 	// Refusals are the latest ones of network policy.
-	Refusals []record.Entry `json:",omitempty"`
+	Refusals []connections.Entry `json:",omitempty"`
 }
 
 // Traffic is one way to a service: a virtual IP, or a published port.

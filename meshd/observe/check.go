@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Report is the result of comparing the desired state with the actual state of one node.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Flow is a connection that this node forwards to a backend.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
-	"github.com/meshd/meshd/orchestrator/histogram"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/stats/histogram"
 )
 
 // collector reads all parts at each scrape. It implements prometheus.Collector.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/addresses"
-	"github.com/meshd/meshd/orchestrator/histogram"
+	"github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/stats"
+	"github.com/meshd/meshd/orchestrator/stats/histogram"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -42,7 +42,7 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		Tasks:    map[swarm.TaskState]int{swarm.TaskStateRunning: 2, swarm.TaskStatePending: 1},
 		Pending:  1, PendingSince: time.Unix(940, 0),
 		Scheduling: someDurations(time.Second), Start: someDurations(2*time.Second, time.Minute),
-		Addresses: []addresses.Summary{{Address: netip.MustParseAddr("192.0.2.10"), State: addresses.Unknown, Standby: []string{"a"}, Moves: 3}},
+		Addresses: []floating.Summary{{Address: netip.MustParseAddr("192.0.2.10"), State: floating.Unknown, Standby: []string{"a"}, Moves: 3}},
 		Volumes: stats.Volumes{
 			BackedUp: map[string]time.Time{"db": time.Unix(800, 0), "web": {}},
 			Problems: map[[2]string]int{{"web", "backup_failed"}: 2}, Operations: map[[2]string]int{{"move", "copying"}: 1},

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
+	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
 )
 
 func webFlows(n int) []ebpf.Flow {

@@ -3,7 +3,7 @@ package observe
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/meshd/meshd/meshd/usage/recorder"
+	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 )
 
 // usageDescs describes the metrics about the processor time and memory of tasks.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -28,12 +28,12 @@ type Lookups interface {
 // Activity has at most MaxRefusals entries of the record, from the last refusalAge.
 const MaxRefusals, refusalAge = 200, 10 * time.Minute
 
-func (o *Observer) recentRefusals() []record.Entry {
+func (o *Observer) recentRefusals() []connections.Entry {
 	if o.Record == nil {
 		return nil
 	}
 	r := o.Record.Denied("")
-	recent := slices.DeleteFunc(r.Entries, func(e record.Entry) bool { return !e.Refused || r.Now.Sub(e.Last) > refusalAge })
+	recent := slices.DeleteFunc(r.Entries, func(e connections.Entry) bool { return !e.Refused || r.Now.Sub(e.Last) > refusalAge })
 	return recent[:min(len(recent), MaxRefusals)]
 }
 
@@ -62,7 +62,7 @@ func newPolicyDescs() policyDescs {
 func (d policyDescs) collect(s sink, o *Observer) {
 	counters := o.Record.Counters()
 	for series, n := range counters.Denied {
-		s.counter(d.denied, n, series.From, series.To, record.VerdictText(series.Refused))
+		s.counter(d.denied, n, series.From, series.To, connections.VerdictText(series.Refused))
 	}
 	s.counter(d.lost, counters.Lost)
 	s.gauge(d.failing, boolValue(o.unenforced() != nil))

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -80,7 +80,7 @@ func TestTraceNamesTheRule(t *testing.T) {
 
 func TestPolicyIsObserved(t *testing.T) {
 	o := twoNodes().observer(t)
-	o.Enforcer, o.Record = fakePolicy{err: errBroken}, record.Open(filepath.Join(t.TempDir(), "record"), slog.New(slog.DiscardHandler))
+	o.Enforcer, o.Record = fakePolicy{err: errBroken}, connections.Open(filepath.Join(t.TempDir(), "record"), slog.New(slog.DiscardHandler))
 	o.Record.Lookup(&policy.Workload{Kind: policy.Service, Name: "web"}, "a.example", true)
 	check, _ := o.compare(t.Context())
 	got := fmt.Sprint(scrape(t, o.Metrics()), check, o.recentRefusals())

@@ -3,7 +3,7 @@ package observe
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/meshd/meshd/orchestrator/histogram"
+	"github.com/meshd/meshd/orchestrator/stats/histogram"
 )
 
 // newDesc describes a metric.

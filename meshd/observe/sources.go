@@ -11,9 +11,9 @@ import (
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/meshd/record"
-	"github.com/meshd/meshd/meshd/usage/recorder"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -48,7 +48,7 @@ type Sources struct {
 	// Enforcer, Lookups and Record belong to network policy. They are optional.
 	Enforcer Enforcer
 	Lookups  Lookups
-	Record   *record.Recorder
+	Record   *connections.Recorder
 	// Member returns the node's own state in the swarm.
 	Member func() Member
 }

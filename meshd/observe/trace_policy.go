@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/policy"
@@ -82,13 +82,13 @@ func (t *tracer) judge(source, destination policy.End, port uint16) bool {
 	}
 	d := decide(ports)
 	if d.Source.Restricted.IsValid() {
-		missing := policy.Rule{Peer: record.PeerOf(policy.End{Addr: destination.Addr}), Ports: ports}
+		missing := policy.Rule{Peer: connections.PeerOf(policy.End{Addr: destination.Addr}), Ports: ports}
 		t.broken("policy", fmt.Sprintf("add %s to %s of %s", missing, label.AllowTo, source.Workload.Name),
 			"%s is in the restricted range %s: the connection is refused", destination.Addr, d.Source.Restricted)
 		return false
 	}
-	t.judgement(d.Source, label.AllowTo, source.Workload, policy.Rule{Peer: record.PeerOf(destination), Ports: ports})
-	t.judgement(d.Destination, label.AllowFrom, destination.Workload, policy.Rule{Peer: record.PeerOf(source), Ports: ports})
+	t.judgement(d.Source, label.AllowTo, source.Workload, policy.Rule{Peer: connections.PeerOf(destination), Ports: ports})
+	t.judgement(d.Destination, label.AllowFrom, destination.Workload, policy.Rule{Peer: connections.PeerOf(source), Ports: ports})
 	return d.Verdict() != policy.Refused
 }
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/publish"
 )
 
 // This file decides which addresses and ports lead to which tasks. ipvs leads the connections there; see ipvs/ebpf/bpf/published.h.

@@ -8,11 +8,11 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/meshd/meshd/meshd/api/report"
-	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/deploy/history"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/order"
-	"github.com/meshd/meshd/orchestrator/services"
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )

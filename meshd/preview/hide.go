@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/meshd/meshd/meshd/api/report"
-	"github.com/meshd/meshd/orchestrator/redact"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/label/redact"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/traefik/stored"
-	"github.com/meshd/meshd/orchestrator/contents"
+	"github.com/meshd/meshd/orchestrator/deploy/rotation"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -24,7 +24,7 @@ const simulationTime = 20 * time.Second
 
 // Plan is Compare with the consequences: for other services, and for tasks. It changes after.
 func Plan(ctx context.Context, before, after *store.Store) (p report.Plan, _ error) {
-	if err := settle(ctx, after, contents.NewLoop(after, after.Local(), quiet), stored.NewLoop(after, after.Local(), quiet)); err != nil {
+	if err := settle(ctx, after, rotation.NewLoop(after, after.Local(), quiet), stored.NewLoop(after, after.Local(), quiet)); err != nil {
 		return p, err
 	}
 	var ids []string // of the services in p.Objects, which come last

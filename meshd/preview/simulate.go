@@ -8,14 +8,14 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/allocator"
-	"github.com/meshd/meshd/orchestrator/control"
-	"github.com/meshd/meshd/orchestrator/order"
-	"github.com/meshd/meshd/orchestrator/scheduler"
-	"github.com/meshd/meshd/orchestrator/services"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/leader/scheduler"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 var quiet = slog.New(slog.DiscardHandler)

@@ -12,8 +12,8 @@ import (
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/publish"
-	"github.com/meshd/meshd/orchestrator/ranges"
+	"github.com/meshd/meshd/orchestrator/label/publish"
+	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

@@ -18,10 +18,10 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/ipam"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
+	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
 	"github.com/meshd/meshd/test/eventually"
 )
 

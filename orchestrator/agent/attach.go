@@ -11,9 +11,9 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Containers that were started by hand can join the cluster's networks. Attach requests their

@@ -8,9 +8,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/floating"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Config configures an Agent. Fields without a default must be set.

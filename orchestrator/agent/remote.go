@@ -3,7 +3,7 @@ package agent
 import (
 	"context"
 
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Remote returns a Client that connects to real managers.

@@ -12,9 +12,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const savedFile = "assignments.json"

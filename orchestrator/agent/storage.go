@@ -9,11 +9,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Two processes that write to one data directory corrupt it. Managers cannot prevent that, because they do not know what runs on a node that

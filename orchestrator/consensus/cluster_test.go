@@ -13,9 +13,9 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
 	"github.com/meshd/meshd/test/eventually"
 )
 

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Paths of the calls between managers. Only the leader handles them, except pathProgress.

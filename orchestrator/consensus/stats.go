@@ -5,7 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/meshd/meshd/orchestrator/histogram"
+	"github.com/meshd/meshd/orchestrator/stats/histogram"
 )
 
 // Stats describes the state of this raft member.

@@ -5,12 +5,12 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 var errCannotFilter = rpc.Errorf(errdefs.ErrFailedPrecondition,
@@ -23,7 +23,7 @@ func (d *Dispatcher) admitPolicy(v *store.View, t *store.Task) error {
 			return err
 		}
 	}
-	if !d.canFilter(v, t.NodeID) && access.NewDemand(v).Needs(t) {
+	if !d.canFilter(v, t.NodeID) && netpolicy.NewDemand(v).Needs(t) {
 		return errCannotFilter
 	}
 	return nil
@@ -40,7 +40,7 @@ func (d *Dispatcher) canFilter(v *store.View, node string) bool {
 
 // refuseUnfiltered disconnects a container from all networks if its node cannot enforce its policy.
 func (d *Dispatcher) refuseUnfiltered(v *store.View, t *store.Task) (out []protocol.Refused) {
-	if d.canFilter(v, t.NodeID) || !access.MustFilter(v, t) {
+	if d.canFilter(v, t.NodeID) || !netpolicy.MustFilter(v, t) {
 		return nil
 	}
 	for _, n := range t.Spec.Networks {

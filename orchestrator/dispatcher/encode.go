@@ -6,7 +6,7 @@ import (
 	"reflect"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // encoding/json cannot include an encoded value as it is. It checks and copies a json.RawMessage each time, which costs as much as

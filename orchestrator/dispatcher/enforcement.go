@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -68,9 +68,9 @@ func (c *census) read(v *store.View) {
 	if n := v.Ingress(); n != nil {
 		c.ingress = n.ID
 	}
-	c.restricted = len(access.Restricted(v)) > 0
+	c.restricted = len(netpolicy.Restricted(v)) > 0
 	for _, s := range v.Services() {
-		c.footprints[s.ID] = &footprint{closed: access.Service(s).Closed(v)}
+		c.footprints[s.ID] = &footprint{closed: netpolicy.Service(s).Closed(v)}
 	}
 	for t := range v.EachTask() {
 		if !live(t) || len(t.NetworksAttachments) == 0 || v.Node(t.NodeID) == nil {
@@ -78,7 +78,7 @@ func (c *census) read(v *store.View) {
 		}
 		f := cmp.Or(c.footprints[t.ServiceID], &footprint{})
 		if t.Attached() {
-			c.footprints[t.ID], f.closed = f, access.Container(t).Closed(v)
+			c.footprints[t.ID], f.closed = f, netpolicy.Container(t).Closed(v)
 		}
 		c.nodes[t.NodeID] = v.Node(t.NodeID)
 		f.nodes = addTo(f.nodes, t.NodeID)

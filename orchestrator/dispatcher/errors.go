@@ -3,7 +3,7 @@ package dispatcher
 import (
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Reasons for which a manager ends a session.

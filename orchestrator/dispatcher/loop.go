@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // watchStore applies commits to the cache and wakes the sessions that they affect. If the store

@@ -9,11 +9,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/access"
-	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/egress"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -72,7 +72,7 @@ func networkHeader(v *store.View, n *store.Network) protocol.Network {
 	var restricted []netip.Prefix
 	var addresses []floating.Address
 	if n.Spec.Ingress {
-		http, restricted = httpLabels(v.Cluster()), access.Restricted(v)
+		http, restricted = httpLabels(v.Cluster()), netpolicy.Restricted(v)
 		for _, a := range v.Addresses() {
 			addresses = append(addresses, a.Address)
 		}
@@ -141,7 +141,7 @@ func listsNetwork(list []swarm.NetworkAttachmentConfig, n *store.Network) bool {
 }
 
 func buildService(v *store.View, s *store.Service, n *store.Network) protocol.Service {
-	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Active().Labels, Policy: access.Service(s).Policy(v)}
+	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Active().Labels, Policy: netpolicy.Service(s).Policy(v)}
 	if out.Labels[label.PreStart] != "" { // it may contain a password, and nodes without the service's tasks get these labels
 		out.Labels = maps.Clone(out.Labels)
 		delete(out.Labels, label.PreStart)

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -18,7 +18,7 @@ func workloadOf(v *store.View, t *store.Task) *policy.Workload {
 	if !t.Hook() && !t.Attached() {
 		return nil
 	}
-	s, found := access.Task(v, t)
+	s, found := netpolicy.Task(v, t)
 	if !found {
 		return nil
 	}
@@ -73,7 +73,7 @@ func (p *policyTracker) observe(v *store.View, commit store.Commit, c *changeSet
 		case *store.Network:
 			old, next := versions[*store.Network](e)
 			if !maps.Equal(networkDefault(old), networkDefault(next)) {
-				markSubjects(v, stale, func(s access.Subject) bool { return listsNetwork(s.Networks, o) })
+				markSubjects(v, stale, func(s netpolicy.Subject) bool { return listsNetwork(s.Networks, o) })
 			}
 		case *store.Cluster:
 			if old, next := versions[*store.Cluster](e); old != nil && next != nil {
@@ -105,7 +105,7 @@ func (p *policyTracker) observeService(v *store.View, e store.Event, stale map[k
 		p.remember(k, next.Spec.Labels, next.Active().Labels)
 	}
 	if old != nil && next != nil {
-		if policyDiffers(v, access.Service(old), access.Service(next)) || policyDiffers(v, access.Hook(old), access.Hook(next)) {
+		if policyDiffers(v, netpolicy.Service(old), netpolicy.Service(next)) || policyDiffers(v, netpolicy.Hook(old), netpolicy.Hook(next)) {
 			stale[k] = true
 		}
 		if old.Spec.Name == next.Spec.Name && old.Spec.Labels[store.StackLabel] == next.Spec.Labels[store.StackLabel] {
@@ -141,13 +141,13 @@ func (p *policyTracker) observeAttachment(v *store.View, e store.Event, stale ma
 		return
 	}
 	p.remember(k, next.Labels)
-	if old != nil && policyDiffers(v, access.Container(old), access.Container(next)) {
+	if old != nil && policyDiffers(v, netpolicy.Container(old), netpolicy.Container(next)) {
 		stale[k] = true
 	}
 }
 
 // policyDiffers reports whether two versions of a subject may get different verdicts.
-func policyDiffers(v *store.View, a, b access.Subject) bool {
+func policyDiffers(v *store.View, a, b netpolicy.Subject) bool {
 	return a.Stack != b.Stack || (a.Closed(v) || b.Closed(v)) && !reflect.DeepEqual(a, b)
 }
 
@@ -162,7 +162,7 @@ func observeDefaults(v *store.View, old, next *store.Cluster, stale map[key]bool
 	if old.Level == next.Level && maps.Equal(old.Spec.Labels, next.Spec.Labels) {
 		return
 	}
-	markSubjects(v, stale, func(s access.Subject) bool {
+	markSubjects(v, stale, func(s netpolicy.Subject) bool {
 		return old.Level != next.Level && s.Closed(v) || labelChanged(old, next, label.PolicyOfStack+s.Stack)
 	})
 }
@@ -174,14 +174,14 @@ func labelChanged(old, next *store.Cluster, l string) bool {
 }
 
 // markSubjects marks all services and attachments that match.
-func markSubjects(v *store.View, stale map[key]bool, match func(access.Subject) bool) {
+func markSubjects(v *store.View, stale map[key]bool, match func(netpolicy.Subject) bool) {
 	for _, s := range v.Services() {
-		if match(access.Service(s)) || match(access.Hook(s)) {
+		if match(netpolicy.Service(s)) || match(netpolicy.Hook(s)) {
 			stale[key{id: s.ID}] = true
 		}
 	}
 	for t := range v.EachTask() {
-		if t.Attached() && match(access.Container(t)) {
+		if t.Attached() && match(netpolicy.Container(t)) {
 			stale[key{endpoint: true, id: t.ID}] = true
 		}
 	}

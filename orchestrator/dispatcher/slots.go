@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // slots limits how many sessions work at a time. The others wait without being runnable. Go's scheduler has no priorities: if a

@@ -6,13 +6,13 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/access"
-	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/label/egress"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Limits of the tasks in a message, in bytes. Nodes leave a manager that sends nothing for some
@@ -101,7 +101,7 @@ func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
 
 // unfiltered reports whether a task has a policy or an outgoing address that this node cannot enforce. See refuseUnfiltered for attachments.
 func (s *session) unfiltered(v *store.View, t *store.Task) bool {
-	return !t.Attached() && live(t) && (s.cannotFilter.Load() && access.MustFilter(v, t) || s.cannotRoute.Load() && egress.Of(v, t) != "")
+	return !t.Attached() && live(t) && (s.cannotFilter.Load() && netpolicy.MustFilter(v, t) || s.cannotRoute.Load() && egress.Of(v, t) != "")
 }
 
 // byPriority returns the tasks in the order in which they get space for files in a message. Running

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 const (

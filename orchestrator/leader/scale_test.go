@@ -12,11 +12,11 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/allocator"
 	"github.com/meshd/meshd/orchestrator/leader"
-	"github.com/meshd/meshd/orchestrator/reaper"
-	"github.com/meshd/meshd/orchestrator/scheduler"
-	"github.com/meshd/meshd/orchestrator/services"
+	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/leader/reaper"
+	"github.com/meshd/meshd/orchestrator/leader/scheduler"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // A manager that cannot reach the leader cannot relay heartbeats, so the leader marks its nodes as

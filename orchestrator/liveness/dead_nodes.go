@@ -7,12 +7,12 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
-// A node whose lease ends is marked as down here, and orchestrator/services replaces its tasks. Other nodes stop sending it traffic earlier
+// A node whose lease ends is marked as down here, and orchestrator/leader/services replaces its tasks. Other nodes stop sending it traffic earlier
 // and by themselves; see overlay/gossip.
 
 // Status messages of a node that shuts down, and after it has.

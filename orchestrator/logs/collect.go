@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Message is a line of a task, or the error that ended its log.
@@ -25,7 +25,7 @@ type Message struct {
 	Err  error
 }
 
-// Collector merges the logs of tasks on many nodes. On each node, orchestrator/runner reads them from the engine.
+// Collector merges the logs of tasks on many nodes. On each node, orchestrator/agent/runner reads them from the engine.
 type Collector struct {
 	Store *store.Store
 	// Nodes sends requests to nodes. The host of the URL is the node ID.

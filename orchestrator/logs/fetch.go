@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 var errNodeTimeout = errors.New("the node does not respond")

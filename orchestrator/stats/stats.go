@@ -12,9 +12,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/addresses"
-	"github.com/meshd/meshd/orchestrator/histogram"
-	"github.com/meshd/meshd/orchestrator/order"
+	"github.com/meshd/meshd/orchestrator/floating"
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/stats/histogram"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -32,7 +32,7 @@ type Stats struct {
 	Scheduling, Start histogram.Snapshot
 	Backups           []store.BackupSchedule
 	Volumes           Volumes
-	Addresses         []addresses.Summary
+	Addresses         []floating.Summary
 }
 
 // Service describes the tasks of a service.
@@ -54,7 +54,7 @@ func (r *Recorder) Stats() Stats {
 		out.Nodes, services, out.Volumes = v.Nodes(), v.Services(), volumesOf(v, time.Now())
 		for _, a := range v.Addresses() {
 			if !a.Pending {
-				out.Addresses = append(out.Addresses, addresses.Summarize(v, a, nil))
+				out.Addresses = append(out.Addresses, floating.Summarize(v, a, nil))
 			}
 		}
 		if c := v.Cluster(); c != nil {

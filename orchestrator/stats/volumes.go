@@ -5,7 +5,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
-	"github.com/meshd/meshd/orchestrator/volumes/trouble"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 // Volumes sums up backups and operations. It has no entries for single volumes, of which a service may have thousands.
@@ -23,7 +23,7 @@ func volumesOf(v *store.View, now time.Time) Volumes {
 			out.BackedUp[s.Service] = s.Newest
 		}
 	}
-	for _, t := range trouble.Find(v, now) {
+	for _, t := range health.Find(v, now) {
 		out.Problems[[2]string{t.Service, string(t.Kind)}]++
 	}
 	for _, op := range v.VolumeOps() {

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // A node may report this many volumes in a second, and all of them twice at once.

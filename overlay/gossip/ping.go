@@ -6,7 +6,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/meshd/meshd/overlay/tick"
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // ErrNotOpen means that gossip does not listen yet.

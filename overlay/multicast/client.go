@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Client runs a relay while the node has a network with multicast. It implements overlay.Relay, and is safe for concurrent use.

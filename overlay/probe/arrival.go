@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Arrival says which packets of a peer this node has accepted.

@@ -14,6 +14,9 @@ import (
 
 const module = "github.com/meshd/meshd"
 
+// base has what the standard library lacks.
+const base = "meshd/base"
+
 // folderRule lists the folders of the project that files below a folder may import, beside their own.
 type folderRule struct {
 	folder string
@@ -25,31 +28,30 @@ type folderRule struct {
 func folderRules() []folderRule {
 	return []folderRule{
 		{"overlay/wellknown", nil, "the control plane imports it too"},
-		{"overlay/tick", nil, "the control plane and the HTTP proxy import it too"},
+		{base, nil, "every package may import it"},
 		{"overlay", nil, "the data plane takes plain values, so that it can be used and tested without the control plane"},
 		{"dns", nil, "the resolver takes plain tables and does not depend on how they are computed"},
 		{"ipvs", nil, "load balancers handle addresses and ports, not services or tasks"},
 		{"certs", nil, "cryptography without dependencies can be reviewed separately"},
-		{"orchestrator/liveness", []string{"certs", "orchestrator/protocol", "orchestrator/rpc", "orchestrator/store", "orchestrator/tasklife", "overlay/tick"}, "whether a node is alive does not depend on what it is sent or runs"},
-		{"orchestrator", []string{"certs", "overlay/floating", "overlay/hostroute", "overlay/policy", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/tick", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; floating, hostroute and policy are pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only knows sockets, wellknown only names ports, and tick only knows the time"},
-		{"meshd/sockets/fdpass", nil, "the HTTP proxy imports it too"},
-		{"meshd/web/proxy", []string{"meshd/sockets/fdpass", "meshd/web", "orchestrator/label", "overlay/tick"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
-		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label", "overlay/tick"}, "certificates are for host names, whatever is served there"},
-		{"meshd/web/route", []string{"meshd/web", "orchestrator/label", "orchestrator/redact"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
+		{"orchestrator/liveness", []string{"certs", "orchestrator/protocol", "orchestrator/transport/rpc", "orchestrator/store", "orchestrator/tasklife"}, "whether a node is alive does not depend on what it is sent or runs"},
+		{"orchestrator", []string{"certs", "overlay/floating", "overlay/hostroute", "overlay/policy", "overlay/attach/netopt", "overlay/attach/mounted", "overlay/sockdiag", "overlay/wellknown"}, "the control plane does not handle links, packets or resolvers; floating, hostroute and policy are pure, netopt only names options that the engine passes to the network driver, mounted only writes files, sockdiag only knows sockets, and wellknown only names ports"},
+		{"meshd/web/proxy", []string{"meshd/web", "orchestrator/label"}, "the HTTP proxy is a program of its own, and knows of the cluster only what meshd tells it"},
+		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
+		{"meshd/web/route", []string{"meshd/web", "orchestrator/label", "orchestrator/label/redact"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
 		{"meshd/plan", []string{"meshd/web", "orchestrator", "overlay", "dns", "ipvs"}, "the plan is a pure function from cluster state to the state of the data plane"},
 		{"meshd/api/spec", []string{"meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/web", "orchestrator", "overlay"}, "requests are validated by pure functions"},
 		{"meshd/api/view", []string{"meshd/api/lookup", "meshd/api/spec", "meshd/api/wire", "orchestrator", "overlay"}, "responses are composed by pure functions"},
 		{"meshd", []string{"orchestrator", "overlay", "dns", "ipvs", "certs"}, "the daemon may use every part, but no main package and no test code"},
 		{"cmd/meshctl/rollout", []string{"orchestrator"}, "a deploy is judged by the control plane's own rules for tasks and nodes"},
-		{"cmd/meshctl/compose", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/order", "orchestrator/publish", "orchestrator/tasklife", "orchestrator/volumes"}, "depends_on and pre_start become labels in the format that the leader parses"},
-		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/api/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
-		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward", "overlay/tick"}, "a laptop passes connections on in the same form as a node"},
-		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/publish"}, "lists read the addresses of a port as nodes do"},
-		{"cmd/meshctl/loginproxy", []string{"cmd", "meshd", "orchestrator/redact", "certs/durable"}, "it hides the same values from viewers that errors hide"},
-		{"cmd/meshctl/nodes", []string{"cmd", "meshd", "orchestrator/label", "orchestrator/publish", "orchestrator/store", "overlay/policy"}, "before an upgrade, it reads labels as the new version will"},
-		{"cmd/meshctl/oneoff", []string{"cmd/meshctl", "meshd/api/report", "orchestrator/store", "overlay/tick"}, "a client renews the lease that the store defines"},
-		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/tasklife", "overlay/tick"}, "it only uses the API, and polls it"},
-		{"cmd", []string{"meshd", "orchestrator/label", "certs/durable"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
+		{"cmd/meshctl/compose", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/limits", "orchestrator/label/order", "orchestrator/label/publish", "orchestrator/tasklife", "orchestrator/volumes"}, "depends_on and pre_start become labels in the format that the leader parses"},
+		{"cmd/meshctl/images", []string{"cmd/meshctl", "meshd/report", "orchestrator/images/transfer"}, "a laptop sends images in the same form as a node"},
+		{"cmd/meshctl/forwarder", []string{"cmd/meshctl", "meshd/forward"}, "a laptop passes connections on in the same form as a node"},
+		{"cmd/meshctl/dockercmd", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/label/publish"}, "lists read the addresses of a port as nodes do"},
+		{"cmd/meshctl/loginproxy", []string{"cmd", "meshd", "orchestrator/label/redact"}, "it hides the same values from viewers that errors hide"},
+		{"cmd/meshctl/nodes", []string{"cmd", "meshd", "orchestrator/label", "orchestrator/label/publish", "orchestrator/store", "overlay/policy"}, "before an upgrade, it reads labels as the new version will"},
+		{"cmd/meshctl/oneoff", []string{"cmd/meshctl", "meshd/report", "orchestrator/store"}, "a client renews the lease that the store defines"},
+		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/tasklife"}, "it only uses the API, and polls it"},
+		{"cmd", []string{"meshd", "orchestrator/label"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
 		{"test/eventually", nil, "the tests of every package import it"},
 		{"test/long", nil, "the tests of every package import it"},
@@ -69,7 +71,7 @@ func libraryRules() []libraryRule {
 		{"github.com/vishvananda/netlink", []string{"overlay/link", "ipvs/nat", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
 		{"github.com/vishvananda/netns", []string{"overlay/link", "cmd/meshctl/lab"}, "EINTR, namespaces and threads are handled in one place"},
 		{"github.com/google/nftables", []string{"overlay/nft", "ipvs/lvs", "ipvs/nat", "cmd/meshctl/lab"}, "the rule sets of nodes and of containers have one owner each"},
-		{"github.com/ti-mo/conntrack", []string{"overlay/nft", "ipvs/track"}, "one package ends the connections that network policy forbids, and one moves connections between nodes"},
+		{"github.com/ti-mo/conntrack", []string{"overlay/nft", "ipvs/conntrack"}, "one package ends the connections that network policy forbids, and one moves connections between nodes"},
 		{"github.com/moby/ipvs", []string{"ipvs/lvs"}, "the services of IPVS have one owner"},
 		{"github.com/cilium/ebpf", []string{"overlay/datapath", "overlay/policy/ebpf", "ipvs/ebpf", "dns/ebpf"}, "pins, maps and programs have one owner each"},
 		{"golang.zx2c4.com/wireguard", []string{"overlay/wireguard"}, "other packages need not know whether WireGuard runs in the kernel or in a process"},
@@ -77,7 +79,7 @@ func libraryRules() []libraryRule {
 		{"github.com/hashicorp/raft-boltdb", []string{"orchestrator/consensus"}, "only consensus depends on the log's format on disk"},
 		{"github.com/hashicorp/memberlist", []string{"overlay/gossip"}, "its callbacks run under its locks, which only one package should have to handle"},
 		{"github.com/miekg/dns", []string{"dns", "meshd/web/certificates", "test/sample", "test/docs/internet"}, "messages are parsed and limited in one place; certificates for wildcards need updates of DNS zones"},
-		{"github.com/moby/moby/client", []string{"orchestrator/runner", "orchestrator/images", "orchestrator/volumes/pause", "cmd/meshctl", "test"}, "only the runner, the transfer of images and the process that pauses containers control the engine; meshctl and the lab are clients of meshd"},
+		{"github.com/moby/moby/client", []string{"orchestrator/agent/runner", "orchestrator/images", "orchestrator/volumes/backups/pause", "cmd/meshctl", "test"}, "only the runner, the transfer of images and the process that pauses containers control the engine; meshctl and the lab are clients of meshd"},
 		{"github.com/prometheus/client_golang", []string{"meshd/observe"}, "one collector reads the metrics from all parts, which only count"},
 		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
 		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
@@ -123,7 +125,7 @@ func TestRules(t *testing.T) {
 	}{
 		{file{folder: "overlay/link", imports: []string{module + "/orchestrator/store"}}, 1, 0},
 		{file{folder: "overlay", imports: []string{module + "/overlay/link"}}, 0, 0},
-		{file{folder: "orchestrator/allocator", imports: []string{module + "/overlay/hostroute", module + "/overlay"}}, 1, 0},
+		{file{folder: "orchestrator/leader/allocator", imports: []string{module + "/overlay/hostroute", module + "/overlay"}}, 1, 0},
 		{file{folder: "meshd/plan", imports: []string{module + "/meshd"}}, 1, 0},
 		{file{folder: "meshd", imports: []string{module + "/cmd/meshd"}}, 1, 0},
 		{file{folder: "dns", imports: []string{module + "/test/eventually"}}, 1, 0},
@@ -153,7 +155,7 @@ func folderProblems(f file) []string {
 		if withinAny(folder, []string{"test/eventually", "test/example", "test/fields", "test/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
-		if ours && !withinAny(folder, append(rule.may, rule.folder)) {
+		if ours && !withinAny(folder, append(rule.may, rule.folder, base)) {
 			problems = append(problems, f.path+" imports "+folder+": "+rule.reason)
 		}
 	}

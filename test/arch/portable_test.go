@@ -12,7 +12,7 @@ func TestMeshctlIsPortable(t *testing.T) {
 	files := goFiles(t)
 	for _, system := range []string{"darwin", "windows"} {
 		for _, chain := range linuxImports(t, files, system) {
-			t.Errorf("%s: %s: declare responses in meshd/api/report, and keep code for Linux in files named *_linux.go", system, chain)
+			t.Errorf("%s: %s: declare responses in meshd/report, and keep code for Linux in files named *_linux.go", system, chain)
 		}
 	}
 	if len(linuxImports(t, files, "linux")) == 0 {

@@ -20,9 +20,9 @@ import (
 	"github.com/meshd/meshd/meshd/backup"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // fixtures were written by meshd 8b1f74e5, the last release of level 1, as the only manager of a lab. Never regenerate them.

@@ -13,9 +13,9 @@ import (
 	"syscall"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/carry"
-	"github.com/meshd/meshd/orchestrator/bulk"
+	"github.com/meshd/meshd/meshd/floating/handover"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/transport/bulk"
 )
 
 // carryCall is a command for a daemon's Carrier, with all that the node knows.
@@ -24,7 +24,7 @@ type carryCall struct {
 	Self    string
 	Nodes   []protocol.Node
 	Ingress protocol.Network
-	Place   carry.Place
+	Place   handover.Place
 	Addr    netip.Addr
 	// Do is prepare, take, release, abort or empty. Peer is the other node.
 	Do, Peer string
@@ -32,8 +32,8 @@ type carryCall struct {
 
 // carrier is the daemon's. The first call starts it.
 var carrier struct {
-	*carry.Carrier
-	place atomic.Pointer[carry.Place]
+	*handover.Carrier
+	place atomic.Pointer[handover.Place]
 }
 
 // plainNodes connects daemons like a bulk.Node, but identifies them by their addresses.
@@ -61,9 +61,9 @@ func (q carryCall) on(b ipvs.Mover) (draining bool, err error) {
 			return false, err
 		}
 		nodes := &plainNodes{}
-		carrier.Carrier = carry.New(carry.Config{
+		carrier.Carrier = handover.New(handover.Config{
 			Self: q.Self, Nodes: nodes, Balancer: b, File: filepath.Join(os.Getenv(daemonEnv), "moves.json"), Logger: slog.Default(),
-			Locate: func(netip.Addr) carry.Place { return *carrier.place.Load() }, Changed: func([]netip.Addr) {}, Reach: reach,
+			Locate: func(netip.Addr) handover.Place { return *carrier.place.Load() }, Changed: func([]netip.Addr) {}, Reach: reach,
 		})
 		server := http.Server{Handler: nodes, ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return bulk.WithCaller(ctx, c.RemoteAddr().(*net.TCPAddr).IP.String())

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/carry"
+	"github.com/meshd/meshd/meshd/floating/handover"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/test/eventually"
@@ -131,7 +131,7 @@ func (l *movingLab) route(to *node) {
 
 func (l *movingLab) do(n *node, what string, peer *node) (draining bool) {
 	l.t.Helper()
-	q := carryCall{Self: n.addr.String(), Addr: l.addr, Do: what, Place: carry.Place{Holder: l.holder.addr.String(), Hook: l.cloud}, Ingress: protocol.Network{Ingress: true}}
+	q := carryCall{Self: n.addr.String(), Addr: l.addr, Do: what, Place: handover.Place{Holder: l.holder.addr.String(), Hook: l.cloud}, Ingress: protocol.Network{Ingress: true}}
 	if peer != nil {
 		q.Peer = peer.addr.String()
 	}

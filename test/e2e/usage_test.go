@@ -10,7 +10,7 @@ import (
 
 	"github.com/docker/go-units"
 
-	"github.com/meshd/meshd/meshd/usage"
+	"github.com/meshd/meshd/meshd/observe/usage"
 )
 
 // testUsage keeps a task on the worker at its processor limit, and compares meshd's figures with those of docker stats.

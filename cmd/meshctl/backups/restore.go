@@ -18,8 +18,8 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // RestoreOptions contains the flags of swarm restore.

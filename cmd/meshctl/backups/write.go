@@ -15,10 +15,10 @@ import (
 
 	"github.com/docker/cli/cli/command"
 
-	"github.com/meshd/meshd/certs/durable"
 	"github.com/meshd/meshd/cmd/meshctl/input"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // Options contains the flags of swarm backup.

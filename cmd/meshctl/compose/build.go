@@ -17,7 +17,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/builder"
 	"github.com/meshd/meshd/cmd/meshctl/images"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 func addBuildFlag(cmd *cobra.Command) {

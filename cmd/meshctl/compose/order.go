@@ -15,7 +15,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/images"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/order"
+	"github.com/meshd/meshd/orchestrator/label/order"
 )
 
 // conditions translates the conditions of depends_on.

@@ -16,7 +16,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/publish"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 )
 
 // addressMode precedes the address in the mode of a port. Docker's loader has no field for the address, which must survive the merging of files.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // unitWatch connects to a socket that systemd holds for meshd, where clients wait until a daemon answers. A daemon that fails says why

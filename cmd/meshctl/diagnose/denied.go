@@ -13,7 +13,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 const deniedTable = "table {{.From}}\t{{.To}}\t{{.Port}}\t{{.Verdict}}\t{{.Reason}}\t{{.Count}}\t{{.Node}}\t{{.Ago}}"

@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/orchestrator/publish"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 )
 
 // serviceRow has the fields of Docker's list of services, in the order of its JSON.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/forward"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // noticeAfter is how long a connection waits before the user is told.

@@ -17,8 +17,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/forward"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (

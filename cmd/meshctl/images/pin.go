@@ -12,7 +12,7 @@ import (
 	"github.com/docker/cli/cli/command"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Tagged returns the short form of an image's name with its tag, such as app:latest. A name with a digest is an error.

@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/meshd/meshd/meshd/ports"
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/label"
 )

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/meshd/meshd/orchestrator/redact"
+	"github.com/meshd/meshd/orchestrator/label/redact"
 )
 
 // hidePasswords filters a JSON response for a viewer. It finds fields by name at any depth, and so covers every copy of a spec.

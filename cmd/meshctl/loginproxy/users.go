@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // Role determines what a user may do.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/redact"
+	"github.com/meshd/meshd/orchestrator/label/redact"
 )
 
 // viewerPaths are the API paths that viewers may read. They change nothing, start nothing on a node, and expose no join tokens,

@@ -19,9 +19,9 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/meshd/setup"
+	"github.com/meshd/meshd/meshd/host/setup"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Setup shows what has to change on this machine, and changes it.

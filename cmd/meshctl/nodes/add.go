@@ -25,7 +25,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/ports"
+	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 

@@ -21,7 +21,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // exitPatience is how long the exit of a container may follow the end of its output. After that, the output counts as cut off.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 func TestAfterDeploy(t *testing.T) {

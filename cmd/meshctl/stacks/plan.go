@@ -11,7 +11,7 @@ import (
 	"github.com/docker/cli/cli/command"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // exitChanges is the exit status of a dry run that has found changes. Errors have 1.

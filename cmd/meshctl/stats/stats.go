@@ -18,7 +18,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/usage"
+	"github.com/meshd/meshd/meshd/observe/usage"
 )
 
 // Options are the arguments and flags of the command.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/usage"
+	"github.com/meshd/meshd/meshd/observe/usage"
 )
 
 func TestPrint(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/backups"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Export writes a volume to a tar file. "-" is standard output.

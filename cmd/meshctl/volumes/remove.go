@@ -13,7 +13,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // OnNode calls fn with a client that can inspect and remove the volumes of a node.

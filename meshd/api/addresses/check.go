@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/addresses"
+	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -90,7 +90,7 @@ func checkNew(v *store.View, addr netip.Addr) error {
 func ownerOf(v *store.View, addr netip.Addr) string {
 	for _, n := range v.Nodes() {
 		if n.DataAddr == addr || n.Source == addr {
-			return "node " + addresses.Hostname(v, n.ID)
+			return "node " + candidates.Hostname(v, n.ID)
 		}
 	}
 	for _, n := range v.Networks() {
@@ -147,9 +147,9 @@ func publishers(v *store.View, addr netip.Addr) (out []string) {
 
 // checkHoldable returns an error if all nodes are known to be unable to hold an address.
 func checkHoldable(v *store.View, a *store.Address) error {
-	j := addresses.NewJudge(v, a)
+	j := candidates.NewJudge(v, a)
 	for _, n := range v.Nodes() {
-		if why := j.Obstacle(n); why == "" || why == addresses.Unreported {
+		if why := j.Obstacle(n); why == "" || why == candidates.Unreported {
 			return nil
 		}
 	}

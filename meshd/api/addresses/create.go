@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/addresses"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/report"
+	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // releaseTimeout is how long a removal waits for the holder.
@@ -89,16 +89,16 @@ func setHookTimeout(v *store.View, a *store.Address, timeout *time.Duration) err
 
 // taken is the check for await that a new address has a holder.
 func taken(v *store.View, a *store.Address) (bool, error) {
-	if who := addresses.InUse(v, a); who != "" {
+	if who := candidates.InUse(v, a); who != "" {
 		return true, conflict("%s is in use (%s)", a.Addr, who)
 	}
-	if s, _ := addresses.StatusOf(v, a, a.Last.Node); s.Holds {
+	if s, _ := candidates.StatusOf(v, a, a.Last.Node); s.Holds {
 		return true, nil
 	}
 	if err := checkHoldable(v, a); err != nil {
 		return true, err
 	}
-	return false, conflict("no node has taken %s in time%s", a.Addr, addresses.NewJudge(v, a).Explain(""))
+	return false, conflict("no node has taken %s in time%s", a.Addr, candidates.NewJudge(v, a).Explain(""))
 }
 
 // undo removes an address whose creation has failed, and returns the cause.
@@ -140,12 +140,12 @@ func remove(w http.ResponseWriter, r *http.Request, q request) error {
 
 // unreleased returns the nodes that still have a removed address, and its holder if that does not respond.
 func (q request) unreleased(ctx context.Context, a *store.Address) (hostnames []string, worthWaiting bool) {
-	live := addresses.Ask(ctx, q.Nodes(), a)
+	live := candidates.Ask(ctx, q.Nodes(), a)
 	q.Store().View(func(v *store.View) {
 		for _, n := range v.Nodes() {
 			_, responds := live[n.ID]
 			if _, has := live.Status(a, n.ID); has || !responds && n.ID == a.Last.Node {
-				hostnames, worthWaiting = append(hostnames, addresses.Hostname(v, n.ID)), worthWaiting || placement.Reached(n)
+				hostnames, worthWaiting = append(hostnames, candidates.Hostname(v, n.ID)), worthWaiting || placement.Reached(n)
 			}
 		}
 	})

@@ -10,10 +10,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
-	"github.com/meshd/meshd/orchestrator/addresses"
+	"github.com/meshd/meshd/meshd/report"
+	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/publish"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -26,8 +26,8 @@ func Findings(ctx context.Context, c member.Control) (out []report.Finding) {
 	for _, a := range current(ctx, c) {
 		switch {
 		case a.Problem != "":
-			add(report.Problem, addresses.Summary(a).Advice(), "%s: %s", a.Address, a.Problem)
-		case a.State == addresses.Active:
+			add(report.Problem, candidates.Summary(a).Advice(), "%s: %s", a.Address, a.Problem)
+		case a.State == candidates.Active:
 			add(report.OK, "", "%s is on %s; standby: %s", a.Address, a.Node, strings.Join(a.Standby, ", "))
 		default:
 			add(report.Unseen, "", "%s is in state %s", a.Address, a.State)
@@ -57,8 +57,8 @@ func unserved(v *store.View, s *store.Service, a *store.Address) []string {
 	}
 	missing := map[string]string{}
 	for _, id := range a.Candidates {
-		if addresses.NewJudge(v, a).Obstacle(v.Node(id)) == "" {
-			missing[id] = addresses.Hostname(v, id)
+		if candidates.NewJudge(v, a).Obstacle(v.Node(id)) == "" {
+			missing[id] = candidates.Hostname(v, id)
 		}
 	}
 	for t := range v.EachTaskOfService(s.ID) {

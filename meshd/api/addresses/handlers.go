@@ -11,11 +11,11 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/addresses"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/report"
+	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (
@@ -63,10 +63,10 @@ func list(w http.ResponseWriter, r *http.Request, c member.Control) error {
 func current(ctx context.Context, c member.Control) (out []report.Address) {
 	var all []*store.Address
 	c.Store().View(func(v *store.View) { all = v.Addresses() })
-	live := addresses.Ask(ctx, c.Nodes(), all...)
+	live := candidates.Ask(ctx, c.Nodes(), all...)
 	c.Store().View(func(v *store.View) {
 		for _, a := range all {
-			out = append(out, report.Address(addresses.Summarize(v, a, live)))
+			out = append(out, report.Address(candidates.Summarize(v, a, live)))
 		}
 	})
 	return out
@@ -109,7 +109,7 @@ func (q request) await(ctx context.Context, check func(*store.View, *store.Addre
 		q.Store().View(func(v *store.View) {
 			if a := v.Address(q.addr); a != nil {
 				done, err = check(v, a)
-				done = done || time.Since(began) >= addresses.Timeout(a)
+				done = done || time.Since(began) >= candidates.Timeout(a)
 			}
 		})
 		if done || !tick.Sleep(ctx, pollPause) {
@@ -123,7 +123,7 @@ func (q request) reply(w http.ResponseWriter, status int) error {
 	var out report.Address
 	q.Store().View(func(v *store.View) {
 		if a := v.Address(q.addr); a != nil {
-			out = report.Address(addresses.Summarize(v, a, nil))
+			out = report.Address(candidates.Summarize(v, a, nil))
 		}
 	})
 	if !out.Address.IsValid() {

@@ -16,15 +16,15 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/member/membertest"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/addresses"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/report"
+	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const one = "/192.0.2.10"
@@ -37,7 +37,7 @@ type cluster struct {
 
 	mu sync.Mutex
 	// says has the current statuses by node. fixed replaces what a node would say. A stuck cluster moves nothing.
-	says   addresses.Responses
+	says   candidates.Responses
 	fixed  map[string]floating.Status
 	stuck  bool
 	silent string
@@ -46,7 +46,7 @@ type cluster struct {
 func simulate(t *testing.T, test func(*cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		node, control := membertest.New(t)
-		c := &cluster{Control: control, t: t, node: node, says: addresses.Responses{}, fixed: map[string]floating.Status{}}
+		c := &cluster{Control: control, t: t, node: node, says: candidates.Responses{}, fixed: map[string]floating.Status{}}
 		node.SetState(swarm.LocalNodeStateActive, c)
 		c.want("POST", one+"/create", "{}", "needs cluster level 2")
 		c.Upgrade(t)
@@ -59,7 +59,7 @@ func simulate(t *testing.T, test func(*cluster)) {
 			}
 			return nil
 		})
-		go addresses.NewLoop(c.Store(), c, slog.New(slog.DiscardHandler)).Run(t.Context())
+		go candidates.NewLoop(c.Store(), c, slog.New(slog.DiscardHandler)).Run(t.Context())
 		go func() {
 			for tick.Sleep(t.Context(), time.Second) {
 				store.Transact(t.Context(), c.Store(), c, c.step)
@@ -96,7 +96,7 @@ func (c *cluster) step(tx *store.Tx) error {
 			c.says[n.ID] = append(c.says[n.ID], s)
 		}
 		if c.BarrierErr == nil {
-			addresses.Record(tx, n.ID, protocol.AddressReport{Statuses: c.says[n.ID]})
+			candidates.Record(tx, n.ID, protocol.AddressReport{Statuses: c.says[n.ID]})
 		}
 	}
 	return nil

@@ -12,9 +12,9 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/addresses"
+	"github.com/meshd/meshd/meshd/report"
+	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
@@ -50,7 +50,7 @@ func move(w http.ResponseWriter, r *http.Request, q request) error {
 
 // target returns the ID of the node to which an address can move. ref is what the user named, if anything.
 func target(v *store.View, a *store.Address, ref string) (id string, err error) {
-	j := addresses.NewJudge(v, a)
+	j := candidates.NewJudge(v, a)
 	n := j.Successor()
 	if ref != "" {
 		if n, err = lookup.Node(v, ref); err != nil {
@@ -63,21 +63,21 @@ func target(v *store.View, a *store.Address, ref string) (id string, err error) 
 	case n == nil:
 		return "", conflict("no other node can take %s%s", a.Addr, j.Explain(a.Last.Node))
 	case a.MoveTo != "" && a.MoveTo != n.ID:
-		return "", conflict("%s is already moving to %s", a.Addr, addresses.Hostname(v, a.MoveTo))
+		return "", conflict("%s is already moving to %s", a.Addr, candidates.Hostname(v, a.MoveTo))
 	}
 	return n.ID, checkTarget(v, a, n.ID)
 }
 
 func checkTarget(v *store.View, a *store.Address, id string) error {
-	if why := addresses.NewJudge(v, a).Obstacle(v.Node(id)); why != "" {
-		return conflict("node %s cannot take %s: %s", addresses.Hostname(v, id), a.Addr, why)
+	if why := candidates.NewJudge(v, a).Obstacle(v.Node(id)); why != "" {
+		return conflict("node %s cannot take %s: %s", candidates.Hostname(v, id), a.Addr, why)
 	}
 	return nil
 }
 
 // holds reports whether a node that is not down says that it holds an address.
 func holds(v *store.View, a *store.Address, id string) bool {
-	s, _ := addresses.StatusOf(v, a, id)
+	s, _ := candidates.StatusOf(v, a, id)
 	return s.Holds && placement.Reached(v.Node(id))
 }
 
@@ -87,12 +87,12 @@ func moved(v *store.View, a *store.Address, from, to string) (bool, error) {
 	case a.Last.Node == to && (from == to || !holds(v, a, from)):
 		return true, nil
 	case a.Last.Node == to:
-		return false, conflict("%s has moved, but %s has not confirmed that", a.Addr, addresses.Hostname(v, from))
+		return false, conflict("%s has moved, but %s has not confirmed that", a.Addr, candidates.Hostname(v, from))
 	}
 	if err := checkTarget(v, a, to); err != nil {
 		return a.MoveTo != to, err
 	}
-	return a.MoveTo != to, conflict("%s has not moved to %s; it was last on %s", a.Addr, addresses.Hostname(v, to), addresses.Hostname(v, a.Last.Node))
+	return a.MoveTo != to, conflict("%s has not moved to %s; it was last on %s", a.Addr, candidates.Hostname(v, to), candidates.Hostname(v, a.Last.Node))
 }
 
 // update changes the settings. If the holder is excluded then, it waits for the move.
@@ -135,7 +135,7 @@ func applyUpdate(a *store.Address, u report.AddressUpdate) error {
 
 // settled is the check for await that the holder and the candidates of an address obey its constraints.
 func settled(v *store.View, a *store.Address) (bool, error) {
-	j := addresses.NewJudge(v, a)
+	j := candidates.NewJudge(v, a)
 	if n := v.Node(a.Last.Node); placement.Reached(n) && j.Excluded(n) != "" {
 		return checkHoldable(v, a) != nil, conflict("%s was changed, but is still on %s%s", a.Addr, n.Hostname(), j.Explain(""))
 	}
@@ -172,8 +172,8 @@ func Vacate(ctx context.Context, c member.Control, ref string) {
 func Remaining(v *store.View, n *store.Node) (out []report.Remnant) {
 	for _, a := range v.Addresses() {
 		item := report.Remnant{Kind: report.RemnantAddress, Name: a.Addr.String(), Leaving: true}
-		s, _ := addresses.StatusOf(v, a, n.ID)
-		switch j := addresses.NewJudge(v, a); {
+		s, _ := candidates.StatusOf(v, a, n.ID)
+		switch j := candidates.NewJudge(v, a); {
 		case a.Last.Node == n.ID && j.Successor() == nil:
 			item.Reason, item.Leaving = "no other node can take it"+j.Explain(n.ID), false
 		case a.Last.Node == n.ID:

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/redact"
+	"github.com/meshd/meshd/orchestrator/label/redact"
 )
 
 // Log writes one JSON line for each audited request after it has ended: the client, the request and

@@ -9,10 +9,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/contents"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/deploy/rotation"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -87,7 +87,7 @@ func (h payloadHandlers) updateData(w http.ResponseWriter, r *http.Request, c me
 		return err
 	}
 	for _, id := range out.Services {
-		err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error { return contents.Roll(tx, id, p.id, time.Now().UTC()) })
+		err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error { return rotation.Roll(tx, id, p.id, time.Now().UTC()) })
 		if err != nil {
 			return fmt.Errorf("%s %s has the new data, but service %s was not updated yet: %w", h.kind, p.spec.Name, id, err)
 		}
@@ -110,7 +110,7 @@ func affectedBy(v *store.View, next *store.Content) (out report.DataUpdate) {
 		unfinished := u != nil && (u.State == swarm.UpdateStateUpdating || u.State == swarm.UpdateStatePaused)
 		switch has := v.Content(next.ObjectID, pin); {
 		case has != nil && has.Equal(next) && !unfinished:
-		case contents.Follows(s):
+		case rotation.Follows(s):
 			out.Services = append(out.Services, s.ID)
 		default:
 			out.Warnings = append(out.Warnings, "service "+s.Spec.Name+" does not run again; it gets the new data with its next update")

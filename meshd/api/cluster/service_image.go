@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/pinning"
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -60,7 +60,7 @@ func borrowImage(v *store.View, want *swarm.ServiceSpec, failed *engine.FailedLo
 		return
 	}
 	next := &want.TaskTemplate
-	other := pinning.FromRegistry(v, catalog.Parse(next.ContainerSpec.Image))
+	other := pinning.FromRegistry(v, sources.Parse(next.ContainerSpec.Image))
 	if other == nil {
 		return
 	}
@@ -76,12 +76,12 @@ type localImage struct{ KeptOn []string }
 
 // localImageOf returns nil for a service whose image is not pinned, or is from a registry.
 func localImageOf(v *store.View, s *store.Service) *localImage {
-	o := v.Image(catalog.Parse(catalog.ImageOf(&s.Spec.TaskTemplate)).Key())
+	o := v.Image(sources.Parse(sources.ImageOf(&s.Spec.TaskTemplate)).Key())
 	if o == nil {
 		return nil
 	}
 	out := &localImage{KeptOn: []string{}}
-	for _, id := range catalog.Available(v, o) {
+	for _, id := range sources.Available(v, o) {
 		out.KeptOn = append(out.KeptOn, v.Node(id).Hostname())
 	}
 	slices.Sort(out.KeptOn)

@@ -15,11 +15,11 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/order"
-	"github.com/meshd/meshd/orchestrator/services"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
@@ -48,7 +48,7 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 		if stored := v.ServiceByName(s.Name); stored != nil {
 			current = &stored.Spec
 			out = append(out, spec.ServiceWarnings(&stored.Spec)...)
-			out = append(out, access.Spec(&stored.Spec).Warnings(v)...)
+			out = append(out, netpolicy.Spec(&stored.Spec).Warnings(v)...)
 			if !c.Store().IsDraft() { // a draft is judged as a whole
 				out = append(out, renames.Warnings(v, stored, stored.PreviousSpec, stored.UpdatedAt)...)
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/deploy"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -87,7 +87,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 			return store.ErrSequence
 		}
 		if !c.Store().IsDraft() { // a draft is judged as a whole
-			lifted = access.Lifted(old.Spec.Name, access.Service(old).Policy(tx.View), access.Spec(want).Policy(tx.View))
+			lifted = netpolicy.Lifted(old.Spec.Name, netpolicy.Service(old).Policy(tx.View), netpolicy.Spec(want).Policy(tx.View))
 		}
 		return ch.Update(tx, old, admit(c), time.Now().UTC())
 	})

@@ -18,9 +18,9 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
@@ -158,7 +158,7 @@ func (h *Handlers) swarmUpdate(w http.ResponseWriter, r *http.Request, c member.
 		if err := volumes.CheckSwarmLabel(tx.View, want.Labels); err != nil {
 			return err
 		}
-		labels, err := access.AdmitSwarm(tx.View, want.Labels)
+		labels, err := netpolicy.AdmitSwarm(tx.View, want.Labels)
 		if err := cmp.Or(err, spec.CheckLabels("Labels", labels)); err != nil {
 			return err
 		}

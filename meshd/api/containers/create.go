@@ -13,9 +13,9 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -45,7 +45,7 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	if c.spec == nil { // the body is null, and the engine returns an error
 		return h.Engine.Forward(w, wire.WithBody(r, body))
 	}
-	if err := access.CheckLabels(c.labels); err != nil {
+	if err := netpolicy.CheckLabels(c.labels); err != nil {
 		return err
 	}
 	names, plan, err := h.attachNetworks(r.Context(), &c, r.URL.Query().Get("name"))

@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/orchestrator/labelcheck"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 )
 
 // createRequest is a request to create a container.
@@ -34,7 +34,7 @@ func readCreateRequest(body []byte) (c createRequest, err error) {
 		return c, err
 	}
 	_ = c.spec.Field("Labels", &c.labels) // the engine reports invalid ones
-	c.warnings = labelcheck.Warnings(labelcheck.Container(c.labels))
+	c.warnings = lint.Warnings(lint.Container(c.labels))
 	c.host, c.networking = wire.OrEmpty(c.host), wire.OrEmpty(c.networking)
 	return c, cmp.Or(c.host.Field("NetworkMode", &c.mode), c.host.Field("Dns", &c.dns), c.networking.Field("EndpointsConfig", &c.endpoints))
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 )
 
 func errUnfiltered() error {
@@ -17,7 +17,7 @@ func errUnfiltered() error {
 
 // checkPolicy returns an error if a new container asks for a policy that cannot be enforced. overlays are its networks of the swarm.
 func (c createRequest) checkPolicy(overlays []string) error {
-	if access.Asks(c.labels) && c.mode != network.NetworkNone && (len(overlays) == 0 || len(overlays) < len(c.allNetworks())) {
+	if netpolicy.Asks(c.labels) && c.mode != network.NetworkNone && (len(overlays) == 0 || len(overlays) < len(c.allNetworks())) {
 		return errUnfiltered()
 	}
 	return nil
@@ -27,7 +27,7 @@ func (c createRequest) checkPolicy(overlays []string) error {
 func (h *Handlers) checkUnfiltered(ctx context.Context, container string) error {
 	var c containerState
 	// The engine reports a container that it does not have.
-	if h.Engine.Get(ctx, "/containers/"+url.PathEscape(container)+"/json", &c) == nil && c.task() != "" && access.Asks(c.Config.Labels) {
+	if h.Engine.Get(ctx, "/containers/"+url.PathEscape(container)+"/json", &c) == nil && c.task() != "" && netpolicy.Asks(c.Config.Labels) {
 		return errUnfiltered()
 	}
 	return nil
@@ -44,9 +44,9 @@ func (h *Handlers) policyLabels(ctx context.Context, c containerState) (map[stri
 	if err := h.Engine.Get(ctx, "/images/"+url.PathEscape(c.Image)+"/json", &image); err != nil {
 		return nil, err
 	}
-	labels := access.ContainerLabels(c.Config.Labels, image.Config.Labels)
-	if access.Asks(labels) && c.task() == "" && len(c.NetworkSettings.Networks) > 0 {
+	labels := netpolicy.ContainerLabels(c.Config.Labels, image.Config.Labels)
+	if netpolicy.Asks(labels) && c.task() == "" && len(c.NetworkSettings.Networks) > 0 {
 		return nil, errUnfiltered()
 	}
-	return labels, access.CheckLabels(labels)
+	return labels, netpolicy.CheckLabels(labels)
 }

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/orchestrator/images/registries"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/registries"
 )
 
 // lookupMemory is how long a failed lookup is remembered. It covers the following requests of the same command.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/forward"
-	"github.com/meshd/meshd/orchestrator/bulk"
-	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/transport/bulk"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // This file has both sides of the way from a manager to a task. Both limit their data in flight, so that a dump does not delay raft.

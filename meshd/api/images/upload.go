@@ -14,9 +14,9 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/pinning"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -46,7 +46,7 @@ func (h Handlers) offer(w http.ResponseWriter, r *http.Request, c member.Control
 		return fault.Invalid("invalid configuration of the image: %v", err)
 	}
 	err = lookup.View(c.Store(), func(v *store.View) error {
-		return pinning.CheckPlatform(v, catalog.Parse(ref), &store.Image{Platform: platform})
+		return pinning.CheckPlatform(v, sources.Parse(ref), &store.Image{Platform: platform})
 	})
 	if err != nil {
 		return err

@@ -15,9 +15,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/journal"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // ErrRestoreInSwarm refuses to restore a backup on a node that is in a swarm, unless the request has Leave or Force.
@@ -65,7 +65,7 @@ type Control interface {
 	// Journal returns recent changes of Store as events.
 	Journal() *journal.Journal
 	// Vault returns the access to the backups of volumes.
-	Vault() *vault.Vault
+	Vault() *target.Vault
 	// Barrier waits until Store has every write that was acknowledged before the call.
 	Barrier(ctx context.Context) error
 	// Leader returns the raft leader, or empty strings if there is none.

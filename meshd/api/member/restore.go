@@ -1,6 +1,6 @@
 package member
 
-import "github.com/meshd/meshd/meshd/api/report"
+import "github.com/meshd/meshd/meshd/report"
 
 // RestoreRequest contains the options for restoring a swarm from a backup. The addresses have the same meaning as in
 // swarm.InitRequest.

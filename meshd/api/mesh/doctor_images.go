@@ -3,14 +3,14 @@ package mesh
 import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // imageFindings reports images with too few copies.
 func imageFindings(c member.Control) (out []doctor.Finding) {
-	var s catalog.Shortage
-	c.Store().View(func(v *store.View) { s = catalog.ShortageOf(v) })
+	var s sources.Shortage
+	c.Store().View(func(v *store.View) { s = sources.ShortageOf(v) })
 	if len(s.Lost) > 0 {
 		out = append(out, doctor.LostImages(s.Lost, true))
 	}

@@ -6,14 +6,14 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/orchestrator/labelcheck"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // labelFindings returns a finding for each label without effect. A label that may belong to another program is shown, but is no problem.
 func labelFindings(c member.Control) (out []doctor.Finding) {
 	add := func(name string, o store.Object) {
-		for _, m := range labelcheck.Object(o) {
+		for _, m := range lint.Object(o) {
 			f := doctor.Finding{Check: "labels", Level: doctor.Problem, Says: name + ": " + m.Says, Advice: m.Advice}
 			if m.Foreign {
 				f.Level = doctor.OK

@@ -7,11 +7,11 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
-	"github.com/meshd/meshd/meshd/record/survey"
-	"github.com/meshd/meshd/orchestrator/scheduler"
+	"github.com/meshd/meshd/meshd/observe/connections/survey"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/dashboard"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/meshd/record"
+	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/meshd/web"
 )
 
@@ -45,7 +45,7 @@ type Config struct {
 	// Observer handles /metrics and /mesh/net. If it is nil, these requests fail.
 	Observer Observer
 	// Record has the connections that policy has refused or audited. If it is nil, requests for them fail.
-	Record *record.Recorder
+	Record *connections.Recorder
 	// Examiner handles /mesh/doctor. If it is nil, these requests fail.
 	Examiner Examiner
 	// TryContainer tests the network from inside a container on this node. It may be nil.

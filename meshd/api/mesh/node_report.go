@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // NetPath is the path prefix of reports about a node's data plane. A node serves them on its socket and, for managers,

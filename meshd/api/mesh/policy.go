@@ -12,11 +12,11 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/revocation"
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -47,7 +47,7 @@ func (h *Handlers) listPolicy(w http.ResponseWriter, r *http.Request, c member.C
 func policyOf(ctx context.Context, c member.Control, q policyQuery) (out report.Policy, _ error) {
 	var ids []string
 	err := lookup.View(c.Store(), func(v *store.View) error {
-		review := access.NewReview(v)
+		review := netpolicy.NewReview(v)
 		members, err := q.selectFrom(v, review.Members)
 		out = swarmPolicy(v)
 		for _, m := range members {
@@ -71,8 +71,8 @@ func policyOf(ctx context.Context, c member.Control, q policyQuery) (out report.
 	return out, err
 }
 
-func (q policyQuery) selectFrom(v *store.View, all []*access.Member) ([]*access.Member, error) {
-	chosen := map[*access.Member]bool{}
+func (q policyQuery) selectFrom(v *store.View, all []*netpolicy.Member) ([]*netpolicy.Member, error) {
+	chosen := map[*netpolicy.Member]bool{}
 	for _, name := range q.names {
 		matches, known := selector(v, name)
 		for _, m := range all {
@@ -84,21 +84,21 @@ func (q policyQuery) selectFrom(v *store.View, all []*access.Member) ([]*access.
 			return nil, fault.New(http.StatusNotFound, "no such stack, service, container or network: %.80q", name)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(m *access.Member) bool { return len(q.names) > 0 && !chosen[m] }), nil
+	return slices.DeleteFunc(slices.Clone(all), func(m *netpolicy.Member) bool { return len(q.names) > 0 && !chosen[m] }), nil
 }
 
 // selector returns the test for the members that a name selects, and whether the name is known even if it selects none.
-func selector(v *store.View, text string) (matches func(*access.Member) bool, known bool) {
+func selector(v *store.View, text string) (matches func(*netpolicy.Member) bool, known bool) {
 	kind, name, found := strings.Cut(text, "/")
 	if !found {
 		kind, name = "", text
 	}
 	if kind == "network" {
 		n, err := lookup.Network(v, name)
-		return func(m *access.Member) bool { return err == nil && m.On(v, n.ID) }, err == nil
+		return func(m *netpolicy.Member) bool { return err == nil && m.On(v, n.ID) }, err == nil
 	}
 	is := func(k policy.Kind) bool { return name != "" && (kind == "" || kind == string(k)) }
-	matches = func(m *access.Member) bool {
+	matches = func(m *netpolicy.Member) bool {
 		return is(policy.Stack) && m.Stack == name || is(m.Kind) && (m.Name == name || m.ID == name)
 	}
 	return matches, is(policy.Stack) && swarmLabels(v)[label.PolicyOfStack+name] != ""
@@ -124,10 +124,10 @@ func swarmPolicy(v *store.View) report.Policy {
 			out.Defaults["network "+n.Spec.Name] = mode
 		}
 	}
-	for _, r := range access.Restricted(v) {
+	for _, r := range netpolicy.Restricted(v) {
 		out.Restricted = append(out.Restricted, r.String())
 	}
-	if err := access.CheckSwarmLabels(swarmLabels(v)); err != nil {
+	if err := netpolicy.CheckSwarmLabels(swarmLabels(v)); err != nil {
 		out.Warnings = append(out.Warnings, "an invalid setting of the swarm allows nothing: "+err.Error())
 	}
 	return out
@@ -160,18 +160,18 @@ func downNodes(v *store.View) []string {
 }
 
 // addMember adds what there is to say about a service or a container.
-func addMember(out *report.Policy, v *store.View, review *access.Review, m *access.Member) {
+func addMember(out *report.Policy, v *store.View, review *netpolicy.Review, m *netpolicy.Member) {
 	p := m.Effective()
 	w := report.WorkloadPolicy{ID: m.ID, Name: policy.Peer{Kind: m.Kind, Name: cmp.Or(m.Name, m.ID)}.String(), Mode: report.PolicyOpen}
 	if s := v.Service(m.ID); s != nil {
 		if c := s.Spec.TaskTemplate.ContainerSpec; c != nil && label.OfPolicy(c.Labels) != nil {
 			out.Warnings = append(out.Warnings, m.Name+" has rules in the labels of its containers, where they have no effect: move them to deploy.labels")
 		}
-		latest := access.Spec(&s.Spec).Policy(v)
+		latest := netpolicy.Spec(&s.Spec).Policy(v)
 		if s.Hold != nil && (!latest.Equal(p) || revocation.Narrows(v, s.Active(), &s.Spec)) {
 			out.Held = append(out.Held, m.Name)
 		}
-		out.Changed = out.Changed || s.PreviousSpec != nil && !latest.Equal(access.Spec(s.PreviousSpec).Policy(v))
+		out.Changed = out.Changed || s.PreviousSpec != nil && !latest.Equal(netpolicy.Spec(s.PreviousSpec).Policy(v))
 	}
 	if p.Closed() || len(out.Restricted) > 0 {
 		if gap := review.Gap(m); gap != "" {
@@ -187,13 +187,13 @@ func addMember(out *report.Policy, v *store.View, review *access.Review, m *acce
 	case label.OfPolicy(m.Labels) == nil:
 		return
 	}
-	out.Ignored = out.Ignored || !p.Closed() && access.Asks(m.Labels)
+	out.Ignored = out.Ignored || !p.Closed() && netpolicy.Asks(m.Labels)
 	_, w.Origin = m.Mode(v)
 	w.From, w.To, w.Warnings = rulesOf(review, m, p.From, true), rulesOf(review, m, p.To, false), m.Warnings(v)
 	out.Workloads = append(out.Workloads, w)
 }
 
-func rulesOf(review *access.Review, m *access.Member, side policy.Side, inbound bool) (out []report.PolicyRule) {
+func rulesOf(review *netpolicy.Review, m *netpolicy.Member, side policy.Side, inbound bool) (out []report.PolicyRule) {
 	switch {
 	case !side.Closed:
 		return []report.PolicyRule{{Rule: string(policy.Any), Implied: true}}

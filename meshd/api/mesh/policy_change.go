@@ -11,20 +11,20 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
 // setDefault returns the handler that sets the default of a stack or a network. The audit log has its mode, which is in the path, and
 // the parameter name.
-func setDefault(set func(tx *store.Tx, name string, mode access.Mode) error) member.ManagerHandler {
+func setDefault(set func(tx *store.Tx, name string, mode netpolicy.Mode) error) member.ManagerHandler {
 	return func(w http.ResponseWriter, r *http.Request, c member.Control) error {
-		mode, err := access.ParseMode(r.PathValue("id"))
+		mode, err := netpolicy.ParseMode(r.PathValue("id"))
 		if err != nil {
 			return fault.Invalid("%v", err)
 		}
@@ -39,22 +39,22 @@ func setDefault(set func(tx *store.Tx, name string, mode access.Mode) error) mem
 	}
 }
 
-func setStackDefault(tx *store.Tx, name string, mode access.Mode) error {
+func setStackDefault(tx *store.Tx, name string, mode netpolicy.Mode) error {
 	return setSwarmLabel(tx, label.PolicyOfStack+name, mode.String())
 }
 
-func setNetworkDefault(tx *store.Tx, name string, mode access.Mode) error {
+func setNetworkDefault(tx *store.Tx, name string, mode netpolicy.Mode) error {
 	n, err := lookup.Network(tx.View, name)
 	if err != nil {
 		return err
 	}
 	next := *n
 	next.Spec.Labels = withLabel(n.Spec.Labels, label.Policy, mode.String())
-	if mode == access.Allow {
+	if mode == netpolicy.Allow {
 		delete(next.Spec.Labels, label.Policy)
 	}
 	tx.Update(&next)
-	return access.AdmitNetwork(tx.View, &next)
+	return netpolicy.AdmitNetwork(tx.View, &next)
 }
 
 // restrict adds and removes restricted ranges.
@@ -78,7 +78,7 @@ func (h *Handlers) restrict(w http.ResponseWriter, r *http.Request, c member.Con
 }
 
 func changeRestricted(tx *store.Tx, add, remove []netip.Prefix) error {
-	ranges := access.Restricted(tx.View)
+	ranges := netpolicy.Restricted(tx.View)
 	for _, p := range remove {
 		if !slices.Contains(ranges, p) {
 			return fault.New(http.StatusNotFound, `%s is not among the restricted ranges, which "meshctl policy ls" shows`, p)
@@ -97,7 +97,7 @@ func setSwarmLabel(tx *store.Tx, l, value string) (err error) {
 		return store.ErrSequence
 	}
 	next := *tx.Cluster()
-	if next.Spec.Labels, err = access.AdmitSwarm(tx.View, withLabel(next.Spec.Labels, l, value)); err != nil {
+	if next.Spec.Labels, err = netpolicy.AdmitSwarm(tx.View, withLabel(next.Spec.Labels, l, value)); err != nil {
 		return err
 	}
 	tx.Update(&next)

@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/record/survey"
+	"github.com/meshd/meshd/meshd/observe/connections/survey"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

@@ -4,9 +4,9 @@ import (
 	"net/http"
 
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/usage"
+	"github.com/meshd/meshd/meshd/observe/usage"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/usage"
-	"github.com/meshd/meshd/meshd/usage/collect"
+	"github.com/meshd/meshd/meshd/observe/usage"
+	"github.com/meshd/meshd/meshd/observe/usage/collect"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
-	"github.com/meshd/meshd/orchestrator/volumes/trouble"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 // maxTrouble limits the findings of one kind. If the target is down, all backups fail.
@@ -17,9 +17,9 @@ const maxTrouble = 10
 
 // troubleFindings reports the backups and operations of volumes that need attention.
 func troubleFindings(c member.Control) (out []doctor.Finding) {
-	var all []trouble.Trouble
-	c.Store().View(func(v *store.View) { all = trouble.Find(v, time.Now()) })
-	count := map[trouble.Kind]int{}
+	var all []health.Trouble
+	c.Store().View(func(v *store.View) { all = health.Find(v, time.Now()) })
+	count := map[health.Kind]int{}
 	for _, t := range all {
 		if count[t.Kind]++; count[t.Kind] <= maxTrouble {
 			out = append(out, doctor.VolumeTrouble(t.Says, t.Advice))
@@ -33,8 +33,8 @@ func troubleFindings(c member.Control) (out []doctor.Finding) {
 
 // addBackups sets the state of the backups of each volume.
 func addBackups(v *store.View, list []Volume) {
-	worst := map[string]trouble.Kind{}
-	for _, t := range slices.Backward(trouble.Find(v, time.Now())) {
+	worst := map[string]health.Kind{}
+	for _, t := range slices.Backward(health.Find(v, time.Now())) {
 		worst[t.Repository] = t.Kind
 	}
 	sharing := map[[2]string][]string{} // the services that back up a volume on a host without owning it

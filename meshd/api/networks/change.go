@@ -18,8 +18,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/access"
-	"github.com/meshd/meshd/orchestrator/ranges"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -111,7 +111,7 @@ func (h *Handlers) overlayCreate(w http.ResponseWriter, r *http.Request, c membe
 		if err := spec.CheckEncryption(tx.View, n, h.Ports); err != nil {
 			return err
 		}
-		if err := access.AdmitNetwork(tx.View, n); err != nil {
+		if err := netpolicy.AdmitNetwork(tx.View, n); err != nil {
 			return err
 		}
 		tx.Create(n)

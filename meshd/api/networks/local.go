@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/access"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay"
 )
@@ -45,7 +45,7 @@ func (h *Handlers) localCreate(w http.ResponseWriter, r *http.Request, c member.
 				return err
 			}
 		}
-		if err := access.AdmitNetwork(tx.View, n); err != nil {
+		if err := netpolicy.AdmitNetwork(tx.View, n); err != nil {
 			return err
 		}
 		tx.Create(n)

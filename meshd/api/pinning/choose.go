@@ -12,14 +12,14 @@ import (
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/orchestrator/catalog"
-	"github.com/meshd/meshd/orchestrator/registries"
+	"github.com/meshd/meshd/orchestrator/images/registries"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // chooseRegistry returns the choice for a tag that its registry has. It warns if the user may have meant another image.
-func (p *Pinner) chooseRegistry(ctx context.Context, c member.Control, n catalog.Name) (ch choice) {
+func (p *Pinner) chooseRegistry(ctx context.Context, c member.Control, n sources.Name) (ch choice) {
 	same, pulled := false, true
 	if own, err := p.inspect(ctx, n.Tagged()); err == nil {
 		same = own.hasDigest(n.Digest)
@@ -37,7 +37,7 @@ func (p *Pinner) chooseRegistry(ctx context.Context, c member.Control, n catalog
 }
 
 // chooseLocal returns the choice for a tag whose lookup has failed.
-func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n catalog.Name, failed *engine.FailedLookup) (ch choice) {
+func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n sources.Name, failed *engine.FailedLookup) (ch choice) {
 	own, err := p.inspect(ctx, n.Tagged())
 	if err == nil || fault.Of(err).Status == http.StatusNotFound {
 		err = member.Barrier(ctx, c) // another manager may just have pinned the tag
@@ -54,7 +54,7 @@ func (p *Pinner) chooseLocal(ctx context.Context, c member.Control, n catalog.Na
 }
 
 // choose decides between this manager's image, which may be nil, the one that was last pinned under the tag, and none.
-func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *engine.FailedLookup) choice {
+func choose(v *store.View, n sources.Name, own *ownImage, self string, failed *engine.FailedLookup) choice {
 	last := latest(v, n)
 	if own == nil && last == nil {
 		return choice{}
@@ -83,7 +83,7 @@ func choose(v *store.View, n catalog.Name, own *ownImage, self string, failed *e
 }
 
 // mayDowngrade reports whether there are signs that the registry has a tag, although it does not say so now. own or last must be set.
-func mayDowngrade(v *store.View, n catalog.Name, own *ownImage, last *store.Image, failed *engine.FailedLookup) bool {
+func mayDowngrade(v *store.View, n sources.Name, own *ownImage, last *store.Image, failed *engine.FailedLookup) bool {
 	if s := FromRegistry(v, n); s != nil {
 		return last == nil || last.Tags[n.Tag].At.Before(s.UpdatedAt)
 	}
@@ -99,7 +99,7 @@ func replaces(v *store.View, own *ownImage, last *store.Image, pinnedHere bool) 
 
 // explain returns why the registry's image is not used. Docker Hub is asked about every name without a host, so a missing connection to
 // it is not worth a mention, unless the image may have come from there.
-func explain(n catalog.Name, own *ownImage, failed *engine.FailedLookup) string {
+func explain(n sources.Name, own *ownImage, failed *engine.FailedLookup) string {
 	switch {
 	case registries.Missing(failed.Reason):
 		return ", because the registry does not have it"
@@ -119,9 +119,9 @@ func hostname(v *store.View, id string) string {
 }
 
 // FromRegistry returns the last updated service that has a registry's digest for a tag, or nil if there is none.
-func FromRegistry(v *store.View, n catalog.Name) (last *store.Service) {
+func FromRegistry(v *store.View, n sources.Name) (last *store.Service) {
 	for _, s := range v.Services() {
-		runs := catalog.Parse(catalog.ImageOf(&s.Spec.TaskTemplate))
+		runs := sources.Parse(sources.ImageOf(&s.Spec.TaskTemplate))
 		if runs.Tagged() == n.Tagged() && runs.Digest != "" && v.Image(runs.Key()) == nil && (last == nil || s.UpdatedAt.After(last.UpdatedAt)) {
 			last = s
 		}
@@ -130,9 +130,9 @@ func FromRegistry(v *store.View, n catalog.Name) (last *store.Service) {
 }
 
 // runsUnpinned reports whether a task runs a tag without a digest, and has not warned of a failed pull.
-func runsUnpinned(v *store.View, n catalog.Name) bool {
+func runsUnpinned(v *store.View, n sources.Name) bool {
 	return slices.ContainsFunc(v.Services(), func(s *store.Service) bool {
-		return catalog.Parse(catalog.ImageOf(&s.Spec.TaskTemplate)) == n && slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
+		return sources.Parse(sources.ImageOf(&s.Spec.TaskTemplate)) == n && slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
 			return t.Status.State == swarm.TaskStateRunning && !strings.HasPrefix(t.Status.Err, tasklife.LocalImage)
 		})
 	})

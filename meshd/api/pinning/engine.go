@@ -13,10 +13,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/registries"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/registries"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -48,7 +48,7 @@ func (p *Pinner) inspect(ctx context.Context, ref string) (*ownImage, error) {
 }
 
 // findTwin sets own.twin. It asks the engine, because the store learns only after minutes that a user has removed the copies.
-func (p *Pinner) findTwin(ctx context.Context, s *store.Store, n catalog.Name, own *ownImage) error {
+func (p *Pinner) findTwin(ctx context.Context, s *store.Store, n sources.Name, own *ownImage) error {
 	var last *store.Image
 	s.View(func(v *store.View) { last = latest(v, n) })
 	if last == nil || last.Digest == own.ID || last.Content != own.content() || !last.Unused.IsZero() {
@@ -72,12 +72,12 @@ func (i *ownImage) content() string {
 
 // hasDigest reports whether the image is the one with a registry's digest.
 func (i *ownImage) hasDigest(digest string) bool {
-	return slices.ContainsFunc(i.RepoDigests, func(ref string) bool { return catalog.Parse(ref).Digest == digest })
+	return slices.ContainsFunc(i.RepoDigests, func(ref string) bool { return sources.Parse(ref).Digest == digest })
 }
 
 // fromRegistry reports whether the image was pulled from a repository or pushed to it, and whether the engine tells that at all.
 func (i *ownImage) fromRegistry(repository string) (from, known bool) {
-	same := func(ref string) bool { return catalog.Parse(ref).Repository == repository }
+	same := func(ref string) bool { return sources.Parse(ref).Repository == repository }
 	if !i.hasDigest(i.ID) { // containerd's image store lists a digest for every image, and that is its ID
 		return slices.ContainsFunc(i.RepoDigests, same), true
 	}
@@ -106,7 +106,7 @@ func (i *ownImage) built() time.Time {
 
 // record returns what pinning the image under a name adds to the store. If the image has a twin, it is that one:
 // BuildKit gives each build another ID, even if all steps were cached.
-func (i *ownImage) record(v *store.View, n catalog.Name, self string) *store.Image {
+func (i *ownImage) record(v *store.View, n sources.Name, self string) *store.Image {
 	pin, last := store.ImagePin{At: time.Now().UTC(), NodeID: self}, latest(v, n)
 	if last != nil && !pin.At.After(last.Tags[n.Tag].At) { // the clocks of managers differ
 		pin.At = last.Tags[n.Tag].At.Add(time.Millisecond)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -36,7 +36,7 @@ func (p *Pinner) Routes() []wire.Route {
 
 // lookup returns the digest and the platforms of an image. Clients treat an error as a warning and continue with the image's name.
 func (p *Pinner) lookup(w http.ResponseWriter, r *http.Request) error {
-	n := catalog.Parse(r.PathValue("id"))
+	n := sources.Parse(r.PathValue("id"))
 	c, manager := member.ManagerOf(r.Context(), p.node)
 	if manager && n.Digest != "" {
 		var o *store.Image
@@ -77,17 +77,17 @@ func replyLocal(w http.ResponseWriter, o *store.Image) error {
 }
 
 // remember keeps a choice for the service that will name n.
-func (p *Pinner) remember(n catalog.Name, ch choice) {
+func (p *Pinner) remember(n sources.Name, ch choice) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	maps.DeleteFunc(p.choices, func(_ catalog.Name, old choice) bool { return time.Since(old.at) > choiceMemory })
+	maps.DeleteFunc(p.choices, func(_ sources.Name, old choice) bool { return time.Since(old.at) > choiceMemory })
 	ch.waiting, ch.at = p.choices[n].waiting+1, time.Now()
 	p.choices[n] = ch
 	limits.EvictOldest(p.choices, limits.Lookups, func(c choice) time.Time { return c.at })
 }
 
 // recall returns the choice that has led to n, or the zero value if there is none.
-func (p *Pinner) recall(n catalog.Name) choice {
+func (p *Pinner) recall(n sources.Name) choice {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if ch := p.choices[n]; time.Since(ch.at) <= choiceMemory {
@@ -97,7 +97,7 @@ func (p *Pinner) recall(n catalog.Name) choice {
 }
 
 // consume records that the service of a lookup has arrived. Later changes of the service repeat no note.
-func (p *Pinner) consume(n catalog.Name) {
+func (p *Pinner) consume(n sources.Name) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	ch := p.choices[n]

@@ -4,16 +4,16 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/limits"
 )
 
 func TestChoicesAreLimited(t *testing.T) {
 	p := New(nil, nil, nil)
 	for i := range limits.Lookups + 1 {
-		p.remember(catalog.Name{Tag: strconv.Itoa(i)}, choice{})
+		p.remember(sources.Name{Tag: strconv.Itoa(i)}, choice{})
 	}
-	if _, oldest := p.choices[catalog.Name{Tag: "0"}]; oldest || len(p.choices) != limits.Lookups {
+	if _, oldest := p.choices[sources.Name{Tag: "0"}]; oldest || len(p.choices) != limits.Lookups {
 		t.Errorf("got %d choices, with the oldest: %v; want the newest %d", len(p.choices), oldest, limits.Lookups)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
@@ -54,7 +54,7 @@ func (p *Pinner) MountWarnings(ctx context.Context, c member.Control, s *swarm.S
 // volumesOf returns the volumes of an image, or nil if they are unknown. Usually the lookup of its tag has read them already.
 func (p *Pinner) volumesOf(ctx context.Context, ref string) map[string]struct{} {
 	p.mu.Lock()
-	declared, known := p.declared[catalog.Parse(ref).Digest]
+	declared, known := p.declared[sources.Parse(ref).Digest]
 	p.mu.Unlock()
 	if known {
 		return declared

@@ -25,8 +25,8 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/orchestrator/catalog"
-	"github.com/meshd/meshd/orchestrator/credentials"
+	"github.com/meshd/meshd/orchestrator/images/credentials"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -41,14 +41,14 @@ type Pinner struct {
 	log    *slog.Logger
 
 	mu      sync.Mutex
-	choices map[catalog.Name]choice
+	choices map[sources.Name]choice
 	// declared has the volumes of inspected images, by digest.
 	declared map[string]map[string]struct{}
 }
 
 // New returns a Pinner.
 func New(node member.Node, e *engine.Engine, log *slog.Logger) *Pinner {
-	return &Pinner{node: node, engine: e, log: log, choices: map[catalog.Name]choice{}}
+	return &Pinner{node: node, engine: e, log: log, choices: map[sources.Name]choice{}}
 }
 
 // Image is what a service needs to know of a pinned image.
@@ -71,13 +71,13 @@ func (p *Pinner) Pin(ctx context.Context, c member.Control, name, id string) (Im
 func (p *Pinner) Preview(ctx context.Context, c member.Control, name, id string) (Image, error) {
 	image, o, err := p.describe(ctx, c, name, id)
 	if err == nil {
-		p.remember(catalog.Parse(image.Ref), choice{local: o})
+		p.remember(sources.Parse(image.Ref), choice{local: o})
 	}
 	return image, err
 }
 
 func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string) (_ Image, o *store.Image, err error) {
-	n, self := catalog.Parse(name), p.node.Status().NodeID
+	n, self := sources.Parse(name), p.node.Status().NodeID
 	if n.Tag == "" || n.Digest != "" {
 		return Image{}, nil, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
 	}
@@ -92,13 +92,13 @@ func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string
 		o = own.record(v, n, self)
 		err = cmp.Or(Supported(v), CheckPlatform(v, n, o))
 	})
-	return Image{Ref: n.Tagged() + "@" + o.Digest, Platforms: catalog.Platforms(o)}, o, err
+	return Image{Ref: n.Tagged() + "@" + o.Digest, Platforms: sources.Platforms(o)}, o, err
 }
 
 // Prepare records the image of a spec that is about to be stored, if a lookup has chosen one that no registry has. It returns
 // notes for the user about the choice.
 func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.ServiceSpec) ([]string, error) {
-	n := catalog.Parse(catalog.ImageOf(&s.TaskTemplate))
+	n := sources.Parse(sources.ImageOf(&s.TaskTemplate))
 	ch := p.recall(n)
 	var err error
 	switch {
@@ -134,10 +134,10 @@ func Supported(v *store.View) error {
 }
 
 // CheckPlatform returns an error if no node can run an image.
-func CheckPlatform(v *store.View, n catalog.Name, o *store.Image) error {
+func CheckPlatform(v *store.View, n sources.Name, o *store.Image) error {
 	have := map[string]bool{}
 	for _, node := range v.Nodes() {
-		if catalog.RunsOn(o, node) {
+		if sources.RunsOn(o, node) {
 			return nil
 		}
 		have[node.Description.Platform.OS+"/"+node.Description.Platform.Architecture] = true
@@ -181,9 +181,9 @@ func (p *Pinner) protect(ctx context.Context, o *store.Image) error {
 	if err != nil {
 		return err
 	}
-	n := catalog.Parse(alias)
+	n := sources.Parse(alias)
 	return p.engine.Do(ctx, http.MethodPost, "/images/"+o.Digest+"/tag?"+url.Values{"repo": {n.Repository}, "tag": {n.Tag}}.Encode(), nil)
 }
 
 // latest returns the image that was last pinned under a tag, or nil if there is none.
-func latest(v *store.View, n catalog.Name) *store.Image { return catalog.Tags(v)[n.Tagged()] }
+func latest(v *store.View, n sources.Name) *store.Image { return sources.Tags(v)[n.Tagged()] }

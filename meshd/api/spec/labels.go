@@ -5,13 +5,13 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/orchestrator/allocator"
-	"github.com/meshd/meshd/orchestrator/cron"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/order"
+	"github.com/meshd/meshd/orchestrator/label/cron"
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/leader/reaper"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/reaper"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
-	"github.com/meshd/meshd/orchestrator/access"
-	"github.com/meshd/meshd/orchestrator/allocator"
-	"github.com/meshd/meshd/orchestrator/egress"
 	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/label/egress"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -75,7 +75,7 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := egress.Admit(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
-	if err := access.AdmitService(v, spec, v.Service(selfID)); err != nil {
+	if err := netpolicy.AdmitService(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := checkTasks(v, spec, selfID); err != nil {

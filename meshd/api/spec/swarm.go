@@ -10,10 +10,10 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/access"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/ipam"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -80,7 +80,7 @@ func ValidateInit(r swarm.InitRequest) error {
 	if err := validateAvailability(r.Availability); err != nil {
 		return err
 	}
-	if err := cmp.Or(ValidateSwarm(r.Spec), ValidateTaskDefaults(r.Spec.TaskDefaults), access.CheckSwarmLabels(r.Spec.Labels)); err != nil {
+	if err := cmp.Or(ValidateSwarm(r.Spec), ValidateTaskDefaults(r.Spec.TaskDefaults), netpolicy.CheckSwarmLabels(r.Spec.Labels)); err != nil {
 		return err
 	}
 	if r.ListenAddr == "" {

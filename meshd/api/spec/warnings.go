@@ -10,7 +10,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/labelcheck"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -18,7 +18,7 @@ import (
 
 // ServiceWarnings returns a warning for each setting of a valid service that has no effect.
 func ServiceWarnings(s *swarm.ServiceSpec) (out []string) {
-	out = labelcheck.Warnings(labelcheck.Service(s))
+	out = lint.Warnings(lint.Service(s))
 	if c := s.TaskTemplate.ContainerSpec; c != nil {
 		for _, m := range c.Mounts {
 			if m.Consistency == mount.ConsistencyCached || m.Consistency == mount.ConsistencyDelegated {
@@ -44,7 +44,7 @@ func ServiceWarnings(s *swarm.ServiceSpec) (out []string) {
 
 // NetworkWarning joins a warning, which may be empty, with those about the labels of a network. The API has only one field for them.
 func NetworkWarning(n *store.Network, warning string) string {
-	all := labelcheck.Warnings(labelcheck.Object(n))
+	all := lint.Warnings(lint.Object(n))
 	if warning != "" {
 		all = append(all, warning)
 	}

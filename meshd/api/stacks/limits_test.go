@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/member/membertest"
-	"github.com/meshd/meshd/meshd/api/report"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

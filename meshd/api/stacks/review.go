@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/meshd/api/spec"
-	"github.com/meshd/meshd/orchestrator/access"
-	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/deploy/history"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -18,7 +18,7 @@ func (d *draft) review() ([]string, error) {
 			err = cmp.Or(err, spec.CheckSharedRoutes(before, after))
 			for _, s := range history.Services(after, d.deploy.Stack) {
 				if old := before.Service(s.ID); old != nil {
-					warnings = append(warnings, access.Lifted(s.Spec.Name, access.Service(old).Policy(before), access.Spec(&s.Spec).Policy(after))...)
+					warnings = append(warnings, netpolicy.Lifted(s.Spec.Name, netpolicy.Service(old).Policy(before), netpolicy.Spec(&s.Spec).Policy(after))...)
 				}
 			}
 		})

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/member/membertest"
-	"github.com/meshd/meshd/orchestrator/history"
+	"github.com/meshd/meshd/orchestrator/deploy/history"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/order"
+	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/labelcheck"
+	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -161,7 +161,7 @@ func (h *Handlers) swarmInfo(ctx context.Context) swarm.Info {
 			info := view.Swarm(cl).ClusterInfo
 			out.Cluster = &info
 			out.Warnings = append(out.Warnings, admission.SpecWarnings(cl.Spec)...)
-			out.Warnings = append(out.Warnings, labelcheck.Warnings(labelcheck.Object(cl))...)
+			out.Warnings = append(out.Warnings, lint.Warnings(lint.Object(cl))...)
 		}
 	})
 	if problem, advice := doctor.Managers(out.Managers); problem != "" {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/moby/moby/api/types/network"
 
-	"github.com/meshd/meshd/orchestrator/ipam"
+	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )

@@ -12,14 +12,14 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
-	"github.com/meshd/meshd/orchestrator/volumes/retention"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // backupPatience is how long a request waits for the end of what backups.InTheWay returns.
@@ -84,7 +84,7 @@ func knownRepositories(ctx context.Context, c member.Control, name string) (out 
 	return out, err
 }
 
-func describeBackup(b vault.Backup) report.VolumeBackup {
+func describeBackup(b target.Backup) report.VolumeBackup {
 	return report.VolumeBackup{ID: b.ID, Repository: b.Repository, Volume: b.Volume, Service: b.Service, Hostname: b.Hostname, Time: b.Time, Size: b.Size, Added: b.Added}
 }
 
@@ -154,7 +154,7 @@ func newestBackups(v *store.View) (out []report.VolumeBackup) {
 		}
 	}
 	for _, r := range v.Repositories() {
-		row := describeBackup(vault.Backup{VolumeBackup: r.Newest, Volume: r.Volume, Service: r.Service, Hostname: r.Hostname})
+		row := describeBackup(target.Backup{VolumeBackup: r.Newest, Volume: r.Volume, Service: r.Service, Hostname: r.Hostname})
 		row.Repository, row.Notes = r.Path, backupNotes(r, statuses[r.Path])
 		out = append(out, row)
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
-	"github.com/meshd/meshd/orchestrator/volumes/trouble"
 )
 
 // longPoll is how long a request with the parameter wait waits for the end of an operation.
@@ -29,7 +29,7 @@ func describe(v *store.View, op *store.VolumeOp) report.VolumeOp {
 	}
 	for _, name := range op.Volumes {
 		if b := op.Backups[name]; op.Action == store.BackUpVolumes && b.Loss.After != "" {
-			if t := trouble.OfLoss(v, v.Repository(b.Repository)); t.Kind != "" {
+			if t := health.OfLoss(v, v.Repository(b.Repository)); t.Kind != "" {
 				out.Warnings = append(out.Warnings, t.Says+"; "+t.Advice)
 			}
 		}

@@ -8,20 +8,20 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
 // restoration is a request to restore a volume, with the backups that it means and the response.
 type restoration struct {
 	body    report.VolumeRestoreRequest
 	request backups.Request
-	group   []vault.Backup
+	group   []target.Backup
 	out     report.VolumeRestore
 }
 

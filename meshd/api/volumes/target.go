@@ -6,14 +6,14 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 func showTarget(w http.ResponseWriter, _ *http.Request, c member.Control) error {
-	return replyTarget(w, c, vault.Setting{})
+	return replyTarget(w, c, target.Setting{})
 }
 
 func setTarget(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -21,7 +21,7 @@ func setTarget(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	if err := wire.DecodeBody(w, r, &req); err != nil {
 		return err
 	}
-	setting, err := c.Vault().Set(r.Context(), store.BackupTarget{Folder: req.Folder, S3: req.S3, Password: req.Password}, vault.Consent{Force: req.Force, New: req.New})
+	setting, err := c.Vault().Set(r.Context(), store.BackupTarget{Folder: req.Folder, S3: req.S3, Password: req.Password}, target.Consent{Force: req.Force, New: req.New})
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func targetPassword(w http.ResponseWriter, _ *http.Request, c member.Control) er
 func storedTarget(c member.Control) (t *store.BackupTarget, repositories []*store.Repository, err error) {
 	err = lookup.View(c.Store(), func(v *store.View) error {
 		if v.Cluster() == nil || v.Cluster().BackupTarget == nil {
-			return vault.ErrNoTarget
+			return target.ErrNoTarget
 		}
 		t, repositories = v.Cluster().BackupTarget, v.Repositories()
 		return nil
@@ -56,7 +56,7 @@ func storedTarget(c member.Control) (t *store.BackupTarget, repositories []*stor
 	return t, repositories, err
 }
 
-func replyTarget(w http.ResponseWriter, c member.Control, s vault.Setting) error {
+func replyTarget(w http.ResponseWriter, c member.Control, s target.Setting) error {
 	t, repositories, err := storedTarget(c)
 	if err != nil {
 		return err

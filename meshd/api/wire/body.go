@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Limits of requests that meshd handles itself. The engine has its own limits for the others.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/orchestrator/runner"
+	"github.com/meshd/meshd/orchestrator/agent/runner"
 	"github.com/meshd/meshd/overlay/sockdiag"
 )
 

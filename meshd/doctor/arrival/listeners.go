@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
-	"github.com/meshd/meshd/meshd/api/report"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/orchestrator/runner"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/agent/runner"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 	"github.com/meshd/meshd/overlay/sockdiag"
 )
 

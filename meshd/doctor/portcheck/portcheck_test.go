@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 func TestHandlers(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/caddyserver/certmagic"
 	"github.com/mholt/acmez/v3/acme"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // bindingWait is how long an order waits for the secret of the binding, which reaches a node after its name.

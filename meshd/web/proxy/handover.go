@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/meshd/sockets/fdpass"
+	"github.com/meshd/meshd/meshd/base/fdpass"
 	"github.com/meshd/meshd/meshd/web"
 )
 

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/redact"
+	"github.com/meshd/meshd/orchestrator/label/redact"
 )
 
 // Limits of a route. The proxy of every node has all routes in memory, and each host name may need a certificate.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/storage/message"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/storage/message"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // errRetry means that meshd or the managers cannot handle a request at the moment.

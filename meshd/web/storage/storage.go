@@ -29,8 +29,8 @@ import (
 
 	"github.com/caddyserver/certmagic"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/storage/message"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // Storage is the cluster's certificate storage. It is safe for concurrent use.

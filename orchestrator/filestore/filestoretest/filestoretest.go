@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/rpc/rpctest"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
 )
 
 // Bucket starts an S3 server and returns a folder in one of its buckets. `make tools` builds the server.

@@ -8,7 +8,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/image"
 
-	"github.com/meshd/meshd/orchestrator/catalog"
+	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 )
 
@@ -17,7 +17,7 @@ import (
 // The entry for a pull by digest is REPOSITORY@DIGEST. For a tag it is ID=REPOSITORY@ID, and also ID=REPOSITORY:TAG unless the user had
 // the tag before.
 func (c *Cleaner) Pull(ctx context.Context, ref string, pull func() error) error {
-	n := catalog.Parse(ref)
+	n := sources.Parse(ref)
 	if n.Digest != "" {
 		err := pull()
 		if err == nil {
@@ -84,7 +84,7 @@ func shareOf(img image.Summary, pulled map[string]bool) share {
 			s.add(name, name)
 			s.entries = append(s.entries, name)
 		case name == "<none>@<none>", strings.HasSuffix(name, img.ID): // containerd's store derives these from the tags, some without a name
-		case slices.Contains(s.refs, catalog.Parse(name).Repository+"@"+img.ID) && byTag:
+		case slices.Contains(s.refs, sources.Parse(name).Repository+"@"+img.ID) && byTag:
 			s.add(name, name)
 		default:
 			return share{}

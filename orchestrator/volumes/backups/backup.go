@@ -14,12 +14,12 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/snapshots"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
-	"github.com/meshd/meshd/orchestrator/volumes/retention"
-	"github.com/meshd/meshd/orchestrator/volumes/snapshots"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
 // taskPatience is how long a backup waits for a task to become healthy.
@@ -50,7 +50,7 @@ func PlanBackup(v *store.View, name, node string) (*store.VolumeOp, error) {
 // Actions carries out backups and restores on the leader.
 type Actions struct {
 	Store *store.Store
-	Vault *vault.Vault
+	Vault *target.Vault
 	Disks disk.Client
 }
 
@@ -62,8 +62,8 @@ func (a Actions) BackUp() operations.Action {
 // job is one attempt of a backup. entries and grants have the order of order.Volumes.
 type job struct {
 	order     snapshots.Backup
-	entries   []vault.Backup
-	grants    []*vault.Grant
+	entries   []target.Backup
+	grants    []*target.Grant
 	mayShrink bool
 }
 
@@ -77,7 +77,7 @@ func (a Actions) backUp(ctx context.Context, r *operations.Run) error {
 	}
 	for i, e := range j.entries {
 		r.Report(operations.Progress{Step: "preparing the repository"})
-		g, err := a.Vault.Grant(ctx, e.Repository, r.Op().From, vault.Append)
+		g, err := a.Vault.Grant(ctx, e.Repository, r.Op().From, target.Append)
 		if err != nil {
 			return err
 		}
@@ -150,7 +150,7 @@ func (j *job) addVolumes(v *store.View, op *store.VolumeOp) error {
 		r := schedule.RepositoryOf(v, op.Service, c)
 		groups[r.Hostname] = append(groups[r.Hostname], r.Path)
 		j.order.Volumes = append(j.order.Volumes, snapshots.Volume{Name: name, Mark: c.Mark, Snapshot: r.Newest.ID})
-		j.entries = append(j.entries, vault.Backup{
+		j.entries = append(j.entries, target.Backup{
 			VolumeBackup: store.VolumeBackup{Repository: r.Path, Lineage: c.Lineage()}, Volume: name, Service: r.Service, Hostname: r.Hostname, Node: c.Hostname,
 		})
 	}
@@ -235,7 +235,7 @@ func setPhase(ctx context.Context, r *operations.Run, phase store.VolumePhase) e
 }
 
 // withCause adds the failure of the target to an error of a node, which knows only a status code.
-func withCause(err error, grants ...*vault.Grant) error {
+func withCause(err error, grants ...*target.Grant) error {
 	for _, g := range grants {
 		if cause := g.Err(); cause != nil && err != nil {
 			return fmt.Errorf("backup target: %w (%w)", cause, err)

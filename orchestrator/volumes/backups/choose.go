@@ -10,15 +10,15 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/retention"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // suspicion is how long after a volume has started anew a restore asks which data it should bring back.
 const suspicion = 30 * 24 * time.Hour
 
 // Lister returns the backups in a repository, the oldest first.
-type Lister func(ctx context.Context, path string) ([]vault.Backup, error)
+type Lister func(ctx context.Context, path string) ([]target.Backup, error)
 
 // Request is what a user wants to restore. All fields but Volume are optional.
 type Request struct {
@@ -44,9 +44,9 @@ func Lineages(v *store.View, name string) (out []string) {
 
 // Choose returns the backup that a request means, followed by those of the other volumes from the same moment. repositories are those
 // of the requested volume, and owned is the result of Lineages.
-func Choose(ctx context.Context, list Lister, repositories []*store.Repository, q Request, owned ...string) ([]vault.Backup, error) {
-	var found []vault.Backup
-	lists := map[string][]vault.Backup{}
+func Choose(ctx context.Context, list Lister, repositories []*store.Repository, q Request, owned ...string) ([]target.Backup, error) {
+	var found []target.Backup
+	lists := map[string][]target.Backup{}
 	for _, r := range repositories {
 		if q.From != "" && q.From != r.Hostname {
 			continue
@@ -73,7 +73,7 @@ func Choose(ctx context.Context, list Lister, repositories []*store.Repository, 
 	if err == nil && q.ID == "" && !restored {
 		err = q.checkNewest(lists[b.Repository], b)
 	}
-	group := []vault.Backup{b}
+	group := []target.Backup{b}
 	if err == nil && q.As == "" {
 		group, err = withGroup(ctx, list, b)
 	}
@@ -84,15 +84,15 @@ func Choose(ctx context.Context, list Lister, repositories []*store.Repository, 
 }
 
 // withoutReplicas removes the backups of the copies that further replicas had on their nodes, if the data of the single replica has one.
-func withoutReplicas(found []vault.Backup, owned []string) []vault.Backup {
-	if !slices.ContainsFunc(ofLineages(found, owned...), func(b vault.Backup) bool { return b.Hostname == "" }) {
+func withoutReplicas(found []target.Backup, owned []string) []target.Backup {
+	if !slices.ContainsFunc(ofLineages(found, owned...), func(b target.Backup) bool { return b.Hostname == "" }) {
 		return found
 	}
-	return slices.DeleteFunc(found, func(b vault.Backup) bool { return b.Hostname != "" && !slices.Contains(owned, b.Lineage) })
+	return slices.DeleteFunc(found, func(b target.Backup) bool { return b.Hostname != "" && !slices.Contains(owned, b.Lineage) })
 }
 
 // checkSizes returns an error if one of the backups is probably of a volume that was emptied.
-func checkSizes(group []vault.Backup) error {
+func checkSizes(group []target.Backup) error {
 	for _, b := range group {
 		if retention.Shrunk(b.VolumeBackup) {
 			return conflict(`%s: run "meshctl volume restore %s" with --id %.8s for the earlier data, or with --id %.8s for the later`,
@@ -103,25 +103,25 @@ func checkSizes(group []vault.Backup) error {
 }
 
 // matches returns the backups of one repository that have the requested ID, or else the newest up to the requested time.
-func (q Request) matches(all []vault.Backup) []vault.Backup {
-	some := slices.DeleteFunc(slices.Clone(all), func(b vault.Backup) bool {
+func (q Request) matches(all []target.Backup) []target.Backup {
+	some := slices.DeleteFunc(slices.Clone(all), func(b target.Backup) bool {
 		return !strings.HasPrefix(b.ID, q.ID) || !q.At.IsZero() && b.Time.After(q.At)
 	})
-	if newest, ok := vault.Newest(some); ok && q.ID == "" {
-		return []vault.Backup{newest}
+	if newest, ok := target.Newest(some); ok && q.ID == "" {
+		return []target.Backup{newest}
 	}
 	return some
 }
 
 // only returns the newest of the candidates if they are all of the same data.
-func (q Request) only(found []vault.Backup) (vault.Backup, error) {
+func (q Request) only(found []target.Backup) (target.Backup, error) {
 	hint := fmt.Sprintf(`"meshctl volume backups %s" lists the backups`, q.Volume)
 	if len(found) == 0 && q.At.IsZero() && q.ID+q.From == "" {
-		return vault.Backup{}, errdefs.ErrNotFound.WithMessage(fmt.Sprintf(`volume %s has no backup; "meshctl volume backups" lists those that have one`, q.Volume))
+		return target.Backup{}, errdefs.ErrNotFound.WithMessage(fmt.Sprintf(`volume %s has no backup; "meshctl volume backups" lists those that have one`, q.Volume))
 	} else if len(found) == 0 {
-		return vault.Backup{}, errdefs.ErrNotFound.WithMessage(fmt.Sprintf("volume %s has no such backup; %s", q.Volume, hint))
+		return target.Backup{}, errdefs.ErrNotFound.WithMessage(fmt.Sprintf("volume %s has no such backup; %s", q.Volume, hint))
 	}
-	newest := slices.MaxFunc(found, func(a, b vault.Backup) int { return a.Time.Compare(b.Time) })
+	newest := slices.MaxFunc(found, func(a, b target.Backup) int { return a.Time.Compare(b.Time) })
 	for _, b := range found {
 		switch {
 		case b.ID == newest.ID:
@@ -137,10 +137,10 @@ func (q Request) only(found []vault.Backup) (vault.Backup, error) {
 }
 
 // checkNewest returns an error if the newest backup is probably of an empty volume that has replaced a lost one.
-func (q Request) checkNewest(all []vault.Backup, newest vault.Backup) error {
-	first := slices.IndexFunc(all, func(b vault.Backup) bool { return b.Lineage == newest.Lineage })
+func (q Request) checkNewest(all []target.Backup, newest target.Backup) error {
+	first := slices.IndexFunc(all, func(b target.Backup) bool { return b.Lineage == newest.Lineage })
 	// The volume may have been empty several times in a row.
-	var earlier vault.Backup
+	var earlier target.Backup
 	seen := map[string]bool{}
 	for _, b := range slices.Backward(all[:first]) {
 		if !seen[b.Lineage] && !retention.Shrunk(b.VolumeBackup) {
@@ -157,8 +157,8 @@ func (q Request) checkNewest(all []vault.Backup, newest vault.Backup) error {
 }
 
 // withGroup returns b and the backups that were made with it.
-func withGroup(ctx context.Context, list Lister, b vault.Backup) ([]vault.Backup, error) {
-	group := []vault.Backup{b}
+func withGroup(ctx context.Context, list Lister, b target.Backup) ([]target.Backup, error) {
+	group := []target.Backup{b}
 	for path := range strings.FieldsSeq(b.Group) {
 		if path == b.Repository {
 			continue
@@ -167,7 +167,7 @@ func withGroup(ctx context.Context, list Lister, b vault.Backup) ([]vault.Backup
 		if err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(all, func(o vault.Backup) bool { return o.Time.Equal(b.Time) })
+		i := slices.IndexFunc(all, func(o target.Backup) bool { return o.Time.Equal(b.Time) })
 		if i < 0 {
 			return nil, conflict("backup %.8s is incomplete, because %s has none from the same moment: choose another with --at or --id, or add --as %s to restore this volume alone",
 				b.ID, path, b.Volume)

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
-	"github.com/meshd/meshd/orchestrator/volumes/retention"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // setAges tells the node how old the previous backups are. Its clock may differ from the leader's.
@@ -20,22 +20,22 @@ func (j *job) setAges(v *store.View) {
 	}
 }
 
-func ofLineages(all []vault.Backup, lineages ...string) []vault.Backup {
-	return slices.DeleteFunc(slices.Clone(all), func(b vault.Backup) bool { return !slices.Contains(lineages, b.Lineage) })
+func ofLineages(all []target.Backup, lineages ...string) []target.Backup {
+	return slices.DeleteFunc(slices.Clone(all), func(b target.Backup) bool { return !slices.Contains(lineages, b.Lineage) })
 }
 
 // predecessor returns the backup with which the next one of a lineage is compared, or zero if there is none.
-func predecessor(r *store.Repository, all []vault.Backup, lineage string) store.VolumeBackup {
+func predecessor(r *store.Repository, all []target.Backup, lineage string) store.VolumeBackup {
 	if b := r.Current(); r.RestoredAfter == r.Newest.ID && b.Lineage == lineage {
 		return b
 	}
-	b, _ := vault.Newest(ofLineages(all, lineage))
+	b, _ := target.Newest(ofLineages(all, lineage))
 	return b.VolumeBackup
 }
 
 // retentionOf returns the retention for the next backup. Earlier versions did not record theirs, but it was more generous if it has left
 // backups that the present one would remove.
-func retentionOf(s *store.Service, r *store.Repository, all []vault.Backup) store.Retention {
+func retentionOf(s *store.Service, r *store.Repository, all []target.Backup) store.Retention {
 	now := time.Now()
 	keep := schedule.RetentionOf(s, r, now)
 	if r.Newest.Keep.Rules != "" {

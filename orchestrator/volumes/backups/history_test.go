@@ -11,16 +11,16 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
-	"github.com/meshd/meshd/orchestrator/volumes/retention"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 func TestChooseAfterMistakes(t *testing.T) {
-	now, lists := time.Now(), map[string][]vault.Backup{}
-	add := func(name, id, lineage string, size int64) *vault.Backup {
+	now, lists := time.Now(), map[string][]target.Backup{}
+	add := func(name, id, lineage string, size int64) *target.Backup {
 		b := store.VolumeBackup{Repository: name, ID: id, Time: now.Add(time.Duration(len(lists[name])-90) * day), Lineage: lineage, Size: size}
-		lists[name] = append(lists[name], vault.Backup{VolumeBackup: b, Volume: name})
+		lists[name] = append(lists[name], target.Backup{VolumeBackup: b, Volume: name})
 		return &lists[name][len(lists[name])-1]
 	}
 	add("data", "good", "x", 100)
@@ -47,7 +47,7 @@ func TestChooseAfterMistakes(t *testing.T) {
 		{Request{Volume: "lost", At: now}, "z", "--id good"},
 		{Request{Volume: "back"}, "restored", "good <nil>"},
 	} {
-		list := func(_ context.Context, path string) ([]vault.Backup, error) { return lists[path], nil }
+		list := func(_ context.Context, path string) ([]target.Backup, error) { return lists[path], nil }
 		group, err := Choose(t.Context(), list, []*store.Repository{{Path: c.q.Volume, Restored: store.VolumeBackup{Lineage: "restored"}}}, c.q, c.owned)
 		if got := fmt.Sprintf("%s %v", group[0].ID, err); !strings.Contains(got, c.want) {
 			t.Errorf("%+v: got %s", c, got)
@@ -57,9 +57,9 @@ func TestChooseAfterMistakes(t *testing.T) {
 
 func TestChooseAfterScaling(t *testing.T) {
 	repositories := []*store.Repository{{Path: "own"}, {Path: "second", Hostname: "b"}}
-	list := func(_ context.Context, path string) ([]vault.Backup, error) {
+	list := func(_ context.Context, path string) ([]target.Backup, error) {
 		b := store.VolumeBackup{Repository: path, ID: path, Lineage: path, Time: time.Now()}
-		return []vault.Backup{{VolumeBackup: b, Hostname: map[string]string{"second": "b"}[path]}}, nil
+		return []target.Backup{{VolumeBackup: b, Hostname: map[string]string{"second": "b"}[path]}}, nil
 	}
 	for _, c := range []struct{ from, owned, want string }{{"", "own", "own <nil>"}, {"b", "own", "second <nil>"}, {"", "second", "--id"}, {"", "", "--id"}} {
 		group, err := Choose(t.Context(), list, repositories, Request{From: c.from}, c.owned)
@@ -98,7 +98,7 @@ func TestRetentionOfEarlierVersion(t *testing.T) {
 	s.Spec.Labels, s.UpdatedAt = map[string]string{label.BackupKeep: "2"}, time.Now()
 	want := func(backups int, rules string) {
 		t.Helper()
-		if got := retentionOf(s, r, make([]vault.Backup, backups)); got.Rules != rules {
+		if got := retentionOf(s, r, make([]target.Backup, backups)); got.Rules != rules {
 			t.Errorf("with %d backups: got %+v, want %s in force", backups, got, rules)
 		}
 	}

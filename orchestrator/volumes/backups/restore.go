@@ -8,19 +8,19 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/placement"
-	"github.com/meshd/meshd/orchestrator/scheduler"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/snapshots"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/operations"
-	"github.com/meshd/meshd/orchestrator/volumes/retention"
-	"github.com/meshd/meshd/orchestrator/volumes/snapshots"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
 )
 
 // PlanRestore returns the operation that restores the result of Choose.
-func PlanRestore(v *store.View, q Request, group []vault.Backup) (op *store.VolumeOp, err error) {
+func PlanRestore(v *store.View, q Request, group []target.Backup) (op *store.VolumeOp, err error) {
 	op = &store.VolumeOp{
 		ID: store.NewID(), Action: store.RestoreVolumes, Cause: store.ByRequest, To: q.To, Backups: map[string]store.VolumeBackup{},
 		Phase: store.OpQueued, Since: time.Now().UTC(),
@@ -49,7 +49,7 @@ func PlanRestore(v *store.View, q Request, group []vault.Backup) (op *store.Volu
 }
 
 // replaced returns the node whose copies a restore replaces, and the service that gets the data. Either may be empty.
-func replaced(v *store.View, group []vault.Backup, to string) (nodeID, service string) {
+func replaced(v *store.View, group []target.Backup, to string) (nodeID, service string) {
 	b := group[0]
 	var copies []*store.Volume
 	for _, member := range group {
@@ -74,7 +74,7 @@ func replaced(v *store.View, group []vault.Backup, to string) (nodeID, service s
 }
 
 // destination returns the node that gets the data. Unless the user has chosen one, it prefers the node where the volume is or was.
-func destination(v *store.View, op store.VolumeOp, b vault.Backup) (string, error) {
+func destination(v *store.View, op store.VolumeOp, b target.Backup) (string, error) {
 	if op.To != "" {
 		return place(v, op)
 	}
@@ -212,7 +212,7 @@ func (a Actions) restore(ctx context.Context, r *operations.Run) error {
 	op, done := r.Op(), int64(0)
 	for _, name := range op.Volumes {
 		b := op.Backups[name]
-		g, err := a.Vault.Grant(ctx, b.Repository, op.To, vault.Read)
+		g, err := a.Vault.Grant(ctx, b.Repository, op.To, target.Read)
 		if err != nil {
 			return err
 		}

@@ -10,14 +10,14 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 func TestChoose(t *testing.T) {
 	now := time.Now()
-	lists, repositories := map[string][]vault.Backup{}, map[string][]*store.Repository{}
+	lists, repositories := map[string][]target.Backup{}, map[string][]*store.Repository{}
 	add := func(path, id string, age time.Duration, lineage string, size int64) {
-		b := vault.Backup{VolumeBackup: store.VolumeBackup{Repository: path, ID: id, Time: now.Add(-age), Lineage: lineage, Size: size}}
+		b := target.Backup{VolumeBackup: store.VolumeBackup{Repository: path, ID: id, Time: now.Add(-age), Lineage: lineage, Size: size}}
 		if b.Volume, b.Hostname, _ = strings.Cut(path, "@"); path == "data" {
 			b.Group = "data log"
 		}
@@ -53,7 +53,7 @@ func TestChoose(t *testing.T) {
 		{Volume: "small"}:                       "--id old",
 		{Volume: "grown"}:                       "[new] <nil>",
 	} {
-		group, err := Choose(t.Context(), func(_ context.Context, path string) ([]vault.Backup, error) { return lists[path], nil }, repositories[q.Volume], q)
+		group, err := Choose(t.Context(), func(_ context.Context, path string) ([]target.Backup, error) { return lists[path], nil }, repositories[q.Volume], q)
 		var ids []string
 		for _, b := range group {
 			ids = append(ids, b.ID)
@@ -107,7 +107,7 @@ func TestPlanRestore(t *testing.T) {
 				w.setState(c.down, swarm.NodeStateDown)
 			}
 			w.store.View(func(v *store.View) {
-				op, err := PlanRestore(v, c.request, []vault.Backup{{Volume: "data", Service: "db", Hostname: c.hostname, Node: "c"}})
+				op, err := PlanRestore(v, c.request, []target.Backup{{Volume: "data", Service: "db", Hostname: c.hostname, Node: "c"}})
 				got := fmt.Sprint(err)
 				if err == nil {
 					got = fmt.Sprintf("%s>%s %s %v %v", op.From, op.To, op.Service, Effects(v, op), Warnings(v, op))

@@ -11,8 +11,8 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/certs/durable"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 

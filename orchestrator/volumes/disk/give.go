@@ -14,8 +14,8 @@ import (
 	"github.com/containerd/errdefs/pkg/errhttp"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
-	"github.com/meshd/meshd/orchestrator/tunnel"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // Give has a node carry out the order, and waits for the result. progress may be nil. Errors of the node keep their errdefs class. After

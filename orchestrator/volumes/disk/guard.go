@@ -8,8 +8,8 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // The engine creates a missing volume without a word, and a database then initialises it and is healthy. So the node checks what the

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/meshd/meshd/certs/durable"
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // phase says how far an operation has got on this node.

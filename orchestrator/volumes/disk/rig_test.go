@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/meshd/meshd/orchestrator/bulk"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 	"github.com/meshd/meshd/orchestrator/volumes/disk/disktest"
 )

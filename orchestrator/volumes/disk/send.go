@@ -12,9 +12,9 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/bulk"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/bulk"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes/mirror"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
 
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // A copy leaves a tenth of the disk free, or these amounts if they are less. That is twice the limit at which a node takes no new tasks.

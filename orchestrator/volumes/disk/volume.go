@@ -15,7 +15,7 @@ import (
 	"github.com/moby/moby/api/types/volume"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Engine is the node's Docker Engine. Its errors have the classes of errdefs.

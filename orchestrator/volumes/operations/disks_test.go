@@ -7,9 +7,9 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // imported is the content of an imported volume.

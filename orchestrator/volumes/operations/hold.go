@@ -10,10 +10,10 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/meshd/meshd/orchestrator/control"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/tick"
 )
 
 // This many operations with the same action run at once. So a night of backups does not delay a restore.

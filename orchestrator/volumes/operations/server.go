@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/certs"
-	"github.com/meshd/meshd/orchestrator/rpc"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes/disk"
 )
 

@@ -1,5 +1,5 @@
 // Package netopt declares the options and labels of the Docker Engine's networks, endpoints and containers that belong to the cluster.
-// orchestrator/runner and meshd/api set them through the engine, and overlay/attach reads them in the engine's network driver. It has no
+// orchestrator/agent/runner and meshd/api set them through the engine, and overlay/attach reads them in the engine's network driver. It has no
 // dependencies, so that all of them can import it.
 package netopt
 

@@ -23,7 +23,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
-	"github.com/meshd/meshd/orchestrator/volumes/vault"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/target"
 )
 
 // New returns a manager and its control plane, with a swarm of two nodes that has only the ingress network.
@@ -139,7 +139,7 @@ type Control struct {
 	store      *store.Store
 	journal    *journal.Journal
 	opening    sync.Once
-	vault      *vault.Vault
+	vault      *target.Vault
 	BarrierErr error
 	Tunnels    Tunnels
 	Silent     []string // managers that do not answer, see Without
@@ -151,9 +151,9 @@ type Control struct {
 }
 
 // Vault implements member.Control. Other managers accept every target.
-func (c *Control) Vault() *vault.Vault {
+func (c *Control) Vault() *target.Vault {
 	c.opening.Do(func() {
-		c.vault = vault.New(vault.Config{Store: c.store, Proposer: c, Confirm: c.Barrier, Call: func(context.Context, string, string, any, any) error { return nil }})
+		c.vault = target.New(target.Config{Store: c.store, Proposer: c, Confirm: c.Barrier, Call: func(context.Context, string, string, any, any) error { return nil }})
 	})
 	return c.vault
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
-	"github.com/meshd/meshd/orchestrator/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // maxRunning limits the concurrent streams of one node and, separately, its concurrent lock requests. A node has two proxies

@@ -8,7 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/retention"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
 )
 
 // rulesOf returns the retention that the labels of a service ask for.

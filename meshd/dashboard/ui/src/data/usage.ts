@@ -1,4 +1,4 @@
-// The response of /mesh/usage. The Go package meshd/usage defines it.
+// The response of /mesh/usage. The Go package meshd/observe/usage defines it.
 
 /** Usage is what a service or a task uses: the processor in cores, and memory in bytes. */
 export interface Usage {

@@ -1,0 +1,126 @@
+// Package survey collects the records of all nodes on a manager, and suggests rules from them.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// Each manager copies what the nodes have learned into its own record, so entries outlive their node without a write to raft. A new
+// manager gets the older ones from the other managers.
+package survey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
+)
+
+const (
+	parallelNodes = 32
+	// nodeTimeout limits the wait for one node, and totalTimeout that for all of them.
+	nodeTimeout, totalTimeout = 20 * time.Second, time.Minute
+)
+
+// Cluster is the part of a manager that a survey needs.
+type Cluster interface {
+	Store() *store.Store
+	Nodes() http.RoundTripper
+}
+
+// question is a request to a node.
+type question struct {
+	node *store.Node
+	path string
+}
+
+func toAll(c Cluster, path string) (all []question) {
+	c.Store().View(func(v *store.View) {
+		for _, n := range v.Nodes() {
+			all = append(all, question{n, path})
+		}
+	})
+	return all
+}
+
+// ask passes the reports of nodes to use, one at a time. It returns a sentence for each node that has failed, or has missed connections
+// since a time.
+func ask(ctx context.Context, c Cluster, questions []question, since time.Time, use func(*store.Node, connections.Report)) (gaps []string) {
+	ctx, cancel := context.WithTimeout(ctx, totalTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var g errgroup.Group
+	g.SetLimit(parallelNodes)
+	for _, q := range questions {
+		g.Go(func() error {
+			r, err := fetch(ctx, c, q)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				gaps = append(gaps, fmt.Sprintf("cannot read the record of %s: %s", q.node.Hostname(), protocol.Truncate(err.Error(), protocol.MaxStatusText)))
+				return nil
+			}
+			gaps = append(gaps, missed(q.node.Hostname(), r, since)...)
+			use(q.node, r)
+			return nil
+		})
+	}
+	_ = g.Wait() // the errors are in gaps
+	slices.Sort(gaps)
+	return gaps
+}
+
+func missed(node string, r connections.Report, since time.Time) []string {
+	if !r.Lost.After(since) {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s could not record all connections, most recently at %s", node, r.Lost.UTC().Format(time.RFC3339))}
+}
+
+// fetch returns the report of a node, or an error for users.
+func fetch(ctx context.Context, c Cluster, q question) (r connections.Report, err error) {
+	if q.node.Status.State == swarm.NodeStateDown {
+		return r, errors.New("the node is down")
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	switch err = tunnel.Get(ctx, c.Nodes(), q.node.ID, q.path, &r); {
+	case errors.Is(err, tunnel.Status(http.StatusNotFound)):
+		return r, errors.New("its version of meshd has no network policy")
+	case err != nil && ctx.Err() != nil:
+		return r, errors.New("the node did not respond in time")
+	case err != nil:
+		return r, err
+	}
+	now := time.Now().UTC()
+	for i, e := range r.Entries {
+		if !e.Bounded() {
+			return r, errors.New("the node sent invalid entries")
+		}
+		// An entry from the future would never expire.
+		r.Entries[i].First, r.Entries[i].Last = earlier(e.First, now), earlier(e.Last, now)
+	}
+	return r, nil
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,109 @@
+package history
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/deploy/rotation"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// fileVersions returns the current versions of the secrets and configs of a stack, by ID.
+func fileVersions(v *store.View, stack string) map[string]uint64 {
+	out := map[string]uint64{}
+	for _, o := range v.Secrets() {
+		if o.Spec.Labels[store.StackLabel] == stack {
+			out[o.ID] = o.Versions.Current
+		}
+	}
+	for _, o := range v.Configs() {
+		if o.Spec.Labels[store.StackLabel] == stack {
+			out[o.ID] = o.Versions.Current
+		}
+	}
+	return out
+}
+
+// specAfter returns the spec that a deploy leaves a service with. If the client has not sent the service, the leader is about to give it
+// the changed files.
+func specAfter(v *store.View, d *store.Deploy, s *store.Service) swarm.ServiceSpec {
+	spec, pins := s.Spec, store.PinsOf(s.Spec.TaskTemplate)
+	for id := range pins {
+		if _, versions := v.Payload(id); !d.Incomplete && rotation.Follows(s) && s.FileChanges[id] != versions.Changes {
+			pins[id] = versions.Current
+		}
+	}
+	spec.TaskTemplate = store.WithPins(spec.TaskTemplate, pins.String())
+	return spec
+}
+
+// ChangedFiles returns the kinds and names of those secrets and configs of a stack that have other data in two views.
+func ChangedFiles(before, after *store.View, stack string) (out []string) {
+	for id, number := range fileVersions(after, stack) {
+		if o, versions := before.Payload(id); o != nil && versions.Current != number {
+			out = append(out, string(o.Kind())+" "+FileName(after, id))
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// FileName returns the name of a secret or a config, or "" if there is none with the ID.
+func FileName(v *store.View, id string) string {
+	if o := v.Secret(id); o != nil {
+		return o.Spec.Name
+	}
+	if o := v.Config(id); o != nil {
+		return o.Spec.Name
+	}
+	return ""
+}
+
+func (b Book) restoreFiles(ctx context.Context, to *store.Deploy) error {
+	for id, number := range to.Files {
+		if err := store.Transact(ctx, b.Store, b.Proposer, func(tx *store.Tx) error { return restoreFile(tx, id, number) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restoreFile makes a version of a secret or a config the current one. A removed object matters only to the services that use it.
+func restoreFile(tx *store.Tx, id string, number uint64) error {
+	o, versions := tx.Payload(id)
+	if o == nil || versions.Current == number {
+		return nil
+	}
+	content := tx.Content(id, number)
+	if content == nil {
+		return fmt.Errorf("that version of %s %s no longer exists", o.Kind(), FileName(tx.View, id))
+	}
+	switch o := o.(type) {
+	case *store.Secret:
+		next := *o
+		next.Spec.Data, next.Spec.Templating = content.Data, content.Templating
+		tx.UpdatePayload(&next)
+	case *store.Config:
+		next := *o
+		next.Spec.Data, next.Spec.Templating = content.Data, content.Templating
+		tx.UpdatePayload(&next)
+	}
+	return nil
+}
+
+// keepExternalFiles returns a spec from the history with the current data of secrets and configs that are not the stack's own. A
+// rollback of one stack must not bring back a password that was changed for all.
+func keepExternalFiles(v *store.View, to *store.Deploy, spec swarm.ServiceSpec) swarm.ServiceSpec {
+	pins := store.PinsOf(spec.TaskTemplate)
+	for id := range pins {
+		if _, own := to.Files[id]; !own {
+			_, versions := v.Payload(id)
+			pins[id] = versions.Current
+		}
+	}
+	spec.TaskTemplate = store.WithPins(spec.TaskTemplate, pins.String())
+	return spec
+}

@@ -1,0 +1,115 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/deploy"
+	"github.com/meshd/meshd/orchestrator/images/registries"
+	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/renames"
+)
+
+// Target returns the deploy with a number. For zero, it returns the last deploy before the newest one that was rolled out.
+func Target(v *store.View, stack string, number uint64) (*store.Deploy, error) {
+	entries := Entries(v, stack)
+	for _, d := range slices.Backward(entries) {
+		if d.Number == number || number == 0 && d != last(entries) && !d.Incomplete && !d.Unfinished {
+			return d, checkMigrations(v, d)
+		}
+	}
+	missing := "earlier deploy that was rolled out"
+	if number != 0 {
+		missing = fmt.Sprint("deploy ", number)
+	}
+	return nil, errdefs.ErrNotFound.WithMessage(fmt.Sprintf(`stack %s has no %s: see "meshctl stack history"`, stack, missing))
+}
+
+// Unfinished reports whether a deploy has not been rolled out: a service waits for its turn, or its update has failed. The result is
+// final when the next deploy begins.
+func Unfinished(v *store.View, d *store.Deploy) bool {
+	if d != last(v.DeploysOf(d.Stack)) {
+		return d.Unfinished
+	}
+	for name, digest := range d.Services {
+		s := v.ServiceByName(name)
+		if s == nil || s.UpdateStatus == nil {
+			continue
+		}
+		kept, changed := digestOf(s.Spec) == digest, slices.Contains(d.Changed, name)
+		held := s.Hold != nil && s.UpdateStatus.CompletedAt == nil
+		if kept && (held || changed && services.Paused(s)) || !kept && changed && strings.Contains(s.UpdateStatus.Message, services.RolledBack) {
+			return true
+		}
+	}
+	return false
+}
+
+// Restore makes the services, secrets and configs of a stack what they were after a deploy. It needs several transactions, so the
+// caller should use a draft.
+func (b Book) Restore(ctx context.Context, to *store.Deploy, admit deploy.Admit) error {
+	if err := b.restoreFiles(ctx, to); err != nil {
+		return err
+	}
+	err := store.Transact(ctx, b.Store, b.Proposer, func(tx *store.Tx) error {
+		for _, s := range Services(tx.View, to.Stack) {
+			if to.Services[s.Spec.Name] == "" {
+				tx.Remove(s)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	// A service that is refused gets another turn, because a later one may release its port or host name.
+	for names := slices.Sorted(maps.Keys(to.Services)); len(names) > 0; {
+		var refused []string
+		var errs []error
+		for _, name := range names {
+			err := store.Transact(ctx, b.Store, b.Proposer, func(tx *store.Tx) error { return restoreService(tx, to, name, admit) })
+			if err != nil {
+				refused, errs = append(refused, name), append(errs, fmt.Errorf("service %s: %w", name, err))
+			}
+		}
+		if len(refused) == len(names) {
+			return errs[0]
+		}
+		names = refused
+	}
+	return store.Transact(ctx, b.Store, b.Proposer, func(tx *store.Tx) error { renames.Restored(tx, Services(tx.View, to.Stack)); return nil })
+}
+
+func restoreService(tx *store.Tx, to *store.Deploy, name string, admit deploy.Admit) error {
+	r, old := tx.Revision(to.Services[name]), tx.ServiceByName(name)
+	if r == nil {
+		return errors.New("its spec has just left the history")
+	}
+	ch := deploy.Change{Spec: keepExternalFiles(tx.View, to, r.Spec), Restore: true, Auth: r.RegistryAuth}
+	template := &ch.Spec.TaskTemplate
+	template.Networks = slices.Clone(template.Networks)
+	for i, a := range template.Networks {
+		if name, found := to.Networks[a.Target]; found && tx.Network(a.Target) == nil { // it may have been created again
+			template.Networks[i].Target = name
+		}
+	}
+	if old == nil || old.Stack() != to.Stack { // Create refuses a name that another stack has taken
+		return ch.Create(tx, store.NewID(), admit, time.Now().UTC())
+	}
+	if digestOf(old.Spec) == digestOf(ch.Spec) && !services.Paused(old) {
+		return nil
+	}
+	template.ForceUpdate = old.Spec.TaskTemplate.ForceUpdate
+	if current := tx.Spec(old.ID, old.SpecVersion); current != nil && current.RegistryAuth != "" && registries.Same(current.Template, *template) {
+		ch.Auth = current.RegistryAuth // the earlier credentials may have expired
+	}
+	return ch.Update(tx, old, admit, time.Now().UTC())
+}

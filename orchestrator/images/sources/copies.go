@@ -1,0 +1,275 @@
+package sources
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Copies is the number of nodes that keep an image that no registry has.
+const Copies = 3
+
+const (
+	// recheck is the time between two checks of a copy, which a user may have removed.
+	recheck = 10 * time.Minute
+	// pace is the time between two rounds while there is work, and idlePace that at rest.
+	pace, idlePace = time.Second, time.Minute
+	// For settle after a pin, rounds follow each other at quickPace, and copies go only to managers and to the nodes of the image's services.
+	// Their tasks are being placed meanwhile.
+	settle, quickPace = 2 * time.Second, 50 * time.Millisecond
+	// maxCalls limits the copies that are made or checked at a time, and maxNodeCalls those on one node.
+	maxCalls, maxNodeCalls = 16, 2
+	// failurePause is how long an image gets no further copy after a failure. It slows the search for an image that is lost.
+	failurePause = 5 * time.Second
+)
+
+// replica is an image on a node.
+type replica struct{ image, node string }
+
+// outcome is the result of the calls for a replica.
+type outcome struct {
+	failures int
+	next     time.Time // no call is due before
+}
+
+// copier is the leader's loop that keeps Copies of each stored image, and forgets those that are not used.
+type copier struct {
+	cfg       Config
+	proposer  store.Proposer
+	last, due time.Time // of rounds; due is zero if there are no images
+	calls     sync.WaitGroup
+
+	mu       sync.Mutex // is taken after the store's lock
+	running  map[replica]bool
+	outcomes map[replica]outcome
+	failed   map[string]time.Time // by image
+}
+
+func newCopier(cfg Config, p store.Proposer) *copier {
+	return &copier{cfg: cfg, proposer: p, running: map[replica]bool{}, outcomes: map[replica]outcome{}, failed: map[string]time.Time{}}
+}
+
+// asks reports whether a node is being asked to keep an image.
+func (c *copier) asks(node, image string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.running[replica{image, node}]
+}
+
+// Reset implements control.Loop.
+func (c *copier) Reset(*store.View) { c.due = time.Now() }
+
+// Observe implements control.Loop.
+func (c *copier) Observe(e store.Event) {
+	switch e.Object().(type) {
+	case *store.Image:
+		c.due = control.Earlier(c.due, c.last.Add(quickPace))
+	case *store.Node, *store.Service:
+		c.due = control.Earlier(c.due, c.last.Add(pace))
+	}
+}
+
+// Round implements control.Loop.
+func (c *copier) Round(ctx context.Context) (time.Time, error) {
+	now := time.Now()
+	if c.due.IsZero() || now.Before(c.due) {
+		return c.due, nil
+	}
+	if err := store.TransactOnce(ctx, c.cfg.Store, c.proposer, tidy); err != nil {
+		return time.Time{}, err
+	}
+	c.cfg.Store.View(func(v *store.View) { c.last, c.due = now, c.startCalls(ctx, v) })
+	return c.due, nil
+}
+
+// tidy records which images are unused, removes them in the end, and releases surplus copies.
+func tidy(tx *store.Tx) error {
+	used := sync.OnceValue(func() map[string]bool { return usedImages(tx.View) })
+	for _, o := range tx.Images() {
+		next := *o
+		next.Holders = slices.DeleteFunc(slices.Clone(o.Holders), func(id string) bool { return tx.Node(id) == nil })
+		if up := Available(tx.View, o); len(up) > Copies {
+			next.Holders = up[:Copies]
+		}
+		switch {
+		case tx.Len() >= control.MaxBatch:
+			return nil
+		case wantsCopies(o, used()):
+			next.Unused = time.Time{}
+		case o.Unused.IsZero():
+			next.Unused = time.Now().UTC()
+		case time.Since(o.Unused) > retention:
+			tx.Remove(o)
+			continue
+		}
+		if !next.Unused.Equal(o.Unused) || len(next.Holders) != len(o.Holders) {
+			tx.Update(&next)
+		}
+	}
+	return nil
+}
+
+// startCalls starts the copies and checks that are due, for the newest image first. It returns the time of the next round.
+func (c *copier) startCalls(ctx context.Context, v *store.View) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.outcomes, func(r replica, _ outcome) bool { return v.Image(r.image) == nil || !serves(v.Node(r.node)) })
+	maps.DeleteFunc(c.failed, func(_ string, at time.Time) bool { return time.Since(at) > failurePause })
+	images := v.Images()
+	if len(images) == 0 {
+		return time.Time{}
+	}
+	slices.SortFunc(images, func(a, b *store.Image) int { return b.Pinned().Compare(a.Pinned()) })
+	used := usedImages(v)
+	for _, o := range images {
+		if !wantsCopies(o, used) || len(c.running) >= maxCalls {
+			continue
+		}
+		for _, node := range append(c.newHoldersLocked(v, o, used[o.Key()]), Available(v, o)...) {
+			c.startLocked(ctx, replica{o.Key(), node})
+		}
+	}
+	if settling(images[0]) {
+		return time.Now().Add(quickPace)
+	}
+	if len(c.running) > 0 || len(c.failed) > 0 {
+		return time.Now().Add(pace)
+	}
+	return time.Now().Add(idlePace)
+}
+
+// settling reports whether an image has just been pinned. The time is from the clock of another manager.
+func settling(o *store.Image) bool { return time.Since(o.Pinned()).Abs() < settle }
+
+// newHoldersLocked returns the nodes that should get the missing copies of an image. Workers get only images that a service uses.
+func (c *copier) newHoldersLocked(v *store.View, o *store.Image, used bool) (out []string) {
+	missing := Copies - len(Available(v, o))
+	for r := range c.running {
+		if r.image == o.Key() && !slices.Contains(o.Holders, r.node) {
+			missing--
+		}
+	}
+	if missing <= 0 || !c.failed[o.Key()].IsZero() {
+		return nil
+	}
+	for _, n := range candidates(v, o) {
+		r := replica{o.Key(), n.ID}
+		if c.outcomes[r].failures == 0 {
+			delete(c.outcomes, r) // its copy was released
+		}
+		if len(out) < missing && (used || isManager(n)) && c.dueLocked(r) {
+			out = append(out, n.ID)
+		}
+	}
+	return out
+}
+
+// candidates returns the nodes that could keep another copy: first managers, which are trusted, then nodes that need the image anyway.
+// The order of the rest depends on the repository, so that its versions share their layers.
+func candidates(v *store.View, o *store.Image) []*store.Node {
+	lost := len(Available(v, o)) == 0 // any node may still have it
+	nodes := slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool {
+		return !serves(n) || slices.Contains(o.Holders, n.ID) || !lost && (!RunsOn(o, n) || placement.FullDisk(n) != "")
+	})
+	if len(nodes) == 0 {
+		return nodes
+	}
+	tasks, ranks := taskNodes(v, Parse(o.Key())), map[*store.Node]uint64{}
+	for _, n := range nodes {
+		var class uint64
+		switch _, needs := tasks[n.ID]; {
+		case isManager(n):
+		case needs:
+			class = 1
+		case settling(o):
+			continue
+		case placement.Usable(n):
+			class = 2
+		default:
+			class = 3
+		}
+		ranks[n] = class<<32 | uint64(crc32.ChecksumIEEE([]byte(o.Repository+n.ID)))
+	}
+	return slices.SortedFunc(maps.Keys(ranks), func(a, b *store.Node) int { return cmp.Compare(ranks[a], ranks[b]) })
+}
+
+// Platforms returns the platforms for the placement of tasks with an image, as Docker's client writes them.
+func Platforms(o *store.Image) []swarm.Platform {
+	if o.Platform.Architecture == "arm" { // nodes report variants such as armv7l
+		return []swarm.Platform{{OS: o.Platform.OS}}
+	}
+	return []swarm.Platform{o.Platform}
+}
+
+// RunsOn reports whether an image is for the platform of a node.
+func RunsOn(o *store.Image, n *store.Node) bool { return placement.OnPlatform(Platforms(o), n) }
+
+func (c *copier) dueLocked(r replica) bool {
+	return !c.running[r] && !time.Now().Before(c.outcomes[r].next)
+}
+
+// startLocked asks a node to keep an image, if that is due and the limits allow it.
+func (c *copier) startLocked(ctx context.Context, r replica) {
+	onNode := 0
+	for other := range c.running {
+		if other.node == r.node {
+			onNode++
+		}
+	}
+	if !c.dueLocked(r) || len(c.running) >= maxCalls || onNode >= maxNodeCalls {
+		return
+	}
+	c.running[r] = true
+	c.calls.Go(func() {
+		err := keep(ctx, c.cfg.Nodes, r.node, r.image)
+		if err == nil || errors.Is(err, errNotKept) {
+			err = errors.Join(err, c.setHolder(ctx, r, err == nil))
+		}
+		if ctx.Err() == nil {
+			c.finish(r, err)
+		}
+	})
+}
+
+func (c *copier) setHolder(ctx context.Context, r replica, holds bool) error {
+	return store.Transact(ctx, c.cfg.Store, c.proposer, func(tx *store.Tx) error {
+		o := tx.Image(r.image)
+		if o == nil || slices.Contains(o.Holders, r.node) == holds {
+			return nil
+		}
+		next := *o
+		next.Holders = slices.DeleteFunc(slices.Clone(o.Holders), func(id string) bool { return id == r.node })
+		if holds {
+			next.Holders = append(next.Holders, r.node)
+		}
+		tx.Update(&next)
+		return nil
+	})
+}
+
+func (c *copier) finish(r replica, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.running, r)
+	if err == nil {
+		c.outcomes[r] = outcome{next: time.Now().Add(recheck)}
+		return
+	}
+	failures, backoff := c.outcomes[r].failures+1, tick.Backoff{Min: failurePause, Max: recheck}
+	c.outcomes[r], c.failed[r.image] = outcome{failures, time.Now().Add(backoff.Delay(failures))}, time.Now()
+	if failures == 1 {
+		c.cfg.Log.Warn("cannot keep a copy of an image, will retry", "image", r.image, "node", r.node, "error", err)
+	}
+}

@@ -1,0 +1,322 @@
+package scheduler
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// Config holds the dependencies of the loop.
+type Config struct {
+	Store    *store.Store
+	Proposer store.Proposer
+	Log      *slog.Logger
+}
+
+// Loop is the scheduler. It runs on the leader.
+type Loop struct {
+	cfg     Config
+	nodes   map[string]*node
+	indexes *indexes
+	// tasks holds the tasks that are counted on a node.
+	tasks        map[string]assignment
+	specs        map[version]*store.Spec
+	reservations map[version]*reservation
+	// services holds the published ports of all services.
+	services map[string]publishedPorts
+	// localNetworks holds the IDs of networks that each node creates itself, and multicast of those with that option.
+	localNetworks, multicast map[string]bool
+	// fenced holds the IDs of fenced services.
+	fenced map[string]bool
+	// underPolicy holds the versions that need a node which enforces network policy, as of their last batch.
+	underPolicy map[version]bool
+	// egress holds the IDs of services with label.Egress, and routers of those with label.Ranges.
+	egress, routers map[string]bool
+	// defaultLog is the log driver of tasks that name none, or nil.
+	defaultLog *swarm.Driver
+	// pending holds the tasks to place. queue holds their IDs in order of arrival, and may
+	// contain IDs that are no longer pending. unschedulable holds the tasks for which no
+	// node qualified.
+	pending       map[string]*store.Task
+	queue         []string
+	unschedulable map[string]*store.Task
+	// homes holds where the data of the tasks in the current batch is, by task ID.
+	homes map[string]home
+	// founders holds the service of each company that has got a node in the current batch.
+	founders map[*volumes.Company]string
+	mover    *mover
+	// agesAt is when the age of a backup in the error of a task is no longer true, or zero.
+	agesAt time.Time
+	// batchSize is the maximum number of tasks in the next batch.
+	batchSize int
+	// retryUnschedulable is set when a change may help unschedulable tasks.
+	retryUnschedulable bool
+	// retryAt is the earliest time of the next retry.
+	retryAt time.Time
+	// rebalanceAt holds the time of the next check for each service that asks for
+	// rebalancing, or zero if none is due.
+	rebalanceAt map[string]time.Time
+}
+
+// assignment records the node of a task and what the task uses there.
+type assignment struct {
+	usage
+	node *node
+}
+
+// New returns a scheduler.
+func New(cfg Config) *Loop {
+	cfg.Log = cfg.Log.With("loop", "scheduler")
+	return &Loop{cfg: cfg}
+}
+
+// Run schedules tasks until ctx is done.
+func (l *Loop) Run(ctx context.Context) error {
+	return control.Run(ctx, l.cfg.Store, l.cfg.Log, l)
+}
+
+// Reset implements control.Loop.
+func (l *Loop) Reset(v *store.View) {
+	services, tasks := v.Services(), v.Tasks()
+	l.nodes, l.indexes, l.tasks = map[string]*node{}, newIndexes(), make(map[string]assignment, len(tasks))
+	l.specs, l.reservations = make(map[version]*store.Spec, len(services)), make(map[version]*reservation, len(services))
+	l.services = make(map[string]publishedPorts, len(services))
+	l.multicast = map[string]bool{}
+	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
+	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
+	l.localNetworks, l.fenced, l.underPolicy = map[string]bool{}, map[string]bool{}, map[version]bool{}
+	l.egress, l.routers = map[string]bool{}, map[string]bool{}
+	if c := v.Cluster(); c != nil {
+		l.defaultLog = c.Spec.TaskDefaults.LogDriver
+	}
+	for _, n := range v.Networks() {
+		l.observeNetwork(n)
+	}
+	for _, n := range v.Nodes() {
+		l.nodes[n.ID] = newNode(n)
+	}
+	for _, s := range services {
+		l.observeService(s)
+		for _, spec := range v.SpecsOf(s.ID) {
+			l.specs[version{s.ID, spec.Number}] = spec
+		}
+	}
+	for _, t := range tasks {
+		if spec := v.Spec(t.ServiceID, t.SpecVersion); spec != nil {
+			l.specs[versionOf(t)] = spec // needed for tasks of removed services, too
+		}
+		l.observeTask(nil, t)
+	}
+	for _, t := range tasks {
+		l.observeSuccessor(t, false)
+	}
+	for _, n := range l.nodes {
+		l.indexes.all.update(n, false) // not before, because each task would move its node
+	}
+	l.retryUnschedulable, l.mover = true, newMover(l, v)
+	slices.SortFunc(l.queue, func(a, b string) int { return byVersion(l.pending[a], l.pending[b]) })
+}
+
+// Observe implements control.Loop.
+func (l *Loop) Observe(e store.Event) {
+	gone := e.New == nil
+	l.mover.observe(e)
+	switch o := e.Object().(type) {
+	case *store.Node:
+		l.observeNode(o, gone)
+	case *store.Cluster:
+		l.defaultLog, l.retryUnschedulable = o.Spec.TaskDefaults.LogDriver, true
+	case *store.Volume, *store.VolumeOp, *store.Repository:
+		l.retryUnschedulable = true
+	case *store.Network:
+		l.retryUnderPolicy()
+		if l.observeNetwork(o); gone {
+			delete(l.localNetworks, o.ID)
+			delete(l.multicast, o.ID)
+		}
+	case *store.Spec:
+		v := version{o.ServiceID, o.Number}
+		if l.specs[v] = o; gone {
+			delete(l.specs, v)
+			delete(l.underPolicy, v)
+			delete(l.reservations, v)
+			l.indexes.forget(v)
+		}
+	case *store.Service:
+		l.retryUnderPolicy()
+		if l.observeService(o); gone {
+			delete(l.services, o.ID)
+			delete(l.fenced, o.ID)
+			delete(l.egress, o.ID)
+			delete(l.routers, o.ID)
+			delete(l.rebalanceAt, o.ID)
+		}
+	case *store.Task:
+		l.scheduleRebalance(o.ServiceID)
+		l.observeSuccessor(o, gone)
+		if gone {
+			l.forget(o.ID)
+			return
+		}
+		old, _ := e.Old.(*store.Task)
+		l.observeTask(old, o)
+	}
+}
+
+func (l *Loop) observeNetwork(n *store.Network) {
+	if n.NodeLocal() {
+		l.localNetworks[n.ID] = true
+	} else if hasMulticast(n) {
+		l.multicast[n.ID] = true
+	}
+}
+
+func (l *Loop) observeNode(o *store.Node, gone bool) {
+	l.retryUnschedulable = true
+	for id := range l.rebalanceAt {
+		l.scheduleRebalance(id)
+	}
+	n := l.nodes[o.ID]
+	switch {
+	case n == nil:
+		n = newNode(o)
+		l.nodes[o.ID] = n
+	default:
+		n.Node = o
+	}
+	if gone {
+		delete(l.nodes, o.ID)
+	}
+	l.indexes.each(func(ix *nodeIndex) { ix.update(n, gone) })
+}
+
+func (l *Loop) observeService(s *store.Service) {
+	l.services[s.ID] = publishedPortsOf(s)
+	if fenced := fence.Requested(s.Spec.Labels); fenced != l.fenced[s.ID] {
+		l.fenced[s.ID], l.retryUnschedulable = fenced, true
+	}
+	l.observeEgress(s)
+	l.observeRanges(s)
+	l.observeRebalance(s)
+	l.retryUnschedulable = l.retryUnschedulable || volumes.HasAny(&s.Spec.TaskTemplate) // its label or its replicas decide where they belong
+}
+
+func (l *Loop) observeTask(old, t *store.Task) {
+	if tasklife.Failed(t) && (old == nil || !tasklife.Failed(old)) {
+		if n := l.nodes[t.NodeID]; n != nil {
+			n.recordFailure(versionOf(t), t.UpdatedAt)
+		}
+	}
+	if isPending(t) {
+		if waiting := l.unschedulable[t.ID]; waiting != nil {
+			l.retryUnschedulable = l.retryUnschedulable || waiting.InPlace != t.InPlace
+			l.unschedulable[t.ID] = t // the current version, for the next retry
+			return
+		}
+		l.enqueue(t)
+		return
+	}
+	delete(l.pending, t.ID)
+	delete(l.unschedulable, t.ID)
+	if t.NodeID == "" || tasklife.Ended(t) || !tasklife.Placed(t) {
+		l.forget(t.ID)
+		return
+	}
+	l.track(t)
+}
+
+// enqueue adds a task to those to place.
+func (l *Loop) enqueue(t *store.Task) {
+	if l.pending[t.ID] == nil {
+		l.queue = append(l.queue, t.ID)
+	}
+	l.pending[t.ID] = t
+}
+
+// isPending reports whether a task has to be placed.
+func isPending(t *store.Task) bool {
+	return t.Status.State == swarm.TaskStatePending && tasklife.Wanted(t)
+}
+
+func versionOf(t *store.Task) version { return version{t.ServiceID, t.SpecVersion} }
+
+// reservationOf returns what each task of a version reserves.
+func (l *Loop) reservationOf(v version) *reservation {
+	s := l.reservations[v]
+	if s != nil {
+		return s
+	}
+	s = &reservation{version: v}
+	spec := l.specs[v]
+	if spec == nil {
+		return s
+	}
+	if r := spec.Template.Resources; r != nil && r.Reservations != nil {
+		s.cpus, s.memory = r.Reservations.NanoCPUs, r.Reservations.MemoryBytes
+	}
+	l.reservations[v] = s
+	return s
+}
+
+// track counts a task on its node.
+func (l *Loop) track(t *store.Task) {
+	n, before := l.nodes[t.NodeID], l.tasks[t.ID]
+	if before.node != nil && before.node != n {
+		l.untrack(t.ID)
+		before = assignment{}
+	}
+	if n == nil {
+		return
+	}
+	u := usage{reservation: l.reservationOf(versionOf(t)), active: tasklife.Wanted(t), successor: before.successor}
+	if before.node == nil {
+		ports := portsOf(t.Status.PortStatus.Ports)
+		if len(ports) == 0 { // placed by an earlier version of meshd
+			ports = portsOf(l.hostPortsOf(versionOf(t)))
+		}
+		u.exclusive = exclusiveOf(t.GenericResources, ports)
+	} else {
+		if before.active == u.active && before.version == u.version {
+			return
+		}
+		u.exclusive = before.exclusive // a task keeps its exclusive resources
+		n.add(t.ID, before.usage, -1)
+		l.retryUnschedulable = l.retryUnschedulable || before.active && !u.active
+	}
+	l.add(t.ID, n, u)
+}
+
+func (l *Loop) add(id string, n *node, u usage) {
+	n.add(id, u, 1)
+	l.tasks[id] = assignment{u, n}
+	l.reindex(n)
+}
+
+func (l *Loop) reindex(n *node) { l.indexes.each(func(ix *nodeIndex) { ix.refresh(n) }) }
+
+// untrack removes a task from its node, and reports whether it was on one.
+func (l *Loop) untrack(id string) bool {
+	e := l.tasks[id]
+	if e.node == nil {
+		return false
+	}
+	delete(l.tasks, id)
+	e.node.add(id, e.usage, -1)
+	l.reindex(e.node)
+	return true
+}
+
+func (l *Loop) forget(id string) {
+	delete(l.pending, id)
+	delete(l.unschedulable, id)
+	l.retryUnschedulable = l.untrack(id) || l.retryUnschedulable
+}

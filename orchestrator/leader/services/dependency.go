@@ -1,0 +1,153 @@
+package services
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+const (
+	// dependencyPoll is how often a dependency is checked if no event concerns it.
+	dependencyPoll = time.Second
+	// startTime is how long a task is in the state starting before it counts as started. Nodes report nothing between the call that starts
+	// a container and its first successful health check.
+	startTime = 5 * time.Second
+)
+
+// awaitStack reports whether a part of the stack has not arrived. Clients send services in any order, so a dependency that looks ready
+// may be about to change.
+func (g gate) awaitStack() bool {
+	stack := g.service.Stack()
+	incomplete := func(d *store.Deploy) bool { return d.Incomplete && d.CreatedAt.Equal(g.service.Hold.Since) }
+	switch {
+	case g.view.Deploying(stack):
+		g.wait(order.Waiting + "the rest of the stack")
+	case len(order.Dependencies(g.service)) > 0 && slices.ContainsFunc(g.view.DeploysOf(stack), incomplete):
+		g.fail("only a part of the stack has arrived; deploy it again")
+	default:
+		return false
+	}
+	return true
+}
+
+// awaitDependencies reports whether a dependency is not ready. If one has failed, so does the hold.
+func (g gate) awaitDependencies() bool {
+	var messages []string
+	for _, dep := range order.Dependencies(g.service) {
+		other := dep.Find(g.service, g.view.ServiceByName)
+		if other == nil {
+			if !dep.Optional {
+				messages = append(messages, dep.Name+" "+order.Missing)
+			}
+			continue
+		}
+		switch ready, failure := g.dependencyOn(other, dep).check(g.d); {
+		case ready, failure != "" && dep.Optional:
+		case failure != "":
+			g.fail("service " + other.Spec.Name + " " + failure)
+			return true
+		default:
+			messages, g.d.awaits = append(messages, other.Spec.Name+" to be "+string(dep.Condition)), append(g.d.awaits, other.ID)
+		}
+	}
+	if len(messages) > 0 {
+		g.wait(order.WaitingForService + messages[0])
+		g.d.wake(g.now.Add(dependencyPoll))
+	}
+	return len(messages) > 0
+}
+
+// dependency is a service that another one waits for, in a deploy that began at since.
+type dependency struct {
+	*cycle
+	order.Dependency
+	since time.Time
+}
+
+func (g gate) dependencyOn(other *store.Service, dep order.Dependency) dependency {
+	snap := g.snapshot
+	snap.id, snap.service, snap.tasks, snap.specs = other.ID, other, g.view.TasksOfService(other.ID), g.view.SpecsOf(other.ID)
+	return dependency{newCycle(snap), dep, g.service.Hold.Since}
+}
+
+// check reports whether the current version of the service meets the condition, or why it never will.
+func (p dependency) check(d *decision) (ready bool, failure string) {
+	s, status := p.service, p.service.UpdateStatus
+	switch {
+	case Tasks(s.Spec.Mode, 1) == 0:
+		return true, ""
+	case s.Hold != nil && s.Hold.Failed:
+		return false, "has not started its new version"
+	case s.Hold != nil, p.plan != nil, p.template == nil:
+		return !order.Waits(s), ""
+	case status != nil && strings.Contains(status.Message, RolledBack) && status.StartedAt != nil && !status.StartedAt.Before(p.since):
+		return false, "was rolled back"
+	}
+	if ready, failure = p.checkSlots(d); !ready && failure == "" && p.paused() {
+		failure = "has paused its update"
+	}
+	return ready, failure
+}
+
+// checkSlots is check for the tasks. As in an update, replicas without a node delay nothing while others run.
+func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
+	slots, want := p.expectedSlots()
+	met, unplaced := 0, 0
+	for _, s := range slots {
+		outdated := slices.ContainsFunc(s.wanted, func(t *store.Task) bool { return !p.isCurrent(t) })
+		failed := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return p.isCurrent(t) && tasklife.Failed(t) })
+		switch {
+		case !outdated && slices.ContainsFunc(s.tasks, func(t *store.Task) bool { return p.meets(t, d) }):
+			met++
+		case p.Condition == order.Started && p.finished(s) && !p.runsOnce() && !tasklife.Failed(p.lastAttempt(s)): // stopped with its node, for good
+			met++
+		case p.finished(s) && tasklife.Stranded(s.newest()) && p.now.Sub(s.newest().UpdatedAt) < hookPatience: // its node may return
+		case p.finished(s):
+			failure = failureOf(p.lastAttempt(s))
+		case p.Optional && failed >= 0:
+			failure = failureOf(s.tasks[failed])
+		case len(s.wanted) == 1 && !outdated && unschedulable(s.wanted[0]) && (p.Condition != order.Completed || p.Optional):
+			unplaced++
+		}
+	}
+	return (met > 0 || p.Optional || want == 0 && p.Condition == order.Started) && met+unplaced >= want, failure
+}
+
+// expectedSlots returns the slots that count, and how many there should be.
+func (p dependency) expectedSlots() (slots []*slot, want int) {
+	if m := p.service.Spec.Mode; m.Global == nil && m.GlobalJob == nil {
+		return p.slots(), Tasks(m, 0)
+	}
+	for id, s := range p.slotsByNode(p.slots()) {
+		if n := p.nodes[id]; s.running && p.isCurrent(s.wanted[0]) || placement.Open(n) && p.allows(p.service.SpecVersion, n) {
+			slots = append(slots, s)
+		}
+	}
+	return slots, len(slots)
+}
+
+// meets reports whether a task meets the condition. A task is in the state running only after its health check has passed.
+func (p dependency) meets(t *store.Task, d *decision) bool {
+	if !p.isCurrent(t) {
+		return false
+	}
+	switch t.Status.State {
+	case swarm.TaskStateComplete:
+		return p.Condition != order.Healthy || !p.mayRestart(t)
+	case swarm.TaskStateRunning:
+		return p.Condition != order.Completed && tasklife.Wanted(t) && p.servedEverywhere(t, d)
+	case swarm.TaskStateStarting:
+		return p.Condition == order.Started && tasklife.Wanted(t) && p.now.Sub(t.UpdatedAt) >= startTime
+	case swarm.TaskStateFailed:
+		return p.Condition == order.Started && !p.paused()
+	default:
+		return false
+	}
+}

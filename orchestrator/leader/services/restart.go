@@ -1,0 +1,141 @@
+package services
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// defaultDelay is the restart delay of a policy without one.
+const defaultDelay = 5 * time.Second
+
+// policy is a restart policy with defaults filled in.
+type policy struct {
+	condition   swarm.RestartPolicyCondition
+	delay       time.Duration
+	maxAttempts uint64 // zero means no limit
+	window      time.Duration
+}
+
+func (c *cycle) policy() policy {
+	out := policy{condition: swarm.RestartPolicyConditionAny, delay: defaultDelay}
+	p := cmp.Or(c.template.RestartPolicy, &swarm.RestartPolicy{})
+	if p.Condition != "" {
+		out.condition = p.Condition
+	}
+	if c.runsOnce() {
+		out.condition = order.RestartCondition(&c.service.Spec, out.condition)
+	}
+	if p.Delay != nil {
+		out.delay = *p.Delay
+	}
+	if p.MaxAttempts != nil {
+		out.maxAttempts = *p.MaxAttempts
+	}
+	if p.Window != nil {
+		out.window = *p.Window
+	}
+	if out.window > 0 && out.maxAttempts > limits.Restarts {
+		out.maxAttempts = 0
+	}
+	return out
+}
+
+// runsOnce reports whether label.Once applies. It does not while managers of an earlier version may lead.
+func (c *cycle) runsOnce() bool { return c.standbys && order.Once(&c.service.Spec) }
+
+// finished reports whether the slot had a task and the restart policy allows no further
+// one.
+func (c *cycle) finished(s *slot) bool {
+	last := c.lastAttempt(s)
+	return len(s.wanted) == 0 && last != nil && c.isCurrent(last) && !c.mayRestart(last)
+}
+
+// lastAttempt returns the task to which the restart policy applies, or nil if the slot had none. That is the newest one, unless its update
+// was rolled back and the task that it was to replace has outlived it. A task that was ahead of its data does not count.
+func (c *cycle) lastAttempt(s *slot) *store.Task {
+	i := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return t.AheadOf == "" })
+	if i < 0 {
+		return nil
+	}
+	last := s.tasks[i]
+	for _, t := range s.tasks {
+		if t.ID == last.Replaces && !c.isCurrent(last) && c.isCurrent(t) && endedByItself(t) && t.UpdatedAt.After(last.UpdatedAt) {
+			return t
+		}
+	}
+	return last
+}
+
+// mayRestart reports whether the restart policy allows a successor of t.
+func (c *cycle) mayRestart(t *store.Task) bool {
+	p := c.policy()
+	switch {
+	case tasklife.IsJob(c.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
+		return false
+	case c.data.heldBy(t) != "" && !c.runsOnce():
+		return true
+	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
+		return tasklife.IsJob(c.service.Spec.Mode) // a lost node does not count as a failure of the job
+	case p.condition == swarm.RestartPolicyConditionNone:
+		return false
+	case p.condition == swarm.RestartPolicyConditionOnFailure && t.Status.State == swarm.TaskStateComplete:
+		return false
+	case p.maxAttempts == 0 || !endedByItself(t):
+		return true
+	case p.window == 0:
+		return t.Restarts < p.maxAttempts
+	default:
+		return uint64(recentRestarts(t, p.window)) < p.maxAttempts
+	}
+}
+
+// recentRestarts counts the restarts within the window before the task ended. It uses the
+// time of the task's last change as its end, because the clock of a manager set it.
+func recentRestarts(t *store.Task, window time.Duration) int {
+	n := 0
+	for _, at := range t.RestartedAt {
+		if t.UpdatedAt.Sub(at) <= window {
+			n++
+		}
+	}
+	return n
+}
+
+// countRestart copies the restart count of last to its successor t, and increments it if
+// last ended by itself.
+func (c *cycle) countRestart(t, last *store.Task) {
+	p := c.policy()
+	if p.maxAttempts == 0 || !c.isCurrent(last) {
+		return
+	}
+	t.Restarts, t.RestartedAt = last.Restarts, last.RestartedAt
+	if !endedByItself(last) {
+		return
+	}
+	t.Restarts++
+	if p.window > 0 {
+		old := slices.DeleteFunc(slices.Clone(last.RestartedAt), func(at time.Time) bool { return c.now.Sub(at) > p.window })
+		t.RestartedAt = append(old, c.now)
+	}
+}
+
+// restartDelay returns how long t has to wait after its predecessor last. It is zero if last was stopped, lost its node, or belongs to
+// another version or run.
+func (c *cycle) restartDelay(t, last *store.Task) time.Duration {
+	if !endedByItself(last) || c.isCurrent(t) && !c.isCurrent(last) {
+		return 0
+	}
+	return c.policy().delay
+}
+
+func endedByItself(t *store.Task) bool {
+	return tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete
+}

@@ -1,0 +1,120 @@
+package services
+
+import (
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// A node that is down may only be cut off for a moment, and its tasks then still run. So they are not shut down but stranded: they get no
+// connections and their slots get successors, while their desired state stays. Whatever happens first decides:
+//
+//	a successor starts                    the stranded task is shut down
+//	the node returns                      the successors are withdrawn, and the task continues
+//	the node is drained or removed        the stranded task is shut down
+//
+// A successor that inherits the addresses of its slot (label.StableIP) would take them from the stranded task before it has a node. So the
+// slot first gets a standby task without addresses, which never starts. If the scheduler finds a node for it, both are replaced.
+
+// returnTime is how long a task stays stranded after its node has returned. A node that lost power reports its dead containers meanwhile,
+// which then neither get connections nor count as failures.
+const returnTime = time.Second
+
+// mayContinue reports whether a task has started, and nothing but the loss of its node is a reason to end it.
+func (c *cycle) mayContinue(t *store.Task) bool {
+	n := c.nodes[t.NodeID]
+	if n == nil || n.Stopping || n.Spec.Availability == swarm.NodeAvailabilityDrain {
+		return false
+	}
+	if !c.standbys && c.stableIP() || c.data.heldBy(t) != "" {
+		return false
+	}
+	return tasklife.Started(t) && !tasklife.Ended(t) && t.MovesTo == "" && c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !tasklife.IsJob(c.service.Spec.Mode))
+}
+
+func strand(t *store.Task) *store.Task {
+	next := *t
+	next.Stranded, next.Returned = true, time.Time{}
+	return &next
+}
+
+// resolveStranded ends or continues the stranded tasks of the slots.
+func (c *cycle) resolveStranded(slots []*slot, d *decision) {
+	for _, s := range slots {
+		for i, t := range s.tasks {
+			if !tasklife.Stranded(t) {
+				continue
+			}
+			s.inUse = true
+			if changed := c.resolve(s, t, s.tasks[:i], d); len(changed) > 0 {
+				d.steps = append(d.steps, step{update: changed})
+			}
+		}
+	}
+}
+
+// resolve decides about a stranded task and returns the tasks that change.
+func (c *cycle) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision) []*store.Task {
+	returned := placement.Reached(c.nodes[t.NodeID])
+	switch {
+	case slices.ContainsFunc(newer, func(o *store.Task) bool {
+		return tasklife.Started(o) && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
+	}):
+	case t.Status.State == swarm.TaskStateComplete && (tasklife.IsJob(c.service.Spec.Mode) || c.runsOnce()) && c.isCurrent(t):
+		return append(s.withdraw(newer), c.shutDown(t)) // the work is done
+	case !c.mayContinue(t):
+	case returned && t.Returned.IsZero():
+		return append(s.withdraw(newer), c.resume(s, t, d)...)
+	case returned: // newer tasks are now those of an update
+		return c.resume(s, t, d)
+	case !slices.ContainsFunc(s.wanted, func(o *store.Task) bool { return o.Standby && tasklife.Placed(o) }):
+		s.stranded = true
+		if !t.Returned.IsZero() {
+			return []*store.Task{strand(t)}
+		}
+		return nil
+	}
+	return []*store.Task{c.shutDown(t)}
+}
+
+// withdraw takes the given tasks out of the slot, and returns those that were wanted with their new desired state.
+func (s *slot) withdraw(tasks []*store.Task) (out []*store.Task) {
+	s.wanted = slices.DeleteFunc(s.wanted, func(t *store.Task) bool {
+		withdrawn := slices.Contains(tasks, t)
+		if withdrawn {
+			out = append(out, withDesiredState(t, swarm.TaskStateRemove))
+		}
+		return withdrawn
+	})
+	return out
+}
+
+// resume gives a task on a node that has returned its place in the slot back. It returns the task if it changes.
+func (c *cycle) resume(s *slot, t *store.Task, d *decision) []*store.Task {
+	s.wanted = slices.SortedFunc(slices.Values(slices.Concat(s.wanted, []*store.Task{t})), newestFirst)
+	s.running = s.running || t.Status.State == swarm.TaskStateRunning
+	next := *t
+	switch end := t.Returned.Add(returnTime); {
+	case t.Returned.IsZero():
+		next.Returned = c.now
+		d.wake(c.now.Add(returnTime))
+	case end.After(c.now):
+		d.wake(end)
+		return nil
+	default:
+		next.Stranded, next.Returned = false, time.Time{}
+	}
+	return []*store.Task{&next}
+}
+
+// stableIP reports whether a new task takes the addresses of its predecessor.
+func (c *cycle) stableIP() bool {
+	stable, _ := allocator.StableIP(c.service.Spec.Labels) // the API rejects invalid labels
+	return stable
+}

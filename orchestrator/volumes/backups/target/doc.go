@@ -1,0 +1,20 @@
+// Package target is the managers' side of the target that holds the backups of volumes.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+//	TARGET/PATH/                        a repository of restic, for one volume
+//	TARGET/_meshd/target.json           the ID of the target, and a check of its password
+//	TARGET/_meshd/backups/PATH/N-ID     one accepted backup
+//
+// Nodes never reach the target. The leader gives a node a Grant for one repository, and serves restic's REST protocol for it. The node
+// can read, and add files that are named by their hash. Its snapshots stay in the leader's memory until one is accepted, and its key
+// and its locks are never stored. The leader runs restic under such grants too, to check, prune and repair.
+//
+// Several clusters may share a target, such as one and its restored copy. Each expires only its own backups, and locks in restic's
+// format keep one from pruning while another writes.
+//
+// | goroutine            | started by | ends with           |
+// |----------------------|------------|---------------------|
+// | renewal of a lock    | Grant      | Close               |
+// | check, prune, scan   | Lead       | its work, or ctx    |
+package target

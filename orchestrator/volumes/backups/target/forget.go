@@ -1,0 +1,111 @@
+package target
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
+)
+
+// Expire removes the backups that a policy does not keep, among those of this cluster with the lineage of its newest one. It removes
+// none from a damaged repository, where an old one may be the last that works, and none while a loss waits for the user.
+// It records a failure in the summary.
+func (v *Vault) Expire(ctx context.Context, path string, keep retention.Policy) error {
+	t, err := v.current()
+	if err != nil || v.summary(path).Damaged {
+		return err
+	}
+	entries, err := v.entries(ctx, t, path)
+	shrunk, open, failure := v.shrunkMoments(ctx, t, path, entries)
+	err = cmp.Or(err, failure)
+	for _, e := range t.surplus(entries, keep, shrunk) {
+		if !open && !v.inUse(e.ID) {
+			err = cmp.Or(err, t.removeEntry(ctx, e))
+		}
+	}
+	if err != nil {
+		err = errors.Join(err, v.update(ctx, t, path, func(r *store.Repository) { r.Prune = attempt(err) }))
+	}
+	return err
+}
+
+// surplus returns the entries that expire. Those from the moments in shrunk take no place from the others.
+func (t target) surplus(entries []entry, keep retention.Policy, shrunk map[int64]bool) []entry {
+	newest, _ := Newest(t.backups(entries))
+	entries = slices.DeleteFunc(entries, func(e entry) bool { return e.damaged || e.Writer != t.writer || e.Lineage != newest.Lineage })
+	kept, whole := map[string]bool{}, slices.DeleteFunc(slices.Clone(entries), func(e entry) bool { return shrunk[e.Time.UnixNano()] })
+	for _, series := range [][]entry{entries, whole} {
+		var times []time.Time
+		for _, e := range series {
+			times = append(times, e.Time)
+		}
+		for i, keeps := range keep.Keeps(times) {
+			kept[series[i].ID] = kept[series[i].ID] || keeps
+		}
+	}
+	return slices.DeleteFunc(entries, func(e entry) bool { return kept[e.ID] })
+}
+
+// inUse reports whether a restore that has not ended needs a backup.
+func (v *Vault) inUse(id string) (used bool) {
+	v.cfg.Store.View(func(view *store.View) {
+		for _, op := range view.VolumeOps() {
+			for _, b := range op.Backups {
+				used = used || b.ID == id && op.Action == store.RestoreVolumes && !op.Ended()
+			}
+		}
+	})
+	return used
+}
+
+// removeEntry removes a backup. The entry goes first, so that all listed backups can be restored.
+func (t target) removeEntry(ctx context.Context, e entry) error {
+	if err := t.files.Remove(ctx, e.file); err != nil {
+		return err
+	}
+	return t.cleanUp(ctx, repository{path: e.Repository}.name("snapshots", e.ID))
+}
+
+// Forget removes backups of a repository by their IDs, and asks the leader to free their space. It works on any manager.
+func (v *Vault) Forget(ctx context.Context, path string, ids []string) error {
+	if i := slices.IndexFunc(ids, v.inUse); i >= 0 {
+		return rpc.Errorf(errdefs.ErrConflict, "backup %.8s is being restored", ids[i])
+	}
+	t, err := v.open(ctx)
+	if err != nil {
+		return err
+	}
+	before := v.summary(path)
+	entries, err := v.entries(ctx, t, path)
+	for _, e := range entries {
+		if err == nil && slices.Contains(ids, e.ID) {
+			err = t.removeEntry(ctx, e)
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("remove backups: %w", err)
+	}
+	return cmp.Or(err, v.askToPrune(ctx, t, before), v.summarize(ctx, t, path))
+}
+
+// askToPrune asks the leader to prune a repository. It brings back the summary if a refresh has just removed it for its empty list.
+func (v *Vault) askToPrune(ctx context.Context, t target, r store.Repository) error {
+	return v.transact(ctx, t, func(tx *store.Tx) error {
+		if old := tx.Repository(r.Path); old != nil {
+			next := *old
+			next.PruneAsked++
+			tx.Update(&next)
+		} else if r.Path != "" {
+			tx.Create(&store.Repository{Path: r.Path, Volume: r.Volume, Service: r.Service, Hostname: r.Hostname, PruneAsked: 1})
+		}
+		return nil
+	})
+}

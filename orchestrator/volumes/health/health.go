@@ -1,0 +1,143 @@
+// Package health finds the backups and the operations on volumes that need attention, for doctor, the dashboard and the metrics.
+//
+// This package is internal to meshd. Other modules should not import it.
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+)
+
+// Kind is a class of trouble. Its values are labels of a metric.
+type Kind string
+
+// The kinds.
+const (
+	BackupDamaged     Kind = "backup_damaged"
+	BackupFailed      Kind = "backup_failed"
+	BackupOverdue     Kind = "backup_overdue"
+	BackupShrunk      Kind = "backup_shrunk"
+	CheckFailed       Kind = "check_failed"
+	CheckOverdue      Kind = "check_overdue"
+	PruneFailed       Kind = "prune_failed"
+	RetentionStricter Kind = "retention_stricter"
+	MoveFailed        Kind = "move_failed"
+	OperationStuck    Kind = "operation_stuck"
+)
+
+const (
+	// maxUnchecked is how long backups may go without their daily check.
+	maxUnchecked = 3 * 24 * time.Hour
+	// An operation counts as stuck after maxStopped in a phase in which its tasks do not serve, or after maxCopying in another.
+	maxStopped, maxCopying = 5 * time.Minute, 24 * time.Hour
+	// failedMoveShown is longer than the pause before the leader tries a move again.
+	failedMoveShown = time.Hour
+)
+
+// Trouble is one problem.
+type Trouble struct {
+	Kind Kind
+	// Service is a name. It may be empty, or that of a removed service.
+	Service string
+	// Repository is the path of the backups that are affected, if any are.
+	Repository   string
+	Says, Advice string
+}
+
+// Find returns all trouble, sorted by kind.
+func Find(v *store.View, now time.Time) (out []Trouble) {
+	for _, s := range schedule.Statuses(v, now) {
+		t := Trouble{BackupFailed, s.Service, s.Repository, s.Problem(), "remove the cause; to try at once: meshctl volume backup " + s.Volume}
+		if s.Failed == "" {
+			t.Kind = BackupOverdue
+		}
+		if t.Says != "" {
+			out = append(out, t)
+		}
+	}
+	for _, r := range v.Repositories() {
+		if t := ofRepository(r, now); t.Kind != "" && schedule.HasTarget(v) {
+			out = append(out, t)
+		}
+		if t := OfLoss(v, r); t.Kind != "" {
+			out = append(out, t)
+		}
+	}
+	for _, s := range v.Services() {
+		for _, t := range schedule.Tightenings(v, s, now) {
+			out = append(out, Trouble{RetentionStricter, s.Spec.Name, t.Repository.Path, t.String(), t.Advice(v)})
+		}
+	}
+	for _, op := range v.VolumeOps() {
+		if t := ofOperation(v, op, now); t.Kind != "" {
+			out = append(out, t)
+		}
+	}
+	slices.SortStableFunc(out, func(a, b Trouble) int { return cmp.Compare(a.Kind, b.Kind) })
+	return out
+}
+
+// OfLoss returns the trouble with a volume that has shrunk, or zero if there is none. r may be nil.
+func OfLoss(v *store.View, r *store.Repository) Trouble {
+	if r == nil || r.Current().Loss.After == "" {
+		return Trouble{}
+	}
+	loss := r.Current().Loss
+	return Trouble{BackupShrunk, r.Service, r.Path, retention.DescribeLoss(r.Volume, loss) + ", so none of its backups expire",
+		fmt.Sprintf("if data is lost: meshctl volume restore --id %.8s %s; if not: meshctl volume accept --size %s", loss.Before, r.Volume, schedule.NameOf(v, r))}
+}
+
+func ofRepository(r *store.Repository, now time.Time) Trouble {
+	subject := "backups of volume " + r.Volume
+	t := Trouble{Service: r.Service, Repository: r.Path, Advice: "make sure that the leader reaches the target, then run: meshctl volume check " + r.Volume}
+	switch {
+	case r.Damaged:
+		t.Kind, t.Says = BackupDamaged, subject+" are damaged: "+r.Check.Error
+		t.Advice = fmt.Sprintf("examine the target's storage; a new backup repairs what it can: meshctl volume backup %s, then meshctl volume check %[1]s", r.Volume)
+	case r.Check.Error != "":
+		t.Kind, t.Says = CheckFailed, "the "+subject+" could not be checked: "+r.Check.Error
+	case r.Newest.ID != "" && min(now.Sub(r.Check.At), now.Sub(r.CreatedAt)) > maxUnchecked:
+		t.Kind, t.Says = CheckOverdue, "the check of the "+subject+" is overdue"
+	case r.Prune.Error != "":
+		t.Kind, t.Says = PruneFailed, "old "+subject+" could not be removed: "+r.Prune.Error
+		t.Advice = "make sure that the managers may delete files in the target, and that it has room"
+	}
+	return t
+}
+
+func ofOperation(v *store.View, op *store.VolumeOp, now time.Time) Trouble {
+	subject, age := fmt.Sprintf("the %s of volume %s", op.Action, strings.Join(op.Volumes, ", ")), now.Sub(op.Since)
+	t := Trouble{Service: op.Service}
+	switch {
+	case !op.Ended() && age > maxCopying, (op.Phase == store.OpHolding || op.Phase == store.OpStarting) && age > maxStopped:
+		t.Kind, t.Says = OperationStuck, fmt.Sprintf("%s has been in the phase %q for %.0f minutes", subject, op.Phase, age.Minutes())
+		t.Advice = "meshctl volume operations shows what it waits for; to give it up: meshctl volume cancel " + op.ID
+	case op.Action == store.MoveVolumes && op.Phase == store.OpFailed && age < failedMoveShown && stillWanted(v, op):
+		t.Kind, t.Says, t.Advice = MoveFailed, subject+" has failed: "+op.Error, "remove the cause; meshd tries again"
+	}
+	return t
+}
+
+// stillWanted reports whether the leader has started a move by itself, the volumes have yet to leave, and no later move has ended. Users see
+// the result of a move that they have asked for.
+func stillWanted(v *store.View, op *store.VolumeOp) bool {
+	n, c := v.Node(op.From), v.Volume(op.Volumes[0], op.From)
+	if op.Cause == store.ByRequest || op.Cancel != "" || n == nil || c == nil || c.Stale {
+		return false
+	}
+	if op.Cause == store.ByDrain && n.Spec.Availability != swarm.NodeAvailabilityDrain {
+		return false
+	}
+	return !slices.ContainsFunc(v.VolumeOpsOn(c.Name), func(o *store.VolumeOp) bool {
+		return o.Action == op.Action && o.From == op.From && o.Ended() && o.Since.After(op.Since)
+	})
+}
