@@ -26,7 +26,7 @@ type Entry struct {
 	Mark uint32
 	// OneWay entries match only the client's packets, so that another entry can have the responses.
 	OneWay bool
-	// Lifetime ends the entry although it is in use. Only Add reads it.
+	// Lifetime ends the entry although it is in use.
 	Lifetime time.Duration
 	// Strict says that the kernel checks TCP's windows, for which it must see both directions. Add ignores it.
 	Strict bool
@@ -127,6 +127,9 @@ func (t *Table) entryOf(f *conntrack.Flow) Entry {
 	e.Protocol, e.Phase = ipvs.Protocol(f.TupleOrig.Proto.Protocol), ipvs.Open
 	e.Client, e.To = ends(f.TupleOrig)
 	e.Backend, e.Source = ends(f.TupleReply)
+	if f.Status.FixedTimeout() {
+		e.Lifetime = time.Duration(f.Timeout+1) * time.Second // the kernel rounds down
+	}
 	short, full := t.timeouts[e.Protocol][0], t.timeouts[e.Protocol][1]
 	if f.Timeout <= short && (e.Protocol == ipvs.TCP || !f.Status.Assured()) {
 		full = short
@@ -167,9 +170,18 @@ func (t *Table) Delete(p ipvs.Protocol, from, to netip.AddrPort) error {
 // Add adds an entry unless the same one exists. It returns false if another connection has its addresses.
 func (t *Table) Add(e Entry) (bool, error) {
 	err := t.create(e)
-	if errors.Is(err, unix.EEXIST) {
-		have, _ := t.Get(e.Protocol, e.Client, e.To)
-		return have.Translation == e.Translation, nil
+	if !errors.Is(err, unix.EEXIST) {
+		return err == nil, err
+	}
+	// The entry from an earlier move may have expired just now, or be about to.
+	if have, ok := t.Get(e.Protocol, e.Client, e.To); ok {
+		if same := have.Translation == e.Translation; !same || have.Lifetime == 0 || have.Lifetime > e.Lifetime/2 {
+			return same, nil
+		}
+		return true, t.Replace(e)
+	}
+	if err = t.create(e); errors.Is(err, unix.EEXIST) {
+		return false, nil
 	}
 	return err == nil, err
 }
