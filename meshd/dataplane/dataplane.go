@@ -4,6 +4,9 @@
 //
 // Dataplane compiles each new view with meshd/plan, applies it, retries after errors, and acknowledges what the kernel holds. Liveness
 // removes unreachable nodes from service. OpenKernel and OpenResolver open the parts that fit this machine's kernel.
+//
+// A restarted daemon leaves the kernel alone until a manager has sent the state, or it would cut off everything that runs. It restores only network
+// policy and floating addresses from its own files, since containers restart and addresses move without a manager.
 package dataplane
 
 import (

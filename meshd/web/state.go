@@ -1,6 +1,8 @@
 // Package web defines the messages between meshd and its node's HTTP proxy. Both programs import it, so it depends only on the
 // standard library.
 //
+// The proxy uses Go's servers, and only certmagic of Caddy. Caddy's server costs much more, and reloads at each change of a route.
+//
 // This package is internal to meshd. Other modules should not import it.
 package web
 

@@ -9,6 +9,8 @@
 // or from the start of its term. So the clocks only have to run at about the same rate.
 //
 // The store records which task has a lease, so that the next leader knows it. Renewals are not stored.
+//
+// A node's heartbeat cannot serve as the lease. Any manager accepts it without a quorum, and it expires sooner than meshd restarts.
 package fence
 
 import (

@@ -1,5 +1,7 @@
 // Package floating is the managers' part of floating addresses. It stores what the nodes report, chooses the candidates of each
-// address, and describes its state to users. It never decides who holds an address: see package floating.
+// address, and describes its state to users. It never decides who holds an address: see overlay/floating.
+//
+// Every node reports on every address, because only the node knows whether it is on that link, or has the address already.
 //
 // This package is internal to meshd. Other modules should not import it.
 package floating

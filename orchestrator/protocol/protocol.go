@@ -9,6 +9,9 @@
 // task is drained before it stops it (POST /v1/drained). In a second stream it sends Acks with the
 // network revisions that its kernel holds (POST /v1/acks). It sends one each second, as a
 // heartbeat.
+//
+// Policies travel with the services and endpoints of a network, so a node never has an endpoint without its rules, and one acknowledgement covers
+// both. Attachments outlive their stopped container, because the engine restarts it without a manager.
 package protocol
 
 import (

@@ -41,7 +41,8 @@ type Volume struct {
 	Appeared time.Time `json:",omitzero"`
 }
 
-// Lineage identifies the data through moves and restores. A volume that starts empty has a new one.
+// Lineage identifies the data through moves and restores. A volume that starts empty has a new one, so its backups do not push
+// out those of the lost data.
 func (o *Volume) Lineage() string {
 	return cmp.Or(o.Origin, o.NodeID+"-"+strconv.FormatInt(cmp.Or(o.Appeared, o.CreatedAt).UnixMilli(), 36))
 }

@@ -10,4 +10,6 @@
 // A peer's AllowedIPs are the addresses of its containers, so that no node can send with another node's
 // addresses. They are changed one by one, because replacing the list would leave the peer without addresses
 // for a moment.
+//
+// Keys change without a common moment. Two nodes switch to the next epoch when a handshake shows that both have it.
 package wireguard

@@ -4,6 +4,9 @@
 //
 // meshctl sends the usual requests of a deploy to a draft, and then has it compared or stored (draft.go, drafts.go). Other clients
 // change the cluster request by request, and their deploys are recognized by the order of these (sessions.go).
+//
+// A draft is a copy of the store that records the transactions of the ordinary handlers. A deploy repeats them on the real store, as one batch. So
+// handlers change things only with store.Transact and member.Effect.
 package stacks
 
 import (

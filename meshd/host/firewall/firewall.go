@@ -1,6 +1,8 @@
 // Package firewall decides for which addresses the host's firewall opens the ports between nodes: for the nodes of the swarm, and for a
 // while for machines that are about to join. Package overlay adds the rules.
 //
+// The openings stand right before the firewall's default drop, so that the administrator's denials win.
+//
 // This package is internal to meshd. Other modules should not import it.
 package firewall
 

@@ -1,6 +1,8 @@
 // Package usage describes how much processor time and memory services and tasks use. Package recorder measures that on each node, and
 // package collect adds it up on a manager when a client asks.
 //
+// So it causes no raft writes and no traffic at rest. Samples are counted back from the present, so clocks need not agree.
+//
 // This package is internal to meshd. Other modules should not import it.
 package usage
 

@@ -1,6 +1,9 @@
 // Package certificates selects the certificate for each TLS connection: either one that a service supplies, or one ordered
 // through ACME. Nodes share ordered certificates and challenge responses through a common storage.
 //
+// One loop per host name decides when to order, and certmagic only carries out single orders. Its own renewals keep their backoff in one process,
+// and know a certificate only by its first name.
+//
 // This package is internal to meshd. Other modules should not import it.
 package certificates
 

@@ -5,6 +5,11 @@
 // An image is named by a reference with a digest: that of its index or manifest, or that of its configuration if the classic image store
 // has built it. The sender makes an Offer. The receiver checks it against the digest, asks for the layers that it lacks, and writes an
 // archive of its own for its engine. A sender can therefore neither change an image nor set a tag.
+//
+// Both image stores load an archive without the layers that they have. A registry on loopback would be open to local users, and would need a second
+// copy of each image. Senders read layers from containerd's files (dirs.go), because the engine's API exports only whole images. If meshd does not
+// find these files, a node with containerd's store exports too, and fetches all layers. One with the classic store then cannot pass on what it has
+// pulled.
 package transfer
 
 import (

@@ -1,6 +1,9 @@
 // Package order reads the labels that order a deploy, and decides whether a changed service has to wait (store.Hold). Package services
 // then awaits its dependencies, runs its hooks and ends the hold.
 //
+// A version that waits is stored at once, because clients expect to read back what they sent. The leader reconciles the earlier version meanwhile.
+// A hook is a task with a template of its own, so nodes run it like any other.
+//
 // This package is internal to meshd. Other modules should not import it.
 package order
 

@@ -9,4 +9,7 @@
 //
 //	export   client ◄── manager ◄── PUT over bulk ── node ◄── order of that manager
 //	import   client ──► manager ◄── GET over bulk ── node ◄── order of the leader
+//
+// So no peer can ask a node for a tar file. The manager writes the end of an export only after the node has reported success, and an import
+// requires that end.
 package archive

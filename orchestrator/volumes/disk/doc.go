@@ -15,4 +15,7 @@
 // | an order and its pulse | net/http      | its request, or when the leader stops renewing it  |
 // | watch of the reserve   | Fill, Scratch | the call                                           |
 // | renewals               | Give          | the call                                           |
+//
+// Staging is outside of the engine, which cannot rename a volume and prunes unused ones. The node remembers the volumes that have moved away
+// (guard.go), because managers forget that when an earlier state is restored.
 package disk

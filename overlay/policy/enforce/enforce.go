@@ -4,6 +4,9 @@
 //
 // A filter decides about new connections. The Enforcer handles all that outlasts a change of the rules: connections that were opened
 // before it, addresses that get another task, and containers that the managers have forgotten but that still run.
+//
+// Without a policy no connection is tracked, so the first rule comes into force in two steps. The first tracks new connections but allows them,
+// while the node finds the older ones in the containers' sockets. The second refuses.
 package enforce
 
 import (

@@ -4,6 +4,8 @@
 //
 // restic reaches the handler through a private unix socket, so it needs neither the network nor the keys of an object store. It has a low
 // priority, and dies with meshd. For a backup or a restore, it sees no files of the machine except the volume (jail.go).
+//
+// As a separate program, it costs idle nodes no memory.
 package restic
 
 import (

@@ -17,4 +17,7 @@
 // |----------------------|------------|---------------------|
 // | renewal of a lock    | Grant      | Close               |
 // | check, prune, scan   | Lead       | its work, or ctx    |
+//
+// A worker with the keys of a bucket could delete all backups. Their list is in the target and not in raft, because a restored cluster must find
+// those that are newer than its state.
 package target
