@@ -31,6 +31,7 @@ import (
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/forwarding"
+	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
@@ -46,6 +47,7 @@ import (
 	"github.com/meshd/meshd/meshd/observe/connections/survey"
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/launch"
 	"github.com/meshd/meshd/orchestrator/agent/runner"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
@@ -300,11 +302,11 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
-		calls.Handle("GET "+api.NetPath+path, d.api)
+		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
 	calls.Handle("GET "+usage.NodePath, d.recorder)
 	calls.HandleFunc("GET "+portcheck.NodePath, portcheck.ServeNode)
-	calls.Handle(api.EnginePath+"/", d.api.TaskEngine())
+	calls.Handle(nodes.EnginePath+"/", d.api.TaskEngine())
 }
 
 // serveAddresses tells a manager which floating addresses this node holds now.

@@ -9,15 +9,25 @@
 // without a route is forwarded to the engine, in a version that the engine supports.
 // Each of these packages lists the routes of its handlers:
 //
-//	cluster     services, tasks, nodes, secrets, configs, the swarm itself
+//	cluster     the swarm itself: init, join, leave, settings, keys
+//	nodes       nodes, and requests that a manager forwards to one
+//	services    services and tasks, with their logs
+//	runs        one-off tasks
+//	secrets     secrets and configs
+//	images      pushed images; pinning chooses the image for a tag
 //	stacks      drafts of deploys, and the history of stacks
 //	networks    networks of the swarm and of the engine
 //	containers  containers, also on networks of the swarm
-//	volumes     moves, backups, exports and imports of volumes
+//	volumes     lists, moves, backups, exports and imports of volumes
 //	addresses   floating addresses
 //	forwarding  connections of "meshctl forward"
 //	system      ping, version, info, events
-//	mesh        requests that Docker does not have: /mesh/..., /metrics
+//	policies    network policy, refused connections, revocations
+//	httpproxy   routes and certificates of the HTTP proxy
+//	dataplane   metrics, checks, flows, traces
+//	doctor      examinations of all nodes and of the stored state
+//	backups     backups of the swarm's state
+//	dashboard   the dashboard's files and streams
 //	engine      the proxy, and translation for engines that are older than the client
 //
 // Handlers that need the swarm's state run behind member.OnManager. It rejects their
@@ -30,7 +40,7 @@
 // |------------------------------|----------------------------|-------------------|
 // | one per request              | its response               | with the request  |
 // | system: reader of events     | one stream of the engine   | with the request  |
-// | mesh: shared requests        | one request to all nodes   | with its clients  |
+// | throttle: shared requests    | one request to all nodes   | with its clients  |
 // | stacks: timers               | a session, or a draft      | within minutes    |
 // | Serve: shutdown              | -                          | with Serve        |
 package api

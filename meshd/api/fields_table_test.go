@@ -24,7 +24,7 @@ func supportedFields() []support {
 		effective("unlock UnlockKey", "e2e.testAutolock"),
 
 		refused("swarm Name", `{"Name":"mine"}`, "must be named"),
-		effective("swarm Labels", "api/cluster.TestTaskLimit"),
+		effective("swarm Labels", "api/services.TestTaskLimit"),
 		effective("swarm.Orchestration TaskHistoryRetentionLimit", "reaper.TestHistoryLimit"),
 		warned("swarm.Raft SnapshotInterval", `{"Raft":{"SnapshotInterval":5}}`, "--snapshot-interval) has no effect"),
 		warned("swarm.Raft KeepOldSnapshots", `{"Raft":{"KeepOldSnapshots":5}}`, "--max-snapshots) has no effect"),
@@ -86,7 +86,7 @@ func supportedFields() []support {
 		effective(task+".Networks Target", "allocator.TestServicesAndTasks"),
 		effective(task+" Networks.Aliases Networks.DriverOpts LogDriver.Name LogDriver.Options", engine),
 		warned(task+".Networks DriverOpts", inTask(`"Networks":[{"Target":"net","DriverOpts":{"a":"b"}}]`), "endpoint option"),
-		effective(task+" ForceUpdate", "api/cluster.TestServiceUpdate"),
+		effective(task+" ForceUpdate", "api/services.TestServiceUpdate"),
 		effective("service.Mode Replicated.Replicas", "services.TestScaleReplicatedService"),
 		effective("service.Mode Global", "services.TestGlobalServiceRunsOnAllMatchingNodes"),
 		effective("service.Mode.ReplicatedJob MaxConcurrent TotalCompletions", "services.TestReplicatedJobLimitsConcurrency"),

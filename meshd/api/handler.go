@@ -11,7 +11,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
-	"github.com/meshd/meshd/meshd/api/mesh"
+	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
@@ -78,7 +78,7 @@ func cleanPath(r *http.Request) *http.Request {
 // TaskEngine returns a handler for requests of managers to this node's engine. It accepts
 // only requests that run commands in containers of tasks, or inspect or remove a volume.
 func (s *Server) TaskEngine() http.Handler {
-	return http.StripPrefix(mesh.EnginePath, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return http.StripPrefix(nodes.EnginePath, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.serve(w, r, func(w http.ResponseWriter, r *http.Request) {
 			if err := s.engine.CheckTaskRequest(r); err != nil {
 				s.replyError(w, r, err)
@@ -119,7 +119,7 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	r.URL = &url.URL{Path: rest, RawQuery: r.URL.RawQuery}
-	if !versioned && mesh.ForNode(rest) {
+	if !versioned && nodes.ForNode(rest) {
 		return s.forwardToNode(w, r)
 	}
 	return s.stacks.Serve(w, r, connOf(r))

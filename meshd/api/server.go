@@ -13,24 +13,33 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/audit"
+	"github.com/meshd/meshd/meshd/api/backups"
 	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/containers"
+	"github.com/meshd/meshd/meshd/api/dashboard"
+	"github.com/meshd/meshd/meshd/api/dataplane"
+	"github.com/meshd/meshd/meshd/api/doctor"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/forwarding"
+	"github.com/meshd/meshd/meshd/api/httpproxy"
 	"github.com/meshd/meshd/meshd/api/images"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/api/mesh"
 	"github.com/meshd/meshd/meshd/api/networks"
+	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/api/pinning"
+	"github.com/meshd/meshd/meshd/api/policies"
 	"github.com/meshd/meshd/meshd/api/runs"
+	"github.com/meshd/meshd/meshd/api/secrets"
+	"github.com/meshd/meshd/meshd/api/services"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/stacks"
 	"github.com/meshd/meshd/meshd/api/system"
+	"github.com/meshd/meshd/meshd/api/throttle"
 	"github.com/meshd/meshd/meshd/api/volumes"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
@@ -68,11 +77,11 @@ type Config struct {
 	// checks certificates.
 	Trusts func([]*x509.Certificate) error
 	// Observer handles /metrics and /mesh/net. If it is nil, these requests fail.
-	Observer Observer
+	Observer dataplane.Observer
 	// Record has the connections that policy has refused or audited. If it is nil, requests for them fail.
 	Record *connections.Recorder
 	// Examiner handles /mesh/doctor. If it is nil, these requests fail.
-	Examiner Examiner
+	Examiner doctor.Examiner
 	// HTTPStatus returns what this node serves by host name, or only the route that a URL takes. If it is nil, these requests fail.
 	HTTPStatus func(context.Context, *url.URL) (web.Status, error)
 	// HTTPCommand runs a command that changes certificates. If it is nil, these requests fail.
@@ -90,7 +99,7 @@ type Config struct {
 	// View returns what this node knows of the swarm, also as a worker. It may be nil.
 	View func() agent.View
 	// TryContainer tests the network from inside a container on this node. It may be nil.
-	TryContainer func(context.Context) ([]doctor.Finding, error)
+	TryContainer func(context.Context) ([]report.Finding, error)
 	// AllowNodes opens this node's firewall for machines that are about to join.
 	AllowNodes func([]netip.Addr) error
 	Logger     *slog.Logger
@@ -132,7 +141,7 @@ func New(c Config) *Server {
 	e.Custodian = c.Custodian
 	s := &Server{
 		engine: e, version: c.Version, log: c.Logger, bodyTimeout: wire.BodyTimeout, anyOrigin: c.AnyOrigin, trusts: c.Trusts, trustInterval: trustInterval,
-		forwardToNode: member.Streaming(c.Node, mesh.ForwardToNode),
+		forwardToNode: member.Streaming(c.Node, nodes.Forward),
 	}
 	if c.Audit != nil {
 		s.audit = audit.New(c.Audit, c.Logger)
@@ -142,10 +151,15 @@ func New(c Config) *Server {
 	pins := pinning.New(c.Node, e, c.Logger)
 	pins.Credentials = c.Credentials
 	s.stacks = stacks.New(stacks.Config{Node: c.Node, Ports: ports, Route: s.route, Log: c.Logger})
+	proxy := httpproxy.Handlers{Node: c.Node, HTTPStatus: c.HTTPStatus, HTTPCommand: c.HTTPCommand}
+	queue := throttle.NewQueue()
 	s.routes = slices.Concat(
 		s.stacks.Routes(),
 		system.New(system.Config{Node: c.Node, Engine: e, Version: c.Version}).Routes(),
-		cluster.New(cluster.Config{Node: c.Node, Engine: e, Images: pins, Ports: ports}).Routes(),
+		(&cluster.Handlers{Node: c.Node}).Routes(),
+		(&nodes.Handlers{Node: c.Node, AllowNodes: c.AllowNodes}).Routes(),
+		(&services.Handlers{Node: c.Node, Engine: e, Images: pins, Ports: ports, Queue: queue}).Routes(),
+		secrets.Routes(c.Node),
 		networks.New(networks.Config{
 			Node: c.Node, Engine: e, HostRoutes: c.HostRoutes, MeshSubnet: c.MeshSubnet, Published: ch.Published, View: c.View, Ports: ports, Log: c.Logger,
 		}).Routes(),
@@ -157,10 +171,12 @@ func New(c Config) *Server {
 		addresses.Routes(c.Node),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
-		mesh.New(mesh.Config{
-			Node: c.Node, Observer: c.Observer, Examiner: c.Examiner, TryContainer: c.TryContainer, Ports: ports, HTTPStatus: c.HTTPStatus, AllowNodes: c.AllowNodes,
-			HTTPCommand: c.HTTPCommand, VolumeSizes: e.VolumeSizes, Record: c.Record, Version: c.Version,
-		}).Routes(),
+		(&dataplane.Handlers{Node: c.Node, Observer: c.Observer}).Routes(),
+		(&doctor.Handlers{Node: c.Node, Examiner: c.Examiner, TryContainer: c.TryContainer, Proxy: proxy, Ports: ports}).Routes(),
+		(&policies.Handlers{Node: c.Node, Record: c.Record, Queue: queue}).Routes(),
+		(&backups.Handlers{Node: c.Node, Version: c.Version}).Routes(),
+		proxy.Routes(),
+		dashboard.New(c.Node, c.Version, proxy.Status).Routes(),
 	)
 	return s
 }

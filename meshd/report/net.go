@@ -82,3 +82,7 @@ type Step struct {
 	// Unseen is true if the trace cannot judge this step. OK is then true as well.
 	Unseen bool `json:",omitempty"`
 }
+
+// NetPath is the path prefix of reports about a node's data plane. A node serves them on its socket and, for managers,
+// through its tunnel.
+const NetPath = "/mesh/net/"

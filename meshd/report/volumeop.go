@@ -1,6 +1,10 @@
 package report
 
-import "time"
+import (
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+)
 
 // VolumeOpsPath lists the operations on volumes. Below it, an ID or the name of a volume selects one.
 const VolumeOpsPath = "/mesh/volume-operations"
@@ -74,4 +78,11 @@ type Remnant struct {
 	Kind, Name, Reason string
 	// Leaving is set if it goes without the user's help. Spare is set if no replica of a service needs it.
 	Leaving, Spare bool
+}
+
+// VolumeAdoption says where the data of a service is that is about to be created.
+type VolumeAdoption struct {
+	Spec swarm.ServiceSpec
+	// Nodes has the ID of a node for each slot.
+	Nodes map[int]string
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-// The tests of meshd/api/cluster check the errors, with their statuses.
+// The tests of meshd/api/services check the errors, with their statuses.
 func TestVersionsAndCredentials(t *testing.T) {
 	image := func(name string) swarm.ServiceSpec {
 		return swarm.ServiceSpec{Annotations: swarm.Annotations{Name: "web"}, TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: name}}}

@@ -17,8 +17,8 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
-	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Options contains the flags of import.
@@ -174,6 +174,6 @@ func showPlan(out io.Writer, p Plan) error {
 // adoptVolumes returns a function that tells the cluster which node has the data of each slot of a service.
 func adoptVolumes(to meshapi.Dialer) func(context.Context, swarm.ServiceSpec, map[int]string) error {
 	return func(ctx context.Context, spec swarm.ServiceSpec, nodes map[int]string) error {
-		return meshapi.New(to).Post(ctx, "/mesh/volumes/adopt", api.VolumeAdoption{Spec: spec, Nodes: nodes}, nil)
+		return meshapi.New(to).Post(ctx, "/mesh/volumes/adopt", report.VolumeAdoption{Spec: spec, Nodes: nodes}, nil)
 	}
 }

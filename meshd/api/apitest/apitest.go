@@ -169,17 +169,17 @@ func SortedWords(s string) []string {
 // fakeObserver returns results that contain its arguments.
 type fakeObserver struct{}
 
-// Metrics implements api.Observer.
+// Metrics implements dataplane.Observer.
 func (fakeObserver) Metrics() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "meshd_up 1\n") })
 }
 
-// Check implements api.Observer.
+// Check implements dataplane.Observer.
 func (fakeObserver) Check(context.Context) (observe.Report, error) {
 	return observe.Report{Node: "node1id", Differences: []observe.Difference{{What: "route"}}}, nil
 }
 
-// Flows implements api.Observer.
+// Flows implements dataplane.Observer.
 func (fakeObserver) Flows(_ context.Context, service string, all bool) ([]observe.Flow, error) {
 	if all {
 		service += " and closed ones"
@@ -187,12 +187,12 @@ func (fakeObserver) Flows(_ context.Context, service string, all bool) ([]observ
 	return []observe.Flow{{Service: service}}, nil
 }
 
-// Activity implements api.Observer.
+// Activity implements dataplane.Observer.
 func (fakeObserver) Activity(context.Context) (observe.Activity, error) {
 	return observe.Activity{Load: observe.Load{Load1: 1.5}}, nil
 }
 
-// Trace implements api.Observer.
+// Trace implements dataplane.Observer.
 func (fakeObserver) Trace(_ context.Context, from, to string) (observe.Trace, error) {
 	if from == "nobody" {
 		return observe.Trace{}, rpc.Errorf(errdefs.ErrNotFound, "no container nobody")

@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/engine/enginetest"
-	"github.com/meshd/meshd/meshd/api/mesh"
+	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/orchestrator/limits"
 )
 
@@ -132,7 +132,7 @@ func TestTunnelRequestsAreAudited(t *testing.T) {
 		{"/containers/task/exec", http.StatusNotFound}, // from the fake engine
 	} {
 		w := httptest.NewRecorder()
-		tasks.ServeHTTP(w, httptest.NewRequest(http.MethodPost, mesh.EnginePath+c.path, strings.NewReader("{}")))
+		tasks.ServeHTTP(w, httptest.NewRequest(http.MethodPost, nodes.EnginePath+c.path, strings.NewReader("{}")))
 		var got audit.Entry
 		if err := json.Unmarshal([]byte(log.take()), &got); err != nil {
 			t.Fatalf("%s: no line in the audit log: %v", c.path, err)

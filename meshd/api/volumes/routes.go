@@ -1,4 +1,4 @@
-// Package volumes handles requests that move, back up, restore, export and import volumes.
+// Package volumes handles requests that list, release, move, back up, restore, export and import volumes.
 //
 // This package is internal to meshd. Other modules should not import it.
 package volumes
@@ -42,5 +42,9 @@ func (h Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, report.VolumeBackupsPath, member.Streaming(h.Node, listBackups)),
 		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/backup", member.Streaming(h.Node, backUp)),
 		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/restore", member.Streaming(h.Node, restore)),
+		wire.NewRoute(http.MethodGet, "/mesh/volumes", member.OnManager(h.Node, listVolumes)),
+		wire.NewRoute(http.MethodGet, report.NetPath+"volumes", h.volumeSizes),
+		wire.NewRoute(http.MethodPost, "/mesh/volumes/adopt", member.OnManager(h.Node, adoptVolumes)),
+		wire.NewRoute(http.MethodPost, "/mesh/volumes/*/release", member.OnManager(h.Node, releaseVolume)),
 	}
 }

@@ -50,7 +50,7 @@ type Config struct {
 	Logger    *slog.Logger
 }
 
-// Examiner runs the self-tests of this node. It implements api.Examiner.
+// Examiner runs the self-tests of this node. It implements the API's Examiner.
 type Examiner struct {
 	cfg Config
 	log *slog.Logger
@@ -68,7 +68,7 @@ func New(ctx context.Context, cfg Config) *Examiner {
 // dataTimeout keeps an engine that hangs from delaying the other findings.
 const dataTimeout = 5 * time.Second
 
-// Examine implements api.Examiner.
+// Examine implements the API's Examiner.
 func (e *Examiner) Examine(ctx context.Context) doctor.Report {
 	r := doctor.Report{RealPath: true}
 	r.Hostname, _ = os.Hostname()

@@ -1,0 +1,170 @@
+// Package dashboard serves the dashboard's files and its streams of events.
+//
+// This package is internal to meshd. Other modules should not import it.
+package dashboard
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/throttle"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/dashboard"
+	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Handlers handles the requests of the dashboard's page.
+type Handlers struct {
+	Node member.Node
+	// pageFiles returns the dashboard's files. The first call compresses them.
+	pageFiles func() (dashboard.Files, error)
+	live      dashboard.Live
+	// activity is collected once for all dashboards that show it. streams limits them, and those that follow the state.
+	activity throttle.Shared[dashboard.Activity]
+	meter    dashboard.Meter
+	streams  *semaphore.Weighted
+}
+
+// New returns the handlers. version is that of meshd, and proxy returns the status of this node's HTTP proxy.
+func New(n member.Node, version string, proxy func(context.Context) (web.Status, error)) *Handlers {
+	return &Handlers{
+		Node: n, pageFiles: sync.OnceValues(dashboard.PageFiles), live: dashboard.Live{Version: version, HTTP: proxy}, streams: semaphore.NewWeighted(maxStreams),
+	}
+}
+
+// Routes returns the routes of all handlers.
+func (h *Handlers) Routes() []wire.Route {
+	return []wire.Route{
+		wire.NewRoute(http.MethodGet, dashboardPath+"/live", member.Unsynced(h.Node, h.limited(h.dashboardLive))),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/activity", member.Unsynced(h.Node, h.limited(h.dashboardActivity))),
+		wire.NewRoute(http.MethodGet, dashboardPath, h.dashboardFile),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/**", h.dashboardFile),
+	}
+}
+
+// dashboardPath is the path of the dashboard's page. Its files are below it.
+const dashboardPath = "/mesh/dashboard"
+
+func (h *Handlers) dashboardFile(w http.ResponseWriter, r *http.Request) error {
+	files, err := h.pageFiles()
+	if err != nil {
+		return err
+	}
+	if !files.Serve(w, r, r.PathValue("id")) {
+		return fault.New(http.StatusNotFound, "page not found")
+	}
+	return nil
+}
+
+// maxStreams is the number of streams that dashboards read from a manager at the same time. Each page reads two or three.
+const maxStreams = 256
+
+// limited refuses further streams beyond maxStreams.
+func (h *Handlers) limited(handler member.ManagerHandler) member.ManagerHandler {
+	return func(w http.ResponseWriter, r *http.Request, c member.Control) error {
+		if !h.streams.TryAcquire(1) {
+			return fault.New(http.StatusServiceUnavailable, "too many dashboards are open at this manager: close some, or use another manager")
+		}
+		defer h.streams.Release(1)
+		return handler(w, r, c)
+	}
+}
+
+// isCurrent reports whether this node still has the control plane c. It loses it when it leaves the swarm or becomes a worker.
+func (h *Handlers) isCurrent(c member.Control) bool {
+	now, manager := h.Node.Manager()
+	return manager && now == c
+}
+
+// dashboardLive sends the cluster's state, and then what changes, until the client disconnects. With the parameter service or node, it sends
+// the tasks there.
+func (h *Handlers) dashboardLive(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	topic, err := topicOf(r, c.Store())
+	if err != nil {
+		return err
+	}
+	stream := h.live.Follow(c, topic)
+	defer stream.Close()
+	out := newEventStream(w, r)
+	defer out.close()
+	for h.isCurrent(c) && r.Context().Err() == nil {
+		changes, err := nextWithin(r.Context(), pingInterval, stream.Next)
+		changes.Time = time.Now().UnixMilli()
+		switch {
+		case err != nil:
+			err = out.ping()
+		case changes.All:
+			err = out.send("state", changes)
+		default:
+			err = out.send("change", changes)
+		}
+		if err != nil {
+			return nil // the client has disconnected
+		}
+	}
+	return nil
+}
+
+// dashboardActivity sends how busy the nodes are and who connects to which service, every few seconds until the client disconnects.
+func (h *Handlers) dashboardActivity(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	out := newEventStream(w, r)
+	defer out.close()
+	if out.ping() != nil { // the client gets the header at once
+		return nil
+	}
+	for h.isCurrent(c) {
+		activity, err := h.activity.Do(r.Context(), func(ctx context.Context) (dashboard.Activity, error) {
+			return h.meter.Next(ctx, c.Store(), func(ctx context.Context, n *store.Node) (a observe.Activity, err error) {
+				err = member.GetReport(ctx, c, n, "activity", activityTimeout, &a)
+				return a, err
+			})
+		})
+		if err != nil || out.send("activity", activity) != nil {
+			return nil // the client has disconnected
+		}
+	}
+	return nil
+}
+
+// activityTimeout limits how long a manager waits for what a node is busy with.
+const activityTimeout = 4 * time.Second
+
+// topicOf returns the topic that a client asks for, by the name or ID of a service or a node.
+func topicOf(r *http.Request, from *store.Store) (t dashboard.Topic, err error) {
+	service, node := r.URL.Query().Get("service"), r.URL.Query().Get("node")
+	err = lookup.View(from, func(v *store.View) error {
+		if service != "" {
+			s, err := lookup.Service(v, service)
+			if err != nil {
+				return err
+			}
+			t.Service = s.ID
+			return nil
+		}
+		if node != "" {
+			n, err := lookup.Node(v, node)
+			if err != nil {
+				return err
+			}
+			t.Node = n.ID
+		}
+		return nil
+	})
+	return t, err
+}
+
+// nextWithin calls next with a time limit.
+func nextWithin[T any](ctx context.Context, limit time.Duration, next func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return next(ctx)
+}

@@ -1,0 +1,121 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+const (
+	// paramTryAll is the query parameter that starts a container on every node.
+	paramTryAll = "try-all"
+	// defaultTrials is the maximum number of nodes that start a container without paramTryAll. Each container needs an
+	// address and five entries in the raft log.
+	defaultTrials = 10
+	// parallelTrials is the maximum number of nodes that start a container at the same time.
+	parallelTrials = 16
+	// trialTimeout limits how long a manager waits for one node.
+	trialTimeout = 30 * time.Second
+)
+
+// trySelf tests the network from inside a container on this node.
+func (h *Handlers) trySelf(w http.ResponseWriter, r *http.Request) error {
+	if h.TryContainer == nil {
+		return fault.New(http.StatusNotImplemented, "this daemon does not support tests with a container")
+	}
+	found, err := h.TryContainer(r.Context())
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusOK, found)
+	return nil
+}
+
+// examineWithContainer examines this node and, if it is in a swarm, tests the network from inside a container.
+func (h *Handlers) examineWithContainer(ctx context.Context) doctor.Report {
+	container := make(chan []doctor.Finding, 1)
+	go func() {
+		var found []doctor.Finding
+		if h.TryContainer != nil && h.Node.Status().State == swarm.LocalNodeStateActive {
+			found, _ = h.TryContainer(ctx) // fails if the node has just left the swarm or the request has ended
+		}
+		container <- found
+	}()
+	report := h.Examiner.Examine(ctx)
+	report.Findings = append(report.Findings, <-container...)
+	return report
+}
+
+// trials contains the findings of containers on some nodes.
+type trials struct {
+	found map[int][]doctor.Finding // by the node's index in the list of nodes
+	nodes int                      // length of the list of nodes
+}
+
+// tryNodes tests the network from inside a container on all nodes, or on random nodes that include self.
+func tryNodes(ctx context.Context, c member.Control, nodes []*store.Node, self string, all bool) trials {
+	order := rand.Perm(len(nodes))
+	if !all && len(order) > defaultTrials {
+		for i, at := range order {
+			if nodes[at].ID == self {
+				order[0], order[i] = order[i], order[0]
+			}
+		}
+		order = order[:defaultTrials]
+	}
+	found := make([][]doctor.Finding, len(order))
+	var g errgroup.Group
+	g.SetLimit(parallelTrials)
+	for i, at := range order {
+		g.Go(func() error {
+			if nodes[at].Status.State == swarm.NodeStateDown {
+				return nil // the node's report already contains this
+			}
+			err := member.GetReport(ctx, c, nodes[at], "try", trialTimeout, &found[i])
+			if err != nil {
+				found[i] = []doctor.Finding{{
+					Check: "containers", Level: doctor.Unseen, Says: fmt.Sprintf("skipped the DNS, egress and published-port checks: %v", err),
+					Advice: "see journalctl -u meshd there; a meshd of an older version cannot try them",
+				}}
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // the findings contain the errors
+	out := trials{map[int][]doctor.Finding{}, len(nodes)}
+	for i, at := range order {
+		out.found[at] = found[i]
+	}
+	return out
+}
+
+// addTo adds the findings to the nodes' reports.
+func (t trials) addTo(reports []doctor.Report) {
+	for i, found := range t.found {
+		if reports[i].Error == "" {
+			reports[i].Findings = append(reports[i].Findings, found...)
+		}
+	}
+}
+
+// summary returns a finding with the number of tested nodes, or nil if all nodes were tested.
+func (t trials) summary() []doctor.Finding {
+	if len(t.found) == t.nodes {
+		return nil
+	}
+	return []doctor.Finding{{
+		Check: "containers", Level: doctor.OK, Says: fmt.Sprintf("%d of %d nodes tested DNS, egress and published ports from a container", len(t.found), t.nodes),
+		Advice: "meshctl doctor --try-all has all of them do so",
+	}}
+}

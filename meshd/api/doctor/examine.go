@@ -1,0 +1,168 @@
+// Package doctor handles the requests of "meshctl doctor". It has each node examine itself, and adds findings about the stored state.
+//
+// This package is internal to meshd. Other modules should not import it.
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/meshd/api/addresses"
+	"github.com/meshd/meshd/meshd/api/cluster"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/httpproxy"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/throttle"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/host/ports"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Examiner examines this machine and its connections to other nodes.
+type Examiner interface {
+	Examine(ctx context.Context) doctor.Report
+}
+
+// Handlers handles the requests for examinations. api.Config describes the fields.
+type Handlers struct {
+	Node         member.Node
+	Examiner     Examiner
+	TryContainer func(context.Context) ([]doctor.Finding, error)
+	Proxy        httpproxy.Handlers
+	Ports        spec.NodePorts
+	// Concurrent requests share the results of these. fullExaminations start a container on every node.
+	examinations, fullExaminations throttle.Shared[doctor.Reports]
+}
+
+// Routes returns the routes of all handlers.
+func (h *Handlers) Routes() []wire.Route {
+	return []wire.Route{
+		wire.NewRoute(http.MethodGet, "/mesh/doctor", h.examineAll),
+		wire.NewRoute(http.MethodGet, report.NetPath+"doctor", h.examineSelf),
+		wire.NewRoute(http.MethodGet, report.NetPath+"try", h.trySelf),
+	}
+}
+
+const (
+	// examineTimeout limits how long a manager waits for the examination of one node.
+	examineTimeout = 30 * time.Second
+	// maxExaminations is the number of attempts before a connection between nodes counts as blocked. A node that starts its
+	// examination late misses the packets of the others.
+	maxExaminations = 3
+)
+
+// examineSelf examines this node only.
+func (h *Handlers) examineSelf(w http.ResponseWriter, r *http.Request) error {
+	if h.Examiner == nil {
+		return fault.New(http.StatusNotImplemented, "this daemon does not support examinations")
+	}
+	wire.Reply(w, http.StatusOK, h.Examiner.Examine(r.Context()))
+	return nil
+}
+
+// examineAll examines all nodes if this node is a manager, and otherwise only this node. Concurrent requests share the result.
+func (h *Handlers) examineAll(w http.ResponseWriter, r *http.Request) error {
+	c, manager := h.Node.Manager()
+	if !manager && h.Examiner == nil {
+		return h.examineSelf(w, r)
+	}
+	all := wire.IsSet(r, paramTryAll)
+	shared := &h.examinations
+	if all {
+		shared = &h.fullExaminations
+	}
+	reports, err := shared.Do(r.Context(), func(ctx context.Context) (doctor.Reports, error) {
+		if !manager {
+			report := h.examineWithContainer(ctx)
+			return doctor.Reports{Reports: []doctor.Report{report}, Cluster: append(h.membershipFindings(report), h.httpsFindings(ctx)...)}, nil
+		}
+		return h.examineCluster(ctx, c, all), nil
+	})
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusOK, reports)
+	return nil
+}
+
+// examineCluster examines all nodes and evaluates their reports together. tryAll tells whether every node starts a
+// container, or only some.
+func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll bool) doctor.Reports {
+	var (
+		nodes                    []*store.Node
+		dataPathPort, gossipPort uint16
+	)
+	c.Store().View(func(v *store.View) {
+		nodes, gossipPort = slices.Clone(v.Nodes()), h.Ports.In(v).Gossip
+		if stored := v.Cluster(); stored != nil {
+			dataPathPort = uint16(stored.DataPathPort)
+		}
+	})
+	slices.SortFunc(nodes, func(a, b *store.Node) int { return cmp.Compare(a.Hostname(), b.Hostname()) })
+	containerTrials := make(chan trials, 1)
+	go func() { containerTrials <- tryNodes(ctx, c, nodes, h.Node.Status().NodeID, tryAll) }()
+	reports, skews := examineNodes(ctx, c, nodes)
+	evaluate := func() []doctor.Finding {
+		return doctor.Judge(reports, cmp.Or(dataPathPort, ports.Default().DataPath), gossipPort)
+	}
+	connections := evaluate()
+	for range maxExaminations - 1 {
+		if !slices.ContainsFunc(connections, func(f doctor.Finding) bool { return f.Level == doctor.Problem }) {
+			break
+		}
+		again, _ := examineNodes(ctx, c, nodes)
+		doctor.MergeReports(reports, again)
+		connections = evaluate()
+	}
+	for i := range reports {
+		if reports[i].Error == "" && reports[i].Node != h.Node.Status().NodeID {
+			reports[i].Findings = append(reports[i].Findings, skews[i])
+		}
+	}
+	containers := <-containerTrials
+	containers.addTo(reports)
+	return doctor.Reports{Reports: reports, Cluster: slices.Concat(
+		[]doctor.Finding{quorum(ctx, c, nodes), doctor.ClusterLevel(cluster.Level(c))}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), volumeHealthFindings(c),
+		volumeFindings(c), imageFindings(c), deployFindings(c), renameFindings(c), labelFindings(c), policyFindings(ctx, c), addresses.Findings(ctx, c),
+		taskFindings(c), visitorFindings(ctx, c), accessFindings(ctx, c), h.httpsFindings(ctx), connections, containers.summary(),
+	)}
+}
+
+// maxFullReports is the maximum number of nodes for which reports also contain working connections.
+const maxFullReports = 100
+
+// examineNodes examines all nodes at the same time, because they send each other packets. It also returns a finding about
+// each node's clock.
+func examineNodes(ctx context.Context, c member.Control, nodes []*store.Node) ([]doctor.Report, []doctor.Finding) {
+	reports, skews := make([]doctor.Report, len(nodes)), make([]doctor.Finding, len(nodes))
+	var g errgroup.Group
+	for i, n := range nodes {
+		g.Go(func() error {
+			// Without a leader the stored state is stale, so nodes that are down are asked too.
+			err := member.GetReport(ctx, c, n, "doctor", examineTimeout, &reports[i])
+			if err != nil && n.Status.State == swarm.NodeStateDown {
+				err = member.ErrDown
+			}
+			if err != nil {
+				reports[i] = doctor.Report{Error: err.Error()}
+			}
+			skews[i] = doctor.Skew(reports[i], time.Now())
+			reports[i].Node, reports[i].Hostname = n.ID, n.Hostname()
+			if len(nodes) > maxFullReports {
+				reports[i].Trim()
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // the reports contain the errors
+	return reports, skews
+}

@@ -1,0 +1,55 @@
+package policies
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/meshd/meshd/meshd/api/dataplane"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/observe/connections/survey"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// netDenials returns the connections that policy does not allow, on a manager those of all nodes.
+func (h *Handlers) netDenials(w http.ResponseWriter, r *http.Request) error {
+	if h.Record == nil {
+		return dataplane.ErrNoObserver
+	}
+	service := r.URL.Query().Get("service")
+	c, manager := h.Node.Manager()
+	if !manager {
+		wire.Reply(w, http.StatusOK, survey.DeniedHere(h.Record.Denied(service)))
+		return nil
+	}
+	if service != "" {
+		var s *store.Service
+		if err := lookup.View(c.Store(), func(v *store.View) (err error) { s, err = lookup.Service(v, service); return err }); err != nil {
+			return err
+		}
+		service = s.Spec.Name
+	}
+	return h.Queue.Reply(w, r, func() (any, error) { return survey.Denied(r.Context(), c, service), nil })
+}
+
+// suggestPolicy returns the labels that allow what a stack has done in audit mode.
+func (h *Handlers) suggestPolicy(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	if h.Record == nil {
+		return dataplane.ErrNoObserver
+	}
+	stack := r.URL.Query().Get("stack")
+	if stack == "" {
+		return fault.Invalid("the query parameter stack is required")
+	}
+	var since time.Time
+	if text := r.URL.Query().Get("since"); text != "" {
+		age, err := time.ParseDuration(text)
+		if err != nil || age <= 0 {
+			return fault.Invalid("invalid value %q for since: use a duration such as 30m or 48h", text)
+		}
+		since = time.Now().UTC().Add(-age)
+	}
+	return h.Queue.Reply(w, r, func() (any, error) { return survey.Suggest(r.Context(), c, h.Record, stack, since) })
+}

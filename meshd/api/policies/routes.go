@@ -1,0 +1,34 @@
+// Package policies handles requests about network policy, and about changes that take access away.
+//
+// This package is internal to meshd. Other modules should not import it.
+package policies
+
+import (
+	"net/http"
+
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/throttle"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/report"
+)
+
+// Handlers handles the requests about policy. api.Config describes the fields.
+type Handlers struct {
+	Node   member.Node
+	Record *connections.Recorder
+	Queue  throttle.Queue
+}
+
+// Routes returns the routes of all handlers.
+func (h *Handlers) Routes() []wire.Route {
+	return []wire.Route{
+		wire.NewRoute(http.MethodGet, report.PolicyPath, member.OnManager(h.Node, listPolicy)),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, setDefault(setStackDefault))),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault))),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, restrict)),
+		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy)),
+		wire.NewRoute(http.MethodGet, report.NetPath+"denials", h.netDenials),
+		wire.NewRoute(http.MethodGet, report.RevocationsPath, member.OnManager(h.Node, listRevocations)),
+	}
+}

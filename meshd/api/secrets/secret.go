@@ -1,0 +1,271 @@
+// Package secrets handles requests for secrets and configs.
+//
+// This package is internal to meshd. Other modules should not import it.
+package secrets
+
+import (
+	"cmp"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Routes returns the routes of all handlers.
+func Routes(n member.Node) (table []wire.Route) {
+	get, post, del := http.MethodGet, http.MethodPost, http.MethodDelete
+	m := func(f member.ManagerHandler) wire.Handler { return member.OnManager(n, f) }
+	for _, d := range []payloadHandlers{secretHandlers(), configHandlers()} {
+		base := "/" + d.kind + "s"
+		table = append(table,
+			wire.NewRoute(get, base, m(d.list)), wire.NewRoute(post, base+"/create", m(d.create)),
+			wire.NewRoute(get, base+"/*", m(d.inspect)), wire.NewRoute(del, base+"/*", m(d.remove)), wire.NewRoute(post, base+"/*/update", m(d.update)),
+			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData)))
+	}
+	return table
+}
+
+// payload is a secret or a config. SecretSpec has all fields of ConfigSpec.
+type payload struct {
+	object store.Object
+	id     string
+	meta   swarm.Meta
+	spec   swarm.SecretSpec
+}
+
+// payloadHandlers handles requests for secrets or for configs. The two kinds differ only in the fields below.
+type payloadHandlers struct {
+	kind string
+	// maxSize is the maximum size of an object's data in bytes, maxCount the maximum number of objects.
+	maxSize, maxCount int
+
+	all func(*store.View) []payload
+	// object returns the store's object for a payload.
+	object func(payload) store.Object
+	// view returns a payload in Docker's format, without the data of secrets.
+	view func(payload) any
+	// refs returns the IDs of the payloads that a container uses.
+	refs func(*swarm.ContainerSpec) []string
+}
+
+func secretHandlers() payloadHandlers {
+	return payloadHandlers{
+		kind: "secret", maxSize: limits.Secret, maxCount: limits.Secrets,
+		all: func(v *store.View) (out []payload) {
+			for _, o := range v.Secrets() {
+				out = append(out, payload{o, o.ID, o.Meta, o.Spec})
+			}
+			return out
+		},
+		object: func(p payload) store.Object {
+			return &store.Secret{Secret: swarm.Secret{ID: p.id, Meta: p.meta, Spec: p.spec}}
+		},
+		view: func(p payload) any {
+			p.spec.Data = nil
+			return swarm.Secret{ID: p.id, Meta: p.meta, Spec: p.spec}
+		},
+		refs: func(c *swarm.ContainerSpec) (out []string) {
+			for _, ref := range c.Secrets {
+				out = append(out, ref.SecretID)
+			}
+			return out
+		},
+	}
+}
+
+func configHandlers() payloadHandlers {
+	spec := func(s swarm.SecretSpec) swarm.ConfigSpec {
+		return swarm.ConfigSpec{Annotations: s.Annotations, Data: s.Data, Templating: s.Templating}
+	}
+	return payloadHandlers{
+		kind: "config", maxSize: limits.Config, maxCount: limits.Configs,
+		all: func(v *store.View) (out []payload) {
+			for _, o := range v.Configs() {
+				s := swarm.SecretSpec{Annotations: o.Spec.Annotations, Data: o.Spec.Data, Templating: o.Spec.Templating}
+				out = append(out, payload{o, o.ID, o.Meta, s})
+			}
+			return out
+		},
+		object: func(p payload) store.Object {
+			return &store.Config{Config: swarm.Config{ID: p.id, Meta: p.meta, Spec: spec(p.spec)}}
+		},
+		view: func(p payload) any { return swarm.Config{ID: p.id, Meta: p.meta, Spec: spec(p.spec)} },
+		refs: func(c *swarm.ContainerSpec) (out []string) {
+			for _, ref := range c.Configs {
+				out = append(out, ref.ConfigID)
+			}
+			return out
+		},
+	}
+}
+
+func (h payloadHandlers) find(v *store.View, ref string) (payload, error) {
+	all := h.all(v)
+	objects := make([]store.Object, len(all))
+	names := make(map[string]string, len(all))
+	for i, p := range all {
+		objects[i], names[p.id] = p.object, p.spec.Name
+	}
+	o, err := lookup.Find(h.kind, ref, objects, func(o store.Object) string { return names[o.Key()] })
+	if err != nil {
+		return payload{}, err
+	}
+	return all[slices.Index(objects, o)], nil
+}
+
+func (h payloadHandlers) viewWithLabels(p payload) any {
+	p.spec.Labels = wire.OrEmpty(p.spec.Labels)
+	return h.view(p)
+}
+
+func (h payloadHandlers) list(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	f, err := wire.ParseFilters(r, "id", "name", "names", "label")
+	if err != nil {
+		return err
+	}
+	out := []any{}
+	c.Store().View(func(v *store.View) {
+		for _, p := range h.all(v) {
+			if f.MatchPrefix("id", p.id) && f.MatchPrefix("name", p.spec.Name) && f.Match("names", p.spec.Name) && f.MatchLabels("label", p.spec.Labels) {
+				out = append(out, h.viewWithLabels(p))
+			}
+		}
+	})
+	wire.ReplyList(w, out)
+	return nil
+}
+
+func (h payloadHandlers) inspect(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var out any
+	err := lookup.View(c.Store(), func(v *store.View) error {
+		p, err := h.find(v, r.PathValue("id"))
+		if err == nil {
+			out = h.viewWithLabels(p)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusOK, out)
+	return nil
+}
+
+func (h payloadHandlers) create(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var want swarm.SecretSpec
+	if err := wire.DecodeBody(w, r, &want); err != nil {
+		return err
+	}
+	if err := spec.ValidateSecret(h.kind, h.maxSize, want); err != nil {
+		return err
+	}
+	want.Labels = wire.OrEmpty(want.Labels)
+	p := payload{id: store.NewID(), spec: want}
+	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		all := h.all(tx.View)
+		if slices.ContainsFunc(all, func(e payload) bool { return e.spec.Name == want.Name }) {
+			return fault.New(http.StatusConflict, "%s %s already exists", h.kind, want.Name)
+		}
+		if err := cmp.Or(h.checkSize(all, h.earlierSize(tx.View)+len(want.Data)), spec.CheckObjectCount(h.kind, len(all), h.maxCount)); err != nil {
+			return err
+		}
+		tx.Create(h.object(p))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusCreated, swarm.SecretCreateResponse{ID: p.id})
+	return nil
+}
+
+func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	base, err := wire.BaseVersion(r)
+	if err != nil {
+		return err
+	}
+	var want swarm.SecretSpec
+	if err := wire.DecodeBody(w, r, &want); err != nil {
+		return err
+	}
+	if err := spec.CheckLabels("Labels", want.Labels); err != nil {
+		return err
+	}
+	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		p, err := h.find(tx.View, r.PathValue("id"))
+		if err != nil {
+			return err
+		}
+		// A stack file may name an object twice. The second request then has a version that only the draft knows.
+		repeated := c.Store().IsDraft() && slices.Equal(want.Data, p.spec.Data) && maps.Equal(want.Labels, p.spec.Labels)
+		if !tx.Current(p.object, base) && !repeated {
+			return store.ErrSequence
+		}
+		stack := p.spec.Labels[store.StackLabel]
+		switch {
+		case want.Name != p.spec.Name:
+			return fault.Invalid("only updates to Labels are allowed: the name of %s cannot change", p.spec.Name)
+		case want.Data == nil, tx.Level() < store.LevelKinds && slices.Equal(want.Data, p.spec.Data):
+		case stack != "" && stack == want.Labels[store.StackLabel]:
+			p.spec.Data, p.spec.Templating = want.Data, want.Templating
+		case !slices.Equal(want.Data, p.spec.Data):
+			return fault.Invalid(`only updates to Labels are allowed: to change the data, run "meshctl %s update %s FILE"`, h.kind, p.spec.Name)
+		}
+		p.spec.Labels = wire.OrEmpty(maps.Clone(want.Labels))
+		return h.save(tx, p)
+	})
+	if err != nil {
+		return err
+	}
+	return wire.ReplyOK(w)
+}
+
+func (h payloadHandlers) remove(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		p, err := h.find(tx.View, r.PathValue("id"))
+		if err != nil {
+			return err
+		}
+		if users := h.users(tx.View, p.id); len(users) > 0 {
+			word := "service"
+			if len(users) > 1 {
+				word = "services"
+			}
+			return fault.Invalid("%s '%s' is in use by the following %s: %s", h.kind, p.spec.Name, word, strings.Join(users, ", "))
+		}
+		if _, secret := p.object.(*store.Secret); secret && tx.Cluster() != nil && tx.Cluster().Spec.Labels[label.ACMEBinding] == p.spec.Name {
+			return fault.Invalid(`secret '%s' is in use for external account binding: run "meshctl swarm update --acme-eab=" first`, p.spec.Name)
+		}
+		tx.Remove(p.object)
+		return nil
+	})
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+// users returns the names of the services that use a payload, or that would use it after an automatic rollback.
+func (h payloadHandlers) users(v *store.View, id string) []string {
+	var out []string
+	for _, s := range v.Services() {
+		if slices.ContainsFunc(s.PossibleSpecs(), func(one *swarm.ServiceSpec) bool {
+			c := one.TaskTemplate.ContainerSpec
+			return c != nil && slices.Contains(h.refs(c), id)
+		}) {
+			out = append(out, s.Spec.Name)
+		}
+	}
+	return out
+}

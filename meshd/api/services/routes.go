@@ -1,0 +1,45 @@
+// Package services handles requests for services and their tasks, including logs and the use of resources.
+//
+// This package is internal to meshd. Other modules should not import it.
+package services
+
+import (
+	"net/http"
+
+	"github.com/meshd/meshd/meshd/api/engine"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/pinning"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/throttle"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/observe/usage"
+	"github.com/meshd/meshd/orchestrator/logs"
+)
+
+// Handlers handles the requests about services and tasks.
+type Handlers struct {
+	Node   member.Node
+	Engine *engine.Engine
+	Images *pinning.Pinner
+	// Ports are the ports of meshd itself, which services cannot publish.
+	Ports   spec.NodePorts
+	Queue   throttle.Queue
+	readers logs.Readers
+}
+
+// Routes returns the routes of all handlers.
+func (h *Handlers) Routes() []wire.Route {
+	return []wire.Route{
+		wire.NewRoute(http.MethodGet, "/services", member.OnManager(h.Node, h.serviceList)),
+		wire.NewRoute(http.MethodPost, "/services/create", member.OnManager(h.Node, h.serviceCreate)),
+		wire.NewRoute(http.MethodGet, "/services/*", member.OnManager(h.Node, h.serviceInspect)),
+		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove)),
+		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate)),
+		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs)),
+		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage)),
+		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList)),
+		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect)),
+		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs)),
+		wire.NewRoute(http.MethodGet, "/mesh/tasks/*/explain", member.OnManager(h.Node, h.taskExplain)),
+	}
+}

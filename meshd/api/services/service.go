@@ -1,0 +1,133 @@
+package services
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/view"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/deploy"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	f, err := wire.ParseFilters(r, "id", "name", "label", "mode", "runtime")
+	if err != nil {
+		return err
+	}
+	if err := f.CheckValues("mode", "replicated", "global", "replicated-job", "global-job"); err != nil {
+		return err
+	}
+	status, err := wire.ParseBool(r, "status")
+	if err != nil {
+		return err
+	}
+	out := []swarm.Service{}
+	c.Store().View(func(v *store.View) {
+		for _, o := range v.Services() {
+			if !f.MatchPrefix("id", o.ID) || !f.MatchPrefix("name", o.Spec.Name) || !f.MatchLabels("label", o.Spec.Labels) ||
+				!f.Match("mode", deploy.ModeName(o.Spec.Mode)) || !f.Match("runtime", "container") {
+				continue
+			}
+			item := view.Service(v, o)
+			if status {
+				item.ServiceStatus = view.ServiceStatus(o, v.TasksOfService(o.ID))
+			}
+			out = append(out, item)
+		}
+	})
+	wire.ReplyList(w, out)
+	return nil
+}
+
+// scheduledService is a service with the state of its schedule and its image. Newer clients also show fields that they do not
+// know.
+type scheduledService struct {
+	swarm.Service
+	Schedule   *store.Schedule `json:",omitempty"`
+	LocalImage *localImage     `json:",omitempty"`
+}
+
+func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	defaults, err := wire.ParseBool(r, "insertDefaults")
+	if err != nil {
+		return err
+	}
+	var out scheduledService
+	err = lookup.View(c.Store(), func(v *store.View) error {
+		o, err := lookup.Service(v, r.PathValue("id"))
+		if err == nil {
+			out = scheduledService{view.Service(v, o), o.Schedule, localImageOf(v, o)}
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if defaults {
+		out.Spec = spec.WithDefaults(out.Spec)
+	}
+	wire.Reply(w, http.StatusOK, out)
+	return nil
+}
+
+func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	want, err := serviceBody(w, r)
+	if err != nil {
+		return err
+	}
+	auth, err := wire.RegistryAuth(r)
+	if err != nil {
+		return err
+	}
+	if want.Name == "" {
+		want.Name = randomName()
+	}
+	if err := spec.ValidateService(&want); err != nil {
+		return err
+	}
+	spec.Normalize(&want)
+	if err := h.checkLocalNetworks(r.Context(), c, &want); err != nil {
+		return err
+	}
+	notes, err := h.Images.Prepare(r.Context(), c, &want)
+	if err != nil {
+		return err
+	}
+	id, failed := store.NewID(), h.failedLookup(&want)
+	c.Store().View(func(v *store.View) { borrowImage(v, &want, failed) })
+	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		if err := spec.CheckNodePorts(tx.View, &want, nil, h.Ports); err != nil {
+			return err
+		}
+		return deploy.Change{Spec: want, Auth: auth}.Create(tx, id, admit(c), time.Now().UTC())
+	})
+	if err != nil {
+		return err
+	}
+	notes = append(notes, h.Images.MountWarnings(r.Context(), c, &want)...)
+	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(r.Context(), c, &want), notes, imageWarnings(&want, failed))})
+	return nil
+}
+
+// serviceRemove removes a service. The leader's control loops then stop its tasks.
+func (h *Handlers) serviceRemove(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		o, err := lookup.Service(tx.View, r.PathValue("id"))
+		if err != nil {
+			return err
+		}
+		tx.Remove(o)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return wire.ReplyOK(w)
+}

@@ -1,0 +1,102 @@
+package services
+
+import (
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/deploy"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// serviceChange is a client's request to change a service.
+type serviceChange struct {
+	deploy.Change
+	base uint64 // the service's version that the client has read
+}
+
+func readServiceChange(w http.ResponseWriter, r *http.Request) (ch serviceChange, err error) {
+	ch.Alone = !member.InDeploy(r.Context())
+	if ch.base, err = wire.BaseVersion(r); err != nil {
+		return ch, err
+	}
+	if ch.Auth, err = wire.RegistryAuth(r); err != nil {
+		return ch, err
+	}
+	switch from := swarm.RegistryAuthSource(r.URL.Query().Get("registryAuthFrom")); from {
+	case "", swarm.RegistryAuthFromSpec:
+	case swarm.RegistryAuthFromPreviousSpec:
+		ch.PreviousAuth = true
+	default:
+		return ch, fault.Invalid("unsupported registryAuthFrom value: %q", from)
+	}
+	switch v := r.URL.Query().Get("rollback"); v {
+	case "", "none":
+	case "previous":
+		ch.Rollback = true
+	default:
+		return ch, fault.Invalid("unrecognized rollback option %q", v)
+	}
+	if ch.Spec, err = serviceBody(w, r); err != nil || ch.Rollback {
+		return ch, err // the spec of a rollback was validated when the client sent it
+	}
+	if err := spec.ValidateUpdate(&ch.Spec); err != nil {
+		return ch, err
+	}
+	spec.Normalize(&ch.Spec)
+	return ch, nil
+}
+
+func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	ch, err := readServiceChange(w, r)
+	if err != nil {
+		return err
+	}
+	var notes, lifted []string
+	if !ch.Rollback {
+		if err := h.checkLocalNetworks(r.Context(), c, &ch.Spec); err != nil {
+			return err
+		}
+		if notes, err = h.Images.Prepare(r.Context(), c, &ch.Spec); err != nil {
+			return err
+		}
+	}
+	sent, failed := ch.Spec, h.failedLookup(&ch.Spec)
+	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		old, err := lookup.Service(tx.View, r.PathValue("id"))
+		if err != nil {
+			return err
+		}
+		ch.Spec = keepImage(sent, old.Spec, failed)
+		want := &ch.Spec
+		if ch.Rollback && old.PreviousSpec != nil {
+			want = old.PreviousSpec
+		}
+		if err := spec.CheckNodePorts(tx.View, want, &old.Spec, h.Ports); err != nil {
+			return err
+		}
+		if !tx.Current(old, ch.base) {
+			return store.ErrSequence
+		}
+		if !c.Store().IsDraft() { // a draft is judged as a whole
+			lifted = netpolicy.Lifted(old.Spec.Name, netpolicy.Service(old).Policy(tx.View), netpolicy.Spec(want).Policy(tx.View))
+		}
+		return ch.Update(tx, old, admit(c), time.Now().UTC())
+	})
+	if err != nil {
+		return err
+	}
+	if !ch.Rollback {
+		notes = append(notes, h.Images.MountWarnings(r.Context(), c, &ch.Spec)...)
+	}
+	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
+	return nil
+}

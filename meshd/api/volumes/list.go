@@ -1,0 +1,153 @@
+package volumes
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/meshd/api/lookup"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
+)
+
+// sizesTimeout limits how long a manager waits for the sizes of a node's volumes. The node's engine reads all their directories.
+const sizesTimeout = 40 * time.Second
+
+// maxOthers limits Volume.Others. The volume of a global service is on every node.
+const maxOthers = 10
+
+func volumeOf(v *store.View, c *store.Volume, copies []*store.Volume) report.Volume {
+	out := report.Volume{Name: c.Name, NodeID: c.NodeID, Hostname: c.Hostname, NodeState: "removed", Services: c.Services, Remote: c.Remote, Released: c.Released}
+	if n := v.Node(c.NodeID); n != nil {
+		out.NodeState = n.Status.State
+	}
+	out.Removed = slices.DeleteFunc(slices.Clone(c.Services), func(name string) bool { return v.ServiceByName(name) != nil })
+	out.Invalid, out.Missing, out.Replaced = c.Stale, c.Missing, volumes.TakesReplacement(v, c)
+	if op := volumes.OpOn(v, c.Name, c.NodeID); op != nil {
+		out.Operation = string(op.Action)
+	}
+	if !c.Remote {
+		out.Others = hostsOf(copies, func(o *store.Volume) bool { return o != c })
+	}
+	return out
+}
+
+// hostsOf returns the hostnames of some of the copies on own disks that match.
+func hostsOf(copies []*store.Volume, match func(*store.Volume) bool) (out []string) {
+	for _, c := range copies {
+		if len(out) == maxOthers {
+			break
+		}
+		if !c.Remote && !c.Stale && !c.Missing && match(c) {
+			out = append(out, c.Hostname)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// listVolumes returns the named volumes of all nodes. With the parameter size, it asks the nodes for their sizes.
+func listVolumes(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var out []report.Volume
+	nodes := map[string]*store.Node{}
+	err := lookup.View(c.Store(), func(v *store.View) error {
+		byName := map[string][]*store.Volume{}
+		for _, vol := range v.Volumes() {
+			byName[vol.Name] = append(byName[vol.Name], vol)
+			if n := v.Node(vol.NodeID); placement.Reached(n) {
+				nodes[n.ID] = n
+			}
+		}
+		expires, keptBy := map[string]time.Time{}, map[string]string{}
+		for _, op := range v.VolumeOps() {
+			for _, k := range op.Kept {
+				key := store.VolumeKey(k.Name, k.NodeID)
+				expires[key], keptBy[key] = k.Until, string(op.Action)
+			}
+		}
+		for _, copies := range byName {
+			for _, vol := range copies {
+				shown := volumeOf(v, vol, copies)
+				shown.Expires, shown.KeptBy = expires[vol.Key()], keptBy[vol.Key()]
+				out = append(out, shown)
+			}
+		}
+		addBackups(v, out)
+		return v.Require("listing the volumes of all nodes", store.Need{Level: store.LevelKinds})
+	})
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(out, func(a, b report.Volume) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Hostname, b.Hostname))
+	})
+	if wire.IsSet(r, "size") {
+		addSizes(r.Context(), c, nodes, out)
+	}
+	wire.ReplyList(w, out)
+	return nil
+}
+
+// addSizes sets the sizes of the volumes on those nodes that respond.
+func addSizes(ctx context.Context, c member.Control, nodes map[string]*store.Node, list []report.Volume) {
+	sizes := map[string]*map[string]uint64{}
+	var g errgroup.Group
+	g.SetLimit(16)
+	for id, n := range nodes {
+		of := new(map[string]uint64)
+		sizes[id] = of
+		g.Go(func() error { return member.GetReport(ctx, c, n, "volumes", sizesTimeout, of) })
+	}
+	_ = g.Wait() // the sizes of a node that fails are unknown
+	for i, vol := range list {
+		if of := sizes[vol.NodeID]; of != nil {
+			if size, known := (*of)[vol.Name]; known {
+				list[i].Size = &size
+			}
+		}
+	}
+}
+
+// volumeSizes returns the sizes of this node's volumes in bytes, by name.
+func (h Handlers) volumeSizes(w http.ResponseWriter, r *http.Request) error {
+	sizes, err := h.Engine.VolumeSizes(r.Context())
+	if err != nil {
+		return err
+	}
+	wire.Reply(w, http.StatusOK, sizes)
+	return nil
+}
+
+// addBackups sets the state of the backups of each volume.
+func addBackups(v *store.View, list []report.Volume) {
+	worst := map[string]health.Kind{}
+	for _, t := range slices.Backward(health.Find(v, time.Now())) {
+		worst[t.Repository] = t.Kind
+	}
+	sharing := map[[2]string][]string{} // the services that back up a volume on a host without owning it
+	for _, r := range v.Repositories() {
+		k := [2]string{r.Volume, r.Hostname}
+		sharing[k] = append(sharing[k], r.Service)
+	}
+	for i := range list {
+		vol := &list[i]
+		c := v.Volume(vol.Name, vol.NodeID)
+		for _, service := range slices.Concat(c.Services, sharing[[2]string{c.Name, c.Hostname}]) {
+			r := schedule.RepositoryOf(v, service, c)
+			if r.Newest.Time.After(vol.BackedUp) {
+				vol.BackedUp = r.Newest.Time
+			}
+			vol.BackupProblem = cmp.Or(vol.BackupProblem, string(worst[r.Path]))
+		}
+	}
+}
