@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -65,17 +66,17 @@ func TestNewLeaderGetsAcks(t *testing.T) {
 	connect(t, f, "n2")
 	f.liveness.Heartbeat("n2")
 	for _, node := range []string{"n2", "n3"} {
-		f.liveness.Ack(node, map[string]uint64{userNet: 7})
+		f.liveness.Ack(node, map[string]uint64{dispatchertest.UserNet: 7})
 	}
 	eventually.True(t, "the acknowledgements at the first leader", func() bool {
-		return first.liveness.Acked("n2", userNet) == 7 && first.liveness.Acked("n3", userNet) == 7
+		return first.liveness.Acked("n2", dispatchertest.UserNet) == 7 && first.liveness.Acked("n3", dispatchertest.UserNet) == 7
 	})
 	caller.mu.Lock()
 	caller.to = second
 	caller.mu.Unlock()
 	f.liveness.Heartbeat("n2") // relayed without new acknowledgements
-	eventually.True(t, "the acknowledgements at the second leader", func() bool { return second.liveness.Acked("n2", userNet) == 7 })
-	if held := second.liveness.Acked("n3", userNet); held != 0 {
+	eventually.True(t, "the acknowledgements at the second leader", func() bool { return second.liveness.Acked("n2", dispatchertest.UserNet) == 7 })
+	if held := second.liveness.Acked("n3", dispatchertest.UserNet); held != 0 {
 		t.Errorf("the follower relayed revision %d for n3, which has no session with it", held)
 	}
 }
@@ -100,7 +101,7 @@ func TestAcksAreLimited(t *testing.T) {
 	if code, _ := call(t, f.handleAck, "n1", protocol.Ack{Networks: map[string]uint64{strings.Repeat("n", 1000): 1}}); code != http.StatusBadRequest {
 		t.Errorf("network with a long ID: %d", code)
 	}
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		for i := range 8 {
 			tx.Create(&store.Node{Node: swarm.Node{ID: fmt.Sprint("w", i)}})
 		}
@@ -110,11 +111,11 @@ func TestAcksAreLimited(t *testing.T) {
 			t.Errorf("%d: %s", code, text)
 		}
 	}
-	call(t, f.handleAck, "n2", protocol.Ack{Networks: map[string]uint64{userNet: 7}})
+	call(t, f.handleAck, "n2", protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: 7}})
 	caller.mu.Lock()
 	caller.fail = nil
 	caller.mu.Unlock()
-	eventually.True(t, "the acknowledgement of n2 at the leader", func() bool { return leader.liveness.Acked("n2", userNet) == 7 })
+	eventually.True(t, "the acknowledgement of n2 at the leader", func() bool { return leader.liveness.Acked("n2", dispatchertest.UserNet) == 7 })
 }
 
 func TestAckWithInvalidNetworkID(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -19,14 +21,14 @@ func TestTasksWithLargeSpecs(t *testing.T) {
 	const tasks, services, some = 600, 40, 2
 	w := newTestCluster(t)
 	create := func(tx *store.Tx, id string, tasks int) {
-		s := service(id, userNet)
+		s := dispatchertest.Service(id, dispatchertest.UserNet)
 		s.Spec.Labels = map[string]string{"of": id}
 		s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{Name: "p", TargetPort: 80, PublishMode: swarm.PortConfigPublishModeHost}}}
 		tx.Create(s)
 		spec := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Env: []string{id, strings.Repeat("x", limits.Template)}}}
 		tx.Create(&store.Spec{ServiceID: id, Number: 1, Template: spec, RegistryAuth: id})
 		for i := range tasks {
-			t := task(fmt.Sprint(id, "-", i), id, "n2", byte(20+i), swarm.TaskStateRunning)
+			t := dispatchertest.Task(fmt.Sprint(id, "-", i), id, "n2", byte(20+i), swarm.TaskStateRunning)
 			if i%2 == 1 {
 				t.Status.PortStatus.Ports = []swarm.PortConfig{{Name: "p", TargetPort: 80, PublishedPort: uint32(1000 + i), PublishMode: swarm.PortConfigPublishModeHost}}
 			}
@@ -36,9 +38,9 @@ func TestTasksWithLargeSpecs(t *testing.T) {
 			tx.Create(t)
 		}
 	}
-	w.change(func(tx *store.Tx) { create(tx, "large", tasks) })
+	w.Change(func(tx *store.Tx) { create(tx, "large", tasks) })
 	for i := range services {
-		w.change(func(tx *store.Tx) { create(tx, fmt.Sprint("s", i), some) })
+		w.Change(func(tx *store.Tx) { create(tx, fmt.Sprint("s", i), some) })
 	}
 	n := w.serveNode(Config{}, "n2")
 	const all = tasks + services*some
@@ -69,8 +71,8 @@ func TestTasksWithLargeSpecs(t *testing.T) {
 		for _, a := range m.Tasks.Set {
 			listed[a.Task.ID], complete[a.Task.ID] = true, true
 			id, _, _ := strings.Cut(a.Task.ID, "-")
-			w.store.View(func(v *store.View) {
-				want := buildAssignment(v, v.Task(a.Task.ID))
+			w.Store.View(func(v *store.View) {
+				want := render.Assignment(v, v.Task(a.Task.ID))
 				if a.ServiceName != want.ServiceName || a.Service.Labels["of"] != id || a.RegistryAuth != id || a.Task.Spec.ContainerSpec.Env[0] != id ||
 					a.Task.DesiredState != want.Task.DesiredState || !slices.Equal(a.Endpoint.Ports, want.Endpoint.Ports) {
 					t.Errorf("task %s was sent with %s, %v, %+v", a.Task.ID, a.ServiceName, a.Service, a.Endpoint)

@@ -13,6 +13,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -24,7 +26,7 @@ func newAttachTestCluster(t *testing.T) (*testCluster, *Dispatcher) {
 	w := newTestCluster(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	loop := allocator.New(allocator.Config{Store: w.store, Proposer: w.proposer, Log: slog.New(slog.DiscardHandler)})
+	loop := allocator.New(allocator.Config{Store: w.Store, Proposer: w.Proposer, Log: slog.New(slog.DiscardHandler)})
 	go func() { done <- loop.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
@@ -32,8 +34,8 @@ func newAttachTestCluster(t *testing.T) (*testCluster, *Dispatcher) {
 			t.Error(err)
 		}
 	})
-	w.change(func(tx *store.Tx) {
-		for _, n := range []*store.Network{network("att", 4098, "10.1.0.0/24", false), network("btt", 4099, "10.2.0.0/30", false)} {
+	w.Change(func(tx *store.Tx) {
+		for _, n := range []*store.Network{dispatchertest.Network("att", 4098, "10.1.0.0/24", false), dispatchertest.Network("btt", 4099, "10.2.0.0/30", false)} {
 			n.Spec.Attachable = true
 			tx.Create(n)
 		}
@@ -42,7 +44,7 @@ func newAttachTestCluster(t *testing.T) (*testCluster, *Dispatcher) {
 }
 
 func (w *testCluster) attachments(node string) (out []*store.Task) {
-	w.store.View(func(v *store.View) {
+	w.Store.View(func(v *store.View) {
 		for _, t := range v.TasksOnNode(node) {
 			if t.Attached() {
 				out = append(out, t)
@@ -87,7 +89,7 @@ func TestAttach(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(one.Networks) != 2 || one.Networks[0].ID != meshNet || one.Networks[1].Addrs[0].String() != "10.1.0.10/24" || one.Networks[1].Name != "att-net" {
+	if len(one.Networks) != 2 || one.Networks[0].ID != dispatchertest.MeshNet || one.Networks[1].Addrs[0].String() != "10.1.0.10/24" || one.Networks[1].Name != "att-net" {
 		t.Errorf("reply: %+v", one)
 	}
 	if _, err := d.attach(ctx, "n2", to("att", netip.MustParseAddr("10.1.0.10"))); !errdefs.IsConflict(err) {
@@ -113,20 +115,20 @@ func TestAttach(t *testing.T) {
 // A request fails at once when its network is removed, or the container is disconnected from it.
 func TestAttachFailsWithoutNetwork(t *testing.T) {
 	w := newTestCluster(t) // has no allocator
-	att := network("att", 4098, "10.1.0.0/24", false)
+	att := dispatchertest.Network("att", 4098, "10.1.0.0/24", false)
 	att.Spec.Attachable = true
-	w.change(func(tx *store.Tx) { tx.Create(att) })
+	w.Change(func(tx *store.Tx) { tx.Create(att) })
 	d := w.start(Config{})
 	for what, remove := range map[string]func(*store.Task){
 		"disconnected": func(a *store.Task) {
-			report := protocol.AttachedReport{Containers: []protocol.Attached{{TaskID: a.ID, Networks: []protocol.AttachedTo{{ID: meshNet}}}}}
+			report := protocol.AttachedReport{Containers: []protocol.Attached{{TaskID: a.ID, Networks: []protocol.AttachedTo{{ID: dispatchertest.MeshNet}}}}}
 			if _, err := d.reconcileAttached(t.Context(), "n1", report); err != nil {
 				t.Error(err)
 			}
 		},
-		"removed": func(*store.Task) { w.change(func(tx *store.Tx) { tx.Remove(tx.Network("att")) }) },
+		"removed": func(*store.Task) { w.Change(func(tx *store.Tx) { tx.Remove(tx.Network("att")) }) },
 	} {
-		w.change(func(tx *store.Tx) {
+		w.Change(func(tx *store.Tx) {
 			if tx.Network("att") == nil {
 				tx.Create(att)
 			}
@@ -154,14 +156,14 @@ func TestAttachFailsWithoutNetwork(t *testing.T) {
 func TestFailedAttachKeepsReleases(t *testing.T) {
 	w := newTestCluster(t) // has no allocator
 	addr := netip.MustParsePrefix("10.1.0.10/24")
-	w.change(func(tx *store.Tx) {
-		for _, n := range []*store.Network{network("att", 4098, "10.1.0.0/24", false), network("btt", 4099, "10.2.0.0/24", false)} {
+	w.Change(func(tx *store.Tx) {
+		for _, n := range []*store.Network{dispatchertest.Network("att", 4098, "10.1.0.0/24", false), dispatchertest.Network("btt", 4099, "10.2.0.0/24", false)} {
 			n.Spec.Attachable = true
 			tx.Create(n)
 		}
-		a := newAttachment("n1", store.NewID())
+		a := attachments.New("n1", store.NewID())
 		a.Status.State = swarm.TaskStateRunning
-		a.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: meshNet}, {Target: "att"}}
+		a.Spec.Networks = []swarm.NetworkAttachmentConfig{{Target: dispatchertest.MeshNet}, {Target: "att"}}
 		a.NetworksAttachments = []swarm.NetworkAttachment{{Network: swarm.Network{ID: "att"}, Addresses: []netip.Prefix{addr}}}
 		tx.Create(a)
 	})
@@ -173,8 +175,8 @@ func TestFailedAttachKeepsReleases(t *testing.T) {
 		_, err := d.attach(ctx, "n1", protocol.AttachRequest{TaskID: id, Networks: []protocol.AttachTo{{Target: "btt"}}})
 		done <- err
 	}()
-	eventually.True(t, "the request", func() bool { return wantsNetwork(w.attachments("n1")[0], "btt") })
-	left := protocol.Attached{TaskID: id, Running: true, Networks: []protocol.AttachedTo{{ID: meshNet}, {ID: "btt"}}}
+	eventually.True(t, "the request", func() bool { return len(w.attachments("n1")[0].Spec.Networks) == 3 })
+	left := protocol.Attached{TaskID: id, Running: true, Networks: []protocol.AttachedTo{{ID: dispatchertest.MeshNet}, {ID: "btt"}}}
 	if _, err := d.reconcileAttached(t.Context(), "n1", protocol.AttachedReport{Containers: []protocol.Attached{left}}); err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +184,7 @@ func TestFailedAttachKeepsReleases(t *testing.T) {
 	if err := <-done; err == nil {
 		t.Error("the request succeeded without an address")
 	}
-	if a := w.attachments("n1")[0]; len(a.NetworksAttachments) != 0 || len(a.Spec.Networks) != 1 || a.Spec.Networks[0].Target != meshNet {
+	if a := w.attachments("n1")[0]; len(a.NetworksAttachments) != 0 || len(a.Spec.Networks) != 1 || a.Spec.Networks[0].Target != dispatchertest.MeshNet {
 		t.Errorf("after the failed request, the container is on %v with the addresses %v", a.Spec.Networks, a.NetworksAttachments)
 	}
 }
@@ -199,7 +201,7 @@ func TestReportedAttachments(t *testing.T) {
 		return reply
 	}
 	endpoint := func() (e protocol.Endpoint, found bool) {
-		w.store.View(func(v *store.View) {
+		w.Store.View(func(v *store.View) {
 			for _, n := range sentNetworks(v, "n1") {
 				for _, e = range n.Endpoints {
 					if found = found || n.ID == "att"; found {
@@ -225,9 +227,9 @@ func TestReportedAttachments(t *testing.T) {
 	if e, found := endpoint(); !found || e.State != protocol.EndpointServing || e.Name != "c" || e.ContainerID != containerIDFor("c") || e.Aliases[0] != "a" {
 		t.Errorf("running: %+v", e)
 	}
-	before := w.index()
-	if reply := report("n1", false, container(one, "c", true)); w.index() != before || reply.Again || len(reply.Refused) > 0 {
-		t.Errorf("the same report changed the store from index %d to %d: %+v", before, w.index(), reply)
+	before := w.Index()
+	if reply := report("n1", false, container(one, "c", true)); w.Index() != before || reply.Again || len(reply.Refused) > 0 {
+		t.Errorf("the same report changed the store from index %d to %d: %+v", before, w.Index(), reply)
 	}
 	report("n1", false, container(one, "renamed", false))
 	if e, _ := endpoint(); e.State != protocol.EndpointStarting || e.Name != "renamed" {
@@ -270,7 +272,7 @@ func TestReportedAttachments(t *testing.T) {
 		}
 		break
 	}
-	w.change(func(tx *store.Tx) { tx.Remove(tx.Network("att")) })
+	w.Change(func(tx *store.Tx) { tx.Remove(tx.Network("att")) })
 	if reply := report("n2", false, container(other, "o", true)); len(reply.Refused) != 1 || reply.Refused[0].Reason != "the network was removed" {
 		t.Errorf("removed network: %+v", reply)
 	}
@@ -281,17 +283,55 @@ func TestReportedAttachments(t *testing.T) {
 
 // waitSettled repeats a report until the allocator has decided about it.
 func (w *testCluster) waitSettled(report func(string, bool, ...protocol.Attached) protocol.AttachedReply, c protocol.Attached) {
-	w.t.Helper()
+	w.T.Helper()
 	for deadline := time.Now().Add(time.Minute); report("n1", false, c).Again; {
 		if time.Now().After(deadline) {
-			w.t.Fatal("timed out waiting for the allocator")
+			w.T.Fatal("timed out waiting for the allocator")
 		}
 		time.Sleep(time.Millisecond)
 	}
 	report("n1", false, c) // the state changes only once there are addresses
 	for _, k := range w.attachments("n1") {
 		if k.Status.State != swarm.TaskStateRunning {
-			w.t.Errorf("attachment is %s", k.Status.State)
+			w.T.Errorf("attachment is %s", k.Status.State)
 		}
+	}
+}
+
+func TestAttachToNodeLocalNetwork(t *testing.T) {
+	w, d := newAttachTestCluster(t)
+	w.Change(func(tx *store.Tx) {
+		tx.Create(dispatchertest.LocalNetwork("lan", true))
+		tx.Create(dispatchertest.LocalNetwork("closed", false))
+	})
+	ctx := context.Background()
+	to := func(able bool, targets ...string) protocol.AttachRequest {
+		out := protocol.AttachRequest{Local: able}
+		for _, target := range targets {
+			out.Networks = append(out.Networks, protocol.AttachTo{Target: target})
+		}
+		return out
+	}
+	reply, err := d.attach(ctx, "n1", to(true, "lan-net"))
+	if err != nil || len(reply.Local) != 1 || len(reply.Networks) != 0 || reply.TaskID != "" {
+		t.Fatalf("reply: %+v, %v", reply, err)
+	}
+	if got := reply.Local[0]; got.Target != "lan-net" || got.Network.ID != "lan" || got.Network.Local.ConfigFrom.Network != "cfg" || got.Network.Local.DriverConfiguration.Name != "macvlan" {
+		t.Errorf("network: %+v", got)
+	}
+	if _, err := d.attach(ctx, "n1", to(true, "closed")); !errdefs.IsPermissionDenied(err) {
+		t.Errorf("not attachable: %v", err)
+	}
+	if _, err := d.attach(ctx, "n1", to(false, "lan")); !errdefs.IsNotImplemented(err) || !strings.Contains(err.Error(), "upgrade") {
+		t.Errorf("node of an earlier version: %v", err)
+	}
+	if reply, err := d.attach(ctx, "left", to(true, "lan-net")); !errdefs.IsUnavailable(err) || len(reply.Local) > 0 {
+		t.Errorf("a node that has left: %+v, %v", reply, err)
+	}
+	if left := w.attachments("n1"); len(left) != 0 {
+		t.Errorf("%d attachments are stored", len(left))
+	}
+	if reply, err = d.attach(ctx, "n1", to(true, "lan", "att")); err != nil || len(reply.Local) != 1 || len(reply.Networks) != 2 || reply.Networks[1].ID != "att" {
+		t.Errorf("together with an overlay network: %+v, %v", reply, err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
@@ -28,17 +30,17 @@ func BenchmarkFanOut(b *testing.B) {
 		}
 	}
 	change(func(tx *store.Tx) {
-		tx.Create(network(meshNet, 4096, "10.255.0.0/16", true))
+		tx.Create(dispatchertest.Network(dispatchertest.MeshNet, 4096, "10.255.0.0/16", true))
 		for i := range nodes {
 			tx.Create(&store.Node{Node: swarm.Node{ID: fmt.Sprint("n", i)}})
 		}
 		for i := range services {
-			web := service(fmt.Sprint("web", i), userNet)
+			web := dispatchertest.Service(fmt.Sprint("web", i), dispatchertest.UserNet)
 			web.Endpoint.Ports = []swarm.PortConfig{{TargetPort: 80, PublishedPort: uint32(30000 + i)}}
 			tx.Create(web)
 		}
 		for i := range services * tasks {
-			tx.Create(task(fmt.Sprint("t", i), fmt.Sprint("web", i%services), fmt.Sprint("n", i%nodes), byte(i), swarm.TaskStateRunning))
+			tx.Create(dispatchertest.Task(fmt.Sprint("t", i), fmt.Sprint("web", i%services), fmt.Sprint("n", i%nodes), byte(i), swarm.TaskStateRunning))
 		}
 	})
 	c := newCache(time.Now)
@@ -97,7 +99,7 @@ func BenchmarkEncode(b *testing.B) {
 		change.Endpoints = append(change.Endpoints, protocol.Endpoint{TaskID: id, ServiceID: id, NodeID: id, Slot: i, Name: id, Addrs: []netip.Addr{netip.IPv6Loopback()}})
 	}
 	m := protocol.Message{Networks: []protocol.NetworkChange{change}}
-	common := commonParts{share(protocol.Message{}), []*shared[protocol.NetworkChange]{share(change)}}
+	common := commonParts{share(protocol.Message{}), []*changelog.Delta[protocol.NetworkChange]{share(change)}}
 	text, _ := json.Marshal(m)
 	for name, encode := range map[string]func(){
 		"shared":     func() { common.encode(m) },

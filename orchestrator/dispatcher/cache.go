@@ -1,10 +1,12 @@
 package dispatcher
 
 import (
-	"maps"
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
+	"github.com/meshd/meshd/orchestrator/dispatcher/roster"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -21,8 +23,8 @@ type cache struct {
 	// applied is the index of the newest commit that the cache has applied.
 	applied uint64
 	feeds   map[string]*feed
-	roster  *roster
-	// known are the services that all nodes know, or did before; see everywhere.
+	roster  *roster.Roster
+	// known are the services that all nodes know, or did before; see render.Everywhere.
 	known map[string]bool
 	// withdrawnAt has the index at which a task was taken out of load balancing.
 	withdrawnAt map[string]uint64
@@ -36,7 +38,7 @@ type cache struct {
 
 func newCache(clock func() time.Time) *cache {
 	return &cache{
-		clock: clock, feeds: map[string]*feed{}, roster: newRoster(), known: map[string]bool{},
+		clock: clock, feeds: map[string]*feed{}, roster: roster.New(), known: map[string]bool{},
 		withdrawnAt: map[string]uint64{}, servingAt: map[string]uint64{}, announcedAt: map[string]uint64{},
 	}
 }
@@ -45,21 +47,22 @@ func newCache(clock func() time.Time) *cache {
 func (c *cache) reset(index uint64, services []*store.Service) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.applied, c.roster.allStale = index, true
+	c.applied = index
+	c.roster.Invalidate(nil, true)
 	clear(c.feeds)
 	for _, s := range services {
-		if everywhere(s) {
+		if render.Everywhere(s) {
 			c.known[s.ID] = true
 		}
 	}
 }
 
-// apply applies a commit and adds its changes to t.
+// apply applies a commit and adds what it changed to changes.
 func (c *cache) apply(commit store.Commit, changes *changeSet) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, e := range commit.Events {
-		if s, ok := e.New.(*store.Service); ok && everywhere(s) {
+		if s, ok := e.New.(*store.Service); ok && render.Everywhere(s) {
 			c.known[s.ID] = true
 		}
 		changes.add(e)
@@ -72,8 +75,7 @@ func (c *cache) apply(commit store.Commit, changes *changeSet) {
 		}
 		changes.markFeed(f, commit.Index, c.clock(), onMesh)
 	}
-	maps.Copy(c.roster.stale, changes.nodes)
-	c.roster.allStale = c.roster.allStale || changes.clusterKeys
+	c.roster.Invalidate(changes.nodes, changes.clusterKeys)
 	for _, id := range changes.serving {
 		c.servingAt[id] = commit.Index
 		delete(c.announcedAt, id)
@@ -101,20 +103,18 @@ func (c *cache) appliedIndex() uint64 {
 
 // rosterSince returns a message with the changes of the roster after a position, and the new
 // position. It reports false if too much has changed since then, so that the session has to start anew.
-func (c *cache) rosterSince(v *store.View, position uint64) (m *shared[protocol.Message], next uint64, ok bool) {
+func (c *cache) rosterSince(v *store.View, position uint64) (m *changelog.Delta[protocol.Message], next uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.roster.refresh(v)
-	m, ok = c.roster.since(position)
-	return m, c.roster.changed.Position(), ok
+	m, ok = c.roster.Since(v, position)
+	return m, c.roster.Position(), ok
 }
 
 // firstRoster returns the roster for the first message of a session, and its position. digest is SessionRequest.NodesDigest.
-func (c *cache) firstRoster(v *store.View, digest string) (m *shared[protocol.Message], position uint64) {
+func (c *cache) firstRoster(v *store.View, digest string) (m *changelog.Delta[protocol.Message], position uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.roster.refresh(v)
-	return c.roster.first(digest), c.roster.changed.Position()
+	return c.roster.First(v, digest), c.roster.Position()
 }
 
 // withdrawnIndex returns the index at which a task was taken out of load balancing. It reports

@@ -1,7 +1,6 @@
 package dispatcher
 
 import (
-	"bytes"
 	"maps"
 	"reflect"
 	"slices"
@@ -9,7 +8,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
+	"github.com/meshd/meshd/orchestrator/dispatcher/roster"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -73,15 +73,14 @@ func (c *changeSet) add(e store.Event) {
 	case store.KindNode:
 		oldNode, _ := e.Old.(*store.Node)
 		newNode, _ := e.New.(*store.Node)
-		if newNode == nil || oldNode == nil || !samePeer(oldNode, newNode) {
+		if newNode == nil || oldNode == nil || !render.SameNode(oldNode, newNode) {
 			c.nodes[e.Object().Key()] = true
 		}
 	case store.KindCluster:
 		oldCluster, _ := e.Old.(*store.Cluster)
 		newCluster, _ := e.New.(*store.Cluster)
-		c.clusterKeys = c.clusterKeys || !sameKeys(gossipKeys(oldCluster), gossipKeys(newCluster)) ||
-			!reflect.DeepEqual(trust(oldCluster), trust(newCluster)) || !reflect.DeepEqual(encryption(oldCluster), encryption(newCluster))
-		c.http = c.http || !maps.Equal(httpLabels(oldCluster), httpLabels(newCluster))
+		c.clusterKeys = c.clusterKeys || !roster.SameSettings(oldCluster, newCluster)
+		c.http = c.http || !maps.Equal(render.HTTPLabels(oldCluster), render.HTTPLabels(newCluster))
 	case store.KindSecret:
 		c.http = true
 	case store.KindAddress:
@@ -135,12 +134,12 @@ func (c *changeSet) addServiceTasks(v *store.View, commit store.Commit) {
 	for _, e := range commit.Events {
 		old, was := e.Old.(*store.Service)
 		next, is := e.New.(*store.Service)
-		if !was && !is || was && is && sameService(old, next) {
+		if !was && !is || was && is && render.SameService(old, next) {
 			continue
 		}
 		for _, t := range v.TasksOfService(e.Object().Key()) {
 			c.tasksByNode[t.NodeID] = append(c.tasksByNode[t.NodeID], t.ID)
-			if t.Hook() && live(t) { // feeds do not know the service of its endpoint
+			if t.Hook() && render.Live(t) { // feeds do not know the service of its endpoint
 				c.addEndpoints(t)
 			}
 		}
@@ -183,7 +182,7 @@ func endpointStateOf(t *store.Task) protocol.EndpointState {
 	if t == nil {
 		return ""
 	}
-	return endpointState(t)
+	return render.EndpointState(t)
 }
 
 // sameAttachments compares what networks show of a task's addresses and ports.
@@ -206,7 +205,7 @@ func sameAttachmentSpec(a, b *store.Task) bool {
 }
 
 func (c *changeSet) addService(old, next *store.Service) {
-	if old != nil && next != nil && sameService(old, next) {
+	if old != nil && next != nil && render.SameService(old, next) {
 		return
 	}
 	// The allocator removes a port in a commit of its own.
@@ -224,66 +223,3 @@ func (c *changeSet) addService(old, next *store.Service) {
 		}
 	}
 }
-
-// sameService compares what networks and assignments show of a service.
-func sameService(a, b *store.Service) bool {
-	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && a.Spec.Labels[label.Egress] == b.Spec.Labels[label.Egress] &&
-		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
-		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) &&
-		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
-}
-
-// samePeer compares what all nodes are sent about a node.
-func samePeer(a, b *store.Node) bool {
-	return reflect.DeepEqual(peerNode(a), peerNode(b)) && peerAddr(a) == peerAddr(b)
-}
-
-// peerNode returns what all nodes are sent about a node. It leaves out a hostname that another node
-// had first, because the name would resolve to both.
-func peerNode(n *store.Node) protocol.Node {
-	name := n.Hostname()
-	if n.HostnameTaken() {
-		name = ""
-	}
-	return protocol.Node{
-		Role: n.Spec.Role,
-		Keys: encryptionKeys(n),
-		ID:   n.ID, Hostname: name, DataAddr: n.DataAddr, Source: n.Source, Direct: n.Direct, Labels: n.Spec.Labels,
-		Stopping: n.Stopping, Down: n.Status.State == swarm.NodeStateDown,
-	}
-}
-
-// peerAddr returns the control address of a manager, or "" for other nodes.
-func peerAddr(n *store.Node) string {
-	if n.ManagerStatus == nil {
-		return ""
-	}
-	return n.ManagerStatus.Addr
-}
-
-// gossipKeys returns the gossip keys of the cluster, the key in use first.
-func gossipKeys(c *store.Cluster) [][]byte {
-	if c == nil {
-		return nil
-	}
-	var out [][]byte
-	for _, k := range c.GossipKeys {
-		out = append(out, k.Key)
-	}
-	used := max(slices.IndexFunc(c.GossipKeys, func(k store.GossipKey) bool { return k.InUse }), 0)
-	for i := used; i > 0; i-- {
-		out[i], out[i-1] = out[i-1], out[i]
-	}
-	return out
-}
-
-// trust returns the CA certificate and issuer that nodes must trust, or nil before the cluster
-// object exists.
-func trust(c *store.Cluster) *protocol.Trust {
-	if c == nil {
-		return nil
-	}
-	return &protocol.Trust{Root: c.RootCert, Issuer: c.TLSInfo.CertIssuerPublicKey}
-}
-
-func sameKeys(a, b [][]byte) bool { return slices.EqualFunc(a, b, bytes.Equal) }

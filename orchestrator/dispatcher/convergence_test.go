@@ -8,6 +8,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -73,9 +75,9 @@ func TestRevisions(t *testing.T) {
 	d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
 	a := connect(t, d, node)
 	rng := newRand(t)
-	history := map[string]map[uint64][]string{meshNet: {}, userNet: {}}
+	history := map[string]map[uint64][]string{dispatchertest.MeshNet: {}, dispatchertest.UserNet: {}}
 	record := func() {
-		w.store.View(func(v *store.View) {
+		w.Store.View(func(v *store.View) {
 			for id := range history {
 				at := []string{}
 				for _, part := range splitNetwork(expectedNetwork(v, v.Network(id), node)) {
@@ -88,7 +90,7 @@ func TestRevisions(t *testing.T) {
 	record()
 	var received []*protocol.Message
 	for step := range steps {
-		w.change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
+		w.Change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
 		record()
 		select {
 		case m := <-a.messages:
@@ -96,7 +98,7 @@ func TestRevisions(t *testing.T) {
 		default:
 		}
 	}
-	last := w.index()
+	last := w.Index()
 	r := newReplica()
 	revisions := map[string]uint64{}
 	check := func(m *protocol.Message) {
@@ -173,7 +175,7 @@ func seenAt(history map[uint64][]string, first, last uint64, want string) bool {
 }
 
 func (w *testCluster) agrees(t *testing.T, r *replica, node string) (ok bool) {
-	w.store.View(func(v *store.View) { ok = converged(t, v, r, node) })
+	w.Store.View(func(v *store.View) { ok = converged(t, v, r, node) })
 	return ok
 }
 
@@ -186,7 +188,7 @@ func converged(t *testing.T, v *store.View, r *replica, node string) bool {
 	}
 	tasks := 0
 	for _, x := range v.TasksOnNode(node) {
-		if assigned(x) {
+		if render.Assigned(x) {
 			tasks++
 			ok = ok && r.tasks[x.ID] == x.DesiredState
 		}

@@ -147,3 +147,15 @@ func (d *Dispatcher) keepDescribed(ctx context.Context, r report) {
 		}
 	}
 }
+
+// storedKeys returns the WireGuard keys that a node reported, without invalid ones.
+func storedKeys(reported []protocol.EncryptionKey) []store.EncryptionKey {
+	const size, maxKeys = 32, 2
+	var out []store.EncryptionKey
+	for _, k := range reported {
+		if len(k.Key) == size && len(out) < maxKeys {
+			out = append(out, store.EncryptionKey(k))
+		}
+	}
+	return out
+}

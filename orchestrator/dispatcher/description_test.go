@@ -8,6 +8,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/admission/identity"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -34,22 +35,22 @@ func TestNodesKeepHostnamesAndAddresses(t *testing.T) {
 	describe("n2", "db1", "192.0.2.2")
 	describe("n3", "w3", "192.0.2.3")
 	describe("n3", "db1", "192.0.2.2")
-	n3 := w.node("n3")
-	if !placement.Match(pinned, w.node("n2")) || placement.Match(pinned, n3) {
+	n3 := w.Node("n3")
+	if !placement.Match(pinned, w.Node("n2")) || placement.Match(pinned, n3) {
 		t.Error("the constraint does not match only the node that had the hostname first")
 	}
 	if n3.DataAddr.String() != "192.0.2.3" || n3.Status.Addr != "192.0.2.3" || !identity.IsConflict(n3.Status.Message) {
 		t.Errorf("n3 is at %s (%s): %s", n3.DataAddr, n3.Status.Addr, n3.Status.Message)
 	}
-	before := w.index()
-	if describe("n3", "db1", "192.0.2.2"); w.index() != before {
+	before := w.Index()
+	if describe("n3", "db1", "192.0.2.2"); w.Index() != before {
 		t.Error("the same description changed the store")
 	}
 
 	// When n2 is removed, its hostname and address are free.
-	w.change(func(tx *store.Tx) { tx.Remove(tx.Node("n2")) })
+	w.Change(func(tx *store.Tx) { tx.Remove(tx.Node("n2")) })
 	describe("n3", "db1", "192.0.2.2")
-	if n3 := w.node("n3"); !placement.Match(pinned, n3) || n3.DataAddr.String() != "192.0.2.2" || n3.Status.Message != "" {
+	if n3 := w.Node("n3"); !placement.Match(pinned, n3) || n3.DataAddr.String() != "192.0.2.2" || n3.Status.Message != "" {
 		t.Errorf("after n2 was removed, n3 is %s at %s: %s", n3.Description.Hostname, n3.DataAddr, n3.Status.Message)
 	}
 }
@@ -65,7 +66,7 @@ func TestNodesKeepTheAddressTheyConnectFrom(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n2, n3 := w.node("n2"), w.node("n3"); n2.DataAddr != addr || n3.DataAddr == addr || !identity.IsConflict(n3.Status.Message) {
+	if n2, n3 := w.Node("n2"), w.Node("n3"); n2.DataAddr != addr || n3.DataAddr == addr || !identity.IsConflict(n3.Status.Message) {
 		t.Errorf("n2 is at %s and n3 at %s: %s", n2.DataAddr, n3.DataAddr, n3.Status.Message)
 	}
 }
@@ -82,7 +83,7 @@ func TestNodesLearnTheSourceOfConnections(t *testing.T) {
 		if err := d.submit(t.Context(), report{node: "n2", description: &protocol.SessionRequest{DataAddr: data}, from: c.from, own: c.own}); err != nil {
 			t.Fatal(err)
 		}
-		if got := peerNode(w.node("n2")).Source; got != c.want {
+		if got := render.Node(w.Node("n2")).Source; got != c.want {
 			t.Errorf("after a session from %v, the source is %v, want %v", c.from, got, c.want)
 		}
 	}
@@ -99,7 +100,7 @@ func TestConcurrentRenames(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	other := New(Config{Config: liveness.Config{Store: w.store, Proposer: storetest.Interrupted(w.proposer, func() { rename(d, "n2") }), Leader: d.cfg.Leader}})
+	other := New(Config{Config: liveness.Config{Store: w.Store, Proposer: storetest.Interrupted(w.Proposer, func() { rename(d, "n2") }), Leader: d.cfg.Leader}})
 	done := make(chan error, 1)
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { done <- other.recordReports(ctx) }()
@@ -108,7 +109,7 @@ func TestConcurrentRenames(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if w.node("n2").HostnameTaken() || !w.node("n3").HostnameTaken() {
-		t.Errorf("hostnames %q and %q", w.node("n2").Description.Hostname, w.node("n3").Description.Hostname)
+	if w.Node("n2").HostnameTaken() || !w.Node("n3").HostnameTaken() {
+		t.Errorf("hostnames %q and %q", w.Node("n2").Description.Hostname, w.Node("n3").Description.Hostname)
 	}
 }

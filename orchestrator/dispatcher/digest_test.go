@@ -1,7 +1,6 @@
 package dispatcher
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"testing"
@@ -89,44 +88,5 @@ func TestSessionsResumeOnOtherManagers(t *testing.T) {
 	}
 	if kept[true] < 50 || kept[false] < 50 {
 		t.Errorf("%d sessions resumed and %d did not, want many of both", kept[true], kept[false])
-	}
-}
-
-func TestResumedSessionGetsOnlyChangedNodes(t *testing.T) {
-	s, prop := storetest.New()
-	failed, other := newCache(time.Now), newCache(time.Now)
-	w := s.Watch(nil)
-	defer w.Close()
-	storetest.Do(t, s, prop, func(tx *store.Tx) {
-		for i := range 100 {
-			tx.Create(&store.Node{Node: swarm.Node{ID: fmt.Sprint("n", i)}})
-		}
-	})
-	first := func(c *cache, digest string) (m *shared[protocol.Message]) {
-		for len(w.C) > 0 {
-			c.apply(<-w.C, newChangeSet())
-		}
-		s.View(func(v *store.View) { m, _ = c.firstRoster(v, digest) })
-		return m
-	}
-	digest := first(failed, "").value.NodesDigest
-	first(other, "")
-	rename := func(name string) {
-		storetest.Do(t, s, prop, func(tx *store.Tx) {
-			n := *tx.Node("n7")
-			n.Description.Hostname = name
-			tx.Update(&n)
-		})
-	}
-	rename("new")
-	if m := first(other, digest).value; !m.NodesKept || len(m.Nodes) != 1 || m.Nodes[0].Hostname != "new" {
-		t.Errorf("kept: %t, with %d nodes; want only the renamed one", m.NodesKept, len(m.Nodes))
-	}
-	for i := range keptDigests {
-		rename(fmt.Sprint("name", i))
-		first(other, "")
-	}
-	if m := first(other, digest).value; m.NodesKept || len(m.Nodes) != 100 || len(other.roster.digests.recent) != keptDigests {
-		t.Errorf("with an old digest kept: %t, with %d nodes; %d digests are stored", m.NodesKept, len(m.Nodes), len(other.roster.digests.recent))
 	}
 }

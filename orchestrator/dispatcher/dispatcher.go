@@ -41,11 +41,11 @@ type Dispatcher struct {
 	// startSlots and sendSlots limit the sessions that send their first message, and any other one.
 	startSlots, sendSlots slots
 	// attachLocks serializes the requests of a node that create attachments.
-	attachLocks nodeLocks
+	attachLocks keyLocks
 	// allocationWaiters are the requests that wait for addresses.
 	allocationWaiters taskWaiters
 	// drainLocks serializes the drain requests for a task.
-	drainLocks      nodeLocks
+	drainLocks      keyLocks
 	subscriberCache subscriberCache
 	revoked         revocations
 

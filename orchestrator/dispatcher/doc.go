@@ -11,12 +11,13 @@
 // of the networks (feed.go) and in the sessions, and wakes the sessions that it affects. A session
 // (session.go) is the goroutine of an HTTP request. It reads from the feeds what changed since its
 // last message (subscription.go), and compares its stale tasks with those that it has sent.
+// Package render builds the contents.
 // Sessions have no queue of messages. A slow node delays no others and costs little memory: its
 // next message has more changes, or a snapshot.
 //
-// What many sessions send is collected and encoded once (shared.go, encode.go). If a manager has many sessions, changes of
+// What many sessions send is collected and encoded once (package changelog). If a manager has many sessions, changes of
 // others wait until a session gets several together (urgency.go). A node that comes from another manager gets only the
-// nodes that changed meanwhile (digest.go). The number of sessions that send at once is limited (slots.go).
+// nodes that changed meanwhile (package roster). The number of sessions that send at once is limited (slots.go).
 //
 // # Revisions
 //
@@ -35,8 +36,8 @@
 // # Trust
 //
 // A node gets only what its own tasks and attachments need. What it reports is checked against them
-// before it is stored: statuses (taskstatus.go), attachments (quota.go), names and addresses
-// (description.go, package identity). Sizes and rates are limited (bounds.go, pace.go and the
+// before it is stored: statuses (taskstatus.go), containers (package attachments), names and addresses
+// (description.go, package identity). Sizes and rates are limited (pace.go and the
 // limits in package protocol).
 //
 // # Concurrency
@@ -49,6 +50,6 @@
 // | followRevocations          | the nodes that lack a revocation      | when none does |
 // | session, one per request   | what the session has sent             | request or Run |
 //
-// Lock order: nodeLocks (held while a change is proposed), the store's lock, cache.commitMu,
+// Lock order: keyLocks (held while a change is proposed), the store's lock, cache.commitMu,
 // cache.mu. No other lock is taken while Dispatcher.mu or session.mu is held.
 package dispatcher

@@ -12,6 +12,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -76,7 +77,7 @@ func (d *Dispatcher) newDrain(task string) (dr drain, withdrawn bool) {
 			withdrawn = true
 			return
 		}
-		if state := endpointState(t); state == protocol.EndpointStarting || state == protocol.EndpointServing {
+		if state := render.EndpointState(t); state == protocol.EndpointStarting || state == protocol.EndpointServing {
 			return
 		}
 		if withdrawn, dr.revision = true, index; !known {
@@ -94,7 +95,7 @@ func (d *Dispatcher) newAnnouncement(task string) (dr drain, placed bool) {
 	dr.revision = d.cache.announcedIndex(task)
 	d.cfg.Store.View(func(v *store.View) {
 		t := v.Task(task)
-		if placed = t != nil && assigned(t); !placed {
+		if placed = t != nil && render.Assigned(t); !placed {
 			return
 		}
 		for _, n := range d.announcedOn(v, t) {
@@ -203,7 +204,7 @@ func subscribers(v *store.View, n *store.Network) []string {
 	}
 	seen := map[string]bool{}
 	for _, t := range v.TasksOnNetwork(n.ID) {
-		if live(t) && !seen[t.NodeID] && mayConnect(v.Node(t.NodeID)) {
+		if render.Live(t) && !seen[t.NodeID] && mayConnect(v.Node(t.NodeID)) {
 			seen[t.NodeID] = true
 			out = append(out, t.NodeID)
 		}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -27,7 +29,7 @@ func (d *Dispatcher) expectedLate(task string, since uint64) (nodes []string) {
 		for _, n := range v.Nodes() {
 			for _, on := range d.announcedOn(v, v.Task(task)) {
 				knows := on.Spec.Ingress || slices.ContainsFunc(v.TasksOnNode(n.ID), func(t *store.Task) bool {
-					return live(t) && slices.ContainsFunc(t.NetworksAttachments, func(a swarm.NetworkAttachment) bool { return a.Network.ID == on.ID })
+					return render.Live(t) && slices.ContainsFunc(t.NetworksAttachments, func(a swarm.NetworkAttachment) bool { return a.Network.ID == on.ID })
 				})
 				if knows && mayConnect(n) && d.liveness.Acked(n.ID, on.ID) < since && !slices.Contains(nodes, n.ID) {
 					nodes = append(nodes, n.ID)
@@ -44,19 +46,19 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 	w := newTestCluster(t)
 	const nodes = 30
 	name := func(i int) string { return fmt.Sprintf("x%02d", i) }
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		for i := range nodes {
 			n := &store.Node{Node: swarm.Node{ID: name(i)}}
 			n.Status.State = swarm.NodeStateReady
 			tx.Create(n)
 			if i%3 > 0 {
-				tx.Create(task("t"+name(i), []string{"web", "db"}[i%2], name(i), byte(20+i), swarm.TaskStateRunning))
+				tx.Create(dispatchertest.Task("t"+name(i), []string{"web", "db"}[i%2], name(i), byte(20+i), swarm.TaskStateRunning))
 			}
 		}
 	})
 	d := w.start(Config{})
 	for _, id := range []string{"tx01", "tx02"} { // of web, which all nodes know, and of db
-		w.set(id, swarm.TaskStateRunning, swarm.TaskStateShutdown)
+		w.Set(id, swarm.TaskStateRunning, swarm.TaskStateShutdown)
 		eventually.True(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex(id); return ok })
 		dr, withdrawn := d.newDrain(id)
 		if !withdrawn {
@@ -68,18 +70,18 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 				node = append(d.expectedLate(id, dr.revision), node)[0]
 			}
 			if rng.IntN(10) == 0 {
-				w.change(func(tx *store.Tx) {
+				w.Change(func(tx *store.Tx) {
 					n := *tx.Node(node)
 					n.Status.State = swarm.NodeStateDown
 					tx.Update(&n)
 				})
 			} else {
-				mesh := max(dr.revision-uint64(rng.IntN(2)), d.liveness.Acked(node, meshNet))
-				d.liveness.Ack(node, map[string]uint64{userNet: dr.revision, meshNet: mesh})
+				mesh := max(dr.revision-uint64(rng.IntN(2)), d.liveness.Acked(node, dispatchertest.MeshNet))
+				d.liveness.Ack(node, map[string]uint64{dispatchertest.UserNet: dr.revision, dispatchertest.MeshNet: mesh})
 			}
 			if step == 0 {
 				for _, n := range []string{"n1", "n2", "n3"} {
-					d.liveness.Ack(n, map[string]uint64{userNet: dr.revision, meshNet: dr.revision})
+					d.liveness.Ack(n, map[string]uint64{dispatchertest.UserNet: dr.revision, dispatchertest.MeshNet: dr.revision})
 				}
 			}
 			late, want := d.lateNodes(dr), d.expectedLate(id, dr.revision)
@@ -96,10 +98,10 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 // When many tasks leave a network at once, its subscribers are read once.
 func TestDrainsShareSubscribers(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("d1", "db", "n1", 11, swarm.TaskStateRunning))
-	w.add(task("d2", "db", "n2", 12, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("d1", "db", "n1", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("d2", "db", "n2", 12, swarm.TaskStateRunning))
 	d := w.start(Config{})
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		for _, id := range []string{"d1", "d2"} {
 			next := *tx.Task(id)
 			next.DesiredState = swarm.TaskStateShutdown
@@ -119,13 +121,13 @@ func TestDrainsShareSubscribers(t *testing.T) {
 
 func TestDrainWaitsForRelayedAcks(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("w1", "web", "n1", 11, swarm.TaskStateRunning))
-	w.add(task("w2", "web", "n2", 12, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w2", "web", "n2", 12, swarm.TaskStateRunning))
 	leader := w.start(Config{DrainTimeout: time.Minute})
 	f := w.start(Config{Config: liveness.Config{Leader: follower, Caller: &pipeCaller{to: leader}, Relay: 20 * time.Millisecond}, DrainTimeout: time.Minute})
 
-	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
-	withdrawn := w.index()
+	w.Set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	withdrawn := w.Index()
 	eventually.True(t, "the leader to see the drain", func() bool { i, ok := leader.cache.withdrawnIndex("w1"); return ok && i == withdrawn })
 	type answer struct {
 		reply protocol.DrainedReply
@@ -138,7 +140,7 @@ func TestDrainWaitsForRelayedAcks(t *testing.T) {
 	}()
 	ack := func(d *Dispatcher, node string, revision uint64) {
 		d.liveness.Heartbeat(node)
-		d.liveness.Ack(node, map[string]uint64{meshNet: revision, userNet: revision})
+		d.liveness.Ack(node, map[string]uint64{dispatchertest.MeshNet: revision, dispatchertest.UserNet: revision})
 	}
 	ack(leader, "n1", withdrawn)
 	ack(f, "n3", withdrawn)
@@ -160,12 +162,12 @@ func TestDrainWaitsForRelayedAcks(t *testing.T) {
 
 func TestDrainReturnsLateNodes(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("d1", "db", "n1", 11, swarm.TaskStateRunning))
-	w.add(task("d2", "db", "n2", 12, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("d1", "db", "n1", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("d2", "db", "n2", 12, swarm.TaskStateRunning))
 	d := w.start(Config{DrainTimeout: 100 * time.Millisecond})
-	w.set("d1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	w.Set("d1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	eventually.True(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex("d1"); return ok })
-	d.liveness.Ack("n1", map[string]uint64{userNet: w.index()})
+	d.liveness.Ack("n1", map[string]uint64{dispatchertest.UserNet: w.Index()})
 	reply, err := d.waitDrained(context.Background(), protocol.DrainedRequest{TaskID: "d1"})
 	if err != nil || len(reply.Late) != 1 || reply.Late[0] != "n2" {
 		t.Errorf("got %+v, %v", reply, err)

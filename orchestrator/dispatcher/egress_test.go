@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -14,18 +15,18 @@ import (
 
 func TestEgress(t *testing.T) {
 	w := newTestCluster(t)
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		s := *tx.Service("db")
 		s.Spec.Labels = map[string]string{label.Egress: "n3"}
 		tx.Update(&s)
 	})
 	d := w.start(Config{DrainTimeout: time.Millisecond})
-	w.add(task("d1", "db", "n1", 13, swarm.TaskStateAssigned))
+	w.Add(dispatchertest.Task("d1", "db", "n1", 13, swarm.TaskStateAssigned))
 	if reply, err := d.waitDrained(t.Context(), protocol.DrainedRequest{TaskID: "d1", Starting: true}); !slices.Contains(reply.Late, "n3") {
 		t.Errorf("the start has waited for %v (%v), want the gateway too", reply.Late, err)
 	}
 	var f *feed
-	w.store.View(func(v *store.View) {
+	w.Store.View(func(v *store.View) {
 		f = newFeed(v, v.Ingress(), v.Index())
 		old := newSession("n1", v.Index(), nil)
 		old.cannotRoute.Store(true)
@@ -33,8 +34,8 @@ func TestEgress(t *testing.T) {
 			t.Errorf("an earlier version is told %s, want shutdown", got)
 		}
 	})
-	w.change(func(tx *store.Tx) { tx.Remove(tx.Service("db")) })
-	w.store.View(func(v *store.View) { f.refreshTask(v, v.Ingress(), "d1") })
+	w.Change(func(tx *store.Tx) { tx.Remove(tx.Service("db")) })
+	w.Store.View(func(v *store.View) { f.refreshTask(v, v.Ingress(), "d1") })
 	if got := f.current.endpoints["d1"].Egress; got != "n3" {
 		t.Errorf("all nodes know the task of the removed service with %q, want n3", got)
 	}

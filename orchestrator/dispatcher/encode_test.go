@@ -14,6 +14,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -48,10 +50,10 @@ func checkEncoding(t *testing.T, s *session, m *protocol.Message) {
 func TestChangesAreEncodedOnce(t *testing.T) {
 	w := newTestCluster(t)
 	c := newCache(time.Now)
-	watcher := w.store.Watch(func(v *store.View) { c.reset(v.Index(), v.Services()) })
+	watcher := w.Store.Watch(func(v *store.View) { c.reset(v.Index(), v.Services()) })
 	defer watcher.Close()
 	for i := range 4 {
-		w.add(task(fmt.Sprint("t", i), "web", fmt.Sprint("n", i), byte(10+i), swarm.TaskStateRunning))
+		w.Add(dispatchertest.Task(fmt.Sprint("t", i), "web", fmt.Sprint("n", i), byte(10+i), swarm.TaskStateRunning))
 	}
 	var sessions []*session
 	for i := range 4 {
@@ -65,7 +67,7 @@ func TestChangesAreEncodedOnce(t *testing.T) {
 				s.apply(commit.Index, changes)
 			}
 		}
-		w.store.View(func(v *store.View) {
+		w.Store.View(func(v *store.View) {
 			for _, s := range of {
 				if s.next(v, c) == nil {
 					t.Fatalf("%s gets no message", s.node)
@@ -73,20 +75,22 @@ func TestChangesAreEncodedOnce(t *testing.T) {
 			}
 		})
 	}
-	partOf := func(s *session) *shared[protocol.NetworkChange] { return s.common.networks[len(s.common.networks)-1] }
+	partOf := func(s *session) *changelog.Delta[protocol.NetworkChange] {
+		return s.common.networks[len(s.common.networks)-1]
+	}
 	next(sessions)
-	w.add(task("t8", "web", "n8", 20, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("t8", "web", "n8", 20, swarm.TaskStateRunning))
 	next(sessions[:3])
-	w.add(task("t9", "web", "n9", 21, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("t9", "web", "n9", 21, swarm.TaskStateRunning))
 	next(sessions)
 	first, late := partOf(sessions[0]), partOf(sessions[3])
-	if partOf(sessions[1]) != first || partOf(sessions[2]) != first || late == first || len(first.value.Endpoints) != 1 || len(late.value.Endpoints) != 2 {
-		t.Errorf("parts %p, %p, %p with %d endpoints, and %p with %d", first, partOf(sessions[1]), partOf(sessions[2]), len(first.value.Endpoints), late, len(late.value.Endpoints))
+	if partOf(sessions[1]) != first || partOf(sessions[2]) != first || late == first || len(first.Value.Endpoints) != 1 || len(late.Value.Endpoints) != 2 {
+		t.Errorf("parts %p, %p, %p with %d endpoints, and %p with %d", first, partOf(sessions[1]), partOf(sessions[2]), len(first.Value.Endpoints), late, len(late.Value.Endpoints))
 	}
 }
 
-func share[T any](value T) *shared[T] {
-	return new(sharedChanges[T]).get(0, 0, func() T { return value })
+func share[T any](value T) *changelog.Delta[T] {
+	return new(changelog.Deltas[T]).Get(0, 0, func() T { return value })
 }
 
 // withLists returns a value in which each list has count elements.
@@ -120,7 +124,7 @@ func TestLargeFilesAreSent(t *testing.T) {
 	w := newTestCluster(t)
 	var spec swarm.ContainerSpec
 	var want [][]byte
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		for _, size := range []int{1, 16 << 10, 400 << 10} {
 			id, data := fmt.Sprint(size), make([]byte, 2*size)
 			rand.Read(data)
@@ -134,10 +138,10 @@ func TestLargeFilesAreSent(t *testing.T) {
 			spec.Configs = append(spec.Configs, &swarm.ConfigReference{ConfigID: c.ID})
 		}
 		for _, id := range []string{"a", "b"} {
-			tx.Create(service(id, userNet))
+			tx.Create(dispatchertest.Service(id, dispatchertest.UserNet))
 			tx.Create(&store.Spec{ServiceID: id, Number: 1, Template: swarm.TaskSpec{ContainerSpec: &spec}})
-			tx.Create(task(id+"1", id, "n2", id[0], swarm.TaskStateAssigned))
-			tx.Create(task(id+"2", id, "n2", id[0]+2, swarm.TaskStateAssigned))
+			tx.Create(dispatchertest.Task(id+"1", id, "n2", id[0], swarm.TaskStateAssigned))
+			tx.Create(dispatchertest.Task(id+"2", id, "n2", id[0]+2, swarm.TaskStateAssigned))
 		}
 	})
 	n := w.serveNode(Config{}, "n2")

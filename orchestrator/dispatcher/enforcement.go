@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -73,7 +74,7 @@ func (c *census) read(v *store.View) {
 		c.footprints[s.ID] = &footprint{closed: netpolicy.Service(s).Closed(v)}
 	}
 	for t := range v.EachTask() {
-		if !live(t) || len(t.NetworksAttachments) == 0 || v.Node(t.NodeID) == nil {
+		if !render.Live(t) || len(t.NetworksAttachments) == 0 || v.Node(t.NodeID) == nil {
 			continue
 		}
 		f := cmp.Or(c.footprints[t.ServiceID], &footprint{})

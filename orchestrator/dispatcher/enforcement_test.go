@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -48,9 +49,9 @@ func TestEnforcement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t)
 		w.enablePolicy("n1", "n2")
-		w.add(task("d1", "db", "n1", 11, swarm.TaskStateRunning))
-		w.add(task("w2", "web", "n2", 12, swarm.TaskStateRunning))
-		w.add(task("w3", "web", "n3", 13, swarm.TaskStateRunning))
+		w.Add(dispatchertest.Task("d1", "db", "n1", 11, swarm.TaskStateRunning))
+		w.Add(dispatchertest.Task("w2", "web", "n2", 12, swarm.TaskStateRunning))
+		w.Add(dispatchertest.Task("w3", "web", "n3", 13, swarm.TaskStateRunning))
 		leader := w.start(Config{})
 		follower := w.start(Config{Config: liveness.Config{
 			NodeID: "n2", Caller: policyAcksOf{leader}, Leader: func() (string, string, bool) { return "n1", "n1:2377", false },
@@ -79,19 +80,19 @@ func TestEnforcement(t *testing.T) {
 			ack2("")
 			expect("db", "2 nodes")
 		}
-		w.add(task("w4", "web", "n2", 14, swarm.TaskStateRunning))
+		w.Add(dispatchertest.Task("w4", "web", "n2", 14, swarm.TaskStateRunning))
 		expect("db", "2 nodes")
 		w.labelSwarm(labels{label.Restricted: "192.0.2.0/24"})
 		ack2("")
 		expect("ranges", "3 nodes, n1 pending, n3 unsupported")
 		ack1(": map full\x1b")
 		expect("db", "2 nodes, n1 failing: map full\ufffd")
-		leader.recordAck("n1", protocol.Ack{Networks: map[string]uint64{meshNet: 1e9, userNet: 1e9}})
+		leader.recordAck("n1", protocol.Ack{Networks: map[string]uint64{dispatchertest.MeshNet: 1e9, dispatchertest.UserNet: 1e9}})
 		expect("db", "2 nodes, n1 pending")
 		time.Sleep(4 * time.Second)
 		ack1("")
 		expect("db", "2 nodes, n2 silent")
-		w.change(func(tx *store.Tx) {
+		w.Change(func(tx *store.Tx) {
 			n := *tx.Node("n2")
 			n.Status.State = swarm.NodeStateDown
 			tx.Update(&n)
@@ -112,9 +113,9 @@ func coverageText(c protocol.Coverage) string {
 func TestHookCountsForItsService(t *testing.T) {
 	w := newTestCluster(t)
 	w.enablePolicy("n2")
-	hook := task("hook", "db", "n2", 11, swarm.TaskStateRunning)
+	hook := dispatchertest.Task("hook", "db", "n2", 11, swarm.TaskStateRunning)
 	hook.Labels = labels{label.PreStart: "1"}
-	w.add(hook)
+	w.Add(hook)
 	e, err := w.start(Config{Config: liveness.Config{NodeID: "n1"}}).Enforcement(t.Context())
 	if got := coverageText(e.Workloads["db"]); err != nil || got != "1 nodes, n2 silent" {
 		t.Errorf("got %q, %v", got, err)

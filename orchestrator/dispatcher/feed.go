@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -35,8 +37,8 @@ type feed struct {
 		// tasksOf has the tasks with endpoints by service.
 		tasksOf map[string]map[string]bool
 	}
-	changed changeLog[key]
-	shared  sharedChanges[protocol.NetworkChange]
+	changed changelog.Log[key]
+	shared  changelog.Deltas[protocol.NetworkChange]
 	// sortedKeys has all keys of current in the order of their IDs, or is nil if that is not known.
 	sortedKeys []key
 }
@@ -72,7 +74,7 @@ func newFeed(v *store.View, n *store.Network, revision uint64) *feed {
 	f.current.endpoints = map[string]protocol.Endpoint{}
 	f.current.tasksOf = map[string]map[string]bool{}
 	for _, s := range v.Services() {
-		if f.mesh && everywhere(s) || !f.mesh && usesNetwork(s, n) {
+		if f.mesh && render.Everywhere(s) || !f.mesh && render.UsesNetwork(s, n) {
 			f.services[s.ID] = true
 		}
 	}
@@ -80,7 +82,7 @@ func newFeed(v *store.View, n *store.Network, revision uint64) *feed {
 		f.tasks[t.ID] = true
 	}
 	f.build(v, n)
-	f.changed = changeLog[key]{} // no session has an older state
+	f.changed = changelog.Log[key]{} // no session has an older state
 	return f
 }
 
@@ -136,9 +138,9 @@ func (f *feed) refreshTask(v *store.View, n *store.Network, id string) {
 	old, had := f.current.endpoints[id]
 	e, has := protocol.Endpoint{}, false
 	if t := v.Task(id); t != nil && (!f.mesh || serviceEverywhere(v, t.ServiceID)) {
-		e, has = buildEndpoint(v, t, n.ID)
+		e, has = render.Endpoint(v, t, n.ID)
 	} else if t != nil && old.Egress != "" && v.Service(t.ServiceID) == nil { // it keeps its gateway while it stops
-		if e, has = buildEndpoint(v, t, n.ID); has {
+		if e, has = render.Endpoint(v, t, n.ID); has {
 			e.Egress = old.Egress
 		}
 	}
@@ -169,8 +171,8 @@ func (f *feed) refreshService(v *store.View, n *store.Network, id string) {
 	s, has := protocol.Service{}, false
 	switch stored := v.Service(id); {
 	case stored == nil:
-	case f.mesh && everywhere(stored), !f.mesh && (usesNetwork(stored, n) || f.current.tasksOf[id] != nil):
-		s, has = buildService(v, stored, n), true
+	case f.mesh && render.Everywhere(stored), !f.mesh && (render.UsesNetwork(stored, n) || f.current.tasksOf[id] != nil):
+		s, has = render.Service(v, stored, n), true
 	}
 	if had == has && reflect.DeepEqual(old, s) {
 		return
@@ -203,8 +205,8 @@ func (f *feed) behindSince(held uint64) time.Time {
 }
 
 // since returns the changes after a position of the log, which reaches back that far.
-func (f *feed) since(position uint64) *shared[protocol.NetworkChange] {
-	return f.shared.get(position, f.changed.Position(), func() (c protocol.NetworkChange) {
+func (f *feed) since(position uint64) *changelog.Delta[protocol.NetworkChange] {
+	return f.shared.Get(position, f.changed.Position(), func() (c protocol.NetworkChange) {
 		for _, k := range f.changed.Since(position) {
 			f.describe(k, &c)
 		}
@@ -213,8 +215,8 @@ func (f *feed) since(position uint64) *shared[protocol.NetworkChange] {
 }
 
 // snapshot returns a change that builds the network from nothing.
-func (f *feed) snapshot() *shared[protocol.NetworkChange] {
-	return f.shared.get(everything, f.changed.Position(), f.collect)
+func (f *feed) snapshot() *changelog.Delta[protocol.NetworkChange] {
+	return f.shared.Get(everything, f.changed.Position(), f.collect)
 }
 
 func (f *feed) collect() (c protocol.NetworkChange) {
@@ -254,5 +256,8 @@ func (f *feed) describe(k key, c *protocol.NetworkChange) {
 
 func serviceEverywhere(v *store.View, id string) bool {
 	s := v.Service(id)
-	return s != nil && everywhere(s)
+	return s != nil && render.Everywhere(s)
 }
+
+// everything is the position of sessions that were sent nothing yet.
+const everything = ^uint64(0)

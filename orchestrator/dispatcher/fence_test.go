@@ -5,6 +5,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -12,9 +13,9 @@ import (
 // A node may come back with an earlier version, which would run its fenced tasks without a lease.
 func TestEarlierVersionsShutFencedTasksDown(t *testing.T) {
 	w := newTestCluster(t)
-	fenced := task("d1", "db", "n2", 13, swarm.TaskStateAssigned)
+	fenced := dispatchertest.Task("d1", "db", "n2", 13, swarm.TaskStateAssigned)
 	fenced.Fenced = true
-	w.add(fenced)
+	w.Add(fenced)
 	n := w.serveNode(Config{}, "n2")
 	for want, description := range map[swarm.TaskState]swarm.NodeDescription{
 		swarm.TaskStateShutdown: {}, swarm.TaskStateRunning: store.WithVersion(swarm.NodeDescription{}, "1.0.0"),

@@ -9,6 +9,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/admission/identity"
+	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -33,16 +35,16 @@ func FuzzReports(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		w := newTestCluster(t)
-		w.add(task("t", "web", "n1", 9, swarm.TaskStateAssigned))
-		w.change(func(tx *store.Tx) {
-			n := network("att", 4098, "10.1.0.0/24", false)
+		w.Add(dispatchertest.Task("t", "web", "n1", 9, swarm.TaskStateAssigned))
+		w.Change(func(tx *store.Tx) {
+			n := dispatchertest.Network("att", 4098, "10.1.0.0/24", false)
 			n.Spec.Attachable = true
 			tx.Create(n)
 		})
-		d := New(Config{Config: liveness.Config{Store: w.store, Proposer: w.proposer}})
+		d := New(Config{Config: liveness.Config{Store: w.Store, Proposer: w.Proposer}})
 		w.storeAll(text, d)
 		var snapshot bytes.Buffer
-		if err := w.store.Snapshot()(&snapshot); err != nil {
+		if err := w.Store.Snapshot()(&snapshot); err != nil {
 			t.Fatalf("snapshot: %v", err)
 		}
 		if err := store.New().Restore(&snapshot); err != nil {
@@ -60,26 +62,20 @@ func (w *testCluster) storeAll(text []byte, d *Dispatcher) {
 		attach   protocol.AttachRequest
 	)
 	if json.Unmarshal(text, &status) == nil {
-		w.change(func(tx *store.Tx) { applyReports(tx, []report{{node: "n1", updates: status.Updates}}, time.Now()) })
+		w.Change(func(tx *store.Tx) { applyReports(tx, []report{{node: "n1", updates: status.Updates}}, time.Now()) })
 	}
 	if json.Unmarshal(text, &session) == nil && session.Validate() == nil {
 		session.DataAddr = identity.DataAddr(session.DataAddr)
-		w.change(func(tx *store.Tx) { applyReports(tx, []report{{node: "n1", description: &session}}, time.Now()) })
+		w.Change(func(tx *store.Tx) { applyReports(tx, []report{{node: "n1", description: &session}}, time.Now()) })
 	}
 	if json.Unmarshal(text, &attached) == nil {
-		w.change(func(tx *store.Tx) {
-			if _, err := d.applyAttached(tx, "n1", limitReport(attached)); err != nil {
-				w.t.Error(err)
+		w.Change(func(tx *store.Tx) {
+			if _, err := attachments.ApplyReport(tx, "n1", attachments.LimitReport(attached), false, d.warn); err != nil {
+				w.T.Error(err)
 			}
 		})
 	}
-	if json.Unmarshal(text, &attach) == nil && checkRequest(attach) == nil {
-		w.change(func(tx *store.Tx) {
-			if before, asked, err := requestedAttachment(tx.View, "n1", attach); err == nil && before == nil {
-				tx.Create(asked)
-			} else if err == nil {
-				tx.Update(asked)
-			}
-		})
+	if json.Unmarshal(text, &attach) == nil && attachments.CheckRequest(attach) == nil {
+		w.Change(func(tx *store.Tx) { attachments.Request(tx, "n1", attach, true) })
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -26,11 +27,11 @@ func TestAllNodesLearnOfHeldServices(t *testing.T) {
 				r.apply(t, m)
 			default:
 			}
-			return slices.ContainsFunc(r.networks[meshNet].Services, func(s protocol.Service) bool { return s.ID == "web" && s.Held == held })
+			return slices.ContainsFunc(r.networks[dispatchertest.MeshNet].Services, func(s protocol.Service) bool { return s.ID == "web" && s.Held == held })
 		})
 	}
 	use := func(mounts ...mount.Mount) {
-		w.change(func(tx *store.Tx) {
+		w.Change(func(tx *store.Tx) {
 			s := *tx.Service("web")
 			s.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: mounts}
 			tx.Update(&s)
@@ -38,7 +39,7 @@ func TestAllNodesLearnOfHeldServices(t *testing.T) {
 	}
 	use(mount.Mount{Type: mount.TypeVolume, Source: "data1"})
 	expect("the service", false)
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		tx.Create(&store.VolumeOp{ID: "op", Service: "web", Volumes: []string{"data1"}, Phase: store.OpHolding})
 	})
 	expect("the hold", true)
@@ -46,13 +47,13 @@ func TestAllNodesLearnOfHeldServices(t *testing.T) {
 	expect("no hold without the volume", false)
 	use(mount.Mount{Type: mount.TypeVolume, Source: "data{{.Task.Slot}}"})
 	expect("the hold with a template", true)
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		op := *tx.VolumeOp("op")
 		op.Phase = store.OpFailed
 		tx.Update(&op)
 	})
 	expect("the end of the hold", false)
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		tx.Create(&store.VolumeOp{ID: "backup", Action: store.BackUpVolumes, Service: "web", Phase: store.OpCopying})
 	})
 	expect("the hold for a backup", true)

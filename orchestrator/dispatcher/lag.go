@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -43,7 +44,7 @@ func (d *Dispatcher) Lags(ctx context.Context) (nodes []string, lags []Lag, err 
 
 func (d *Dispatcher) lags(v *store.View, s *session) []Lag {
 	var out []Lag
-	for _, n := range networksOf(v, s.node) {
+	for _, n := range render.NetworksOf(v, s.node) {
 		lag, behind := d.cache.lag(n.ID, d.liveness.Acked(s.node, n.ID))
 		if !behind {
 			continue

@@ -7,14 +7,15 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 func (w *testCluster) watched(d *Dispatcher) (nodes []string, lags map[string]Lag) {
-	w.t.Helper()
+	w.T.Helper()
 	nodes, all, err := d.Lags(context.Background())
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
 	lags = map[string]Lag{}
 	for _, l := range all {
@@ -25,8 +26,8 @@ func (w *testCluster) watched(d *Dispatcher) (nodes []string, lags map[string]La
 
 func TestLags(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("w1", "web", "n1", 11, swarm.TaskStateRunning))
-	w.add(task("w2", "web", "n2", 12, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w2", "web", "n2", 12, swarm.TaskStateRunning))
 	d := w.start(Config{})
 	revisions := map[string]uint64{}
 	tasks := func(m *protocol.Message) bool { return m.Tasks != nil }
@@ -41,20 +42,20 @@ func TestLags(t *testing.T) {
 	}
 
 	before := time.Now()
-	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	w.Set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	_, lags := w.watched(d)
-	l, late := lags["n2 "+userNet]
-	if !late || l.Held != revisions[userNet] || l.Revision != w.index() || l.Since.Before(before) {
-		t.Errorf("n2 has not acknowledged revision %d: %+v in %v", w.index(), l, lags)
+	l, late := lags["n2 "+dispatchertest.UserNet]
+	if !late || l.Held != revisions[dispatchertest.UserNet] || l.Revision != w.Index() || l.Since.Before(before) {
+		t.Errorf("n2 has not acknowledged revision %d: %+v in %v", w.Index(), l, lags)
 	}
-	d.liveness.Ack("n1", map[string]uint64{meshNet: w.index(), userNet: w.index()})
+	d.liveness.Ack("n1", map[string]uint64{dispatchertest.MeshNet: w.Index(), dispatchertest.UserNet: w.Index()})
 	_, lags = w.watched(d)
-	if _, late := lags["n1 "+userNet]; late || lags["n2 "+userNet] != l {
+	if _, late := lags["n1 "+dispatchertest.UserNet]; late || lags["n2 "+dispatchertest.UserNet] != l {
 		t.Errorf("after n1 acknowledged, n2 lags since %v: %+v", l.Since, lags)
 	}
 	// Later changes do not change the start of the lag.
-	w.set("w2", swarm.TaskStateRunning, swarm.TaskStateShutdown)
-	if _, lags = w.watched(d); !lags["n2 "+userNet].Since.Equal(l.Since) || lags["n2 "+userNet].Revision != w.index() {
-		t.Errorf("n2 lags since %v, not %+v", l.Since, lags["n2 "+userNet])
+	w.Set("w2", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	if _, lags = w.watched(d); !lags["n2 "+dispatchertest.UserNet].Since.Equal(l.Since) || lags["n2 "+dispatchertest.UserNet].Revision != w.Index() {
+		t.Errorf("n2 lags since %v, not %+v", l.Since, lags["n2 "+dispatchertest.UserNet])
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -63,7 +64,7 @@ func (d *Dispatcher) applyCommit(ctx context.Context, c store.Commit, policies *
 	d.cfg.Store.View(func(v *store.View) {
 		changes.addServiceTasks(v, c)
 		changes.addVolumeTasks(v, c)
-		changes.addHeldServices(v, c)
+		render.HoldChanges(v, c, changes.services)
 		policies.observe(v, c, changes)
 		changes.policy = d.observeRevocations(ctx, v, c.Events) || changes.policy
 		d.liveness.Observe(v, c.Events)

@@ -6,23 +6,24 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func TestNodesGetOptionsWhenTheLevelRises(t *testing.T) {
 	w, want := newTestCluster(t), map[string]string{protocol.OptionMTU: "1400"}
-	w.change(func(tx *store.Tx) {
-		n := *tx.Network(userNet)
+	w.Change(func(tx *store.Tx) {
+		n := *tx.Network(dispatchertest.UserNet)
 		n.Spec.DriverConfiguration = &swarm.Driver{Options: want}
 		n.DriverState.Options = map[string]string{"com.docker.network.driver.overlay.vxlanid_list": "4097"}
 		tx.Update(&n)
 	})
-	w.add(task("d1", "db", "n2", 13, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("d1", "db", "n2", 13, swarm.TaskStateRunning))
 	r, raised := newReplica(), false
 	err := w.serveNode(Config{}, "n2").session(protocol.SessionRequest{}, func(m protocol.Message) bool {
 		r.apply(t, &m)
-		n, known := r.networks[userNet]
+		n, known := r.networks[dispatchertest.UserNet]
 		if known && !raised {
 			if len(n.Options) > 0 {
 				t.Errorf("got %v at the first level, want no options", n.Options)
@@ -33,6 +34,6 @@ func TestNodesGetOptionsWhenTheLevelRises(t *testing.T) {
 		return !maps.Equal(n.Options, want)
 	})
 	if err != nil {
-		t.Fatalf("got %v, want %v: %v", r.networks[userNet].Options, want, err)
+		t.Fatalf("got %v, want %v: %v", r.networks[dispatchertest.UserNet].Options, want, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/long"
@@ -19,13 +20,13 @@ import (
 func TestNetworksOfNodes(t *testing.T) {
 	w := newTestCluster(t)
 	for _, t := range []*store.Task{
-		task("w1", "web", "n1", 11, swarm.TaskStateRunning), task("w2", "web", "n2", 12, swarm.TaskStateStarting),
+		dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateRunning), dispatchertest.Task("w2", "web", "n2", 12, swarm.TaskStateStarting),
 	} {
 		t.Status.ContainerStatus = &swarm.ContainerStatus{ContainerID: "container-" + t.ID}
-		w.add(t)
+		w.Add(t)
 	}
-	w.add(task("d1", "db", "n1", 13, swarm.TaskStateRunning))
-	w.add(task("old", "db", "n3", 14, swarm.TaskStateFailed))
+	w.Add(dispatchertest.Task("d1", "db", "n1", 13, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("old", "db", "n3", 14, swarm.TaskStateFailed))
 
 	addr := func(s string) []netip.Addr { return []netip.Addr{netip.MustParseAddr(s)} }
 	web1 := protocol.Endpoint{
@@ -44,7 +45,7 @@ func TestNetworksOfNodes(t *testing.T) {
 		{Protocol: "tcp", TargetPort: 80, PublishedPort: 8080, PublishMode: swarm.PortConfigPublishModeIngress},
 	}}
 	mesh := protocol.Network{
-		ID: meshNet, Name: "mesh-net", Revision: w.index(), VNI: 4096, Ingress: true,
+		ID: dispatchertest.MeshNet, Name: "mesh-net", Revision: w.Index(), VNI: 4096, Ingress: true,
 		HTTP: map[string]string{protocol.SecretsChanged: "0 2044708022"},
 		Subnets: []protocol.Subnet{{
 			Prefix: netip.MustParsePrefix("10.255.0.0/16"), Gateway: netip.MustParseAddr("10.255.0.1"),
@@ -52,7 +53,7 @@ func TestNetworksOfNodes(t *testing.T) {
 	}
 	on := func(e protocol.Endpoint, a string) protocol.Endpoint { e.Addrs = addr(a); return e }
 	user := protocol.Network{
-		ID: userNet, Name: "user-net", Revision: w.index(), VNI: 4097,
+		ID: dispatchertest.UserNet, Name: "user-net", Revision: w.Index(), VNI: 4097,
 		Subnets: []protocol.Subnet{{Prefix: netip.MustParsePrefix("10.0.0.0/24"), Gateway: netip.MustParseAddr("10.0.0.1")}},
 		Services: []protocol.Service{
 			{ID: "db", Name: "db", Aliases: []string{"db-alias"}},
@@ -73,7 +74,7 @@ func TestNetworksOfNodes(t *testing.T) {
 		"n2": {with([]protocol.Service{webOnMesh}, web1, web2), user},
 		"n3": {with([]protocol.Service{webOnMesh}, web1, web2)},
 	} {
-		w.store.View(func(v *store.View) {
+		w.Store.View(func(v *store.View) {
 			if diff := cmp.Diff(want, sentNetworks(v, node), cmp.Comparer(func(a, b netip.Addr) bool { return a == b }),
 				cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmpopts.EquateEmpty()); diff != "" {
 				t.Errorf("%s (-want +got):\n%s", node, diff)
@@ -86,7 +87,7 @@ func TestNetworksOfNodes(t *testing.T) {
 func changeService(tx *store.Tx, rng *rand.Rand, id string, step int) {
 	old := tx.Service(id)
 	if old == nil {
-		tx.Create(service(id, userNet))
+		tx.Create(dispatchertest.Service(id, dispatchertest.UserNet))
 		return
 	}
 	s := *old
@@ -94,7 +95,7 @@ func changeService(tx *store.Tx, rng *rand.Rand, id string, step int) {
 	case 0:
 		s.Spec.Labels = map[string]string{"step": strconv.Itoa(step)}
 	case 1:
-		target := []string{userNet, "user-net", "elsewhere"}[rng.IntN(3)]
+		target := []string{dispatchertest.UserNet, "user-net", "elsewhere"}[rng.IntN(3)]
 		s.Spec.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: target}}
 	case 2:
 		s.Endpoint.Ports = nil
@@ -121,7 +122,7 @@ func changeSomething(tx *store.Tx, rng *rand.Rand, step int) {
 	switch {
 	case old == nil:
 		service := []string{"web", "db"}[rng.IntN(2)]
-		tx.Create(task(id, service, []string{"n1", "n2"}[rng.IntN(2)], byte(20+rng.IntN(50)), "pending"))
+		tx.Create(dispatchertest.Task(id, service, []string{"n1", "n2"}[rng.IntN(2)], byte(20+rng.IntN(50)), "pending"))
 	case rng.IntN(10) == 0:
 		tx.Remove(old)
 	default:
@@ -139,17 +140,17 @@ func TestChangeSetIsComplete(t *testing.T) {
 	}
 	w := newTestCluster(t)
 	c := newCache(time.Now)
-	watcher := w.store.Watch(func(v *store.View) { c.reset(v.Index(), v.Services()) })
+	watcher := w.Store.Watch(func(v *store.View) { c.reset(v.Index(), v.Services()) })
 	defer watcher.Close()
 	rng := newRand(t)
 	nodes := []string{"n1", "n2", "n3"}
 	sessions, replicas := map[string]*session{}, map[string]*replica{}
 	deltas, snapshots := 0, 0
 	for step := range long.Size(1000, 3000) {
-		w.change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
+		w.Change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
 		commit := <-watcher.C
 		changes := newChangeSet()
-		w.store.View(func(v *store.View) { changes.addServiceTasks(v, commit) })
+		w.Store.View(func(v *store.View) { changes.addServiceTasks(v, commit) })
 		c.apply(commit, changes)
 		for _, id := range nodes {
 			if s := sessions[id]; s != nil {
@@ -162,7 +163,7 @@ func TestChangeSetIsComplete(t *testing.T) {
 				continue
 			}
 			s, r := sessions[id], replicas[id]
-			w.store.View(func(v *store.View) {
+			w.Store.View(func(v *store.View) {
 				if m := s.next(v, c); m != nil {
 					r.apply(t, m)
 					checkEncoding(t, s, m)
@@ -189,13 +190,13 @@ func TestChangeSetIsComplete(t *testing.T) {
 // Revision 0 means "nothing", so no incremental change may start from it.
 func TestSessionBeforeTheFirstCommit(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("t1", "web", "n1", 10, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("t1", "web", "n1", 10, swarm.TaskStateRunning))
 	c := newCache(time.Now)
-	watcher := w.store.Watch(func(v *store.View) { c.reset(0, v.Services()) })
+	watcher := w.Store.Watch(func(v *store.View) { c.reset(0, v.Services()) })
 	defer watcher.Close()
 	s, r := newSession("n1", c.appliedIndex(), nil), newReplica()
 	update := func() {
-		w.store.View(func(v *store.View) {
+		w.Store.View(func(v *store.View) {
 			if m := s.next(v, c); m != nil {
 				r.apply(t, m)
 			}
@@ -205,7 +206,7 @@ func TestSessionBeforeTheFirstCommit(t *testing.T) {
 		})
 	}
 	update()
-	w.add(task("t2", "web", "n2", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("t2", "web", "n2", 11, swarm.TaskStateRunning))
 	commit, changes := <-watcher.C, newChangeSet()
 	c.apply(commit, changes)
 	s.apply(commit.Index, changes)

@@ -5,16 +5,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // expectedNetwork returns what a node must know of a network, read from the whole store.
 func expectedNetwork(v *store.View, n *store.Network, nodeID string) protocol.Network {
-	out := networkHeader(v, n)
+	out := render.Network(v, n)
 	withTasks := map[string]bool{}
 	for _, t := range v.TasksOnNetwork(n.ID) {
-		e, ok := buildEndpoint(v, t, n.ID)
+		e, ok := render.Endpoint(v, t, n.ID)
 		if !ok || n.Spec.Ingress && !serviceEverywhere(v, t.ServiceID) && t.NodeID != nodeID {
 			continue
 		}
@@ -22,12 +23,12 @@ func expectedNetwork(v *store.View, n *store.Network, nodeID string) protocol.Ne
 		out.Endpoints = append(out.Endpoints, e)
 	}
 	for _, s := range v.Services() {
-		member := usesNetwork(s, n)
+		member := render.UsesNetwork(s, n)
 		if n.Spec.Ingress {
-			member = everywhere(s)
+			member = render.Everywhere(s)
 		}
 		if withTasks[s.ID] || member {
-			out.Services = append(out.Services, buildService(v, s, n))
+			out.Services = append(out.Services, render.Service(v, s, n))
 		}
 	}
 	slices.SortFunc(out.Endpoints, func(a, b protocol.Endpoint) int { return cmp.Compare(a.TaskID, b.TaskID) })
@@ -36,7 +37,7 @@ func expectedNetwork(v *store.View, n *store.Network, nodeID string) protocol.Ne
 
 func expectedNetworks(v *store.View, nodeID string) []protocol.Network {
 	var out []protocol.Network
-	for _, n := range networksOf(v, nodeID) {
+	for _, n := range render.NetworksOf(v, nodeID) {
 		out = append(out, expectedNetwork(v, n, nodeID))
 	}
 	return out

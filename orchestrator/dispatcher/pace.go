@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -44,8 +45,8 @@ func (d *Dispatcher) warn(node, message string, args ...any) {
 	}
 }
 
-// limitReport applies a node's limits for the raft log and for changes that others are told of to a report.
-func (d *Dispatcher) limitReport(ctx context.Context, node string, req protocol.StatusReport) error {
+// paceReport applies a node's limits for the raft log and for changes that others are told of to a report.
+func (d *Dispatcher) paceReport(ctx context.Context, node string, req protocol.StatusReport) error {
 	logged, told := d.reportSize(req)
 	err := d.logLimit.Wait(ctx, node, logged)
 	if err == nil && told > 0 {
@@ -106,7 +107,7 @@ func toldSize(b store.Batch) (size int) {
 	for _, c := range b.Changes {
 		size += endpointSize
 		if t, ok := c.Object.(*store.Task); ok {
-			size += aliasSize(t) + len(t.Spec.Networks)*(endpointSize+len(t.Name))
+			size += attachments.AliasSize(t) + len(t.Spec.Networks)*(endpointSize+len(t.Name))
 		}
 	}
 	return size

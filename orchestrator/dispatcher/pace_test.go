@@ -16,6 +16,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -29,9 +30,9 @@ func TestLogLimit(t *testing.T) {
 		w := newTestCluster(t)
 		const tasks = 200
 		for i := range tasks {
-			w.add(task(fmt.Sprint("t", i), "web", "n1", byte(i), swarm.TaskStateRunning))
+			w.Add(dispatchertest.Task(fmt.Sprint("t", i), "web", "n1", byte(i), swarm.TaskStateRunning))
 		}
-		w.add(task("other", "web", "n2", 250, swarm.TaskStateAssigned))
+		w.Add(dispatchertest.Task("other", "web", "n2", 250, swarm.TaskStateAssigned))
 		d := w.start(Config{Config: liveness.Config{Coalesce: time.Millisecond}})
 		stored, rejected := 0, 0
 		reports := long.Size(11, 20) // 11 is just above the burst
@@ -67,7 +68,7 @@ func TestChangesOfContainersAreLimited(t *testing.T) {
 		w, d := newAttachTestCluster(t)
 		report := protocol.AttachedReport{}
 		for i := range containers {
-			c := onNetworks(fmt.Sprint("c", i), meshNet, "att")
+			c := onNetworks(fmt.Sprint("c", i), dispatchertest.MeshNet, "att")
 			c.Networks[1].Aliases = slices.Repeat([]string{strings.Repeat("x", 100)}, 30)
 			report.Containers = append(report.Containers, c)
 		}
@@ -102,7 +103,7 @@ func TestChangesOfContainersAreLimited(t *testing.T) {
 		if changed < 10 || rejected < 10 {
 			t.Errorf("%d reports of %d changed containers were stored, %d rejected", changed, containers, rejected)
 		}
-		if _, err := d.reconcileAttached(t.Context(), "n2", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("other", meshNet, "att")}}); err != nil {
+		if _, err := d.reconcileAttached(t.Context(), "n2", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("other", dispatchertest.MeshNet, "att")}}); err != nil {
 			t.Errorf("another node: %v", err)
 		}
 	})
@@ -113,9 +114,9 @@ func TestChangesOfPortsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t)
 		for i := range protocol.MaxStatusUpdates {
-			one := task(fmt.Sprint("t", i), "web", "n1", byte(i), swarm.TaskStateRunning)
+			one := dispatchertest.Task(fmt.Sprint("t", i), "web", "n1", byte(i), swarm.TaskStateRunning)
 			one.Exposed = []uint16{80}
-			w.add(one)
+			w.Add(one)
 		}
 		d := w.start(Config{})
 		if err := d.changeLimit.Wait(t.Context(), "n1", changesBurst); err != nil {
@@ -245,7 +246,7 @@ func (s *slowLeader) Call(_ context.Context, _, path string, _, _ any) error {
 func TestDrainRequestsAreSerialized(t *testing.T) {
 	w := newTestCluster(t)
 	id := store.NewID()
-	w.add(task(id, "web", "n1", 9, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task(id, "web", "n1", 9, swarm.TaskStateRunning))
 	var leader slowLeader
 	d := w.start(Config{Config: liveness.Config{Leader: follower, Caller: &leader}})
 	var calls sync.WaitGroup

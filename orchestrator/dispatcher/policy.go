@@ -6,24 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/overlay/policy"
 )
-
-// workloadOf returns the identity and the policy of a hook or an attachment. It returns nil for other tasks, and for the hook of a
-// service that was removed.
-func workloadOf(v *store.View, t *store.Task) *policy.Workload {
-	if !t.Hook() && !t.Attached() {
-		return nil
-	}
-	s, found := netpolicy.Task(v, t)
-	if !found {
-		return nil
-	}
-	return &policy.Workload{ID: t.ID, Kind: s.Kind, Name: s.Name, Stack: s.Stack, Policy: s.Policy(v)}
-}
 
 // policyTracker finds the services and attachments whose policy a commit may have changed, also through other objects.
 //
@@ -73,7 +60,7 @@ func (p *policyTracker) observe(v *store.View, commit store.Commit, c *changeSet
 		case *store.Network:
 			old, next := versions[*store.Network](e)
 			if !maps.Equal(networkDefault(old), networkDefault(next)) {
-				markSubjects(v, stale, func(s netpolicy.Subject) bool { return listsNetwork(s.Networks, o) })
+				markSubjects(v, stale, func(s netpolicy.Subject) bool { return render.ListsNetwork(s.Networks, o) })
 			}
 		case *store.Cluster:
 			if old, next := versions[*store.Cluster](e); old != nil && next != nil {
@@ -190,7 +177,7 @@ func markSubjects(v *store.View, stale map[key]bool, match func(netpolicy.Subjec
 // addWorkload adds a service with its tasks, or an attachment.
 func (c *changeSet) addWorkload(v *store.View, k key) {
 	add := func(t *store.Task) {
-		if t == nil || !live(t) {
+		if t == nil || !render.Live(t) {
 			return
 		}
 		c.tasksByNode[t.NodeID] = append(c.tasksByNode[t.NodeID], t.ID)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -50,7 +51,7 @@ func (s *session) recordAck(a protocol.Ack, now time.Time) {
 }
 
 func (s *session) policyAck(v *store.View, now time.Time) policyAck {
-	networks := networksOf(v, s.node)
+	networks := render.NetworksOf(v, s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := policyAck{Error: s.ack.PolicyError, ProxyBehind: s.ack.ProxyBehind, Revocations: true, Age: now.Sub(s.ackedAt)}
@@ -109,7 +110,7 @@ func (d *Dispatcher) allPolicyAcks(ctx context.Context) (policyAcks, error) {
 	}
 	var others []*store.Node
 	d.cfg.Store.View(func(v *store.View) {
-		others = slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return n.ID == d.cfg.NodeID || peerAddr(n) == "" })
+		others = slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return n.ID == d.cfg.NodeID || render.ManagerAddr(n) == "" })
 	})
 	replies := make([]policyAcks, len(others))
 	var calls sync.WaitGroup
@@ -135,7 +136,7 @@ func (d *Dispatcher) askPolicyAcks(ctx context.Context, manager *store.Node) (ou
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := d.cfg.Caller.Call(ctx, peerAddr(manager), pathPolicyAcks, struct{}{}, &out); err != nil {
+	if err := d.cfg.Caller.Call(ctx, render.ManagerAddr(manager), pathPolicyAcks, struct{}{}, &out); err != nil {
 		d.cfg.Logger.Debug("cannot get acknowledgements of policy", "manager", manager.ID, "error", err)
 		return nil
 	}

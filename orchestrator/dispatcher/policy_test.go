@@ -11,6 +11,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -21,7 +23,7 @@ type labels = map[string]string
 
 // enablePolicy raises the level of the cluster, and lets some nodes enforce policy.
 func (w *testCluster) enablePolicy(nodes ...string) {
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		c := *tx.Cluster()
 		c.Level = store.LevelKinds
 		tx.Update(&c)
@@ -34,7 +36,7 @@ func (w *testCluster) enablePolicy(nodes ...string) {
 }
 
 func (w *testCluster) labelService(id string, l labels) {
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		s := *tx.Service(id)
 		s.Spec.Labels = l
 		tx.Update(&s)
@@ -42,7 +44,7 @@ func (w *testCluster) labelService(id string, l labels) {
 }
 
 func (w *testCluster) labelSwarm(l labels) {
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		c := *tx.Cluster()
 		c.Spec.Labels = l
 		tx.Update(&c)
@@ -58,14 +60,14 @@ func (w *testCluster) changePolicy(rng *rand.Rand, step int) {
 	}
 	mode := pick("", "", "audit", "deny")
 	rules := some(labels{label.AllowFrom: pick("", "cache:1", "none"), label.AllowTo: pick("", "", "cache"), label.Policy: mode, store.StackLabel: pick("", "shop", "shop")})
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		switch rng.IntN(8) {
 		case 0:
 			c := *tx.Cluster()
 			c.Spec.Labels = some(labels{label.PolicyOfStack + "shop": mode, label.Restricted: pick("", "192.0.2.0/24")})
 			tx.Update(&c)
 		case 1:
-			n := *tx.Network(userNet)
+			n := *tx.Network(dispatchertest.UserNet)
 			n.Spec.Labels = some(labels{label.Policy: mode})
 			tx.Update(&n)
 		case 2:
@@ -79,7 +81,7 @@ func (w *testCluster) changePolicy(rng *rand.Rand, step int) {
 				tx.Remove(old)
 				return
 			}
-			s := service("shop_cache", "elsewhere")
+			s := dispatchertest.Service("shop_cache", "elsewhere")
 			s.Spec.Labels = labels{store.StackLabel: "shop"}
 			tx.Create(s)
 		case 4:
@@ -94,16 +96,16 @@ func (w *testCluster) changePolicy(rng *rand.Rand, step int) {
 
 // addWorkloads adds a task of db, hooks of both services, and an attachment.
 func (w *testCluster) addWorkloads() {
-	w.add(task("replica", "db", "n1", 99, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("replica", "db", "n1", 99, swarm.TaskStateRunning))
 	for i, s := range []string{"web", "db"} {
-		hook := task("hook-"+s, s, "n1", byte(100+i), swarm.TaskStateRunning)
+		hook := dispatchertest.Task("hook-"+s, s, "n1", byte(100+i), swarm.TaskStateRunning)
 		hook.Labels = labels{label.PreStart: "1"}
-		w.add(hook)
+		w.Add(hook)
 	}
-	manual := task("manual", "", "n1", 102, swarm.TaskStateRunning)
-	manual.Spec = swarm.TaskSpec{NetworkAttachmentSpec: &swarm.NetworkAttachmentSpec{}, Networks: []swarm.NetworkAttachmentConfig{{Target: userNet}}}
+	manual := dispatchertest.Task("manual", "", "n1", 102, swarm.TaskStateRunning)
+	manual.Spec = swarm.TaskSpec{NetworkAttachmentSpec: &swarm.NetworkAttachmentSpec{}, Networks: []swarm.NetworkAttachmentConfig{{Target: dispatchertest.UserNet}}}
 	manual.Labels = labels{label.AllowFrom: "web"}
-	w.add(manual)
+	w.Add(manual)
 }
 
 func (r *replica) ack() protocol.Ack {
@@ -120,7 +122,7 @@ func TestPoliciesConverge(t *testing.T) {
 	w, c, rng := newTestCluster(t), newCache(time.Now), newRand(t)
 	w.addWorkloads()
 	var tracker *policyTracker
-	watcher := w.store.Watch(func(v *store.View) { c.reset(v.Index(), v.Services()); tracker = newPolicyTracker(v) })
+	watcher := w.Store.Watch(func(v *store.View) { c.reset(v.Index(), v.Services()); tracker = newPolicyTracker(v) })
 	defer watcher.Close()
 	s, r := newSession("n1", c.appliedIndex(), nil), newReplica()
 	send := func(v *store.View) {
@@ -136,9 +138,9 @@ func TestPoliciesConverge(t *testing.T) {
 		for range 1 + rng.IntN(3) {
 			w.changePolicy(rng, step)
 		}
-		for c.appliedIndex() < w.store.Changed() {
+		for c.appliedIndex() < w.Store.Changed() {
 			commit, changes := <-watcher.C, newChangeSet()
-			w.store.View(func(v *store.View) {
+			w.Store.View(func(v *store.View) {
 				send(v)
 				changes.addServiceTasks(v, commit)
 				tracker.observe(v, commit, changes)
@@ -146,7 +148,7 @@ func TestPoliciesConverge(t *testing.T) {
 			c.apply(commit, changes)
 			s.apply(commit.Index, changes)
 		}
-		w.store.View(func(v *store.View) {
+		w.Store.View(func(v *store.View) {
 			send(v)
 			for _, n := range expectedNetworks(v, "n1") {
 				if got, want := networkText(t, r.networks[n.ID]), networkText(t, n); got != want {
@@ -163,8 +165,8 @@ func TestPoliciesConverge(t *testing.T) {
 func TestNodesWithoutFilterShutTasksDown(t *testing.T) {
 	w := newTestCluster(t)
 	w.enablePolicy()
-	w.add(task("d1", "db", "n2", 13, swarm.TaskStateRunning))
-	w.add(task("w1", "web", "n2", 14, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("d1", "db", "n2", 13, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w1", "web", "n2", 14, swarm.TaskStateRunning))
 	w.labelService("db", labels{label.AllowFrom: "web"})
 	w.labelService("web", labels{label.Policy: "audit"})
 	r, restricted := newReplica(), false
@@ -193,7 +195,7 @@ func TestAttachmentsUnderPolicy(t *testing.T) {
 		t.Errorf("at level 1: %v", err)
 	}
 	w.enablePolicy("n1")
-	if _, err := attach("n2", rules); err != errCannotFilter {
+	if _, err := attach("n2", rules); err != attachments.ErrCannotFilter {
 		t.Errorf("on a node without a filter: %v", err)
 	}
 	tooMany := labels{label.AllowTo: strings.Repeat("a ", 900)}
@@ -207,7 +209,7 @@ func TestAttachmentsUnderPolicy(t *testing.T) {
 	if got := w.attachments("n1")[0]; got.Name != "tool" || !maps.Equal(got.Labels, rules) {
 		t.Errorf("stored as %q with labels %v", got.Name, got.Labels)
 	}
-	if _, err := attach("n2", nil); err != errCannotFilter {
+	if _, err := attach("n2", nil); err != attachments.ErrCannotFilter {
 		t.Errorf("on a node without a filter, beside rules for a service: %v", err)
 	}
 
@@ -221,7 +223,7 @@ func TestAttachmentsUnderPolicy(t *testing.T) {
 		}
 		return out
 	}
-	forget := func() { w.change(func(tx *store.Tx) { tx.Remove(tx.Task(reply.TaskID)) }) }
+	forget := func() { w.Change(func(tx *store.Tx) { tx.Remove(tx.Task(reply.TaskID)) }) }
 	report(nil, rules)
 	forget()
 	report(tooMany, labels{label.AllowFrom: "none", label.AllowTo: "none"})
@@ -238,12 +240,12 @@ func TestAttachmentsUnderPolicy(t *testing.T) {
 
 func TestStartWaitsForPeers(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("d1", "db", "n1", 13, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("d1", "db", "n1", 13, swarm.TaskStateRunning))
 	d := w.start(Config{DrainTimeout: 20 * time.Millisecond})
-	d.liveness.Ack("n1", map[string]uint64{userNet: w.index()})
-	w.add(task("w1", "web", "n2", 14, swarm.TaskStateAssigned))
+	d.liveness.Ack("n1", map[string]uint64{dispatchertest.UserNet: w.Index()})
+	w.Add(dispatchertest.Task("w1", "web", "n2", 14, swarm.TaskStateAssigned))
 	for _, c := range []struct{ acks, late string }{{"n2", "n1"}, {"n1", ""}} {
-		d.liveness.Ack(c.acks, map[string]uint64{userNet: w.index()})
+		d.liveness.Ack(c.acks, map[string]uint64{dispatchertest.UserNet: w.Index()})
 		reply, err := d.waitDrained(t.Context(), protocol.DrainedRequest{TaskID: "w1", Starting: true})
 		if err != nil || strings.Join(reply.Late, " ") != c.late {
 			t.Errorf("late nodes %v, error %v, want %q", reply.Late, err, c.late)
@@ -253,9 +255,9 @@ func TestStartWaitsForPeers(t *testing.T) {
 
 func TestNodesWaitOnlyForTheirOwnStarts(t *testing.T) {
 	w := newTestCluster(t)
-	own, foreign := newAttachment("n2", store.NewID()), newAttachment("n1", store.NewID())
-	w.add(own)
-	w.add(foreign)
+	own, foreign := attachments.New("n2", store.NewID()), attachments.New("n1", store.NewID())
+	w.Add(own)
+	w.Add(foreign)
 	n := w.serveNode(Config{DrainTimeout: time.Millisecond}, "n2")
 	for _, id := range []string{own.ID, foreign.ID, store.NewID()} {
 		err := n.client.Call(t.Context(), n.addr, protocol.PathDrained, protocol.DrainedRequest{TaskID: id, Starting: true}, &protocol.DrainedReply{})
@@ -271,7 +273,7 @@ func TestNewServiceLeavesOtherStacksAlone(t *testing.T) {
 	for stack, rule := range (labels{"shop": "web", "blog": "web", "ops": "shop_web"}) {
 		p.remember(key{id: stack}, labels{store.StackLabel: stack, label.AllowTo: rule})
 	}
-	s := service("shop_web", userNet)
+	s := dispatchertest.Service("shop_web", dispatchertest.UserNet)
 	s.Spec.Labels = labels{store.StackLabel: "shop"}
 	p.markMentions(s, stale)
 	if want := (map[key]bool{{id: "shop"}: true, {id: "ops"}: true}); !maps.Equal(stale, want) {

@@ -12,6 +12,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -28,7 +30,7 @@ func onNetworks(name string, networks ...string) protocol.Attached {
 }
 
 func (w *testCluster) label(node, key, value string) {
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		n := *tx.Node(node)
 		n.Spec.Labels = map[string]string{key: value}
 		tx.Update(&n)
@@ -37,16 +39,16 @@ func (w *testCluster) label(node, key, value string) {
 
 func TestReportOnNetworkThatIsNotAttachable(t *testing.T) {
 	w, d := newAttachTestCluster(t)
-	reply, err := d.reconcileAttached(t.Context(), "n3", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("made-up", meshNet, userNet)}})
+	reply, err := d.reconcileAttached(t.Context(), "n3", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("made-up", dispatchertest.MeshNet, dispatchertest.UserNet)}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(reply.Refused) != 1 || reply.Refused[0].Network != userNet || !strings.Contains(reply.Refused[0].Reason, "not manually attachable") {
+	if len(reply.Refused) != 1 || reply.Refused[0].Network != dispatchertest.UserNet || !strings.Contains(reply.Refused[0].Reason, "not manually attachable") {
 		t.Errorf("refused: %+v", reply.Refused)
 	}
 	for _, a := range w.attachments("n3") {
 		for _, n := range a.Spec.Networks {
-			if n.Target == userNet {
+			if n.Target == dispatchertest.UserNet {
 				t.Error("the container is attached to a network that is not attachable")
 			}
 		}
@@ -81,7 +83,7 @@ func TestAttachmentLimit(t *testing.T) {
 		calls.Go(func() {
 			report := protocol.AttachedReport{Partial: true}
 			for j := range limit {
-				report.Containers = append(report.Containers, onNetworks(fmt.Sprint("c", i, j), meshNet, "att"))
+				report.Containers = append(report.Containers, onNetworks(fmt.Sprint("c", i, j), dispatchertest.MeshNet, "att"))
 			}
 			reply, err := m.reconcileAttached(t.Context(), "n1", report)
 			if err != nil {
@@ -109,7 +111,7 @@ func TestAttachmentLimit(t *testing.T) {
 	}
 
 	// A full report removes the attachments that it does not list.
-	reply, err := d.reconcileAttached(t.Context(), "n1", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("new", meshNet)}})
+	reply, err := d.reconcileAttached(t.Context(), "n1", protocol.AttachedReport{Containers: []protocol.Attached{onNetworks("new", dispatchertest.MeshNet)}})
 	if err != nil || len(reply.Refused) > 0 || len(w.attachments("n1")) != 1 {
 		t.Errorf("after a new report: %+v, %v, %d attachments", reply, err, len(w.attachments("n1")))
 	}
@@ -120,11 +122,11 @@ func TestAttachmentLimit(t *testing.T) {
 func TestAttachmentsDoNotOutdateNode(t *testing.T) {
 	w, d := newAttachTestCluster(t)
 	var read uint64
-	w.store.View(func(v *store.View) { read = store.Version(v.Node("n1")) })
+	w.Store.View(func(v *store.View) { read = store.Version(v.Node("n1")) })
 	if _, err := d.attach(t.Context(), "n1", protocol.AttachRequest{Networks: []protocol.AttachTo{{Target: "att"}}}); err != nil {
 		t.Fatal(err)
 	}
-	w.store.View(func(v *store.View) {
+	w.Store.View(func(v *store.View) {
 		if n := v.Node("n1"); store.Version(n) == read || !v.Current(n, read) {
 			t.Errorf("the node has version %d, and an update based on version %d is rejected", store.Version(n), read)
 		}
@@ -159,27 +161,20 @@ func TestInvalidAttachRequests(t *testing.T) {
 func TestEmptyAliasesAreNotStored(t *testing.T) {
 	w, d := newAttachTestCluster(t)
 	req := protocol.AttachRequest{Networks: []protocol.AttachTo{{Target: "att", Aliases: append(make([]string, 100_000), "db")}}}
-	err := store.Transact(t.Context(), w.store, d.limitedProposer("n1"), func(tx *store.Tx) error {
-		if err := checkRequest(req); err != nil {
-			return err
-		}
-		_, asked, err := requestedAttachment(tx.View, "n1", req)
-		if err == nil && !slices.Equal(asked.Spec.Networks[1].Aliases, []string{"db"}) {
-			t.Errorf("%d aliases", len(asked.Spec.Networks[1].Aliases))
-		}
-		return err
-	})
-	if err != nil {
-		t.Error(err)
+	if _, err := d.attach(t.Context(), "n1", req); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.attachments("n1")[0].Spec.Networks[1].Aliases; !slices.Equal(got, []string{"db"}) {
+		t.Errorf("%d aliases, want only db", len(got))
 	}
 }
 
 func TestReportWithManyNetworks(t *testing.T) {
 	w, d := newAttachTestCluster(t)
 	const most = 2 * protocol.MaxAttachedNetworks
-	earlier := newAttachment("n1", store.NewID())
+	earlier := attachments.New("n1", store.NewID())
 	earlier.Spec.Networks = make([]swarm.NetworkAttachmentConfig, most)
-	w.add(earlier)
+	w.Add(earlier)
 	for _, c := range []struct {
 		attachment string
 		networks   int
@@ -196,7 +191,7 @@ func TestReportWithManyNetworks(t *testing.T) {
 
 func TestReportsAreLimited(t *testing.T) {
 	w, d := newAttachTestCluster(t)
-	c := onNetworks(strings.Repeat("n", 1000), meshNet, "att", "att")
+	c := onNetworks(strings.Repeat("n", 1000), dispatchertest.MeshNet, "att", "att")
 	for i, addr := range []string{"10.255.0.50/32", "10.1.0.50/32", "10.1.0.50/32"} {
 		c.Networks[i].Addrs = []netip.Prefix{netip.MustParsePrefix(addr)}
 	}
@@ -221,8 +216,8 @@ func TestReportsAreLimited(t *testing.T) {
 	if len(a.Spec.Networks) != 2 || len(a.Name) != protocol.MaxName || len(a.Spec.Networks[1].Aliases) > protocol.MaxAliases/10 || len(a.Status.PortStatus.Ports) != 0 {
 		t.Errorf("stored: %d networks, a name of %d bytes, %d ports", len(a.Spec.Networks), len(a.Name), len(a.Status.PortStatus.Ports))
 	}
-	before := w.index()
-	if report(); w.index() != before {
+	before := w.Index()
+	if report(); w.Index() != before {
 		t.Error("the same report changed the store")
 	}
 }
@@ -230,13 +225,13 @@ func TestReportsAreLimited(t *testing.T) {
 // Every node on a network is sent the names of all containers on it.
 func TestAliasQuota(t *testing.T) {
 	w, d := newAttachTestCluster(t)
-	c := onNetworks("a<b", meshNet, "att")
+	c := onNetworks("a<b", dispatchertest.MeshNet, "att")
 	c.Networks[1].Aliases = []string{"db", "<<<<", "", "db.example"}
 	report := protocol.AttachedReport{Partial: true, Containers: []protocol.Attached{c}}
 	full := slices.Repeat([]string{strings.Repeat("x", 128)}, protocol.MaxAliases/128)
 	most := protocol.MaxNodeAliases / (protocol.MaxAliases + len(full)*protocol.AliasSize)
 	for i := range most + 5 {
-		c := onNetworks(fmt.Sprint("c", i), meshNet, "att")
+		c := onNetworks(fmt.Sprint("c", i), dispatchertest.MeshNet, "att")
 		c.Networks[1].Aliases = full
 		report.Containers = append(report.Containers, c)
 	}
@@ -249,7 +244,7 @@ func TestAliasQuota(t *testing.T) {
 	}
 	size, named := 0, 0
 	for _, a := range w.attachments("n1") {
-		if size += aliasSize(a); aliasSize(a) > 0 {
+		if size += attachments.AliasSize(a); attachments.AliasSize(a) > 0 {
 			named++
 		}
 		if a.ID == c.TaskID && (a.Name != "ab" || !slices.Equal(a.Spec.Networks[1].Aliases, []string{"db", "db.example"})) {
@@ -276,11 +271,11 @@ func TestReportWithManyContainers(t *testing.T) {
 	if err != nil || len(reply.Refused) != 1 || len(reply.Refused[0].Network) > protocol.MaxID {
 		t.Errorf("network with a long ID: %v, %d rejected", err, len(reply.Refused))
 	}
-	before := w.index()
+	before := w.Index()
 	if err := report(2*protocol.MaxAttachments + 1); !errdefs.IsInvalidArgument(err) || !strings.Contains(err.Error(), "no more than 4000") {
 		t.Errorf("report above the limit: %v", err)
 	}
-	if w.index() != before {
+	if w.Index() != before {
 		t.Error("a rejected report changed the store")
 	}
 	w.label("n1", label.MaxAttachments, "2500")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -40,7 +41,7 @@ func serve(t *testing.T, k *certs.Keeper, d *Dispatcher) string {
 // TestRemoteCalls runs a leader, a follower and a node that communicate over TLS.
 func TestRemoteCalls(t *testing.T) {
 	w := newTestCluster(t)
-	w.change(func(tx *store.Tx) { // until the leader gets a heartbeat
+	w.Change(func(tx *store.Tx) { // until the leader gets a heartbeat
 		n := *tx.Node("n2")
 		n.Status.State = swarm.NodeStateUnknown
 		tx.Update(&n)
@@ -86,7 +87,7 @@ func TestRemoteCalls(t *testing.T) {
 	}
 	read(func(m protocol.Message) bool { return m.Tasks != nil && m.Tasks.Full })
 	eventually.True(t, "the description", func() bool {
-		n := w.node("n2")
+		n := w.Node("n2")
 		return n.Hostname() == "two" && n.Status.Addr == "192.0.2.2"
 	})
 	acks, err := client.OpenSink(ctx, addr, protocol.PathAcks)
@@ -98,12 +99,12 @@ func TestRemoteCalls(t *testing.T) {
 		if err := acks.Send(protocol.Ack{Same: true}); err != nil {
 			t.Fatal(err)
 		}
-		return w.node("n2").Status.State == swarm.NodeStateReady
+		return w.Node("n2").Status.State == swarm.NodeStateReady
 	})
 
 	second := store.NewID()
-	w.add(task(second, "web", "n2", 12, swarm.TaskStateAssigned))
-	w.add(task("w1", "web", "n1", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task(second, "web", "n2", 12, swarm.TaskStateAssigned))
+	w.Add(dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateRunning))
 	read(func(m protocol.Message) bool { return m.Tasks != nil && len(m.Tasks.Set) == 1 })
 	report := func(id string, state swarm.TaskState) error {
 		return client.Call(ctx, addr, protocol.PathStatus, protocol.StatusReport{
@@ -118,27 +119,27 @@ func TestRemoteCalls(t *testing.T) {
 	}
 	var revision uint64
 	read(func(m protocol.Message) bool {
-		if stateIn(&m, userNet, second) != protocol.EndpointServing {
+		if stateIn(&m, dispatchertest.UserNet, second) != protocol.EndpointServing {
 			return false
 		}
-		revision = networkIn(&m, userNet).Revision
+		revision = networkIn(&m, dispatchertest.UserNet).Revision
 		return true
 	})
-	if err := acks.Send(protocol.Ack{Networks: map[string]uint64{userNet: revision}}); err != nil {
+	if err := acks.Send(protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: revision}}); err != nil {
 		t.Fatal(err)
 	}
-	eventually.True(t, "the acknowledgement at the leader", func() bool { return leader.liveness.Acked("n2", userNet) == revision })
+	eventually.True(t, "the acknowledgement at the leader", func() bool { return leader.liveness.Acked("n2", dispatchertest.UserNet) == revision })
 
-	w.set(second, swarm.TaskStateRunning, swarm.TaskStateShutdown)
-	withdrawn := w.index()
+	w.Set(second, swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	withdrawn := w.Index()
 	eventually.True(t, "the drain", func() bool { i, _ := leader.cache.withdrawnIndex(second); return i == withdrawn })
 	for _, n := range []string{"n1", "n3"} {
-		leader.liveness.Ack(n, map[string]uint64{userNet: withdrawn, meshNet: withdrawn})
+		leader.liveness.Ack(n, map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn})
 	}
 	var acking sync.WaitGroup
 	defer acking.Wait() // the drain may end before the response arrives
 	acking.Go(func() {
-		all := map[string]uint64{userNet: withdrawn, meshNet: withdrawn}
+		all := map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn}
 		// Agents of earlier versions acknowledge with single requests.
 		if err := client.Call(ctx, addr, protocol.PathAck, protocol.Ack{Networks: all}, &struct{}{}); err != nil {
 			t.Error(err)

@@ -50,7 +50,7 @@ func (d *Dispatcher) handleStatus(w http.ResponseWriter, r *http.Request) {
 		err = d.checkReport(node, req)
 	}
 	if err == nil {
-		err = d.limitReport(r.Context(), node, req)
+		err = d.paceReport(r.Context(), node, req)
 	}
 	if err != nil {
 		rpc.Fail(w, err)

@@ -11,6 +11,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -42,7 +44,7 @@ func TestRevocations(t *testing.T) {
 			}
 		}
 		down := func(id string, orderly bool) {
-			w.change(func(tx *store.Tx) {
+			w.Change(func(tx *store.Tx) {
 				n := *tx.Node(id)
 				n.Status.State, n.Stopping = swarm.NodeStateDown, orderly
 				tx.Update(&n)
@@ -58,7 +60,7 @@ func TestRevocations(t *testing.T) {
 		down("n3", false)
 		expect("n1 pending;n2 pending;n3 down;")
 		unfinished.Store(false)
-		d.recordAck("n2", protocol.Ack{Networks: map[string]uint64{meshNet: w.store.Changed()}, ProxyBehind: true})
+		d.recordAck("n2", protocol.Ack{Networks: map[string]uint64{dispatchertest.MeshNet: w.Store.Changed()}, ProxyBehind: true})
 		expect("n2 pending;n3 down;")
 		ack2("")
 		down("n1", false) // it has the change already
@@ -119,12 +121,12 @@ func TestCreatedAndRemovedSecretsAreAnnounced(t *testing.T) {
 	w, s := newTestCluster(t), &store.Secret{}
 	s.ID, s.Spec.Name = "users", "users"
 	stamp := func() (out string) {
-		w.store.View(func(v *store.View) { out = networkHeader(v, v.Ingress()).HTTP[protocol.SecretsChanged] })
+		w.Store.View(func(v *store.View) { out = render.Network(v, v.Ingress()).HTTP[protocol.SecretsChanged] })
 		return out
 	}
 	for _, change := range []func(*store.Tx){func(tx *store.Tx) { tx.Create(s) }, func(tx *store.Tx) { tx.Remove(tx.Secret(s.ID)) }} {
 		before := stamp()
-		if w.change(change); stamp() == before {
+		if w.Change(change); stamp() == before {
 			t.Errorf("the stamp is still %q", before)
 		}
 	}
@@ -136,7 +138,7 @@ func TestRevocationsOutlastARestart(t *testing.T) {
 	run := func(found []Revocation, change func(*store.Node)) (open []Revocation) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newTestCluster(t)
-			w.change(func(tx *store.Tx) {
+			w.Change(func(tx *store.Tx) {
 				for _, stored := range tx.Nodes() {
 					n := *stored
 					n.Status.State, n.Stopping = swarm.NodeStateDown, n.ID != "n3"

@@ -10,6 +10,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
@@ -73,7 +75,7 @@ func (r *rosterReader) read(v *store.View, c *cache) {
 		r.read(v, c) // like a new session
 		return
 	}
-	m := changes.value
+	m := changes.Value
 	for _, n := range m.Nodes {
 		r.nodes[n.ID] = n
 	}
@@ -119,7 +121,7 @@ func TestRosterSendsOnlyChanges(t *testing.T) {
 			tx.Create(n)
 		}
 	})
-	var first, second *shared[protocol.Message]
+	var first, second *changelog.Delta[protocol.Message]
 	var at uint64
 	s.View(func(v *store.View) { first, at, _ = c.rosterSince(v, 0) })
 	storetest.Do(t, s, prop, func(tx *store.Tx) {
@@ -132,8 +134,8 @@ func TestRosterSendsOnlyChanges(t *testing.T) {
 		c.apply(<-w.C, newChangeSet())
 	}
 	s.View(func(v *store.View) { second, _, _ = c.rosterSince(v, at) })
-	if m := second.value; len(first.value.Nodes) != 100 || len(m.Nodes) != 1 || m.Nodes[0].ID != "n7" || !slices.Equal(m.NodesGone, []string{"n8"}) {
-		t.Errorf("first %d nodes, then %+v, removed %v", len(first.value.Nodes), m.Nodes, m.NodesGone)
+	if m := second.Value; len(first.Value.Nodes) != 100 || len(m.Nodes) != 1 || m.Nodes[0].ID != "n7" || !slices.Equal(m.NodesGone, []string{"n8"}) {
+		t.Errorf("first %d nodes, then %+v, removed %v", len(first.Value.Nodes), m.Nodes, m.NodesGone)
 	}
 }
 
@@ -160,9 +162,6 @@ func TestRosterForgetsRemovedNodes(t *testing.T) {
 		change(func(tx *store.Tx) { tx.Remove(tx.Node(id)) })
 		s.View(func(v *store.View) { follower.read(v, c) })
 	}
-	if n := c.roster.changed.changes.Len(); n > 2*minChanges {
-		t.Errorf("the log of one node has %d entries", n)
-	}
 	s.View(func(v *store.View) {
 		if _, _, ok := c.rosterSince(v, late.position); ok {
 			t.Error("a reader that has missed removed nodes does not start anew")
@@ -173,5 +172,30 @@ func TestRosterForgetsRemovedNodes(t *testing.T) {
 		if len(r.nodes) != 1 || r.nodes["stays"].ID == "" {
 			t.Errorf("the %s knows %d nodes", name, len(r.nodes))
 		}
+	}
+}
+
+func TestSessionsCarryNewGossipKeys(t *testing.T) {
+	w := newTestCluster(t)
+	w.Add(dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateRunning))
+	d := w.start(Config{})
+	a := connect(t, d, "n1")
+	<-a.messages
+	for _, name := range []string{"one", "two"} {
+		w.Change(func(tx *store.Tx) {
+			var next store.Cluster
+			if c := tx.Cluster(); c != nil {
+				next = *c
+			}
+			next.GossipKeys = []store.GossipKey{{Key: []byte(name), InUse: true}}
+			if tx.Cluster() == nil {
+				tx.Create(&next)
+			} else {
+				tx.Update(&next)
+			}
+		})
+		a.until("key "+name, func(m *protocol.Message) bool {
+			return len(m.GossipKeys) == 1 && string(m.GossipKeys[0]) == name
+		})
 	}
 }

@@ -5,28 +5,29 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
 )
 
 func TestServingWaitsForEverySubscriber(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("w1", "web", "n1", 11, swarm.TaskStateStarting))
-	w.add(task("w2", "web", "n2", 12, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateStarting))
+	w.Add(dispatchertest.Task("w2", "web", "n2", 12, swarm.TaskStateRunning))
 	d := w.start(Config{})
 	serving := func(id string) (ok bool) {
-		w.store.View(func(v *store.View) { ok = d.Serving(v)(v.Task(id)) })
+		w.Store.View(func(v *store.View) { ok = d.Serving(v)(v.Task(id)) })
 		return ok
 	}
 	if serving("w2") {
 		t.Error("a task that ran before the manager watched the store is reported as serving")
 	}
-	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateRunning)
+	w.Set("w1", swarm.TaskStateRunning, swarm.TaskStateRunning)
 	eventually.True(t, "the task to serve", func() bool { _, ok := d.cache.servingIndex("w1"); return ok })
 	ack := func(node string, mesh, user uint64) {
-		d.liveness.Ack(node, map[string]uint64{meshNet: mesh, userNet: user})
+		d.liveness.Ack(node, map[string]uint64{dispatchertest.MeshNet: mesh, dispatchertest.UserNet: user})
 	}
-	now, _ := d.cache.servingIndex("w1") // not w.index(), because the leader may have changed a node since
+	now, _ := d.cache.servingIndex("w1") // not w.Index(), because the leader may have changed a node since
 	for _, step := range []struct {
 		node       string
 		mesh, user uint64
@@ -42,6 +43,6 @@ func TestServingWaitsForEverySubscriber(t *testing.T) {
 			t.Errorf("after %+v: serving is %t", step, !step.want)
 		}
 	}
-	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	w.Set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	eventually.True(t, "the task to be withdrawn", func() bool { _, ok := d.cache.servingIndex("w1"); return !ok })
 }

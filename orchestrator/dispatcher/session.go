@@ -9,9 +9,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
+)
+
+// Reasons for which a manager ends a session.
+var (
+	errStopped  = rpc.Errorf(errdefs.ErrUnavailable, "this manager is shutting down")
+	errReplaced = rpc.Errorf(errdefs.ErrUnavailable, "the node opened another session")
+	errBehind   = rpc.Errorf(errdefs.ErrUnavailable, "the node has missed too many changes of other nodes")
+	errCutOff   = rpc.Errorf(errdefs.ErrUnavailable, "this manager cannot reach the leader")
 )
 
 // session is the message stream to one node.
@@ -213,7 +225,7 @@ func (s *session) next(v *store.View, c *cache) *protocol.Message {
 		return nil
 	}
 	s.rosterPosition, s.common = position, commonParts{roster: roster}
-	m := roster.value
+	m := roster.Value
 	m.Tasks = tasks
 	m.Networks, m.NetworksGone = s.nextNetworks(v, c, p)
 	m.Tunnels = s.takeTunnels()
@@ -226,7 +238,7 @@ func (s *session) next(v *store.View, c *cache) *protocol.Message {
 }
 
 // nextRoster returns what the node lacks of the roster, like cache.rosterSince.
-func (s *session) nextRoster(v *store.View, c *cache) (m *shared[protocol.Message], position uint64, ok bool) {
+func (s *session) nextRoster(v *store.View, c *cache) (m *changelog.Delta[protocol.Message], position uint64, ok bool) {
 	if s.started {
 		return c.rosterSince(v, s.rosterPosition)
 	}
@@ -258,7 +270,7 @@ func (s *session) send(to *rpc.Sender, m protocol.Message) error {
 // requiredNetworks returns the networks that the node must know: the mesh network first, then those
 // of its live tasks.
 func (s *session) requiredNetworks(v *store.View) []*store.Network {
-	mesh := ingressNetwork(v)
+	mesh := render.IngressNetwork(v)
 	out := make([]*store.Network, 0, len(s.tasksOnNetwork)+1)
 	for _, id := range slices.Sorted(maps.Keys(s.tasksOnNetwork)) {
 		if n := v.Network(id); n != nil && n.Ready && n != mesh {

@@ -18,6 +18,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -33,10 +35,15 @@ func newRand(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 1))
 }
 
+// testCluster runs dispatchers on the store of a cluster.
+type testCluster struct{ *dispatchertest.Cluster }
+
+func newTestCluster(t *testing.T) *testCluster { return &testCluster{dispatchertest.New(t)} }
+
 // start runs a dispatcher with the store of the cluster. By default it leads.
 func (w *testCluster) start(cfg Config) *Dispatcher {
-	w.t.Helper()
-	cfg.Store, cfg.Proposer = w.store, w.proposer
+	w.T.Helper()
+	cfg.Store, cfg.Proposer = w.Store, w.Proposer
 	if cfg.Leader == nil {
 		cfg.Leader = func() (string, string, bool) { return "n1", "n1:2377", true }
 	}
@@ -47,16 +54,16 @@ func (w *testCluster) start(cfg Config) *Dispatcher {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- d.Run(ctx) }()
-	w.t.Cleanup(func() {
+	w.T.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
-			w.t.Errorf("Run: %v", err)
+			w.T.Errorf("Run: %v", err)
 		}
 	})
 	<-d.ready
 	if _, _, leads := cfg.Leader(); leads { // the first check of leases changes n1
 		d.liveness.Heartbeat("n1")
-		eventually.True(w.t, "the manager status of the leader", func() bool { return w.node("n1").ManagerStatus != nil })
+		eventually.True(w.T, "the manager status of the leader", func() bool { return w.Node("n1").ManagerStatus != nil })
 	}
 	return d
 }
@@ -132,7 +139,7 @@ func stateIn(m *protocol.Message, network, task string) protocol.EndpointState {
 
 func TestSessionStartsWithFullState(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("w1", "web", "n1", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateRunning))
 	d := w.start(Config{})
 	a := connect(t, d, "n1")
 
@@ -140,42 +147,46 @@ func TestSessionStartsWithFullState(t *testing.T) {
 	if first.Tasks == nil || !first.Tasks.Full || len(first.Tasks.Set) != 1 || len(first.Nodes) != 3 || first.Heartbeat == 0 {
 		t.Fatalf("first message: %+v", first)
 	}
-	if networkIn(first, meshNet) == nil || networkIn(first, userNet) == nil {
+	if networkIn(first, dispatchertest.MeshNet) == nil || networkIn(first, dispatchertest.UserNet) == nil {
 		t.Fatalf("networks of the first message: %+v", first.Networks)
 	}
 
-	w.add(task("w2", "web", "n2", 12, swarm.TaskStateAssigned))
-	m := a.until("w2 starting", func(m *protocol.Message) bool { return stateIn(m, userNet, "w2") == protocol.EndpointStarting })
+	w.Add(dispatchertest.Task("w2", "web", "n2", 12, swarm.TaskStateAssigned))
+	m := a.until("w2 starting", func(m *protocol.Message) bool {
+		return stateIn(m, dispatchertest.UserNet, "w2") == protocol.EndpointStarting
+	})
 	if m.Tasks != nil {
 		t.Errorf("a change of another node's task sent tasks: %+v", m.Tasks)
 	}
-	old := networkIn(m, userNet).Revision
+	old := networkIn(m, dispatchertest.UserNet).Revision
 
-	w.set("w2", swarm.TaskStateRunning, swarm.TaskStateRunning)
-	m = a.until("w2 serving", func(m *protocol.Message) bool { return stateIn(m, meshNet, "w2") == protocol.EndpointServing })
-	if n := networkIn(m, userNet); n == nil || n.Revision <= old || n.Revision < w.index() {
+	w.Set("w2", swarm.TaskStateRunning, swarm.TaskStateRunning)
+	m = a.until("w2 serving", func(m *protocol.Message) bool {
+		return stateIn(m, dispatchertest.MeshNet, "w2") == protocol.EndpointServing
+	})
+	if n := networkIn(m, dispatchertest.UserNet); n == nil || n.Revision <= old || n.Revision < w.Index() {
 		t.Errorf("revision after %d: %+v", old, n)
 	}
 
-	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateRemove)
+	w.Set("w1", swarm.TaskStateRunning, swarm.TaskStateRemove)
 	m = a.until("w1 to stop", func(m *protocol.Message) bool { return m.Tasks != nil })
 	if len(m.Tasks.Set) != 1 || m.Tasks.Set[0].Task.DesiredState != swarm.TaskStateRemove {
 		t.Fatalf("tasks: %+v", m.Tasks)
 	}
-	w.set("w1", swarm.TaskStateShutdown, swarm.TaskStateRemove)
+	w.Set("w1", swarm.TaskStateShutdown, swarm.TaskStateRemove)
 	m = a.until("w1 gone", func(m *protocol.Message) bool { return m.Tasks != nil })
-	if len(m.Tasks.Remove) != 1 || len(m.NetworksGone) != 1 || m.NetworksGone[0] != userNet {
+	if len(m.Tasks.Remove) != 1 || len(m.NetworksGone) != 1 || m.NetworksGone[0] != dispatchertest.UserNet {
 		t.Fatalf("message: %+v", m)
 	}
 }
 
 func TestReportedStatusIsNotSentBack(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("d1", "db", "n1", 13, swarm.TaskStateAssigned))
+	w.Add(dispatchertest.Task("d1", "db", "n1", 13, swarm.TaskStateAssigned))
 	d := w.start(Config{Config: liveness.Config{Heartbeat: 30 * time.Millisecond}})
 	a := connect(t, d, "n1")
 	<-a.messages
-	w.set("d1", swarm.TaskStatePreparing, swarm.TaskStateRunning)
+	w.Set("d1", swarm.TaskStatePreparing, swarm.TaskStateRunning)
 	a.until("a heartbeat", func(m *protocol.Message) bool {
 		if m.Tasks != nil {
 			t.Fatalf("the node got the status that it reported: %+v", m.Tasks)
@@ -189,16 +200,18 @@ func TestTasksOnMeshNetwork(t *testing.T) {
 	w := newTestCluster(t)
 	d := w.start(Config{})
 	a, b := connect(t, d, "n1"), connect(t, d, "n2")
-	before := networkIn(<-b.messages, meshNet).Revision
+	before := networkIn(<-b.messages, dispatchertest.MeshNet).Revision
 	<-a.messages
-	w.add(task("d1", "db", "n1", 13, swarm.TaskStateRunning))
-	a.until("its own task", func(m *protocol.Message) bool { return stateIn(m, meshNet, "d1") == protocol.EndpointServing })
-	w.add(task("w1", "web", "n1", 11, swarm.TaskStateRunning))
-	m := b.until("the published task", func(m *protocol.Message) bool { return networkIn(m, meshNet) != nil })
-	if stateIn(m, meshNet, "w1") != protocol.EndpointServing || stateIn(m, meshNet, "d1") != "" {
-		t.Errorf("mesh: %+v", networkIn(m, meshNet))
+	w.Add(dispatchertest.Task("d1", "db", "n1", 13, swarm.TaskStateRunning))
+	a.until("its own task", func(m *protocol.Message) bool {
+		return stateIn(m, dispatchertest.MeshNet, "d1") == protocol.EndpointServing
+	})
+	w.Add(dispatchertest.Task("w1", "web", "n1", 11, swarm.TaskStateRunning))
+	m := b.until("the published task", func(m *protocol.Message) bool { return networkIn(m, dispatchertest.MeshNet) != nil })
+	if stateIn(m, dispatchertest.MeshNet, "w1") != protocol.EndpointServing || stateIn(m, dispatchertest.MeshNet, "d1") != "" {
+		t.Errorf("mesh: %+v", networkIn(m, dispatchertest.MeshNet))
 	}
-	if networkIn(m, meshNet).Revision <= before {
+	if networkIn(m, dispatchertest.MeshNet).Revision <= before {
 		t.Error("the revision did not increase")
 	}
 }
@@ -210,11 +223,11 @@ func TestSlowSessionDoesNotDelayOthers(t *testing.T) {
 	a := connect(t, d, "n1")
 	<-a.messages
 	for i := range byte(50) {
-		w.add(task("w"+string(rune('A'+i)), "web", "n2", 20+i, swarm.TaskStateRunning))
+		w.Add(dispatchertest.Task("w"+string(rune('A'+i)), "web", "n2", 20+i, swarm.TaskStateRunning))
 	}
 	seen := map[string]bool{} // in one message or several
 	a.until("all 50", func(m *protocol.Message) bool {
-		if n := networkIn(m, meshNet); n != nil {
+		if n := networkIn(m, dispatchertest.MeshNet); n != nil {
 			for _, e := range n.Endpoints {
 				seen[e.TaskID] = true
 			}
@@ -225,34 +238,34 @@ func TestSlowSessionDoesNotDelayOthers(t *testing.T) {
 
 func TestNodeShutdown(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("w1", "web", "n2", 11, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("w1", "web", "n2", 11, swarm.TaskStateRunning))
 	d := w.start(Config{})
 	describe := func(stopping bool) {
 		t.Helper()
-		req := protocol.SessionRequest{Description: w.node("n2").Description, Stopping: stopping}
+		req := protocol.SessionRequest{Description: w.Node("n2").Description, Stopping: stopping}
 		if err := d.submit(t.Context(), report{node: "n2", description: &req}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	describe(true)
-	if n := w.node("n2"); n.Status.State != swarm.NodeStateDisconnected || !peerNode(n).Stopping || placement.Usable(n) {
+	if n := w.Node("n2"); n.Status.State != swarm.NodeStateDisconnected || !render.Node(n).Stopping || placement.Usable(n) {
 		t.Errorf("while the node shuts down: %+v", n.Status)
 	}
-	w.set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
+	w.Set("w1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	if late := d.lateForTask("w1"); !slices.Contains(late, "n2") {
 		t.Errorf("the drain waits for %v, not for the node that shuts down", late)
 	}
-	if d.liveness.MarkStopped("n2"); w.node("n2").Status.State == swarm.NodeStateDown {
+	if d.liveness.MarkStopped("n2"); w.Node("n2").Status.State == swarm.NodeStateDown {
 		t.Error("the node is down although a task still runs")
 	}
-	w.set("w1", swarm.TaskStateShutdown, swarm.TaskStateShutdown)
-	if d.liveness.MarkStopped("n2"); w.node("n2").Status.State != swarm.NodeStateDown {
-		t.Errorf("after the last session: %+v", w.node("n2").Status)
+	w.Set("w1", swarm.TaskStateShutdown, swarm.TaskStateShutdown)
+	if d.liveness.MarkStopped("n2"); w.Node("n2").Status.State != swarm.NodeStateDown {
+		t.Errorf("after the last session: %+v", w.Node("n2").Status)
 	}
 	describe(false)
 	eventually.True(t, "n2 to be ready again", func() bool {
 		d.liveness.Heartbeat("n2")
-		return w.node("n2").Status.State == swarm.NodeStateReady
+		return w.Node("n2").Status.State == swarm.NodeStateReady
 	})
 }
 
@@ -266,7 +279,7 @@ func TestSessionEndsWhenReplacedOrRemoved(t *testing.T) {
 		t.Errorf("replaced session: %v", err)
 	}
 	<-b.messages
-	w.change(func(tx *store.Tx) { tx.Remove(tx.Node("n1")) })
+	w.Change(func(tx *store.Tx) { tx.Remove(tx.Node("n1")) })
 	if err := <-b.ended; !errors.Is(err, certs.ErrBlocked) {
 		t.Errorf("removed node's session: %v", err)
 	}
@@ -285,11 +298,11 @@ func TestAdmitWaitsForNode(t *testing.T) {
 			t.Fatalf("returned before the node was in the store: %v", err)
 		case <-time.After(50 * time.Millisecond):
 		}
-		w.change(func(tx *store.Tx) { tx.Create(&store.Node{Node: swarm.Node{ID: "n9"}}) })
+		w.Change(func(tx *store.Tx) { tx.Create(&store.Node{Node: swarm.Node{ID: "n9"}}) })
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		w.change(func(tx *store.Tx) {
+		w.Change(func(tx *store.Tx) {
 			c := *tx.Cluster()
 			c.BlockedNodes = map[string]time.Time{"n9": time.Now().Add(time.Hour)}
 			tx.Update(&c)
@@ -308,14 +321,14 @@ func TestSessionAfterRestore(t *testing.T) {
 	a := connect(t, d, "n1")
 	<-a.messages
 	other := newTestCluster(t)
-	other.add(task("w9", "web", "n1", 19, swarm.TaskStateRunning))
+	other.Add(dispatchertest.Task("w9", "web", "n1", 19, swarm.TaskStateRunning))
 	pr, pw := io.Pipe()
-	go func() { pw.CloseWithError(other.store.Snapshot()(pw)) }()
-	if err := w.store.Restore(pr); err != nil {
+	go func() { pw.CloseWithError(other.Store.Snapshot()(pw)) }()
+	if err := w.Store.Restore(pr); err != nil {
 		t.Fatal(err)
 	}
 	m := a.until("the restored task", func(m *protocol.Message) bool { return m.Tasks != nil })
-	if len(m.Tasks.Set) != 1 || stateIn(m, userNet, "w9") != protocol.EndpointServing {
+	if len(m.Tasks.Set) != 1 || stateIn(m, dispatchertest.UserNet, "w9") != protocol.EndpointServing {
 		t.Errorf("after restore: %+v", m)
 	}
 }
@@ -377,7 +390,7 @@ func TestPeriodFollowsTheSizeOfTheCluster(t *testing.T) {
 		{func(tx *store.Tx, id string) { tx.Create(&store.Node{Node: swarm.Node{ID: id}}) }, 1500, 2},
 		{func(tx *store.Tx, id string) { tx.Remove(tx.Node(id)) }, 10, 1},
 	} {
-		storetest.Do(t, w.store, w.proposer, func(tx *store.Tx) {
+		storetest.Do(t, w.Store, w.Proposer, func(tx *store.Tx) {
 			for i := range step.nodes {
 				step.change(tx, fmt.Sprint("more", i))
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission/identity"
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -86,7 +87,7 @@ func (d *Dispatcher) admit(ctx context.Context, node string) error {
 	if d.cfg.Store.AwaitNode(ctx, node) {
 		return nil
 	}
-	err := errUnknownNode(node)
+	err := rpc.UnknownNode(node)
 	d.cfg.Store.View(func(v *store.View) {
 		if v.Blocked(node) {
 			err = rpc.Removed(node)
@@ -151,3 +152,27 @@ func (d *Dispatcher) sendChanges(s *session, send func(*protocol.Message) error)
 // untilHeartbeat returns the time until the next heartbeat is due. The heartbeats of all sessions
 // are due at the same time, because one wake-up for a thousand sessions costs less than a thousand.
 func (d *Dispatcher) untilHeartbeat() time.Duration { return tick.Next(d.liveness.Period()) }
+
+// commonParts are the parts of a message that other sessions get, too.
+type commonParts struct {
+	roster   *changelog.Delta[protocol.Message]
+	networks []*changelog.Delta[protocol.NetworkChange] // one for each of Message.Networks
+}
+
+// encode returns a message in JSON.
+func (p commonParts) encode(m protocol.Message) (out rpc.Parts, err error) {
+	out.Add("{")
+	if len(m.Networks) > 0 {
+		out.Add(`"Networks":[`)
+		for i, n := range m.Networks {
+			out.AddElements([]byte("{"))
+			err = errors.Join(err, changelog.AddFields(&out, n, p.networks[i]))
+			out.Add("}")
+		}
+		out.Add("]")
+		m.Networks = nil
+	}
+	err = errors.Join(err, changelog.AddFields(&out, m, p.roster))
+	out.Add("}\n")
+	return out, err
+}

@@ -5,6 +5,8 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -77,7 +79,7 @@ func (o *ownTasks) refreshService(v *store.View, n *store.Network, f *feed, id s
 		}
 		return
 	}
-	s := buildService(v, stored, n)
+	s := render.Service(v, stored, n)
 	s.Ports = nil // the feed does not have the service, so no other node publishes them
 	o.services[id] = s
 	if !had || !reflect.DeepEqual(old, s) || slices.Contains(c.ServicesGone, id) {
@@ -90,7 +92,7 @@ func ownEndpoint(v *store.View, n *store.Network, f *feed, nodeID, id string) (p
 	if t == nil || t.NodeID != nodeID || has(f.current.services, t.ServiceID) || f.current.endpoints[id].Egress != "" {
 		return protocol.Endpoint{}, false
 	}
-	return buildEndpoint(v, t, n.ID)
+	return render.Endpoint(v, t, n.ID)
 }
 
 func has[V any](m map[string]V, k string) bool {
@@ -108,7 +110,7 @@ type sessionState struct {
 // networkChange is a change of a network for one session. Its lists start with those of common.
 type networkChange struct {
 	protocol.NetworkChange
-	common *shared[protocol.NetworkChange]
+	common *changelog.Delta[protocol.NetworkChange]
 }
 
 // update returns the change that brings a node's copy of a network up to date, and the subscription
@@ -132,7 +134,7 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 	} else {
 		change.common, next.own = f.snapshot(), nil
 	}
-	if change.NetworkChange = change.common.value; incremental {
+	if change.NetworkChange = change.common.Value; incremental {
 		change.From = old.revision
 	}
 	if n.Spec.Ingress {
@@ -147,7 +149,7 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 		next.revision = max(next.revision, state.pending.index)
 	}
 	next.revision = max(next.revision, old.revision)
-	head := networkHeader(v, n)
+	head := render.Network(v, n)
 	head.Revision, head.Services, head.Endpoints = next.revision, change.Services, change.Endpoints
 	change.Network = head
 	return change, next, true

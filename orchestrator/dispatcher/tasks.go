@@ -2,10 +2,12 @@ package dispatcher
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
@@ -13,6 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
 // Limits of the tasks in a message, in bytes. Nodes leave a manager that sends nothing for some
@@ -30,11 +33,11 @@ const (
 // into this message follows in the next ones.
 func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 	out := &protocol.Tasks{Full: !s.started, Index: v.Index()}
-	sizes, total := newAssignmentSizes(s.acceptsParts), 0
+	sizes, total := render.NewSizes(s.acceptsParts), 0
 	var deferred []string
 	for _, id := range byPriority(v, p.tasks) {
 		t, sent := v.Task(id), s.tasks[id]
-		if t == nil || t.NodeID != s.node || !assigned(t) {
+		if t == nil || t.NodeID != s.node || !render.Assigned(t) {
 			if s.countNetworks(sent.task, -1); sent.task != nil {
 				delete(s.tasks, id)
 				out.Remove = append(out.Remove, id)
@@ -51,10 +54,10 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 				deferred = append(deferred, id)
 				continue
 			}
-			a, size := sizes.refer(s.assignment(v, t), t)
+			a, size := sizes.Refer(s.assignment(v, t), t)
 			if s.maxMessage > 0 && size > s.maxMessage-messageOverhead { // created by an earlier version; the node rejects the task
 				a.Secrets, a.Configs = nil, nil
-				size = sizes.of(a, t)
+				size = sizes.Of(a, t)
 			}
 			switch {
 			case s.maxMessage == 0 || len(out.Set) == 0 && (s.acceptsParts || !out.Full):
@@ -66,12 +69,12 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 				continue
 			case total+size > maxFull && len(a.Secrets)+len(a.Configs) > 0:
 				a.Secrets, a.Configs, a.FilesFollow, next.incomplete = nil, nil, true, true
-				size = sizes.of(a, t)
+				size = sizes.Of(a, t)
 				deferred = append(deferred, id)
 			}
 			if !next.incomplete || a.FilesFollow {
 				total += size
-				sizes.addReferable(a, t)
+				sizes.AddReferable(a, t)
 				out.Set = append(out.Set, a)
 			}
 		}
@@ -91,7 +94,7 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 // assignment returns a task as this node gets it. A node that has come back with an earlier version would run a fenced task without a
 // lease, or one with a policy without a filter. It is told to shut the task down, so that another node gets the replacement.
 func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
-	a := buildAssignment(v, t)
+	a := render.Assignment(v, t)
 	unfenced := !s.fences && (a.Fenced || fence.Requested(a.Service.Labels))
 	if tasklife.Before(t.DesiredState, swarm.TaskStateShutdown) && (unfenced || s.unfiltered(v, t)) {
 		a.Task.DesiredState = swarm.TaskStateShutdown
@@ -99,9 +102,9 @@ func (s *session) assignment(v *store.View, t *store.Task) protocol.Assignment {
 	return a
 }
 
-// unfiltered reports whether a task has a policy or an outgoing address that this node cannot enforce. See refuseUnfiltered for attachments.
+// unfiltered reports whether a task has a policy or an outgoing address that this node cannot enforce. Attachments are refused instead.
 func (s *session) unfiltered(v *store.View, t *store.Task) bool {
-	return !t.Attached() && live(t) && (s.cannotFilter.Load() && netpolicy.MustFilter(v, t) || s.cannotRoute.Load() && egress.Of(v, t) != "")
+	return !t.Attached() && render.Live(t) && (s.cannotFilter.Load() && netpolicy.MustFilter(v, t) || s.cannotRoute.Load() && egress.Of(v, t) != "")
 }
 
 // byPriority returns the tasks in the order in which they get space for files in a message. Running
@@ -128,7 +131,7 @@ func (s *session) deferTasks(tasks []string) {
 
 // countNetworks adds sign to the number of tasks on each network of a task, if the task is live.
 func (s *session) countNetworks(t *store.Task, sign int) {
-	if t == nil || !live(t) {
+	if t == nil || !render.Live(t) {
 		return
 	}
 	for _, a := range t.NetworksAttachments {
@@ -136,4 +139,42 @@ func (s *session) countNetworks(t *store.Task, sign int) {
 			delete(s.tasksOnNetwork, a.Network.ID)
 		}
 	}
+}
+
+// sentTask is what the last assignment of a task was built from. The task's status does not matter,
+// because the node reported it.
+type sentTask struct {
+	task    *store.Task
+	service *store.Service
+	// incomplete says that the assignment, or only its secrets and configs, still has to be sent.
+	incomplete bool
+	// unfiltered is the result of session.unfiltered.
+	unfiltered bool
+	// volumes are those of a task that has yet to start.
+	volumes []protocol.TaskVolume
+}
+
+// awaitedVolumes returns the volumes of a task that its node has yet to check. A release or a restore changes them.
+func awaitedVolumes(v *store.View, t *store.Task) []protocol.TaskVolume {
+	if !tasklife.Before(t.Status.State, swarm.TaskStateStarting) {
+		return nil
+	}
+	return volumes.Assigned(v, t)
+}
+
+func (s sentTask) same(t *store.Task, svc *store.Service) bool {
+	if s.task != t {
+		if !sameAttachmentSpec(s.task, t) || s.task.Beside != t.Beside || s.task.WayOut != t.WayOut || s.task.DesiredState != t.DesiredState || s.task.Stranded != t.Stranded || s.task.SpecVersion != t.SpecVersion || !sameAttachments(s.task, t) {
+			return false
+		}
+		if !reflect.DeepEqual(s.task.Annotations, t.Annotations) || !reflect.DeepEqual(s.task.Volumes, t.Volumes) || s.task.Fenced != t.Fenced ||
+			render.PendingReload(s.task) != render.PendingReload(t) {
+			return false
+		}
+	}
+	if s.service == svc || s.service == nil || svc == nil {
+		// If a service was removed, its tasks keep its name until they are removed, too. Those with data are removed at once.
+		return s.service == svc || svc == nil && len(volumes.Writable(&s.service.Active().TaskTemplate)) == 0
+	}
+	return render.SameService(s.service, svc)
 }

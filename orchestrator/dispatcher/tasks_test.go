@@ -10,14 +10,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/certs/certstest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/test/eventually"
 )
@@ -30,15 +34,15 @@ type node struct {
 }
 
 func (w *testCluster) serveNode(cfg Config, id string) node {
-	w.t.Helper()
+	w.T.Helper()
 	ca, err := certs.NewCA()
 	if err != nil {
-		w.t.Fatal(err)
+		w.T.Fatal(err)
 	}
-	addr := serve(w.t, certstest.Keeper(w.t, ca, w.t.TempDir(), "n1", certs.RoleManager), w.start(cfg))
-	client := rpc.NewClient(certstest.Keeper(w.t, ca, w.t.TempDir(), id, certs.RoleWorker))
-	w.t.Cleanup(client.Close)
-	return node{w.t, client, addr}
+	addr := serve(w.T, certstest.Keeper(w.T, ca, w.T.TempDir(), "n1", certs.RoleManager), w.start(cfg))
+	client := rpc.NewClient(certstest.Keeper(w.T, ca, w.T.TempDir(), id, certs.RoleWorker))
+	w.T.Cleanup(client.Close)
+	return node{w.T, client, addr}
 }
 
 // session reads the messages of a session until more returns false.
@@ -64,7 +68,7 @@ func (n node) session(req protocol.SessionRequest, more func(protocol.Message) b
 func TestTasksWithLargeFiles(t *testing.T) {
 	const tasks, references = 15, 40
 	w := newTestCluster(t)
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		c := &store.Config{}
 		c.ID, c.Spec.Data = "large", make([]byte, limits.Config)
 		tx.Create(c)
@@ -72,10 +76,10 @@ func TestTasksWithLargeFiles(t *testing.T) {
 		for i := range spec.Configs {
 			spec.Configs[i] = &swarm.ConfigReference{ConfigID: "large", File: &swarm.ConfigReferenceFileTarget{Name: fmt.Sprint(i)}}
 		}
-		tx.Create(service("files", userNet))
+		tx.Create(dispatchertest.Service("files", dispatchertest.UserNet))
 		tx.Create(&store.Spec{ServiceID: "files", Number: 1, Template: swarm.TaskSpec{ContainerSpec: &spec}})
 		for i := range tasks {
-			tx.Create(task(fmt.Sprint("f", i), "files", "n2", byte(20+i), swarm.TaskStateAssigned))
+			tx.Create(dispatchertest.Task(fmt.Sprint("f", i), "files", "n2", byte(20+i), swarm.TaskStateAssigned))
 		}
 	})
 	n := w.serveNode(Config{}, "n2")
@@ -96,7 +100,7 @@ func TestTasksWithLargeFiles(t *testing.T) {
 		if testing.Short() && c.files && c.state != swarm.TaskStatePreparing {
 			continue // each of these cases sends 20 MB
 		}
-		w.change(func(tx *store.Tx) {
+		w.Change(func(tx *store.Tx) {
 			for i := range tasks {
 				next := *tx.Task(fmt.Sprint("f", i))
 				next.Status.State = c.state
@@ -135,7 +139,7 @@ func TestTasksWithLargeFiles(t *testing.T) {
 
 	// If not all files fit, those of tasks that do not run yet are sent first.
 	last := fmt.Sprint("f", tasks-6) // sorted by ID
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		for i := range tasks {
 			next := *tx.Task(fmt.Sprint("f", i))
 			if next.Status.State = swarm.TaskStateRunning; next.ID == last {
@@ -171,12 +175,12 @@ func TestTasksWithLargeFiles(t *testing.T) {
 func TestMaxMessage(t *testing.T) {
 	w := newTestCluster(t)
 	const tasks = 140
-	w.change(func(tx *store.Tx) {
-		tx.Create(service("env", userNet))
+	w.Change(func(tx *store.Tx) {
+		tx.Create(dispatchertest.Service("env", dispatchertest.UserNet))
 		spec := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Env: []string{strings.Repeat("x", limits.Template)}}}
 		tx.Create(&store.Spec{ServiceID: "env", Number: 1, Template: spec})
 		for i := range tasks {
-			tx.Create(task(fmt.Sprint("e", i), "env", "n2", byte(20+i), swarm.TaskStateRunning))
+			tx.Create(dispatchertest.Task(fmt.Sprint("e", i), "env", "n2", byte(20+i), swarm.TaskStateRunning))
 		}
 	})
 	var log lockedBuffer
@@ -214,4 +218,19 @@ func (l *lockedBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
+}
+
+func TestWriterIsRemovedWithItsService(t *testing.T) {
+	s, removed, task := store.New(), &store.Service{}, &store.Task{SpecVersion: 1}
+	removed.Spec.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Mounts: []mount.Mount{{Type: mount.TypeVolume, Source: "data"}}}
+	task.ID, task.ServiceID, task.DesiredState = "t", "db", swarm.TaskStateRunning
+	storetest.Create(t, s, s.Local(), &store.Spec{ServiceID: "db", Number: 1, Template: removed.Spec.TaskTemplate}, task)
+	if (sentTask{task: task, service: removed}).same(task, nil) {
+		t.Error("the task is not sent again")
+	}
+	s.View(func(v *store.View) {
+		if got := render.Assignment(v, task).Task.DesiredState; got != swarm.TaskStateRemove {
+			t.Errorf("desired state %s, want remove", got)
+		}
+	})
 }

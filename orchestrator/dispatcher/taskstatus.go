@@ -7,6 +7,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/admission/identity"
+	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -71,7 +73,7 @@ func storedStatus(v *store.View, t *store.Task, s swarm.TaskStatus, now time.Tim
 	s.Message, s.Err = protocol.Printable(protocol.Truncate(s.Message, protocol.MaxStatusText)), protocol.Printable(protocol.Truncate(s.Err, protocol.MaxStatusText))
 	if s.ContainerStatus != nil {
 		c := *s.ContainerStatus
-		c.ContainerID = uniqueContainerID(v, t, t.NodeID, validContainerID(c.ContainerID))
+		c.ContainerID = identity.UniqueContainerID(v, t, t.NodeID, identity.ValidContainerID(c.ContainerID))
 		s.ContainerStatus = &c
 	}
 	if s.Timestamp = s.Timestamp.UTC(); !s.Timestamp.After(time.Time{}) || s.Timestamp.After(now) {
@@ -79,29 +81,6 @@ func storedStatus(v *store.View, t *store.Task, s swarm.TaskStatus, now time.Tim
 	}
 	s.PortStatus.Ports = hostPorts(v, t, s.PortStatus.Ports, compared)
 	return s
-}
-
-// maxTasksOfContainer is the number of tasks that may have the same container. There are two while
-// an attachment replaces another.
-const maxTasksOfContainer = 8
-
-// uniqueContainerID returns the container ID that a node reports for a task, or "" if it belongs to
-// a task of another node. Otherwise the DNS name of the container would resolve to both. t may be
-// nil.
-//
-// It looks at few tasks, because the store is locked meanwhile, and a node may report thousands of
-// tasks with the same container.
-func uniqueContainerID(v *store.View, t *store.Task, node, id string) string {
-	if id == "" || t != nil && t.Status.ContainerStatus != nil && t.Status.ContainerStatus.ContainerID == id {
-		return id
-	}
-	count := 0
-	for o := range v.TasksOfContainer(id) {
-		if count++; o.NodeID != node || count > maxTasksOfContainer {
-			return ""
-		}
-	}
-	return id
 }
 
 // maxComparedPorts limits the ports of services that are compared with those in one report, because the
@@ -146,4 +125,37 @@ func expectedEnd(t *store.Task, s swarm.TaskStatus) swarm.TaskStatus {
 		s.State = swarm.TaskStateShutdown
 	}
 	return s
+}
+
+// finishReload ends the reload of a task if its status has the result.
+func finishReload(t *store.Task) {
+	r := render.PendingReload(t)
+	if !r.EndsWith(t.Status.Message) {
+		return
+	}
+	ended := *t.Reload
+	ended.Pending, t.Reload = false, &ended
+	if t.Status.Message == r.Failed() {
+		t.SpecVersion = ended.From
+	}
+}
+
+// advances reports whether a status is newer than the stored one. States only move forward, and the
+// status of an ended task is final.
+func advances(old, next swarm.TaskStatus) bool {
+	from, to := tasklife.Rank(old.State), tasklife.Rank(next.State)
+	if to > from {
+		return !tasklife.Before(swarm.TaskStateRunning, old.State)
+	}
+	return to == from && to > 0 && !sameStatus(old, next)
+}
+
+func sameStatus(a, b swarm.TaskStatus) bool {
+	if (a.ContainerStatus == nil) != (b.ContainerStatus == nil) {
+		return false
+	}
+	if a.ContainerStatus != nil && *a.ContainerStatus != *b.ContainerStatus {
+		return false
+	}
+	return a.Message == b.Message && a.Err == b.Err && slices.Equal(a.PortStatus.Ports, b.PortStatus.Ports)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -41,20 +42,15 @@ func callText(t *testing.T, handler http.HandlerFunc, node string, body []byte) 
 	return w.Code, w.Body.String()
 }
 
-func (w *testCluster) task(id string) (t *store.Task) {
-	w.store.View(func(v *store.View) { t = v.Task(id) })
-	return t
-}
-
 func TestStatusIsLimited(t *testing.T) {
 	w := newTestCluster(t)
 	ports := []swarm.PortConfig{{Protocol: "tcp", TargetPort: 81, PublishedPort: 8081, PublishMode: swarm.PortConfigPublishModeHost}}
 	for _, id := range []string{"given", "old"} {
-		one := task(id, "web", "n1", 9, swarm.TaskStateAssigned)
+		one := dispatchertest.Task(id, "web", "n1", 9, swarm.TaskStateAssigned)
 		if id == "given" {
 			one.Status.PortStatus.Ports = ports
 		}
-		w.add(one)
+		w.Add(one)
 	}
 	d := w.start(Config{})
 	var all []swarm.PortConfig
@@ -70,7 +66,7 @@ func TestStatusIsLimited(t *testing.T) {
 		if code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
-		got := w.task(id).Status
+		got := w.Task(id).Status
 		if len(got.Message) > protocol.MaxStatusText || len(got.Err) > protocol.MaxStatusText || len(got.ContainerStatus.ContainerID) > protocol.MaxName {
 			t.Errorf("stored texts have %d, %d and %d bytes", len(got.Message), len(got.Err), len(got.ContainerStatus.ContainerID))
 		}
@@ -80,16 +76,16 @@ func TestStatusIsLimited(t *testing.T) {
 		if len(got.PortStatus.Ports) > 1 || id == "given" && got.PortStatus.Ports[0] != ports[0] {
 			t.Errorf("%d reported ports were stored", len(got.PortStatus.Ports))
 		}
-		before := w.index()
+		before := w.Index()
 		call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: status}}})
-		if w.index() != before {
+		if w.Index() != before {
 			t.Error("the same report changed the store")
 		}
 	}
 	// For a task that an earlier version scheduled, the reported ports that its service publishes
 	// are stored.
-	w.add(task("earlier", "web", "n1", 10, swarm.TaskStateAssigned))
-	w.change(func(tx *store.Tx) {
+	w.Add(dispatchertest.Task("earlier", "web", "n1", 10, swarm.TaskStateAssigned))
+	w.Change(func(tx *store.Tx) {
 		s := *tx.Service("web")
 		s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: ports}
 		tx.Update(&s)
@@ -98,7 +94,7 @@ func TestStatusIsLimited(t *testing.T) {
 	reported.Protocol = networktypes.IPProtocol(strings.Repeat("x", 1<<10)) // only the port itself is taken from the node
 	status.PortStatus.Ports = []swarm.PortConfig{reported}
 	call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "earlier", Status: status}}})
-	if got := w.task("earlier").Status.PortStatus.Ports; len(got) != 1 || got[0] != ports[0] {
+	if got := w.Task("earlier").Status.PortStatus.Ports; len(got) != 1 || got[0] != ports[0] {
 		t.Errorf("ports of a task that an earlier version scheduled: %v", got)
 	}
 }
@@ -107,20 +103,20 @@ func TestStatusIsLimited(t *testing.T) {
 // a snapshot, and clients could not list tasks.
 func TestStoredTimestampsCanBeEncoded(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("t", "web", "n1", 9, swarm.TaskStateAssigned))
+	w.Add(dispatchertest.Task("t", "web", "n1", 9, swarm.TaskStateAssigned))
 	d := w.start(Config{})
 	for i, at := range []string{"2020-01-02T03:04:05+24:00", "0000-01-01T00:00:00+23:59", "9999-12-31T23:59:59-23:59"} {
 		report := fmt.Sprintf(`{"Updates":[{"TaskID":"t","Status":{"State":"running","Message":"%d","Timestamp":"%s"}}]}`, i, at)
 		if code, text := callText(t, d.handleStatus, "n1", []byte(report)); code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
-		if got := w.task("t").Status.Message; got != fmt.Sprint(i) {
+		if got := w.Task("t").Status.Message; got != fmt.Sprint(i) {
 			t.Errorf("status with timestamp %s was not stored: %q", at, got)
 		}
-		if err := w.store.Snapshot()(io.Discard); err != nil {
+		if err := w.Store.Snapshot()(io.Discard); err != nil {
 			t.Errorf("snapshot after a status with timestamp %s: %v", at, err)
 		}
-		if _, err := json.Marshal(w.task("t").Status.Timestamp.UTC()); err != nil {
+		if _, err := json.Marshal(w.Task("t").Status.Timestamp.UTC()); err != nil {
 			t.Errorf("timestamp %s: %v", at, err)
 		}
 	}
@@ -129,7 +125,7 @@ func TestStoredTimestampsCanBeEncoded(t *testing.T) {
 // The first digits of a container ID are a DNS name, so a node must not be able to choose them.
 func TestInvalidContainerIDs(t *testing.T) {
 	w, d := newAttachTestCluster(t)
-	w.add(task("mine", "web", "n1", 9, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("mine", "web", "n1", 9, swarm.TaskStateRunning))
 	reply, err := d.attach(t.Context(), "n1", protocol.AttachRequest{Networks: []protocol.AttachTo{{Target: "att"}}})
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +137,7 @@ func TestInvalidContainerIDs(t *testing.T) {
 		if code, text := call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "mine", Status: status}}}); code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
-		if got := w.task("mine").Status.ContainerStatus; *got != (swarm.ContainerStatus{ContainerID: want, PID: 42}) {
+		if got := w.Task("mine").Status.ContainerStatus; *got != (swarm.ContainerStatus{ContainerID: want, PID: 42}) {
 			t.Errorf("container ID %q of a task is stored as %+v", id, got)
 		}
 		c := container(reply, "free", true)
@@ -149,7 +145,7 @@ func TestInvalidContainerIDs(t *testing.T) {
 		if _, err := d.reconcileAttached(t.Context(), "n1", protocol.AttachedReport{Containers: []protocol.Attached{c}}); err != nil {
 			t.Fatal(err)
 		}
-		if got := w.task(reply.TaskID); got.Status.ContainerStatus.ContainerID != want || got.Spec.NetworkAttachmentSpec.ContainerID != want {
+		if got := w.Task(reply.TaskID); got.Status.ContainerStatus.ContainerID != want || got.Spec.NetworkAttachmentSpec.ContainerID != want {
 			t.Errorf("container ID %q of an attachment is stored as %q and %q", id, got.Status.ContainerStatus.ContainerID, got.Spec.NetworkAttachmentSpec.ContainerID)
 		}
 	}
@@ -158,8 +154,8 @@ func TestInvalidContainerIDs(t *testing.T) {
 // A node must not get a share of a DNS name by reporting the container of another node's task.
 func TestContainerIDOfAnotherNode(t *testing.T) {
 	w, d := newAttachTestCluster(t)
-	w.add(task("first", "web", "n1", 9, swarm.TaskStateRunning))
-	w.add(task("second", "web", "n2", 10, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("first", "web", "n1", 9, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("second", "web", "n2", 10, swarm.TaskStateRunning))
 	reply, err := d.attach(t.Context(), "n2", protocol.AttachRequest{Networks: []protocol.AttachTo{{Target: "att"}}})
 	if err != nil {
 		t.Fatal(err)
@@ -173,7 +169,7 @@ func TestContainerIDOfAnotherNode(t *testing.T) {
 	}
 	expect := func(id, want string) {
 		t.Helper()
-		if c := w.task(id).Status.ContainerStatus; c == nil || c.ContainerID != want {
+		if c := w.Task(id).Status.ContainerStatus; c == nil || c.ContainerID != want {
 			t.Errorf("task %s has container %+v, want %q", id, c, want)
 		}
 	}
@@ -195,14 +191,14 @@ func TestContainerIDOfAnotherNode(t *testing.T) {
 
 func TestNodesReportOnlyTheirTasks(t *testing.T) {
 	w, d := newAttachTestCluster(t)
-	w.add(task("mine", "web", "n1", 9, swarm.TaskStateRunning))
-	w.add(task("global", "db", "n1", 10, swarm.TaskStatePending)) // has a node, but is not assigned yet
+	w.Add(dispatchertest.Task("mine", "web", "n1", 9, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("global", "db", "n1", 10, swarm.TaskStatePending)) // has a node, but is not assigned yet
 	attached, err := d.attach(t.Context(), "n1", protocol.AttachRequest{Networks: []protocol.AttachTo{{Target: "att"}}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for id, want := range map[string]int{"mine": http.StatusOK, "global": http.StatusServiceUnavailable, attached.TaskID: http.StatusForbidden} {
-		before := w.task(id).Status.State
+		before := w.Task(id).Status.State
 		state := swarm.TaskStateRunning
 		if id == "mine" {
 			state = swarm.TaskStateOrphaned // only managers set this state
@@ -211,7 +207,7 @@ func TestNodesReportOnlyTheirTasks(t *testing.T) {
 		if code != want {
 			t.Errorf("%s: %d %s, want %d", id, code, text, want)
 		}
-		if now := w.task(id).Status.State; now != before {
+		if now := w.Task(id).Status.State; now != before {
 			t.Errorf("%s went from %s to %s", id, before, now)
 		}
 	}
@@ -238,17 +234,17 @@ func TestInvalidDescriptions(t *testing.T) {
 // the store is locked meanwhile.
 func TestReportOfManyPorts(t *testing.T) {
 	w := newTestCluster(t)
-	w.add(task("t1", "web", "n1", 9, swarm.TaskStateRunning))
+	w.Add(dispatchertest.Task("t1", "web", "n1", 9, swarm.TaskStateRunning))
 	ports := make([]swarm.PortConfig, 16384)
 	for i := range ports {
 		ports[i] = swarm.PortConfig{Protocol: "udp", TargetPort: uint32(10000 + i), PublishedPort: uint32(10000 + i), PublishMode: swarm.PortConfigPublishModeHost}
 	}
-	w.change(func(tx *store.Tx) {
+	w.Change(func(tx *store.Tx) {
 		s := *tx.Service("web")
 		s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: ports}
 		tx.Update(&s)
 	})
-	w.store.View(func(v *store.View) {
+	w.Store.View(func(v *store.View) {
 		compared := 0
 		if got := hostPorts(v, v.Task("t1"), ports, &compared); !slices.Equal(got, ports) {
 			t.Errorf("%d of %d ports are stored", len(got), len(ports))
@@ -265,39 +261,6 @@ func TestReportOfManyPorts(t *testing.T) {
 		}
 		if found == 0 || found*len(ports) > maxComparedPorts {
 			t.Errorf("%d updates of one report were compared with %d ports each", found, len(ports))
-		}
-	})
-}
-
-// A compromised node may report the same container for thousands of tasks. Each further
-// report would have to be compared with all of them, while the store is locked.
-func TestContainerOfManyTasks(t *testing.T) {
-	w := newTestCluster(t)
-	id := func(i int) string { return strings.Repeat("c", 60) + fmt.Sprintf("%04x", i) } // the short form is the same
-	w.change(func(tx *store.Tx) {
-		for i := range maxTasksOfContainer {
-			a := newAttachment("n1", store.NewID())
-			a.Status.State, a.Status.ContainerStatus = swarm.TaskStateRunning, &swarm.ContainerStatus{ContainerID: id(i)}
-			tx.Create(a)
-		}
-	})
-	w.store.View(func(v *store.View) {
-		if got := uniqueContainerID(v, nil, "n1", id(maxTasksOfContainer)); got == "" {
-			t.Errorf("rejected with %d tasks", maxTasksOfContainer)
-		}
-	})
-	w.add(task("one-more", "web", "n1", 9, swarm.TaskStateRunning))
-	w.change(func(tx *store.Tx) {
-		more := *tx.Task("one-more")
-		more.Status.ContainerStatus = &swarm.ContainerStatus{ContainerID: id(maxTasksOfContainer)}
-		tx.Update(&more)
-	})
-	w.store.View(func(v *store.View) {
-		if got := uniqueContainerID(v, nil, "n1", id(maxTasksOfContainer+1)); got != "" {
-			t.Errorf("accepted for more than %d tasks", maxTasksOfContainer)
-		}
-		if got := uniqueContainerID(v, v.Task("one-more"), "n1", id(maxTasksOfContainer)); got == "" {
-			t.Error("a task loses its container")
 		}
 	})
 }

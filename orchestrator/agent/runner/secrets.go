@@ -26,7 +26,7 @@ const (
 	configsDir = "/"
 )
 
-// Managers add secrets and configs to the assignment of a task; see orchestrator/dispatcher/files.go.
+// Managers add secrets and configs to the assignment of a task; see orchestrator/dispatcher/render.
 
 // file is a secret or a config in the container of a task.
 type file struct {

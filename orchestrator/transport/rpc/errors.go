@@ -103,3 +103,9 @@ func (f errorReply) toError() error {
 	}
 	return errors.New(f.Message)
 }
+
+// UnknownNode returns the error for a node that is not in the store. It has a certificate, so this manager may lag, or
+// the node left before its first session.
+func UnknownNode(node string) error {
+	return Errorf(errdefs.ErrUnavailable, "node %s is not known to this manager", node)
+}

@@ -1,0 +1,271 @@
+package render
+
+import (
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"net/netip"
+	"reflect"
+	"slices"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/egress"
+	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/label/ranges"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/overlay/floating"
+	"github.com/meshd/meshd/overlay/policy"
+)
+
+// publishedPorts returns the ports that a service publishes on every node.
+func publishedPorts(s *store.Service) []swarm.PortConfig {
+	var out []swarm.PortConfig
+	for _, p := range s.Endpoint.Ports {
+		if p.PublishMode != swarm.PortConfigPublishModeHost && p.PublishedPort != 0 {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// Everywhere reports whether all nodes know the tasks of a service, because clients call them at each node: by a published port, or by
+// HTTP and host name. Or because any node may become their gateway to the outside.
+func Everywhere(s *store.Service) bool {
+	return len(publishedPorts(s)) > 0 || label.AsksHTTP(s.Active().Labels) || egress.Requested(s)
+}
+
+// IngressNetwork returns the network of the routing mesh, or nil until the allocator has set it up.
+func IngressNetwork(v *store.View) *store.Network {
+	if n := v.Ingress(); n != nil && n.Ready {
+		return n
+	}
+	return nil
+}
+
+// NetworksOf returns the networks that a node must know: the mesh network first, then those of its
+// live tasks.
+func NetworksOf(v *store.View, nodeID string) []*store.Network {
+	var out []*store.Network
+	seen := map[string]bool{}
+	if n := IngressNetwork(v); n != nil {
+		out, seen[n.ID] = append(out, n), true
+	}
+	for _, t := range v.TasksOnNode(nodeID) {
+		if !Live(t) {
+			continue
+		}
+		for _, a := range t.NetworksAttachments {
+			n := v.Network(a.Network.ID)
+			if n == nil || !n.Ready || seen[n.ID] {
+				continue
+			}
+			out, seen[n.ID] = append(out, n), true
+		}
+	}
+	return out
+}
+
+// Network returns a network without its services and endpoints.
+func Network(v *store.View, n *store.Network) protocol.Network {
+	var http map[string]string
+	var restricted []netip.Prefix
+	var addresses []floating.Address
+	if n.Spec.Ingress {
+		http, restricted = HTTPLabels(v.Cluster()), netpolicy.Restricted(v)
+		for _, a := range v.Addresses() {
+			addresses = append(addresses, a.Address)
+		}
+		var ids uint32
+		for _, s := range v.Secrets() {
+			ids += crc32.ChecksumIEEE([]byte(s.ID))
+		}
+		if ids != 0 && http != nil {
+			http[protocol.SecretsChanged] = fmt.Sprint(v.SecretsChanged(), ids)
+		}
+	}
+	return protocol.Network{
+		HTTP: http, Restricted: restricted, Floating: addresses,
+		ID: n.ID, Name: n.Spec.Name, VNI: n.VNI,
+		Ingress: n.Spec.Ingress, Internal: n.Spec.Internal, Encrypted: n.Encrypted(),
+		Subnets: subnets(n), Options: options(v, n),
+	}
+}
+
+// HTTPLabels returns the labels of the swarm that the HTTP proxies of its nodes need. c may be nil.
+func HTTPLabels(c *store.Cluster) map[string]string {
+	if c == nil {
+		return nil
+	}
+	out := map[string]string{}
+	for _, l := range []string{label.ACME, label.ACMEEmail, label.ACMERoots, label.ACMEBinding, label.HTTPProxies} {
+		if v, ok := c.Spec.Labels[l]; ok {
+			out[l] = v
+		}
+	}
+	return out
+}
+
+func subnets(n *store.Network) []protocol.Subnet {
+	if n.IPAMOptions == nil {
+		return nil
+	}
+	var out []protocol.Subnet
+	for _, c := range n.IPAMOptions.Configs {
+		out = append(out, protocol.Subnet{Prefix: c.Subnet, Gateway: c.Gateway})
+	}
+	return out
+}
+
+// options returns the options with which a network was created. Its DriverState has only the VNI. Managers of the first level send
+// none, and a network loses long packets while its nodes disagree about the MTU.
+func options(v *store.View, n *store.Network) map[string]string {
+	if v.Level() >= store.LevelKinds && n.Spec.DriverConfiguration != nil {
+		return n.Spec.DriverConfiguration.Options
+	}
+	return nil
+}
+
+// UsesNetwork reports whether a service is on a network even if it has no tasks there.
+func UsesNetwork(s *store.Service, n *store.Network) bool {
+	for _, vip := range s.Endpoint.VirtualIPs {
+		if vip.NetworkID == n.ID {
+			return true
+		}
+	}
+	return ListsNetwork(s.Active().TaskTemplate.Networks, n)
+}
+
+// ListsNetwork reports whether a list has the ID or the name of a network.
+func ListsNetwork(list []swarm.NetworkAttachmentConfig, n *store.Network) bool {
+	return slices.ContainsFunc(list, func(a swarm.NetworkAttachmentConfig) bool { return a.Target == n.ID || a.Target == n.Spec.Name })
+}
+
+// Service returns a service as the nodes on a network get it.
+func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service {
+	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Active().Labels, Policy: netpolicy.Service(s).Policy(v)}
+	if out.Labels[label.PreStart] != "" { // it may contain a password, and nodes without the service's tasks get these labels
+		out.Labels = maps.Clone(out.Labels)
+		delete(out.Labels, label.PreStart)
+	}
+	if n.Spec.Ingress {
+		out.Ports = openPorts(s)
+		if label.AsksHTTP(s.Active().Labels) {
+			out.Created, out.Labels, out.Held = s.CreatedAt, label.GuardHTTP(out.Labels), heldByVolumes(v, s)
+		}
+	} else {
+		out.Exposed, out.Ranges = s.Endpoint.Ports, ranges.On(v, s.Active(), n.ID)
+	}
+	for _, vip := range s.Endpoint.VirtualIPs {
+		if vip.NetworkID == n.ID && vip.Addr.IsValid() {
+			out.VIPs = append(out.VIPs, vip.Addr.Addr())
+		}
+	}
+	for _, a := range s.Active().TaskTemplate.Networks {
+		if a.Target == n.ID || a.Target == n.Spec.Name {
+			out.Aliases = append(out.Aliases, a.Aliases...)
+		}
+	}
+	return out
+}
+
+// Endpoint returns the endpoint of a task on a network, or false if it has none there.
+func Endpoint(v *store.View, t *store.Task, networkID string) (protocol.Endpoint, bool) {
+	state := EndpointState(t)
+	addrs := AddrsOn(t, networkID)
+	if state == "" || len(addrs) == 0 {
+		return protocol.Endpoint{}, false
+	}
+	var origin string
+	if n := v.Ingress(); n != nil && n.ID == networkID {
+		origin = egress.Of(v, t)
+	}
+	if t.Hook() { // without a service, it is in none of that one's names
+		return protocol.Endpoint{TaskID: t.ID, NodeID: t.NodeID, Name: containerName(v, t), Addrs: addrs, State: state, Egress: origin, Workload: workloadOf(v, t)}, true
+	}
+	host, claimed := hostname(v, t)
+	var exposed []uint16
+	if n := v.Ingress(); n != nil && n.ID == networkID && len(t.Exposed) > 0 {
+		if s := v.Service(t.ServiceID); s != nil && label.AsksHTTP(s.Active().Labels) {
+			exposed = t.Exposed
+		}
+	}
+	return protocol.Endpoint{
+		TaskID: t.ID, ServiceID: t.ServiceID, NodeID: t.NodeID, Slot: t.Slot,
+		Name: containerName(v, t), Hostname: host, HostnameClaimed: claimed,
+		ContainerID: containerID(t, state), Addrs: addrs, State: state,
+		Aliases: Aliases(t, networkID), Exposed: exposed, Egress: origin, Workload: workloadOf(v, t),
+	}, true
+}
+
+// Aliases returns the aliases of an attachment on a network. Tasks have those of their service.
+func Aliases(t *store.Task, networkID string) []string {
+	for _, n := range t.Spec.Networks {
+		if n.Target == networkID {
+			return n.Aliases
+		}
+	}
+	return nil
+}
+
+// containerID returns the container ID of a task that serves or drains. It is left out before, so
+// that it does not need a message of its own.
+func containerID(t *store.Task, state protocol.EndpointState) string {
+	if state == protocol.EndpointStarting || t.Status.ContainerStatus == nil {
+		return ""
+	}
+	return t.Status.ContainerStatus.ContainerID
+}
+
+// AddrsOn returns the addresses of a task on a network.
+func AddrsOn(t *store.Task, networkID string) []netip.Addr {
+	var out []netip.Addr
+	for _, a := range t.NetworksAttachments {
+		if a.Network.ID != networkID {
+			continue
+		}
+		for _, p := range a.Addresses {
+			out = append(out, p.Addr())
+		}
+	}
+	return out
+}
+
+// containerName returns service.slot.task, or service.node.task for tasks without a slot (of global
+// services), or the container's name for an attachment.
+func containerName(v *store.View, t *store.Task) string {
+	if t.Attached() {
+		return t.Name
+	}
+	name := t.ServiceID
+	if s := v.Service(t.ServiceID); s != nil {
+		name = s.Spec.Name
+	}
+	if t.Slot == 0 {
+		return name + "." + t.NodeID + "." + t.ID
+	}
+	return fmt.Sprintf("%s.%d.%s", name, t.Slot, t.ID)
+}
+
+// SameService compares what networks and assignments show of a service.
+func SameService(a, b *store.Service) bool {
+	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && a.Spec.Labels[label.Egress] == b.Spec.Labels[label.Egress] &&
+		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
+		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) &&
+		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
+}
+
+// workloadOf returns the identity and the policy of a hook or an attachment. It returns nil for other tasks, and for the hook of a
+// service that was removed.
+func workloadOf(v *store.View, t *store.Task) *policy.Workload {
+	if !t.Hook() && !t.Attached() {
+		return nil
+	}
+	s, found := netpolicy.Task(v, t)
+	if !found {
+		return nil
+	}
+	return &policy.Workload{ID: t.ID, Kind: s.Kind, Name: s.Name, Stack: s.Stack, Policy: s.Policy(v)}
+}
