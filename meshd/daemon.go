@@ -186,7 +186,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.firewall = firewall.New(firewall.Config{File: cfg.nodesFile(), Open: d.overlay.SetNodePorts, Logger: cfg.Logger})
 	d.images = images.NewServer(engine.Images(), clusterLink{d}.permit)
 	d.runner = engine
-	d.disk = disk.New(disk.Config{Engine: engine, Journal: cfg.volumesFile(), Peers: clusterLink{d}, Pin: d.pinVolumes, Logger: cfg.Logger})
+	d.disk = disk.New(disk.Config{Engine: engine, Journal: cfg.volumesFile(), Peers: clusterLink{d}, Protect: d.protectVolumes, Logger: cfg.Logger})
 	calls, peers := http.NewServeMux(), http.NewServeMux()
 	peers.Handle("/", d.images)
 	peers.HandleFunc("GET "+disk.PeerPath, d.disk.ServePeer)

@@ -31,8 +31,8 @@ func (d *Daemon) holderStarter() containers.HolderFunc {
 	}
 }
 
-// pinVolumes keeps volumes in use while their tasks are stopped. Only a running container protects them from "docker system prune".
-func (d *Daemon) pinVolumes(ctx context.Context, volumes []string) (release func(), err error) {
+// protectVolumes keeps volumes in use while their tasks are stopped. Only a running container protects them from "docker system prune".
+func (d *Daemon) protectVolumes(ctx context.Context, volumes []string) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // nobody would remove an incomplete container
 	defer cancel()
 	_, release, err = d.startHolder(ctx, runner.MoveHelperPrefix, runner.HelperSpec{Volumes: volumes})

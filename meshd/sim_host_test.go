@@ -42,9 +42,9 @@ type simHost struct {
 	full               atomic.Bool
 	unmounted          bool // the test's goroutine only
 
-	// busy makes each operation on volumes and their containers atomic, and guards pins.
-	busy sync.Mutex
-	pins map[string]int
+	// busy makes each operation on volumes and their containers atomic, and guards protected.
+	busy      sync.Mutex
+	protected map[string]int
 }
 
 // startVolumes assembles the parts of a worker's daemon that handle volumes, and returns the handler of the managers' orders.
@@ -62,10 +62,10 @@ func (n *simNode) startVolumes(ctx context.Context, g *errgroup.Group, client *r
 		},
 	})
 	n.sim.must(port.Listen(n.addr.String()))
-	d := disk.New(disk.Config{Engine: h, Journal: filepath.Join(h.dir, "journal"), Peers: peers, Pin: h.pin, Logger: cfg.Logger})
+	d := disk.New(disk.Config{Engine: h, Journal: filepath.Join(h.dir, "journal"), Peers: peers, Protect: h.protect, Logger: cfg.Logger})
 	peers.Handle(disk.PeerPath, http.HandlerFunc(d.ServePeer))
 	cfg.Runner, cfg.Engine, cfg.Volumes, cfg.Views = h, h, d, func(v agent.View) { peers.SetNodes(v.Nodes) }
-	h.locked(func() { h.pins = map[string]int{} }) // they end with their daemon
+	h.locked(func() { h.protected = map[string]int{} }) // they end with their daemon
 	g.Go(func() error { defer port.Close(); return port.Serve(ctx) })
 	g.Go(func() error { return peers.Run(ctx) })
 	g.Go(func() error { return d.Run(ctx) })
@@ -247,7 +247,7 @@ func (h *simHost) pruneContainers(names ...string) {
 
 func (h *simHost) usedLocked(name string) bool {
 	users, _ := h.VolumeUsers(context.Background(), name, "")
-	return len(users) > 0 || h.pins[name] > 0
+	return len(users) > 0 || h.protected[name] > 0
 }
 
 // removeUnused is "docker volume rm". The caller signals the change.
@@ -269,12 +269,12 @@ func (h *simHost) pruneVolumes() (removed []string) {
 	return slices.DeleteFunc(h.names(), func(name string) bool { return h.removeUnused(name) != nil })
 }
 
-func (h *simHost) pin(_ context.Context, names []string) (release func(), err error) {
-	var pins map[string]int
-	h.locked(func() { pins = h.pins })
+func (h *simHost) protect(_ context.Context, names []string) (release func(), err error) {
+	var protected map[string]int
+	h.locked(func() { protected = h.protected })
 	add := func(n int) {
 		for _, name := range names {
-			h.locked(func() { pins[name] += n })
+			h.locked(func() { protected[name] += n })
 		}
 	}
 	add(1)

@@ -16,7 +16,7 @@ var idleWork = []string{
 	"orchestrator/transport/rpc/rpctest.",
 	// The records and permissions of nodes.
 	"orchestrator/dispatcher.(*Dispatcher).keepDescribed", "orchestrator/dispatcher.(*Dispatcher).submit",
-	"orchestrator/dispatcher.(*Dispatcher).recordReports", "orchestrator/transport/rpc.(*Server).recheck", "meshd/manager.(*Manager).recall",
+	"orchestrator/dispatcher.(*Dispatcher).recordReports", "orchestrator/transport/rpc.(*Server).recheck", "meshd/manager.(*Manager).reconnectNodes",
 	// The leader's control loops, and the search for unused networks.
 	"orchestrator/leader/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 )
 
-// expiryInterval is how often a feed asks the HTTP proxy for its certificates, and looks for trouble with volumes.
+// expiryInterval is how often a feed asks the HTTP proxy for its certificates, and looks for problems with volumes.
 const expiryInterval = 15 * time.Second
 
 // readExpiring updates f.expiring, and adds the keys of the services that this may affect to changed.

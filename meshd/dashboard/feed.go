@@ -42,8 +42,8 @@ type feed struct {
 	stop  func() // stops the feed's goroutine and waits for it
 	// expiring holds the problems of certificates, by the key of their service. Only the feed's goroutine uses it.
 	expiring map[string]*Problem
-	// trouble does the same for volumes.
-	trouble map[string][]health.Trouble
+	// volumeProblems does the same for volumes.
+	volumeProblems map[string][]health.Problem
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}
@@ -71,7 +71,7 @@ func (f *feed) follow(ctx context.Context) {
 	now, later := keySet{}, keySet{}
 	leader, _ := f.from.Leader()
 	f.readExpiring(ctx, later)
-	f.readTrouble(later)
+	f.readVolumeProblems(later)
 	began := time.Now()
 	f.replace(f.read(f.topic.keys(f.from.Store()), later))
 	next := time.NewTimer(pauseAfter(began))
@@ -95,7 +95,7 @@ func (f *feed) follow(ctx context.Context) {
 			resting = false
 		case <-expiry.C:
 			f.readExpiring(ctx, now)
-			f.readTrouble(now)
+			f.readVolumeProblems(now)
 		case <-slow.C:
 			maps.Copy(now, later)
 			clear(later)
@@ -131,7 +131,7 @@ func (f *feed) read(keys []string, later keySet) map[string]json.RawMessage {
 	for part := range slices.Chunk(keys, chunk) {
 		entries := make([]entry, len(part))
 		f.from.Store().View(func(v *store.View) {
-			r := Reader{View: v, Leader: leader, Version: f.live.Version, Now: time.Now(), expiring: f.expiring, trouble: f.trouble}
+			r := Reader{View: v, Leader: leader, Version: f.live.Version, Now: time.Now(), expiring: f.expiring, volumeProblems: f.volumeProblems}
 			for i, k := range part {
 				entries[i].object, entries[i].problem = r.Object(k)
 			}

@@ -22,8 +22,8 @@ type Reader struct {
 	Version string
 	Now     time.Time
 
-	expiring map[string]*Problem // see feed
-	trouble  map[string][]health.Trouble
+	expiring       map[string]*Problem // see feed
+	volumeProblems map[string][]health.Problem
 }
 
 // Object returns the object for key, or nil if it does not exist. problem is nil if the object has none.
@@ -63,7 +63,7 @@ func (r Reader) Object(key string) (object any, problem *Problem) {
 			object = r.task(t)
 		}
 	}
-	for _, t := range r.trouble[key] {
+	for _, t := range r.volumeProblems[key] {
 		if object != nil {
 			problem = withWarning(problem, t.Says, t.Advice)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-func TestTroubleOfVolumesComesAndGoes(t *testing.T) {
+func TestProblemsOfVolumesComeAndGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSource(t, 1, 1, 1)
 		var service *store.Service

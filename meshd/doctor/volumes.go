@@ -8,15 +8,15 @@ func WaitingForVolume(task, reason, advice string) Finding {
 // WrongData reports a volume that is missing or split. If that is harmless, it is only advice.
 func WrongData(says, advice string, harmless bool) Finding {
 	if !harmless {
-		return VolumeTrouble(says, advice)
+		return VolumeProblem(says, advice)
 	}
 	f := passed("volumes", "%s", says)
 	f.Advice = advice
 	return f
 }
 
-// UnpinnedVolumes advises a swarm of an earlier version to keep the tasks of services with their volumes.
-func UnpinnedVolumes(services []string) Finding {
+// VolumesLeftBehind advises a swarm of an earlier version to keep the tasks of services with their volumes.
+func VolumesLeftBehind(services []string) Finding {
 	f := passed("volumes", "if their node is down or drained, tasks of %s start elsewhere with empty volumes", some(services))
 	f.Advice = "let them wait for their data: meshctl swarm update --volumes pinned; give caches the label mesh.volume=anywhere first"
 	return f
@@ -32,10 +32,10 @@ func IgnoredVolumeOptions(service, reason, advice string) Finding {
 	return problem("volumes", advice, "service %s: %s", service, reason)
 }
 
-// VolumeTrouble reports a problem with the backups of a volume, or with an operation on it.
-func VolumeTrouble(says, advice string) Finding { return problem("volumes", advice, "%s", says) }
+// VolumeProblem reports a problem with the backups of a volume, or with an operation on it.
+func VolumeProblem(says, advice string) Finding { return problem("volumes", advice, "%s", says) }
 
-// MoreVolumeTrouble stands for problems that are too many to list.
-func MoreVolumeTrouble(n int) Finding {
+// MoreVolumeProblems stands for problems that are too many to list.
+func MoreVolumeProblems(n int) Finding {
 	return problem("volumes", "the dashboard shows them for each service", "there are %d more problems of these kinds", n)
 }

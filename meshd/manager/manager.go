@@ -53,7 +53,7 @@ import (
 //	             -> tunnel      calls to the nodes
 //	             -> portcheck   calls of published ports
 //	             -> volumes     which node has which
-//	             -> catalog     where nodes get images
+//	             -> sources     where nodes get images
 //	             -> web storage certificates for HTTP
 //	leader only  -> the control loops (leader.go)
 type Manager struct {
@@ -64,8 +64,8 @@ type Manager struct {
 	authorizer *admission.Authorizer
 	dispatcher *dispatcher.Dispatcher
 	fence      *fence.Server
-	catalog    *sources.Server
-	vault      *target.Vault
+	sources    *sources.Server
+	target     *target.Server
 	hub        *tunnel.Hub
 	operations *operations.Server
 	journal    *journal.Journal
@@ -153,16 +153,16 @@ func Open(cfg Config) (*Manager, error) {
 		Incoming: mgr.server.Tunnels(), PeerOf: rpc.PeerOf, Logger: cfg.Logger,
 	})
 	mgr.hub.Register(mgr.server)
-	mgr.catalog = sources.NewServer(sources.Config{
+	mgr.sources = sources.NewServer(sources.Config{
 		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Nodes: mgr.hub, Log: cfg.Logger,
 	})
-	mgr.catalog.Register(mgr.server)
+	mgr.sources.Register(mgr.server)
 	mgr.operations = operations.NewServer(operations.Config{
 		Store: mgr.store, Disks: disk.Client{Nodes: mgr.hub}, Leader: leader, Call: cfg.Client.Call, Log: cfg.Logger,
 	})
 	mgr.operations.Register(mgr.server)
 	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
-	mgr.vault = target.New(target.Config{
+	mgr.target = target.New(target.Config{
 		NodeID: cfg.NodeID, Store: mgr.store, Proposer: raft, Confirm: raft.ConfirmLeader, Call: cfg.Client.Call, Restic: cfg.Restic, Log: cfg.Logger,
 	})
 	target.Register(mgr.server)
@@ -185,7 +185,7 @@ func Open(cfg Config) (*Manager, error) {
 func (m *Manager) Store() *store.Store { return m.store }
 
 // Vault implements api.Control.
-func (m *Manager) Vault() *target.Vault { return m.vault }
+func (m *Manager) Vault() *target.Server { return m.target }
 
 // Journal implements api.Control.
 func (m *Manager) Journal() *journal.Journal { return m.journal }

@@ -12,12 +12,12 @@ import (
 
 // volumeActions returns what the leader does for each kind of operation on volumes.
 func (m *Manager) volumeActions() operations.Actions {
-	target := backups.Actions{Store: m.store, Vault: m.vault, Disks: disk.Client{Nodes: m.hub}}
+	actions := backups.Actions{Store: m.store, Target: m.target, Disks: disk.Client{Nodes: m.hub}}
 	return operations.Actions{
 		store.MoveVolumes:    operations.Move(),
 		store.ImportVolumes:  archive.Import(disk.Client{Nodes: m.Nodes()}),
-		store.BackUpVolumes:  target.BackUp(),
-		store.RestoreVolumes: target.Restore(),
+		store.BackUpVolumes:  actions.BackUp(),
+		store.RestoreVolumes: actions.Restore(),
 	}
 }
 

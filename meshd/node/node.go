@@ -119,7 +119,7 @@ type Config struct {
 // | lock      | the lock of the vault          | Stop           |
 // | keys      | reports of WireGuard keys      | Stop           |
 // | networks  | reports of new routes          | Stop           |
-// | recall    | calls of restored managers     | Stop           |
+// | reconnect | calls of restored managers     | Stop           |
 // | demotion  | detection of a restore         | Stop           |
 // | watcher   | err, done                      | the others     |
 type Node struct {
@@ -230,7 +230,7 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 		g.Go(func() error { return n.keepLock(ctx) })
 		g.Go(func() error { return n.awaitDemotion(ctx) })
 	} else {
-		g.Go(func() error { return n.awaitRecall(ctx) })
+		g.Go(func() error { return n.awaitRestoredManager(ctx) })
 		g.Go(func() error { return n.servePort(ctx) })
 	}
 	g.Go(func() error { return n.Agent.Run(ctx) })

@@ -109,9 +109,9 @@ func (s states) service(old, next *store.Service) report.ObjectPlan {
 		return p
 	}
 	p.Action, p.Fields = report.Update, changes(fieldsOf(s.before, old.Spec), fieldsOf(s.after, next.Spec))
-	pins := store.PinsOf(old.Spec.TaskTemplate)
-	for id, number := range store.PinsOf(next.Spec.TaskTemplate) {
-		if was, used := pins[id]; used && was != number {
+	files := store.FileVersionsOf(old.Spec.TaskTemplate)
+	for id, number := range store.FileVersionsOf(next.Spec.TaskTemplate) {
+		if was, used := files[id]; used && was != number {
 			p.Notes = append(p.Notes, "gets the changed content of "+history.FileName(s.after, id))
 		}
 	}

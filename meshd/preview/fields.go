@@ -43,7 +43,7 @@ func outline(s swarm.ServiceSpec) fields {
 
 // fieldsOf returns all settings of a service, with names instead of IDs.
 func fieldsOf(v *store.View, s swarm.ServiceSpec) fields {
-	f, task := outline(s), store.WithPins(s.TaskTemplate, "")
+	f, task := outline(s), store.WithFileVersions(s.TaskTemplate, "")
 	c := *task.ContainerSpec
 	for _, variable := range c.Env {
 		name, value, _ := strings.Cut(variable, "=")

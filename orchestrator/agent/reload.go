@@ -41,14 +41,14 @@ func (w *worker) reload(ctx context.Context) bool {
 	t := w.assignment()
 	r := cmp.Or(t.Reload, protocol.Reload{Signal: t.Service.Labels[label.Reload]})
 	asked := r.Number > 0 && !r.EndsWith(w.status.Message)
-	if !asked && w.loaded == pinsOf(t) || r.Signal == "" || t.FilesFollow || w.target().interrupts() {
+	if !asked && w.loaded == fileVersionsOf(t) || r.Signal == "" || t.FilesFollow || w.target().interrupts() {
 		return true
 	}
 	err := w.agent.cfg.Runner.Reload(ctx, w.container.ID, Task{Assignment: t, Node: w.agent.desc}, r.Signal)
 	if ctx.Err() != nil || errdefs.IsUnavailable(err) {
 		return false
 	}
-	w.loaded = pinsOf(t)
+	w.loaded = fileVersionsOf(t)
 	result := r.Done()
 	if err != nil {
 		result = r.Failed()
@@ -60,8 +60,8 @@ func (w *worker) reload(ctx context.Context) bool {
 	return true
 }
 
-// pinsOf returns a text that identifies the versions of a task's secrets and configs.
-func pinsOf(t protocol.Assignment) string {
+// fileVersionsOf returns a text that identifies the versions of a task's secrets and configs.
+func fileVersionsOf(t protocol.Assignment) string {
 	if c := t.Task.Spec.ContainerSpec; c != nil {
 		return c.Labels[label.Files]
 	}

@@ -56,7 +56,7 @@ type worker struct {
 func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 	task.Task.Status.Err = statusText(task.Task.Status.Err) // earlier versions saved longer texts
 	w := &worker{
-		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: pinsOf(task),
+		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: fileVersionsOf(task),
 		task: task, status: task.Task.Status, container: c, imageWarning: imageWarning(task.Task.Status.Err),
 	}
 	if c.State == ContainerRunning && w.mayRun() {
@@ -69,7 +69,7 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 // task may have been removed before, if an earlier manager was lagging.
 func (w *worker) assign(task protocol.Assignment) {
 	w.mu.Lock()
-	if task.FilesFollow && !w.task.FilesFollow && pinsOf(task) == pinsOf(w.task) {
+	if task.FilesFollow && !w.task.FilesFollow && fileVersionsOf(task) == fileVersionsOf(w.task) {
 		task.Secrets, task.Configs, task.FilesFollow = w.task.Secrets, w.task.Configs, false
 	}
 	if tasklife.Rank(task.Task.DesiredState) < tasklife.Rank(w.task.Task.DesiredState) {

@@ -46,7 +46,7 @@ func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) err
 		return err
 	}
 	var err error
-	if s.FileChanges, err = pinFiles(tx.View, &s.Spec, nil, ch.Restore); err != nil {
+	if s.FileChanges, err = chooseVersions(tx.View, &s.Spec, nil, ch.Restore); err != nil {
 		return err
 	}
 	if err := updateJob(s, nil, now); err != nil {
@@ -90,7 +90,7 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 		return err
 	}
 	var err error
-	if next.FileChanges, err = pinFiles(tx.View, &want, old, ch.Restore || ch.Rollback); err != nil {
+	if next.FileChanges, err = chooseVersions(tx.View, &want, old, ch.Restore || ch.Rollback); err != nil {
 		return err
 	}
 	want.TaskTemplate = keepUnlimitedAttempts(want.TaskTemplate, old.Spec.TaskTemplate)

@@ -14,43 +14,43 @@ const firstVersions = "first"
 // ShownTemplate returns the template of a service for clients. It has label.Files if the service was rolled back to earlier data, so
 // that a client which sends it back, as "service scale" does, leaves it at that.
 func ShownTemplate(v *store.View, s *store.Service) swarm.TaskSpec {
-	if hasPins(s.Spec.TaskTemplate) {
+	if namesVersions(s.Spec.TaskTemplate) {
 		return s.Spec.TaskTemplate
 	}
-	for id := range store.PinsOf(s.Spec.TaskTemplate) {
+	for id := range store.FileVersionsOf(s.Spec.TaskTemplate) {
 		if _, versions := v.Payload(id); versions.Current > 0 {
-			return store.WithPins(s.Spec.TaskTemplate, firstVersions)
+			return store.WithFileVersions(s.Spec.TaskTemplate, firstVersions)
 		}
 	}
 	return s.Spec.TaskTemplate
 }
 
-func hasPins(t swarm.TaskSpec) bool {
+func namesVersions(t swarm.TaskSpec) bool {
 	return t.ContainerSpec != nil && t.ContainerSpec.Labels[label.Files] != ""
 }
 
-// pinFiles chooses the versions of the secrets and configs in want, and returns the new store.Service.FileChanges. old may be nil.
+// chooseVersions chooses the versions of the secrets and configs in want, and returns the new store.Service.FileChanges. old may be nil.
 //
 //	want                                    versions
 //	is a stored spec that returns (exact)   its own
 //	has label.Files, with any value         those of old, unless the data has changed since its last update
 //	has not, as from a stack file           the current ones
-func pinFiles(v *store.View, want *swarm.ServiceSpec, old *store.Service, exact bool) (changes map[string]uint64, err error) {
-	var kept store.Pins
-	if old != nil && hasPins(want.TaskTemplate) {
-		kept = store.PinsOf(old.Spec.TaskTemplate)
+func chooseVersions(v *store.View, want *swarm.ServiceSpec, old *store.Service, exact bool) (changes map[string]uint64, err error) {
+	var kept store.FileVersions
+	if old != nil && namesVersions(want.TaskTemplate) {
+		kept = store.FileVersionsOf(old.Spec.TaskTemplate)
 	}
-	pins := store.PinsOf(want.TaskTemplate)
-	for id := range pins {
+	files := store.FileVersionsOf(want.TaskTemplate)
+	for id := range files {
 		_, versions := v.Payload(id)
 		switch number, keep := kept[id]; {
-		case exact && v.Content(id, pins[id]) == nil:
+		case exact && v.Content(id, files[id]) == nil:
 			return nil, errdefs.ErrFailedPrecondition.WithMessage("service " + want.Name + ": that version of the secret or config " + id + " no longer exists")
 		case exact:
 		case keep && old.FileChanges[id] == versions.Changes:
-			pins[id] = number
+			files[id] = number
 		default:
-			pins[id] = versions.Current
+			files[id] = versions.Current
 		}
 		if versions.Changes > 0 {
 			if changes == nil {
@@ -59,14 +59,14 @@ func pinFiles(v *store.View, want *swarm.ServiceSpec, old *store.Service, exact 
 			changes[id] = versions.Changes
 		}
 	}
-	want.TaskTemplate = store.WithPins(want.TaskTemplate, pins.String())
+	want.TaskTemplate = store.WithFileVersions(want.TaskTemplate, files.String())
 	return changes, nil
 }
 
 // OnlyFilesDiffer reports whether the tasks of one spec could stay under the other, except for the data of secrets and configs. With
 // label.Reload, they do.
 func OnlyFilesDiffer(a, b swarm.ServiceSpec) bool {
-	a.TaskTemplate, b.TaskTemplate = store.WithPins(a.TaskTemplate, ""), store.WithPins(b.TaskTemplate, "")
+	a.TaskTemplate, b.TaskTemplate = store.WithFileVersions(a.TaskTemplate, ""), store.WithFileVersions(b.TaskTemplate, "")
 	return sameTasks(&a, &b)
 }
 

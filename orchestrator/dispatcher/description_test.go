@@ -28,7 +28,7 @@ func TestNodesKeepHostnamesAndAddresses(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pinned, err := placement.ParseConstraints([]string{"node.hostname==db1"})
+	onDB1, err := placement.ParseConstraints([]string{"node.hostname==db1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestNodesKeepHostnamesAndAddresses(t *testing.T) {
 	describe("n3", "w3", "192.0.2.3")
 	describe("n3", "db1", "192.0.2.2")
 	n3 := w.Node("n3")
-	if !placement.Match(pinned, w.Node("n2")) || placement.Match(pinned, n3) {
+	if !placement.Match(onDB1, w.Node("n2")) || placement.Match(onDB1, n3) {
 		t.Error("the constraint does not match only the node that had the hostname first")
 	}
 	if n3.DataAddr.String() != "192.0.2.3" || n3.Status.Addr != "192.0.2.3" || !identity.IsConflict(n3.Status.Message) {
@@ -50,7 +50,7 @@ func TestNodesKeepHostnamesAndAddresses(t *testing.T) {
 	// When n2 is removed, its hostname and address are free.
 	w.Change(func(tx *store.Tx) { tx.Remove(tx.Node("n2")) })
 	describe("n3", "db1", "192.0.2.2")
-	if n3 := w.Node("n3"); !placement.Match(pinned, n3) || n3.DataAddr.String() != "192.0.2.2" || n3.Status.Message != "" {
+	if n3 := w.Node("n3"); !placement.Match(onDB1, n3) || n3.DataAddr.String() != "192.0.2.2" || n3.Status.Message != "" {
 		t.Errorf("after n2 was removed, n3 is %s at %s: %s", n3.Description.Hostname, n3.DataAddr, n3.Status.Message)
 	}
 }

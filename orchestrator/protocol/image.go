@@ -1,6 +1,6 @@
 package protocol
 
-// PathImages takes an ImageRequest. Any manager accepts it, and the leader decides if there is one (package catalog).
+// PathImages takes an ImageRequest. Any manager accepts it, and the leader decides if there is one (package sources).
 const PathImages = "/v1/images"
 
 // Limits of an ImageRequest.

@@ -42,8 +42,8 @@ type TaskVolume struct {
 	Mark mark.Mark `json:",omitempty"`
 	// Expected says that the node has the task's data, so that the task must not start with a new volume.
 	Expected bool `json:",omitempty"`
-	// Pinned says that the task waits for that data even if it was lost with the engine's directory.
-	Pinned bool `json:",omitempty"`
+	// Required says that the task waits for that data even if it was lost with the engine's directory.
+	Required bool `json:"Pinned,omitempty"`
 	// Incoming says that the data arrives between the creation of the container and its start.
 	Incoming bool `json:",omitempty"`
 	// Moving says that it comes from a volume of another node.

@@ -81,7 +81,7 @@ type Cluster struct {
 	// each node's configuration has them.
 	GossipPort    uint16 `json:",omitempty"`
 	WireGuardPort uint16 `json:",omitempty"`
-	// PinsVolumes is the default of label.Volume. It is not set in clusters of earlier versions until they switch.
+	// PinsVolumes makes "pinned" the default of label.Volume. It is not set in clusters of earlier versions until they switch.
 	PinsVolumes bool `json:",omitempty"`
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
 	HeartbeatSet bool `json:",omitempty"`

@@ -7,7 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 )
 
-func FuzzPins(f *testing.F) {
+func FuzzFileVersions(f *testing.F) {
 	for _, seed := range []string{"", "first", "s=1,c=2", "s=-1,x=3,,c=99999999999999999999"} {
 		f.Add(seed)
 	}
@@ -15,12 +15,12 @@ func FuzzPins(f *testing.F) {
 		plain := swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{
 			Secrets: []*swarm.SecretReference{{SecretID: "s"}}, Configs: []*swarm.ConfigReference{{ConfigID: "c"}},
 		}}
-		pins := PinsOf(WithPins(plain, text))
-		if again := PinsOf(WithPins(plain, pins.String())); len(pins) != 2 || !maps.Equal(pins, again) {
-			t.Errorf("got %v and then %v, want the same two versions", pins, again)
+		files := FileVersionsOf(WithFileVersions(plain, text))
+		if again := FileVersionsOf(WithFileVersions(plain, files.String())); len(files) != 2 || !maps.Equal(files, again) {
+			t.Errorf("got %v and then %v, want the same two versions", files, again)
 		}
 		if plain.ContainerSpec.Labels != nil {
-			t.Error("WithPins modified its argument")
+			t.Error("WithFileVersions modified its argument")
 		}
 	})
 }

@@ -28,7 +28,7 @@ func Assigned(v *store.View, t *store.Task) (out []protocol.TaskVolume) {
 		out = append(out, protocol.TaskVolume{
 			Name: name, Mark: want, Writes: slices.Contains(Written(v, t), name),
 			Expected: c != nil && len(c.Services) > 0 && s.Spec.Labels[label.Volume] != Anywhere,
-			Pinned:   isPinned(v, s) && slices.Contains(inEngine, name),
+			Required: requiresHome(v, s) && slices.Contains(inEngine, name),
 			Incoming: incoming, Moving: incoming && op.Action == store.MoveVolumes,
 		})
 	}

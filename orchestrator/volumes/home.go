@@ -18,8 +18,8 @@ type Home struct {
 	Volumes [][]*store.Volume
 	// Nodes are the IDs of the nodes that have all these volumes.
 	Nodes []string
-	// Pinned is set if the task must not run anywhere else.
-	Pinned bool
+	// Required is set if the task must not run anywhere else.
+	Required bool
 	// Near are the IDs of nodes that the task prefers, although it would not wait for them.
 	Near []string
 }
@@ -115,8 +115,8 @@ func (l Locator) HomeOf(t *store.Task) Home {
 	if len(found) == 0 {
 		return Home{Near: near}
 	}
-	h := homeIn(found, isPinned(l.view, s) || slices.ContainsFunc(found[0].copies, l.inTransit))
-	if len(h.Nodes) == 0 && !h.Pinned {
+	h := homeIn(found, requiresHome(l.view, s) || slices.ContainsFunc(found[0].copies, l.inTransit))
+	if len(h.Nodes) == 0 && !h.Required {
 		return homeIn(found[:1], false)
 	}
 	return h
@@ -182,8 +182,8 @@ func (l Locator) RanOn(t *store.Task, nodeID string) bool {
 	return t.Resumes == nodeID || l.previousNode(t) == nodeID
 }
 
-func homeIn(found []candidates, pinned bool) Home {
-	h := Home{Pinned: pinned}
+func homeIn(found []candidates, required bool) Home {
+	h := Home{Required: required}
 	for _, c := range found {
 		h.Volumes = append(h.Volumes, c.copies)
 	}

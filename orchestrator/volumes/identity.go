@@ -18,12 +18,12 @@ const LabelFormer = "mesh.former-volume"
 func irreplaceable(v *store.View, c *store.Volume) bool {
 	return c != nil && !c.Remote && slices.ContainsFunc(c.Services, func(owner string) bool {
 		s := v.ServiceByName(owner)
-		return s == nil || isPinned(v, s) // a removed service may be deployed again
+		return s == nil || requiresHome(v, s) // a removed service may be deployed again
 	})
 }
 
 // bound reports whether the tasks of a service wait for the irreplaceable copies that they mount. s may be nil.
-func bound(v *store.View, s *store.Service) bool { return s != nil && !global(s) && isPinned(v, s) }
+func bound(v *store.View, s *store.Service) bool { return s != nil && !global(s) && requiresHome(v, s) }
 
 // lostTo reports whether a copy is missing, and a task must not start without it. c may be nil.
 func lostTo(v *store.View, t *store.Task, c *store.Volume) bool {

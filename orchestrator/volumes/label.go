@@ -40,7 +40,7 @@ func CheckSwarmLabel(v *store.View, labels map[string]string) error {
 		return err
 	}
 	switch value, found := labels[label.Volume]; {
-	case !found, value == Anywhere, value == Pinned && (v == nil || Pins(v.Cluster())):
+	case !found, value == Anywhere, value == Pinned && (v == nil || RequireHome(v.Cluster())):
 		return nil
 	case value == Pinned: // earlier versions do not report their volumes
 		return v.Require("keeping tasks with their volumes", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
@@ -53,8 +53,8 @@ func invalid(name, value, valid string) error {
 	return errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf("label %s: invalid value %q, must be %s", name, value, valid))
 }
 
-// Pins reports whether tasks run only on the node with their volumes, unless their service says otherwise. c may be nil.
-func Pins(c *store.Cluster) bool {
+// RequireHome reports whether tasks run only on the node with their volumes, unless their service says otherwise. c may be nil.
+func RequireHome(c *store.Cluster) bool {
 	if c == nil {
 		return false
 	}
@@ -62,8 +62,8 @@ func Pins(c *store.Cluster) bool {
 	return value == Pinned || value == "" && c.PinsVolumes
 }
 
-// isPinned reports whether the tasks of a service run only on the node with their volumes.
-func isPinned(v *store.View, s *store.Service) bool {
+// requiresHome reports whether the tasks of a service run only on the node with their volumes.
+func requiresHome(v *store.View, s *store.Service) bool {
 	value := s.Spec.Labels[label.Volume]
-	return value == Pinned || value != Anywhere && Pins(v.Cluster())
+	return value == Pinned || value != Anywhere && RequireHome(v.Cluster())
 }

@@ -53,7 +53,7 @@ func Unmoved(v *store.View, c *store.Volume) string {
 			return "a volume of service " + owner + " is a directory or a device of the node"
 		case SettingsOf(v, owner).Move:
 			why = ""
-		case isPinned(v, s):
+		case requiresHome(v, s):
 			return label.VolumeMove + " is false for service " + owner
 		default:
 			return "service " + owner + " may start anywhere without it"

@@ -29,7 +29,7 @@ func Record(tx *store.Tx, tasks []*store.Task, marks map[string]mark.Set) {
 // leaves reports whether a task of a service has a volume only until it is replaced, since the data is on another node.
 func leaves(v *store.View, s *store.Service, name, nodeID string) bool {
 	if c := ownedBy(v, s, name); c != nil {
-		return c.NodeID != nodeID && isPinned(v, s)
+		return c.NodeID != nodeID && requiresHome(v, s)
 	}
 	here := v.Volume(name, nodeID)
 	return here != nil && here.Released && JoinTarget(v, here) != nil || stray(v, s, name, here)
@@ -44,7 +44,7 @@ func stray(v *store.View, s *store.Service, name string, c *store.Volume) bool {
 // belongsTo reports whether a service owns a copy, or is going to take it over from a removed service.
 func belongsTo(v *store.View, s *store.Service, c *store.Volume) bool {
 	return !c.Remote && (slices.Contains(c.Services, s.Spec.Name) ||
-		orphaned(v, c) && isPinned(v, s) && ownedBy(v, s, c.Name) == nil && allowedBy(v, &s.Spec.TaskTemplate)(c))
+		orphaned(v, c) && requiresHome(v, s) && ownedBy(v, s, c.Name) == nil && allowedBy(v, &s.Spec.TaskTemplate)(c))
 }
 
 // orphaned reports whether a copy has owners, all of which were removed.

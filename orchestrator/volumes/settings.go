@@ -27,7 +27,7 @@ type Settings struct {
 func SettingsOf(v *store.View, service string) Settings {
 	out := Settings{Rate: 100 * units.MB, Keep: 24 * time.Hour}
 	s := v.ServiceByName(service)
-	out.Move = s != nil && isPinned(v, s)
+	out.Move = s != nil && requiresHome(v, s)
 	if c := v.Cluster(); c != nil {
 		_ = out.read(c.Spec.Labels) // the API rejects invalid labels
 	}

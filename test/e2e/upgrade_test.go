@@ -203,7 +203,7 @@ func (c *upgraded) restart(node, meshd string) {
 	c.checkCertificate(node)
 }
 
-// checkVolume checks that the volume of a task from before the upgrade is recorded, and pins it once the administrator switches.
+// checkVolume checks that the volume of a task from before the upgrade is recorded, and that the task stays with it once the administrator switches.
 func (c *upgraded) checkVolume() {
 	c.shows("volume ls --all-nodes", "data node3 6B db")
 	c.shows("doctor", "tasks of db start elsewhere with empty volumes -> let them wait for their data: meshctl swarm update --volumes pinned")

@@ -45,7 +45,7 @@ func (m Mover) createObjects(ctx context.Context, p Plan) error {
 	return nil
 }
 
-// updateNode copies a node's labels and availability to the new cluster, and adds the labels that pin services to their data.
+// updateNode copies a node's labels and availability to the new cluster, and adds the labels that tie services to their data.
 func (m Mover) updateNode(ctx context.Context, n node, services []Service) error {
 	if n.target == nil {
 		return nil

@@ -38,7 +38,7 @@ type Service struct {
 	running int            // number of running tasks
 	nodes   []node         // nodes that run them
 	slots   map[int]string // IDs of those nodes in the new cluster, by slot
-	label   string         // node label that pins the service, if its data is on several nodes
+	label   string         // node label that ties the service, if its data is on several nodes
 	shared  []string       // networks and volumes that other services may share
 	group   int            // services in the same group depend on each other
 }

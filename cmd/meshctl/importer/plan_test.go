@@ -302,7 +302,7 @@ func TestPlanWarnsOfWeakerSecurity(t *testing.T) {
 	}
 }
 
-// Pinning a service to several nodes adds a label to the result, which must work for nodes without labels.
+// Tying a service to several nodes adds a label to the result, which must work for nodes without labels.
 func TestMissingLabelsCanBeExtended(t *testing.T) {
 	nodes := machines("old", 1)
 	labels := node{old: nodes[0], target: &machines("new", 1)[0]}.missingLabels()

@@ -218,7 +218,7 @@ func (b *builder) keepPorts(s *Service) {
 	}
 }
 
-// keepData pins a service to the nodes that hold its data, marks it StopFirst if it writes data, and adds notes for the user.
+// keepData ties a service to the nodes that hold its data, marks it StopFirst if it writes data, and adds notes for the user.
 func (b *builder) keepData(s *Service) {
 	if data := dataMounts(s.Spec); len(data) > 0 {
 		s.Strategy = StopFirst
@@ -244,7 +244,7 @@ func (b *builder) keepData(s *Service) {
 		}
 		names = append(names, n.name())
 	}
-	s.pin(s.nodes)
+	s.restrictTo(s.nodes)
 	s.Notes = append(s.Notes, fmt.Sprintf("stays on %s, which has its data", strings.Join(names, ", ")))
 }
 
@@ -256,8 +256,8 @@ func sources(mounts []mount.Mount) []string {
 	return out
 }
 
-// pin constrains the service to nodes. Constraints cannot express "or", so several nodes are selected by a label.
-func (s *Service) pin(nodes []node) {
+// restrictTo constrains the service to nodes. Constraints cannot express "or", so several nodes are selected by a label.
+func (s *Service) restrictTo(nodes []node) {
 	constraint := "node.id==" + nodes[0].target.ID
 	if len(nodes) > 1 {
 		s.label = "data-of." + s.Name()

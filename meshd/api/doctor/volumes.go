@@ -23,16 +23,16 @@ const maxAlike = 10
 
 // volumeHealthFindings reports the backups and operations of volumes that need attention.
 func volumeHealthFindings(c member.Control) (out []doctor.Finding) {
-	var all []health.Trouble
+	var all []health.Problem
 	c.Store().View(func(v *store.View) { all = health.Find(v, time.Now()) })
 	count := map[health.Kind]int{}
 	for _, t := range all {
 		if count[t.Kind]++; count[t.Kind] <= maxAlike {
-			out = append(out, doctor.VolumeTrouble(t.Says, t.Advice))
+			out = append(out, doctor.VolumeProblem(t.Says, t.Advice))
 		}
 	}
 	if more := len(all) - len(out); more > 0 {
-		out = append(out, doctor.MoreVolumeTrouble(more))
+		out = append(out, doctor.MoreVolumeProblems(more))
 	}
 	return out
 }
@@ -69,8 +69,8 @@ func volumeFindings(c member.Control) (out []doctor.Finding) {
 				}
 			}
 		}
-		if cl := v.Cluster(); len(unprotected) > 0 && cl != nil && !volumes.Pins(cl) && cl.Spec.Labels[label.Volume] == "" {
-			out = append(out, doctor.UnpinnedVolumes(unprotected))
+		if cl := v.Cluster(); len(unprotected) > 0 && cl != nil && !volumes.RequireHome(cl) && cl.Spec.Labels[label.Volume] == "" {
+			out = append(out, doctor.VolumesLeftBehind(unprotected))
 		}
 	})
 	return out

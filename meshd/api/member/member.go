@@ -65,7 +65,7 @@ type Control interface {
 	// Journal returns recent changes of Store as events.
 	Journal() *journal.Journal
 	// Vault returns the access to the backups of volumes.
-	Vault() *target.Vault
+	Vault() *target.Server
 	// Barrier waits until Store has every write that was acknowledged before the call.
 	Barrier(ctx context.Context) error
 	// Leader returns the raft leader, or empty strings if there is none.

@@ -3,7 +3,7 @@
 // This package is internal to meshd. Other modules should not import it.
 //
 // Clients look up the digest of a tag, and write it into the service. The lookup changes nothing (lookup.go). If it has answered with
-// an image of this manager's engine, that is recorded when the service arrives (Pinner.Prepare), and package catalog takes over.
+// an image of this manager's engine, that is recorded when the service arrives (Pinner.Prepare), and package sources takes over.
 package pinning
 
 import (

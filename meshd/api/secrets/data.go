@@ -102,13 +102,13 @@ func (h payloadHandlers) updateData(w http.ResponseWriter, r *http.Request, c me
 // affectedBy returns the services whose tasks may have another version of a secret or config than next.
 func affectedBy(v *store.View, next *store.Content) (out report.DataUpdate) {
 	for _, s := range v.Services() {
-		pin, uses := store.PinsOf(s.Spec.TaskTemplate)[next.ObjectID]
+		number, uses := store.FileVersionsOf(s.Spec.TaskTemplate)[next.ObjectID]
 		if !uses {
 			continue
 		}
 		u := s.UpdateStatus
 		unfinished := u != nil && (u.State == swarm.UpdateStateUpdating || u.State == swarm.UpdateStatePaused)
-		switch has := v.Content(next.ObjectID, pin); {
+		switch has := v.Content(next.ObjectID, number); {
 		case has != nil && has.Equal(next) && !unfinished:
 		case rotation.Follows(s):
 			out.Services = append(out.Services, s.ID)

@@ -46,7 +46,7 @@ func TestNewData(t *testing.T) {
 	set("three").Want(200, `"Changed":true`)
 	set("two").Want(200, `"Changed":true`)
 	web := apitest.Decode[swarm.Service](r.Do("GET", "/services/web", nil))
-	if got := store.PinsOf(web.Spec.TaskTemplate)[id]; got != 1 {
+	if got := store.FileVersionsOf(web.Spec.TaskTemplate)[id]; got != 1 {
 		t.Errorf("data that came back has version %d, want its former version 1", got)
 	}
 }

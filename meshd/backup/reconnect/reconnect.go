@@ -39,7 +39,7 @@ const (
 func Call(ctx context.Context, k *certs.Keeper, at, own netip.AddrPort) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	d := tls.Dialer{Config: k.NodeTLS(rpc.ProtoRecall)}
+	d := tls.Dialer{Config: k.NodeTLS(rpc.ProtoReconnect)}
 	c, err := d.DialContext(ctx, "tcp", at.String())
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func Call(ctx context.Context, k *certs.Keeper, at, own netip.AddrPort) error {
 	return nil
 }
 
-// Serve accepts calls until l is closed, which is rpc.Server's Recalls. It calls found with the node ID and address of each manager.
+// Serve accepts calls until l is closed, which is rpc.Server's Reconnects. It calls found with the node ID and address of each manager.
 func Serve(l net.Listener, found func(nodeID string, at netip.AddrPort)) {
 	var calls sync.WaitGroup
 	defer calls.Wait()

@@ -19,11 +19,11 @@ func listen(ctx context.Context, k *certs.Keeper, addr string, found func(string
 	if err := port.Listen(addr); err != nil {
 		return err
 	}
-	go Serve(port.Recalls(), found)
+	go Serve(port.Reconnects(), found)
 	return port.Serve(ctx)
 }
 
-func TestRecall(t *testing.T) {
+func TestReconnect(t *testing.T) {
 	ca, err := certs.NewCA()
 	if err != nil {
 		t.Fatal(err)

@@ -25,7 +25,7 @@ const (
 	waitTime = 10 * time.Second
 	// holdTime is how long each request waits while the tasks are stopped for an operation on their volumes.
 	holdTime = 2 * time.Minute
-	// stickyCookie is the name of the cookie that pins a browser to a task.
+	// stickyCookie is the name of the cookie that ties a browser to a task.
 	stickyCookie = "mesh-task"
 )
 

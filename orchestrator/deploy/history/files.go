@@ -30,13 +30,13 @@ func fileVersions(v *store.View, stack string) map[string]uint64 {
 // specAfter returns the spec that a deploy leaves a service with. If the client has not sent the service, the leader is about to give it
 // the changed files.
 func specAfter(v *store.View, d *store.Deploy, s *store.Service) swarm.ServiceSpec {
-	spec, pins := s.Spec, store.PinsOf(s.Spec.TaskTemplate)
-	for id := range pins {
+	spec, files := s.Spec, store.FileVersionsOf(s.Spec.TaskTemplate)
+	for id := range files {
 		if _, versions := v.Payload(id); !d.Incomplete && rotation.Follows(s) && s.FileChanges[id] != versions.Changes {
-			pins[id] = versions.Current
+			files[id] = versions.Current
 		}
 	}
-	spec.TaskTemplate = store.WithPins(spec.TaskTemplate, pins.String())
+	spec.TaskTemplate = store.WithFileVersions(spec.TaskTemplate, files.String())
 	return spec
 }
 
@@ -97,13 +97,13 @@ func restoreFile(tx *store.Tx, id string, number uint64) error {
 // keepExternalFiles returns a spec from the history with the current data of secrets and configs that are not the stack's own. A
 // rollback of one stack must not bring back a password that was changed for all.
 func keepExternalFiles(v *store.View, to *store.Deploy, spec swarm.ServiceSpec) swarm.ServiceSpec {
-	pins := store.PinsOf(spec.TaskTemplate)
-	for id := range pins {
+	files := store.FileVersionsOf(spec.TaskTemplate)
+	for id := range files {
 		if _, own := to.Files[id]; !own {
 			_, versions := v.Payload(id)
-			pins[id] = versions.Current
+			files[id] = versions.Current
 		}
 	}
-	spec.TaskTemplate = store.WithPins(spec.TaskTemplate, pins.String())
+	spec.TaskTemplate = store.WithFileVersions(spec.TaskTemplate, files.String())
 	return spec
 }

@@ -29,7 +29,7 @@ const sweepDelay = 5 * time.Second
 
 // NewLoop returns the loop for one term.
 func NewLoop(s *store.Store, p store.Proposer, log *slog.Logger) *Loop {
-	return &Loop{store: s, proposer: p, log: log.With("loop", "contents")}
+	return &Loop{store: s, proposer: p, log: log.With("loop", "rotation")}
 }
 
 // Run works until ctx is done.
@@ -106,21 +106,21 @@ func unused(v *store.View) []*store.Content {
 		return nil
 	}
 	used := map[*store.Content]bool{}
-	keep := func(pins store.Pins) {
-		for id, number := range pins {
+	keep := func(files store.FileVersions) {
+		for id, number := range files {
 			used[v.Content(id, number)] = true
 		}
 	}
 	for _, s := range v.Services() {
 		if s.PreviousSpec != nil {
-			keep(store.PinsOf(s.PreviousSpec.TaskTemplate))
+			keep(store.FileVersionsOf(s.PreviousSpec.TaskTemplate))
 		}
 		for _, spec := range v.SpecsOf(s.ID) {
-			keep(store.PinsOf(spec.Template))
+			keep(store.FileVersionsOf(spec.Template))
 		}
 	}
 	for _, r := range v.Revisions() {
-		keep(store.PinsOf(r.Spec.TaskTemplate))
+		keep(store.FileVersionsOf(r.Spec.TaskTemplate))
 	}
 	for _, d := range v.Deploys() {
 		keep(d.Files)

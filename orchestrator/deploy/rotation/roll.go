@@ -2,7 +2,7 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// The store keeps the versions, and package deploy pins them in task templates. New data is therefore an ordinary update of a service.
+// The store keeps the versions, and package deploy records them in task templates. New data is therefore an ordinary update of a service.
 package rotation
 
 import (
@@ -30,7 +30,7 @@ func Roll(tx *store.Tx, serviceID, objectID string, now time.Time) error {
 		return nil
 	}
 	_, versions := tx.Payload(objectID)
-	if pin, uses := store.PinsOf(s.Spec.TaskTemplate)[objectID]; !uses || pin == versions.Current {
+	if number, uses := store.FileVersionsOf(s.Spec.TaskTemplate)[objectID]; !uses || number == versions.Current {
 		return nil
 	}
 	old, want := *s, s.Spec
@@ -45,9 +45,9 @@ func Roll(tx *store.Tx, serviceID, objectID string, now time.Time) error {
 //
 // During a deploy, the service's own update may be on its way. If the deploy broke off, the new file may not suit the old image.
 func due(v *store.View, s *store.Service) (objectID string) {
-	for id, pin := range store.PinsOf(s.Spec.TaskTemplate) {
+	for id, number := range store.FileVersionsOf(s.Spec.TaskTemplate) {
 		o, versions := v.Payload(id)
-		if o == nil || pin == versions.Current || s.FileChanges[id] == versions.Changes {
+		if o == nil || number == versions.Current || s.FileChanges[id] == versions.Changes {
 			continue
 		}
 		if stack := stackOf(o); v.Deploying(stack) || stack == s.Stack() && brokeOff(v, stack) {

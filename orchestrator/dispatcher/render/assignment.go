@@ -120,18 +120,18 @@ func LocalNetwork(n *store.Network) protocol.Network {
 	return protocol.Network{ID: n.ID, Name: n.Spec.Name, Internal: n.Spec.Internal, Local: &n.Spec}
 }
 
-// filesOf returns the secrets and configs of a template, each once, in the versions that it pins.
+// filesOf returns the secrets and configs of a template, each once, in the versions that it names.
 func filesOf(v *store.View, template swarm.TaskSpec) (secrets []swarm.Secret, configs []swarm.Config) {
-	pins, seen := store.PinsOf(template), map[string]bool{}
+	files, seen := store.FileVersionsOf(template), map[string]bool{}
 	for _, ref := range template.ContainerSpec.Secrets {
-		if o, c := v.Secret(ref.SecretID), v.Content(ref.SecretID, pins[ref.SecretID]); o != nil && c != nil && !seen[o.ID] {
+		if o, c := v.Secret(ref.SecretID), v.Content(ref.SecretID, files[ref.SecretID]); o != nil && c != nil && !seen[o.ID] {
 			file := o.Secret
 			file.Spec.Data, file.Spec.Templating = c.Data, c.Templating
 			secrets, seen[o.ID] = append(secrets, file), true
 		}
 	}
 	for _, ref := range template.ContainerSpec.Configs {
-		if o, c := v.Config(ref.ConfigID), v.Content(ref.ConfigID, pins[ref.ConfigID]); o != nil && c != nil && !seen[o.ID] {
+		if o, c := v.Config(ref.ConfigID), v.Content(ref.ConfigID, files[ref.ConfigID]); o != nil && c != nil && !seen[o.ID] {
 			file := o.Config
 			file.Spec.Data, file.Spec.Templating = c.Data, c.Templating
 			configs, seen[o.ID] = append(configs, file), true

@@ -39,7 +39,7 @@ func Explain(v *store.View, t *store.Task) []Verdict {
 		if boundToNode(v, t) && n.ID != t.NodeID {
 			reasons = append([]string{"the task of the global service belongs to another node"}, reasons...)
 		}
-		if c := home.Missing(n.ID); c != nil && home.Pinned {
+		if c := home.Missing(n.ID); c != nil && home.Required {
 			reasons = append(reasons, fmt.Sprintf("volume %s is on node %s", c.Name, c.Hostname))
 		}
 		if why := home.barred[n.ID]; why != "" || home.blocked {

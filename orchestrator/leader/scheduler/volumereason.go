@@ -52,7 +52,7 @@ func (l *Loop) explainHome(h home, req *requirements, now time.Time) string {
 // explainLoss returns the error of a task whose data is missing, and until when it is true. Both are zero if nothing is missing.
 func explainLoss(v *store.View, h volumes.Home) (reason string, until time.Time) {
 	i := slices.IndexFunc(h.Volumes, func(copies []*store.Volume) bool { return copies[0].Missing })
-	if i < 0 || !h.Pinned {
+	if i < 0 || !h.Required {
 		return "", until
 	}
 	c, backup := h.Volumes[i][0], ""

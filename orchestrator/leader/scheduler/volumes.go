@@ -67,7 +67,7 @@ func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 	}
 	h.Home, h.awaits = locator.HomeOf(t), locator.Incoming(t)
 	h.blocked = h.awaits != ""
-	h.clearing = !h.Pinned && len(h.Nodes) == 1 && stopsTasks(v, h.Nodes[0])
+	h.clearing = !h.Required && len(h.Nodes) == 1 && stopsTasks(v, h.Nodes[0])
 	id := t.Resumes
 	if len(h.Nodes) == 1 {
 		id = h.Nodes[0]
@@ -126,7 +126,7 @@ func stopsTasks(v *store.View, id string) bool {
 	return false
 }
 
-// placeAtHome assigns a task to a node with its data, or returns why it waits. A task that is not pinned may have to run elsewhere.
+// placeAtHome assigns a task to a node with its data, or returns why it waits. If its home is not required, it may run elsewhere.
 func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
 	if h.blocked {
 		return result{task: t, reason: h.awaits}
@@ -147,9 +147,9 @@ func (l *Loop) placeAtHome(t *store.Task, g *group, h home) result {
 		return result{task: t, reason: cmp.Or(h.awaits, h.loss)}
 	case barred != "" && (t.NodeID != "" || len(h.Nodes) > 0):
 		return result{task: t, reason: barred}
-	case (h.Pinned || h.clearing) && h.awaits != "":
+	case (h.Required || h.clearing) && h.awaits != "":
 		return result{task: t, reason: h.awaits}
-	case h.Pinned || h.clearing:
+	case h.Required || h.clearing:
 		return result{task: t, reason: l.explainHome(h, &req, g.now)}
 	}
 	r := l.placeAnywhere(t, &group{requirements: &req, index: g.index, now: g.now})

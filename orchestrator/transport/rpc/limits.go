@@ -41,7 +41,7 @@ const (
 	// A bulk connection carries one transfer at a time. On a manager, those that it relays count, too.
 	maxBulkConns = 128
 	// A restored manager makes one call at a time.
-	maxRecalls = 8
+	maxReconnects = 8
 )
 
 // Limits for data from managers. Callers have no lower ones, because managers are trusted.

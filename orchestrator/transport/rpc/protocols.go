@@ -25,7 +25,7 @@ var errTooManyConns = errors.New("too many connections from this caller")
 func (s *Server) tls() *tls.Config {
 	cfg := s.cfg.Keeper.ServerTLS(protoRPC, protoRaft, protoTunnel, protoBulk)
 	if s.cfg.Worker {
-		cfg.NextProtos = []string{protoBulk, ProtoRecall}
+		cfg.NextProtos = []string{protoBulk, ProtoReconnect}
 	}
 	cfg.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
 		if c, ok := h.Conn.(*conn); ok {

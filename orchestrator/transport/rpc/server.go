@@ -24,8 +24,8 @@ const (
 	protoRaft   = "mesh-raft/1"
 	protoTunnel = "mesh-tunnel/1"
 	protoBulk   = "mesh-bulk/1"
-	// ProtoRecall is the protocol of the connections of Server.Recalls.
-	ProtoRecall = "mesh-recall/1"
+	// ProtoReconnect is the protocol of the connections of Server.Reconnects.
+	ProtoReconnect = "mesh-recall/1"
 	// protoManager is never chosen. Managers offer it after the one that they want; see turns.
 	protoManager = "mesh-manager"
 )
@@ -49,11 +49,11 @@ type Config struct {
 
 // Server serves a node's control port.
 type Server struct {
-	cfg     Config
-	raft    *connListener
-	tunnels *connListener
-	bulk    *connListener
-	recalls *connListener
+	cfg        Config
+	raft       *connListener
+	tunnels    *connListener
+	bulk       *connListener
+	reconnects *connListener
 	// callers limits the connections for requests, by the role in the certificate.
 	callers map[certs.Role]*quota
 	// workerBytes limits the bytes per second from each worker.
@@ -96,7 +96,7 @@ func NewServer(cfg Config) *Server {
 		raft:         newConnListener(maxRaftConns, certs.RoleManager),
 		tunnels:      newConnListener(maxTunnels, certs.RoleManager, certs.RoleWorker),
 		bulk:         newConnListener(maxBulkConns, certs.RoleManager, certs.RoleWorker),
-		recalls:      newConnListener(maxRecalls, certs.RoleManager),
+		reconnects:   newConnListener(maxReconnects, certs.RoleManager),
 	}
 	for _, role := range []certs.Role{anonymous, certs.RoleWorker, certs.RoleManager} {
 		l := limitsFor(role)
@@ -149,12 +149,12 @@ func (s *Server) Tunnels() net.Listener { return s.tunnels }
 // Bulk returns the listener for connections of Client.DialBulk. It is closed with the server.
 func (s *Server) Bulk() net.Listener { return s.bulk }
 
-// Recalls returns the listener for calls of restored managers to a worker. It is closed with the server.
-func (s *Server) Recalls() net.Listener { return s.recalls }
+// Reconnects returns the listener for calls of restored managers to a worker. It is closed with the server.
+func (s *Server) Reconnects() net.Listener { return s.reconnects }
 
 // listeners returns the listeners by their protocols.
 func (s *Server) listeners() map[string]*connListener {
-	return map[string]*connListener{protoRaft: s.raft, protoTunnel: s.tunnels, protoBulk: s.bulk, ProtoRecall: s.recalls}
+	return map[string]*connListener{protoRaft: s.raft, protoTunnel: s.tunnels, protoBulk: s.bulk, ProtoReconnect: s.reconnects}
 }
 
 // Serve handles requests until the context ends or Close is called. It returns after all handlers

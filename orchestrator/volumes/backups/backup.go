@@ -49,9 +49,9 @@ func PlanBackup(v *store.View, name, node string) (*store.VolumeOp, error) {
 
 // Actions carries out backups and restores on the leader.
 type Actions struct {
-	Store *store.Store
-	Vault *target.Vault
-	Disks disk.Client
+	Store  *store.Store
+	Target *target.Server
+	Disks  disk.Client
 }
 
 // BackUp returns the action for store.BackUpVolumes.
@@ -77,7 +77,7 @@ func (a Actions) backUp(ctx context.Context, r *operations.Run) error {
 	}
 	for i, e := range j.entries {
 		r.Report(operations.Progress{Step: "preparing the repository"})
-		g, err := a.Vault.Grant(ctx, e.Repository, r.Op().From, target.Append)
+		g, err := a.Target.Grant(ctx, e.Repository, r.Op().From, target.Append)
 		if err != nil {
 			return err
 		}
@@ -93,7 +93,7 @@ func (a Actions) backUp(ctx context.Context, r *operations.Run) error {
 		return err
 	}
 	for _, e := range j.entries {
-		_ = a.Vault.Expire(ctx, e.Repository, retention.PolicyOf(e.Keep)) // it stores its failure, and the backup is good
+		_ = a.Target.Expire(ctx, e.Repository, retention.PolicyOf(e.Keep)) // it stores its failure, and the backup is good
 	}
 	return nil
 }
@@ -252,7 +252,7 @@ func (a Actions) accept(ctx context.Context, r *operations.Run, j *job, result s
 		e := &j.entries[i]
 		s := result.Snapshots[e.Volume]
 		e.ID, e.Time, e.Size, e.Added = s.ID, moment, s.Size, s.Added
-		earlier, err := a.Vault.List(ctx, e.Repository)
+		earlier, err := a.Target.List(ctx, e.Repository)
 		if err != nil {
 			return err
 		}

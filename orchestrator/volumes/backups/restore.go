@@ -212,7 +212,7 @@ func (a Actions) restore(ctx context.Context, r *operations.Run) error {
 	op, done := r.Op(), int64(0)
 	for _, name := range op.Volumes {
 		b := op.Backups[name]
-		g, err := a.Vault.Grant(ctx, b.Repository, op.To, target.Read)
+		g, err := a.Target.Grant(ctx, b.Repository, op.To, target.Read)
 		if err != nil {
 			return err
 		}

@@ -66,7 +66,7 @@ func (n *Node) beginInstall(ctx context.Context, c call) error {
 			return err
 		}
 	}
-	n.pin(ctx, c)
+	n.protect(ctx, c)
 	n.marking.Lock() // Mark must not overwrite the mark of the new data
 	defer n.marking.Unlock()
 	return n.journal.save(c.ID, func(r *record) { r.Phase, r.Created, r.Ready = installing, c.Created, copies })

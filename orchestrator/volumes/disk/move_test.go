@@ -40,12 +40,12 @@ func TestMove(t *testing.T) {
 		r.b.has("data", "second")
 		r.b.restart()
 	}
-	if v, _ := r.b.Node.Open(r.ctx, "data"); v.Labels["team"] != "shop" || r.a.pins.Load() != 1 || r.b.pins.Load() != 1 {
-		t.Errorf("want the labels on the target and a pin on each node, got %v, %d and %d", v.Labels, r.a.pins.Load(), r.b.pins.Load())
+	if v, _ := r.b.Node.Open(r.ctx, "data"); v.Labels["team"] != "shop" || r.a.protected.Load() != 1 || r.b.protected.Load() != 1 {
+		t.Errorf("want the labels on the target and protection on each node, got %v, %d and %d", v.Labels, r.a.protected.Load(), r.b.protected.Load())
 	}
 	aside := r.setAside(op)
-	if aside.Changed || r.a.pins.Load() != 0 {
-		t.Errorf("want an unchanged copy without a pin, got %v and %d", aside, r.a.pins.Load())
+	if aside.Changed || r.a.protected.Load() != 0 {
+		t.Errorf("want an unchanged copy without protection, got %v and %d", aside, r.a.protected.Load())
 	}
 	refused(t, "the old name", errorOf(r.a.Engine.InspectVolume(r.ctx, "data")), errdefs.ErrNotFound)
 	r.a.write("data", "of a new service")
@@ -194,8 +194,8 @@ func TestCleanUpBesideTheNextMove(t *testing.T) {
 	failed.Phase = store.OpFailed
 	must(t, errorOf(r.Discard(r.ctx, failed, "b")))
 	must(t, errorOf(r.SetAside(r.ctx, failed, "b")))
-	if users, _ := r.b.Node.Users(r.ctx, "data"); len(users) != 1 || r.a.pins.Load() != 1 || r.b.pins.Load() != 1 {
-		t.Errorf("want the successor and one pin on each node, got %v, %d and %d", users, r.a.pins.Load(), r.b.pins.Load())
+	if users, _ := r.b.Node.Users(r.ctx, "data"); len(users) != 1 || r.a.protected.Load() != 1 || r.b.protected.Load() != 1 {
+		t.Errorf("want the successor and one protection on each node, got %v, %d and %d", users, r.a.protected.Load(), r.b.protected.Load())
 	}
 	r.b.keeps(r.deliver(next))
 	must(t, r.b.start("data", true))

@@ -16,19 +16,19 @@ type Config struct {
 	Journal string
 	// Peers reaches other nodes. It is bulk.Node's RoundTrip.
 	Peers http.RoundTripper
-	// Pin keeps "docker volume prune" from removing volumes until release is called.
-	Pin    func(ctx context.Context, volumes []string) (release func(), err error)
-	Logger *slog.Logger
+	// Protect keeps "docker volume prune" from removing volumes until release is called.
+	Protect func(ctx context.Context, volumes []string) (release func(), err error)
+	Logger  *slog.Logger
 }
 
 // Node carries out orders on the volumes of this node.
 type Node struct {
-	cfg     Config
-	journal *journal
-	orders  *http.ServeMux
-	leases  sync.Map // the timers of running orders
-	grants  sync.Map // the *grant of each operation that is sending
-	pins    sync.Map // the *func() that releases the newest pin of each group of volumes
+	cfg       Config
+	journal   *journal
+	orders    *http.ServeMux
+	leases    sync.Map // the timers of running orders
+	grants    sync.Map // the *grant of each operation that is sending
+	protected sync.Map // the *func() that releases the newest protection of each group of volumes
 	// wake gets a value when there may be something to clean up later.
 	wake chan struct{}
 	// marking is held while a volume gets its first mark, or the disk its ID.

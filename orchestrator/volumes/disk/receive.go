@@ -27,9 +27,9 @@ func (n *Node) receive(ctx context.Context, c call) (out received, err error) {
 	if err != nil || len(copies) == 0 {
 		return out, err
 	}
-	var pinning sync.WaitGroup
-	defer pinning.Wait()
-	pinning.Go(func() { n.pin(ctx, c) })
+	var protecting sync.WaitGroup
+	defer protecting.Wait()
+	protecting.Go(func() { n.protect(ctx, c) })
 	complete, done := map[string]ready{}, int64(0)
 	err = withRoom(ctx, copies[0].home, need, func(ctx context.Context) error {
 		for _, v := range copies {

@@ -69,7 +69,7 @@ func (n *Node) noteDisk(ctx context.Context, all []protocol.Volume) (missing []s
 // checkDisk returns an error if the data of a task is missing together with its disk.
 func (n *Node) checkDisk(ctx context.Context, v protocol.TaskVolume) error {
 	last := n.journal.read().Disks[v.Name]
-	if !v.Expected || !v.Pinned || last == "" {
+	if !v.Expected || !v.Required || last == "" {
 		return nil
 	}
 	if _, err := n.cfg.Engine.InspectVolume(ctx, v.Name); !errdefs.IsNotFound(err) {

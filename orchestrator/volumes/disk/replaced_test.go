@@ -15,8 +15,8 @@ import (
 
 func TestReplacedDisk(t *testing.T) {
 	m, ctx := disktest.New(t), t.Context()
-	prepare := func(pinned bool) error {
-		return disk.New(m.Config).Admit(ctx, []protocol.TaskVolume{{Name: "data", Expected: true, Pinned: pinned}}, false)
+	prepare := func(required bool) error {
+		return disk.New(m.Config).Admit(ctx, []protocol.TaskVolume{{Name: "data", Expected: true, Required: required}}, false)
 	}
 	report := func(has []protocol.Volume, missing ...string) {
 		t.Helper()

@@ -27,9 +27,9 @@ type rig struct {
 
 type machine struct {
 	*disktest.Machine
-	t    *testing.T
-	node atomic.Pointer[disk.Node]
-	pins atomic.Int32
+	t         *testing.T
+	node      atomic.Pointer[disk.Node]
+	protected atomic.Int32
 }
 
 func newRig(t *testing.T) *rig {
@@ -37,9 +37,9 @@ func newRig(t *testing.T) *rig {
 	r.Nodes = disktest.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { r.nodeOf(req).ServeHTTP(w, req) }))
 	for id, m := range map[string]*machine{"a": r.a, "b": r.b} {
 		m.Config.Peers = r.peersOf(id)
-		m.Config.Pin = func(context.Context, []string) (func(), error) {
-			m.pins.Add(1)
-			return func() { m.pins.Add(-1) }, nil
+		m.Config.Protect = func(context.Context, []string) (func(), error) {
+			m.protected.Add(1)
+			return func() { m.protected.Add(-1) }, nil
 		}
 		m.restart()
 	}

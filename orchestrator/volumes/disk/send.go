@@ -28,12 +28,12 @@ const upgrade = "mesh-mirror/1"
 type transfer struct {
 	senders   map[string]*mirror.Sender
 	receivers map[string]*mirror.Receiver
-	unpin     func()
+	unprotect func()
 }
 
 func (t *transfer) reset() {
-	if t.unpin != nil {
-		t.unpin()
+	if t.unprotect != nil {
+		t.unprotect()
 	}
 	*t = transfer{}
 }
@@ -59,23 +59,23 @@ func (n *Node) survey(ctx context.Context, c call) (_ map[string]source, err err
 	return out, nil
 }
 
-// pin protects the volumes of an operation from pruning until it ends. That needs room on the disk, and volumes must be able to leave a
+// protect keeps the volumes of an operation from being pruned until it ends. That needs room on the disk, and volumes must be able to leave a
 // full one, so a failure is no error.
-func (n *Node) pin(ctx context.Context, c call) {
-	if c.unpin != nil {
+func (n *Node) protect(ctx context.Context, c call) {
+	if c.unprotect != nil {
 		return
 	}
-	release, err := n.cfg.Pin(ctx, c.Volumes)
+	release, err := n.cfg.Protect(ctx, c.Volumes)
 	if err != nil {
 		n.cfg.Logger.Warn("cannot protect volumes from pruning", "volumes", c.Volumes, "error", err)
 		return
 	}
-	key, unpin := strings.Join(c.Volumes, " "), sync.OnceFunc(release)
-	c.unpin = func() {
-		n.pins.CompareAndDelete(key, &unpin)
-		unpin()
+	key, unprotect := strings.Join(c.Volumes, " "), sync.OnceFunc(release)
+	c.unprotect = func() {
+		n.protected.CompareAndDelete(key, &unprotect)
+		unprotect()
 	}
-	if earlier, exists := n.pins.Swap(key, &unpin); exists { // of an operation that the managers may have forgotten
+	if earlier, exists := n.protected.Swap(key, &unprotect); exists { // of an operation that the managers may have forgotten
 		(*earlier.(*func()))()
 	}
 }
@@ -119,9 +119,9 @@ func (n *Node) send(ctx context.Context, c call) (none struct{}, err error) {
 	}
 	n.grants.Store(c.ID, g)
 	defer n.grants.Delete(c.ID)
-	var pinning sync.WaitGroup
-	defer pinning.Wait()
-	pinning.Go(func() { n.pin(ctx, c) })
+	var protecting sync.WaitGroup
+	defer protecting.Wait()
+	protecting.Go(func() { n.protect(ctx, c) })
 	c.report(Progress{Step: "sending"})
 	for _, name := range c.Volumes {
 		select {

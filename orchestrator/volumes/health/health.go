@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 )
 
-// Kind is a class of trouble. Its values are labels of a metric.
+// Kind is a class of problems. Its values are labels of a metric.
 type Kind string
 
 // The kinds.
@@ -43,8 +43,8 @@ const (
 	failedMoveShown = time.Hour
 )
 
-// Trouble is one problem.
-type Trouble struct {
+// Problem is something about a volume that needs attention.
+type Problem struct {
 	Kind Kind
 	// Service is a name. It may be empty, or that of a removed service.
 	Service string
@@ -53,10 +53,10 @@ type Trouble struct {
 	Says, Advice string
 }
 
-// Find returns all trouble, sorted by kind.
-func Find(v *store.View, now time.Time) (out []Trouble) {
+// Find returns all problems, sorted by kind.
+func Find(v *store.View, now time.Time) (out []Problem) {
 	for _, s := range schedule.Statuses(v, now) {
-		t := Trouble{BackupFailed, s.Service, s.Repository, s.Problem(), "remove the cause; to try at once: meshctl volume backup " + s.Volume}
+		t := Problem{BackupFailed, s.Service, s.Repository, s.Problem(), "remove the cause; to try at once: meshctl volume backup " + s.Volume}
 		if s.Failed == "" {
 			t.Kind = BackupOverdue
 		}
@@ -74,7 +74,7 @@ func Find(v *store.View, now time.Time) (out []Trouble) {
 	}
 	for _, s := range v.Services() {
 		for _, t := range schedule.Tightenings(v, s, now) {
-			out = append(out, Trouble{RetentionStricter, s.Spec.Name, t.Repository.Path, t.String(), t.Advice(v)})
+			out = append(out, Problem{RetentionStricter, s.Spec.Name, t.Repository.Path, t.String(), t.Advice(v)})
 		}
 	}
 	for _, op := range v.VolumeOps() {
@@ -82,49 +82,49 @@ func Find(v *store.View, now time.Time) (out []Trouble) {
 			out = append(out, t)
 		}
 	}
-	slices.SortStableFunc(out, func(a, b Trouble) int { return cmp.Compare(a.Kind, b.Kind) })
+	slices.SortStableFunc(out, func(a, b Problem) int { return cmp.Compare(a.Kind, b.Kind) })
 	return out
 }
 
-// OfLoss returns the trouble with a volume that has shrunk, or zero if there is none. r may be nil.
-func OfLoss(v *store.View, r *store.Repository) Trouble {
+// OfLoss returns the problem with a volume that has shrunk, or zero if there is none. r may be nil.
+func OfLoss(v *store.View, r *store.Repository) Problem {
 	if r == nil || r.Current().Loss.After == "" {
-		return Trouble{}
+		return Problem{}
 	}
 	loss := r.Current().Loss
-	return Trouble{BackupShrunk, r.Service, r.Path, retention.DescribeLoss(r.Volume, loss) + ", so none of its backups expire",
+	return Problem{BackupShrunk, r.Service, r.Path, retention.DescribeLoss(r.Volume, loss) + ", so none of its backups expire",
 		fmt.Sprintf("if data is lost: meshctl volume restore --id %.8s %s; if not: meshctl volume accept --size %s", loss.Before, r.Volume, schedule.NameOf(v, r))}
 }
 
-func ofRepository(r *store.Repository, now time.Time) Trouble {
+func ofRepository(r *store.Repository, now time.Time) Problem {
 	subject := "backups of volume " + r.Volume
-	t := Trouble{Service: r.Service, Repository: r.Path, Advice: "make sure that the leader reaches the target, then run: meshctl volume check " + r.Volume}
+	p := Problem{Service: r.Service, Repository: r.Path, Advice: "make sure that the leader reaches the target, then run: meshctl volume check " + r.Volume}
 	switch {
 	case r.Damaged:
-		t.Kind, t.Says = BackupDamaged, subject+" are damaged: "+r.Check.Error
-		t.Advice = fmt.Sprintf("examine the target's storage; a new backup repairs what it can: meshctl volume backup %s, then meshctl volume check %[1]s", r.Volume)
+		p.Kind, p.Says = BackupDamaged, subject+" are damaged: "+r.Check.Error
+		p.Advice = fmt.Sprintf("examine the target's storage; a new backup repairs what it can: meshctl volume backup %s, then meshctl volume check %[1]s", r.Volume)
 	case r.Check.Error != "":
-		t.Kind, t.Says = CheckFailed, "the "+subject+" could not be checked: "+r.Check.Error
+		p.Kind, p.Says = CheckFailed, "the "+subject+" could not be checked: "+r.Check.Error
 	case r.Newest.ID != "" && min(now.Sub(r.Check.At), now.Sub(r.CreatedAt)) > maxUnchecked:
-		t.Kind, t.Says = CheckOverdue, "the check of the "+subject+" is overdue"
+		p.Kind, p.Says = CheckOverdue, "the check of the "+subject+" is overdue"
 	case r.Prune.Error != "":
-		t.Kind, t.Says = PruneFailed, "old "+subject+" could not be removed: "+r.Prune.Error
-		t.Advice = "make sure that the managers may delete files in the target, and that it has room"
+		p.Kind, p.Says = PruneFailed, "old "+subject+" could not be removed: "+r.Prune.Error
+		p.Advice = "make sure that the managers may delete files in the target, and that it has room"
 	}
-	return t
+	return p
 }
 
-func ofOperation(v *store.View, op *store.VolumeOp, now time.Time) Trouble {
+func ofOperation(v *store.View, op *store.VolumeOp, now time.Time) Problem {
 	subject, age := fmt.Sprintf("the %s of volume %s", op.Action, strings.Join(op.Volumes, ", ")), now.Sub(op.Since)
-	t := Trouble{Service: op.Service}
+	p := Problem{Service: op.Service}
 	switch {
 	case !op.Ended() && age > maxCopying, (op.Phase == store.OpHolding || op.Phase == store.OpStarting) && age > maxStopped:
-		t.Kind, t.Says = OperationStuck, fmt.Sprintf("%s has been in the phase %q for %.0f minutes", subject, op.Phase, age.Minutes())
-		t.Advice = "meshctl volume operations shows what it waits for; to give it up: meshctl volume cancel " + op.ID
+		p.Kind, p.Says = OperationStuck, fmt.Sprintf("%s has been in the phase %q for %.0f minutes", subject, op.Phase, age.Minutes())
+		p.Advice = "meshctl volume operations shows what it waits for; to give it up: meshctl volume cancel " + op.ID
 	case op.Action == store.MoveVolumes && op.Phase == store.OpFailed && age < failedMoveShown && stillWanted(v, op):
-		t.Kind, t.Says, t.Advice = MoveFailed, subject+" has failed: "+op.Error, "remove the cause; meshd tries again"
+		p.Kind, p.Says, p.Advice = MoveFailed, subject+" has failed: "+op.Error, "remove the cause; meshd tries again"
 	}
-	return t
+	return p
 }
 
 // stillWanted reports whether the leader has started a move by itself, the volumes have yet to leave, and no later move has ended. Users see

@@ -108,8 +108,8 @@ func openAt(dir int, name string, flags int) (int, error) {
 	}
 }
 
-// pin returns a handle for whatever has a name. It does not open the file, so it neither waits for a FIFO nor starts a device.
-func pin(dir int, name string, st *unix.Stat_t) (int, error) {
+// openHandle returns a handle for whatever has a name. It does not open the file, so it neither waits for a FIFO nor starts a device.
+func openHandle(dir int, name string, st *unix.Stat_t) (int, error) {
 	fd, err := openAt(dir, name, unix.O_PATH|unix.O_NOFOLLOW)
 	if err != nil {
 		return -1, err

@@ -18,7 +18,7 @@ const leaseRetry = 20 * time.Millisecond
 type File struct {
 	Entry
 	stat unix.Stat_t
-	// handle pins the file, and fd reads it once it is open.
+	// handle refers to the file, and fd reads it once it is open.
 	handle, fd int
 	// links has the first paths of the walk's files that have several.
 	links map[inode]string

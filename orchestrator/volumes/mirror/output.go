@@ -43,7 +43,7 @@ func (w *Writer) open(path string, kind uint32) error {
 		return err
 	}
 	var st unix.Stat_t
-	handle, err := pin(dir, name, &st)
+	handle, err := openHandle(dir, name, &st)
 	if err != nil {
 		return err
 	}

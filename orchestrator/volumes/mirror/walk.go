@@ -67,13 +67,13 @@ func openRoot(dir string) (*File, error) {
 	return f, at(dir, err)
 }
 
-// newFile pins a file, and fills in what stat tells about it, except for the owner.
+// newFile gets a handle for a file, and fills in what stat tells about it, except for the owner.
 func newFile(dir int, name, path string, links map[inode]string) (f *File, err error) {
 	if err := checkLength(path); err != nil {
 		return nil, err
 	}
 	f = &File{fd: -1, links: links}
-	if f.handle, err = pin(dir, name, &f.stat); err != nil {
+	if f.handle, err = openHandle(dir, name, &f.stat); err != nil {
 		return nil, err
 	}
 	f.Entry = Entry{Path: path, Mode: f.stat.Mode, Mtime: time.Unix(f.stat.Mtim.Unix()), Atime: time.Unix(f.stat.Atim.Unix())}

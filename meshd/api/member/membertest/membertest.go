@@ -139,7 +139,7 @@ type Control struct {
 	store      *store.Store
 	journal    *journal.Journal
 	opening    sync.Once
-	vault      *target.Vault
+	target     *target.Server
 	BarrierErr error
 	Tunnels    Tunnels
 	Silent     []string // managers that do not answer, see Without
@@ -151,11 +151,11 @@ type Control struct {
 }
 
 // Vault implements member.Control. Other managers accept every target.
-func (c *Control) Vault() *target.Vault {
+func (c *Control) Vault() *target.Server {
 	c.opening.Do(func() {
-		c.vault = target.New(target.Config{Store: c.store, Proposer: c, Confirm: c.Barrier, Call: func(context.Context, string, string, any, any) error { return nil }})
+		c.target = target.New(target.Config{Store: c.store, Proposer: c, Confirm: c.Barrier, Call: func(context.Context, string, string, any, any) error { return nil }})
 	})
-	return c.vault
+	return c.target
 }
 
 // Probe implements member.Control.

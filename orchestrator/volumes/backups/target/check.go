@@ -26,15 +26,15 @@ var errDamaged = errors.New("found bad data")
 
 // check verifies the structure of all backups of a repository, and reads the next part of their data. It reads all data the first
 // time, on request, and after damage.
-func (v *Vault) check(ctx context.Context, r store.Repository) error {
-	g, err := v.Grant(ctx, r.Path, "", checking)
+func (s *Server) check(ctx context.Context, r store.Repository) error {
+	g, err := s.Grant(ctx, r.Path, "", checking)
 	if err != nil {
 		return err
 	}
 	defer g.Close()
-	v.mu.Lock()
-	delete(v.lists, r.Path) // to read the list too
-	v.mu.Unlock()
+	s.mu.Lock()
+	delete(s.lists, r.Path) // to read the list too
+	s.mu.Unlock()
 	if err := cmp.Or(g.checkKey(ctx), g.loadSnapshots(ctx)); err != nil {
 		return err
 	}
@@ -70,13 +70,13 @@ func (g *Grant) checkKey(ctx context.Context) error {
 	if intact {
 		return nil
 	}
-	file := g.vault.keyOf(g.target).file(g.master)
+	file := g.server.keyOf(g.target).file(g.master)
 	return g.files.Put(ctx, g.name("keys", hash(file)), file)
 }
 
 // loadSnapshots reads the snapshots of all backups into memory. So restic misses none, and none expires while it runs.
 func (g *Grant) loadSnapshots(ctx context.Context) error {
-	entries, err := g.vault.entries(ctx, g.target, g.path)
+	entries, err := g.server.entries(ctx, g.target, g.path)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (g *Grant) loadSnapshots(ctx context.Context) error {
 			g.snapshots[e.ID] = data
 		}
 	}
-	entries, err = g.vault.entries(ctx, g.target, g.path)
+	entries, err = g.server.entries(ctx, g.target, g.path)
 	if i := slices.IndexFunc(bad, func(id string) bool { return listed(entries, id) }); i >= 0 {
 		return fmt.Errorf("%w: the snapshot of backup %.8s is missing or has changed", errDamaged, bad[i])
 	}
@@ -117,8 +117,8 @@ func (g *Grant) readData(ctx context.Context, turn, n int) (found findings, err 
 }
 
 // prune removes the data that no snapshot needs.
-func (v *Vault) prune(ctx context.Context, r store.Repository) error {
-	g, err := v.Grant(ctx, r.Path, "", pruning)
+func (s *Server) prune(ctx context.Context, r store.Repository) error {
+	g, err := s.Grant(ctx, r.Path, "", pruning)
 	if errors.Is(err, errNoRepository) {
 		return nil
 	} else if err != nil {
@@ -161,7 +161,7 @@ func (g *Grant) run(ctx context.Context, args ...string) ([]byte, error) {
 	defer cancel()
 	defer g.onEnd(cancel)()
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { g.serve(w, r, strings.TrimPrefix(r.URL.Path, "/")) })
-	out, err := g.vault.cfg.Restic.Run(ctx, restic.Repository{Handler: handler, Password: g.Password}, args...)
+	out, err := g.server.cfg.Restic.Run(ctx, restic.Repository{Handler: handler, Password: g.Password}, args...)
 	if err != nil {
 		err = cmp.Or(g.cause(), g.Err(), err)
 	}

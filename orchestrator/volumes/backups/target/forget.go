@@ -18,21 +18,21 @@ import (
 // Expire removes the backups that a policy does not keep, among those of this cluster with the lineage of its newest one. It removes
 // none from a damaged repository, where an old one may be the last that works, and none while a loss waits for the user.
 // It records a failure in the summary.
-func (v *Vault) Expire(ctx context.Context, path string, keep retention.Policy) error {
-	t, err := v.current()
-	if err != nil || v.summary(path).Damaged {
+func (s *Server) Expire(ctx context.Context, path string, keep retention.Policy) error {
+	t, err := s.current()
+	if err != nil || s.summary(path).Damaged {
 		return err
 	}
-	entries, err := v.entries(ctx, t, path)
-	shrunk, open, failure := v.shrunkMoments(ctx, t, path, entries)
+	entries, err := s.entries(ctx, t, path)
+	shrunk, open, failure := s.shrunkMoments(ctx, t, path, entries)
 	err = cmp.Or(err, failure)
 	for _, e := range t.surplus(entries, keep, shrunk) {
-		if !open && !v.inUse(e.ID) {
+		if !open && !s.inUse(e.ID) {
 			err = cmp.Or(err, t.removeEntry(ctx, e))
 		}
 	}
 	if err != nil {
-		err = errors.Join(err, v.update(ctx, t, path, func(r *store.Repository) { r.Prune = attempt(err) }))
+		err = errors.Join(err, s.update(ctx, t, path, func(r *store.Repository) { r.Prune = attempt(err) }))
 	}
 	return err
 }
@@ -55,8 +55,8 @@ func (t target) surplus(entries []entry, keep retention.Policy, shrunk map[int64
 }
 
 // inUse reports whether a restore that has not ended needs a backup.
-func (v *Vault) inUse(id string) (used bool) {
-	v.cfg.Store.View(func(view *store.View) {
+func (s *Server) inUse(id string) (used bool) {
+	s.cfg.Store.View(func(view *store.View) {
 		for _, op := range view.VolumeOps() {
 			for _, b := range op.Backups {
 				used = used || b.ID == id && op.Action == store.RestoreVolumes && !op.Ended()
@@ -75,16 +75,16 @@ func (t target) removeEntry(ctx context.Context, e entry) error {
 }
 
 // Forget removes backups of a repository by their IDs, and asks the leader to free their space. It works on any manager.
-func (v *Vault) Forget(ctx context.Context, path string, ids []string) error {
-	if i := slices.IndexFunc(ids, v.inUse); i >= 0 {
+func (s *Server) Forget(ctx context.Context, path string, ids []string) error {
+	if i := slices.IndexFunc(ids, s.inUse); i >= 0 {
 		return rpc.Errorf(errdefs.ErrConflict, "backup %.8s is being restored", ids[i])
 	}
-	t, err := v.open(ctx)
+	t, err := s.open(ctx)
 	if err != nil {
 		return err
 	}
-	before := v.summary(path)
-	entries, err := v.entries(ctx, t, path)
+	before := s.summary(path)
+	entries, err := s.entries(ctx, t, path)
 	for _, e := range entries {
 		if err == nil && slices.Contains(ids, e.ID) {
 			err = t.removeEntry(ctx, e)
@@ -93,12 +93,12 @@ func (v *Vault) Forget(ctx context.Context, path string, ids []string) error {
 	if err != nil {
 		err = fmt.Errorf("remove backups: %w", err)
 	}
-	return cmp.Or(err, v.askToPrune(ctx, t, before), v.summarize(ctx, t, path))
+	return cmp.Or(err, s.askToPrune(ctx, t, before), s.summarize(ctx, t, path))
 }
 
 // askToPrune asks the leader to prune a repository. It brings back the summary if a refresh has just removed it for its empty list.
-func (v *Vault) askToPrune(ctx context.Context, t target, r store.Repository) error {
-	return v.transact(ctx, t, func(tx *store.Tx) error {
+func (s *Server) askToPrune(ctx context.Context, t target, r store.Repository) error {
+	return s.transact(ctx, t, func(tx *store.Tx) error {
 		if old := tx.Repository(r.Path); old != nil {
 			next := *old
 			next.PruneAsked++

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 )
 
-// Path is where a manager serves its Vault to other nodes.
+// Path is where a manager serves the repositories to other nodes.
 const Path = "/vault/"
 
 // holderPrefix is the beginning of the host name in meshd's locks.
@@ -46,7 +46,7 @@ type Grant struct {
 	URL, Password string
 
 	repository
-	vault       *Vault
+	server      *Server
 	node, token string
 	access      Access
 	lock        lock
@@ -73,26 +73,26 @@ type Grant struct {
 
 // Grant lets a node use a repository until Close is called or ctx ends. Append creates or repairs the repository, and waits while it is
 // pruned. Read interrupts a pruning or a repair. Only the leader gives grants.
-func (v *Vault) Grant(ctx context.Context, path, node string, access Access) (*Grant, error) {
+func (s *Server) Grant(ctx context.Context, path, node string, access Access) (*Grant, error) {
 	if !validPath(path) {
 		return nil, fmt.Errorf("%.100q is not the path of a repository", path)
 	}
-	t, err := v.open(ctx)
+	t, err := s.open(ctx)
 	var mended bool
 	if err == nil && access == Append {
-		mended, err = v.mend(ctx, path)
+		mended, err = s.mend(ctx, path)
 	}
 	if err != nil {
 		return nil, err
 	}
 	ctx, end := context.WithCancelCause(ctx)
 	g := &Grant{
-		Password: rand.Text(), repository: repository{t, path, v.keyOf(t).derive("repository " + path)},
-		vault: v, node: node, token: rand.Text(), access: access, memory: semaphore.NewWeighted(grantMemory),
+		Password: rand.Text(), repository: repository{t, path, s.keyOf(t).derive("repository " + path)},
+		server: s, node: node, token: rand.Text(), access: access, memory: semaphore.NewWeighted(grantMemory),
 		end: end, cause: func() error { return context.Cause(ctx) }, onEnd: func(f func()) func() bool { return context.AfterFunc(ctx, f) },
 		closed: make(chan struct{}), snapshots: map[string][]byte{}, mended: mended,
 	}
-	g.URL = "http://" + v.cfg.NodeID + Path + g.token + "/"
+	g.URL = "http://" + s.cfg.NodeID + Path + g.token + "/"
 	g.keyFile = stretch(g.Password, g.token, randomCost).file(g.master)
 	g.lock = lock{repository: g.repository, holder: holder{Exclusive: access.exclusive(), Hostname: holderPrefix + g.token, Username: t.writer}}
 	if err := g.begin(ctx); err != nil {
@@ -103,22 +103,22 @@ func (v *Vault) Grant(ctx context.Context, path, node string, access Access) (*G
 }
 
 func (g *Grant) begin(ctx context.Context) (err error) {
-	v := g.vault
-	if err := v.admit(ctx, g); err != nil {
+	s := g.server
+	if err := s.admit(ctx, g); err != nil {
 		return err
 	}
-	if err := v.cfg.Confirm(ctx); err != nil {
+	if err := s.cfg.Confirm(ctx); err != nil {
 		return err
 	}
 	if g.access == Append || g.access == repairing {
-		g.configFile, err = g.ensure(ctx, v.keyOf(g.target))
+		g.configFile, err = g.ensure(ctx, s.keyOf(g.target))
 	} else {
 		g.configFile, err = g.config(ctx)
 	}
 	if err != nil || g.access == Read {
 		return err
 	}
-	if err := g.lock.acquire(ctx, func(h holder) bool { return v.grant(strings.TrimPrefix(h.Hostname, holderPrefix)) != nil }); err != nil {
+	if err := g.lock.acquire(ctx, func(h holder) bool { return s.grant(strings.TrimPrefix(h.Hostname, holderPrefix)) != nil }); err != nil {
 		return err
 	}
 	g.renewing.Go(func() { g.end(g.lock.keep(ctx)) })
@@ -126,18 +126,18 @@ func (g *Grant) begin(ctx context.Context) (err error) {
 }
 
 // admit registers a grant, and waits until no exclusive one is in its way.
-func (v *Vault) admit(ctx context.Context, g *Grant) error {
+func (s *Server) admit(ctx context.Context, g *Grant) error {
 	var rival *Grant
-	v.mu.Lock()
-	for _, other := range v.grants {
+	s.mu.Lock()
+	for _, other := range s.grants {
 		if other.path == g.path && (g.access.exclusive() || other.access.exclusive()) {
 			rival = other
 		}
 	}
 	if rival == nil || !g.access.exclusive() {
-		v.grants[g.token] = g
+		s.grants[g.token] = g
 	}
-	v.mu.Unlock()
+	s.mu.Unlock()
 	switch {
 	case rival == nil:
 		return nil
@@ -154,16 +154,16 @@ func (v *Vault) admit(ctx context.Context, g *Grant) error {
 	}
 }
 
-func (v *Vault) grant(token string) *Grant {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.grants[token]
+func (s *Server) grant(token string) *Grant {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.grants[token]
 }
 
 // ServeHTTP serves the requests of nodes below Path.
-func (v *Vault) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	token, file, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, Path), "/")
-	g := v.grant(token)
+	g := s.grant(token)
 	if g == nil || g.node == "" || g.node != bulk.Caller(r) {
 		http.Error(w, "no such grant", http.StatusForbidden)
 		return
@@ -177,9 +177,9 @@ func (g *Grant) Close() {
 		g.end(nil)
 		g.renewing.Wait()
 		g.lock.release()
-		g.vault.mu.Lock()
-		defer g.vault.mu.Unlock()
-		delete(g.vault.grants, g.token)
+		g.server.mu.Lock()
+		defer g.server.mu.Unlock()
+		delete(g.server.grants, g.token)
 		close(g.closed)
 	})
 }
@@ -199,7 +199,7 @@ func (g *Grant) confirm(ctx context.Context) error {
 	if err := g.lock.held(ctx); err != nil {
 		return err
 	}
-	if err := g.vault.cfg.Confirm(ctx); err != nil {
+	if err := g.server.cfg.Confirm(ctx); err != nil {
 		return err
 	}
 	return g.cause()
@@ -212,13 +212,13 @@ func (g *Grant) Accept(ctx context.Context, b Backup) error {
 	if _, ok := g.master.open(snapshot); !ok || g.access != Append {
 		return fmt.Errorf("the node has not sent the snapshot %.64q", b.ID)
 	}
-	if now, _ := g.vault.current(); now.place() != g.place() {
+	if now, _ := g.server.current(); now.place() != g.place() {
 		return errTargetChanged
 	}
-	if !g.mended && g.vault.summary(g.path).Damaged {
+	if !g.mended && g.server.summary(g.path).Damaged {
 		return errors.New("a check has meanwhile found bad data, which this backup may share; the next backup repairs that")
 	}
-	entries, err := g.vault.entries(ctx, g.target, g.path)
+	entries, err := g.server.entries(ctx, g.target, g.path)
 	if err == nil {
 		err = g.files.Put(ctx, g.name("snapshots", b.ID), snapshot)
 	}
@@ -234,7 +234,7 @@ func (g *Grant) Accept(ctx context.Context, b Backup) error {
 	if err := g.addEntry(ctx, entries, b); err != nil {
 		return err
 	}
-	return g.vault.summarize(ctx, g.target, g.path)
+	return g.server.summarize(ctx, g.target, g.path)
 }
 
 func (g *Grant) snapshot(id string) []byte {

@@ -75,12 +75,12 @@ func (e entry) decode(data []byte) entry {
 }
 
 // List returns the backups of a repository in the order in which they were made. It reads the target, and works on any manager.
-func (v *Vault) List(ctx context.Context, path string) ([]Backup, error) {
-	t, err := v.open(ctx)
+func (s *Server) List(ctx context.Context, path string) ([]Backup, error) {
+	t, err := s.open(ctx)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := v.entries(ctx, t, path)
+	entries, err := s.entries(ctx, t, path)
 	return t.backups(entries), err
 }
 
@@ -116,7 +116,7 @@ func (b Backup) distance() int {
 }
 
 // entries returns the list of a repository.
-func (v *Vault) entries(ctx context.Context, t target, path string) ([]entry, error) {
+func (s *Server) entries(ctx context.Context, t target, path string) ([]entry, error) {
 	if !validPath(path) {
 		return nil, fmt.Errorf("%.100q is not the path of a repository", path)
 	}
@@ -124,9 +124,9 @@ func (v *Vault) entries(ctx context.Context, t target, path string) ([]entry, er
 	if err != nil {
 		return nil, err
 	}
-	v.mu.Lock()
-	cached := v.lists[path]
-	v.mu.Unlock()
+	s.mu.Lock()
+	cached := s.lists[path]
+	s.mu.Unlock()
 	entries, err := t.readEntries(ctx, names, cached)
 	if err != nil {
 		return nil, err
@@ -135,10 +135,10 @@ func (v *Vault) entries(ctx context.Context, t target, path string) ([]entry, er
 	for _, e := range entries {
 		cached[e.file] = e
 	}
-	compare(entries, v.summary(path).Accepted)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.lists[path] = cached
+	compare(entries, s.summary(path).Accepted)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lists[path] = cached
 	return entries, nil
 }
 

@@ -22,15 +22,15 @@ const (
 )
 
 // Lead checks and prunes the repositories until ctx ends, one at a time. What users ask for does not wait for that.
-func (v *Vault) Lead(ctx context.Context) error {
-	u := &upkeep{vault: v}
+func (s *Server) Lead(ctx context.Context) error {
+	u := &upkeep{server: s}
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	for i, work := range []func(context.Context) time.Time{u.refresher(), u.worker(regular), u.worker(asked)} {
 		u.wake[i] = make(chan struct{}, 1)
 		workers.Go(func() { repeat(ctx, u.wake[i], work) })
 	}
-	return control.Run(ctx, v.cfg.Store, v.cfg.Log, u)
+	return control.Run(ctx, s.cfg.Store, s.cfg.Log, u)
 }
 
 // repeat calls work when it is woken, and at the time that work returns unless that is zero.
@@ -50,8 +50,8 @@ func repeat(ctx context.Context, wake <-chan struct{}, work func(context.Context
 
 // upkeep is the state of Lead. As a control.Loop it only wakes the goroutines, whose work may take hours.
 type upkeep struct {
-	vault *Vault
-	wake  [3]chan struct{}
+	server *Server
+	wake   [3]chan struct{}
 	// running has the paths of the repositories in work.
 	running sync.Map
 }
@@ -80,12 +80,12 @@ func (*upkeep) Round(context.Context) (time.Time, error) { return time.Time{}, n
 func (u *upkeep) refresher() func(context.Context) time.Time {
 	done, backoff := "unknown", tick.Backoff{Min: time.Second, Max: time.Minute}
 	return func(ctx context.Context) time.Time {
-		t, _ := u.vault.current()
+		t, _ := u.server.current()
 		if t.ID == done {
 			return time.Time{}
 		}
-		if err := u.vault.Refresh(ctx); err != nil && ctx.Err() == nil {
-			u.vault.cfg.Log.Warn("cannot list the backups of volumes", "error", err)
+		if err := u.server.Refresh(ctx); err != nil && ctx.Err() == nil {
+			u.server.cfg.Log.Warn("cannot list the backups of volumes", "error", err)
 			return time.Now().Add(backoff.Next())
 		}
 		done = t.ID
@@ -139,7 +139,7 @@ func (u *upkeep) worker(plan func(*store.Repository, time.Time) job) func(contex
 	postponed := map[string]time.Time{}
 	return func(ctx context.Context) time.Time {
 		var all []*store.Repository
-		u.vault.cfg.Store.View(func(view *store.View) { all = view.Repositories() })
+		u.server.cfg.Store.View(func(view *store.View) { all = view.Repositories() })
 		next, now := job{}, time.Now()
 		for _, r := range all {
 			j := plan(r, now)
@@ -162,29 +162,29 @@ func (u *upkeep) worker(plan func(*store.Repository, time.Time) job) func(contex
 
 // try does a job, and reports whether its result is stored.
 func (u *upkeep) try(ctx context.Context, j job) bool {
-	v, r := u.vault, *j.repository
+	s, r := u.server, *j.repository
 	if _, busy := u.running.LoadOrStore(r.Path, true); busy {
 		return false
 	}
 	defer u.running.Delete(r.Path)
-	t, err := v.current()
+	t, err := s.current()
 	if err != nil {
 		return false
 	}
-	work, event := v.check, "check of backups failed"
+	work, event := s.check, "check of backups failed"
 	if j.prune {
-		work, event = v.prune, "old backups not pruned"
+		work, event = s.prune, "old backups not pruned"
 	}
 	if err = work(ctx, r); errors.Is(err, errBusy) || ctx.Err() != nil {
 		return false
 	} else if err != nil {
-		v.cfg.Log.Error(event, "repository", r.Path, "error", err)
+		s.cfg.Log.Error(event, "repository", r.Path, "error", err)
 	}
-	if v.update(ctx, t, r.Path, func(next *store.Repository) { j.record(next, err) }) != nil {
+	if s.update(ctx, t, r.Path, func(next *store.Repository) { j.record(next, err) }) != nil {
 		return false
 	}
 	failedFirst := r.Newest.ID == "" && r.Backup.Error != "" && r.PruneAsked == 0 // only the summary tells of it
-	return err != nil || failedFirst || v.summarize(ctx, t, r.Path) == nil
+	return err != nil || failedFirst || s.summarize(ctx, t, r.Path) == nil
 }
 
 // record notes the result of a job. Requests that have come since it began stay.

@@ -27,7 +27,7 @@ func compare(entries []entry, accepted string) {
 
 // shrunkMoments returns the times, in Unix nanoseconds, at which a volume of a backup's group had shrunk or has no backup. open reports
 // whether one of them has a loss that still waits for the user. Volumes are restored together, so all must keep the same moments.
-func (v *Vault) shrunkMoments(ctx context.Context, t target, path string, entries []entry) (moments map[int64]bool, open bool, err error) {
+func (s *Server) shrunkMoments(ctx context.Context, t target, path string, entries []entry) (moments map[int64]bool, open bool, err error) {
 	moments, group := map[int64]bool{}, map[string]bool{path: true}
 	for _, e := range entries {
 		for member := range strings.FieldsSeq(e.Group) {
@@ -35,8 +35,8 @@ func (v *Vault) shrunkMoments(ctx context.Context, t target, path string, entrie
 		}
 	}
 	for member := range group {
-		list, err := v.entries(ctx, t, member)
-		if r := v.summary(member); err != nil || r.Current().Loss.After != "" {
+		list, err := s.entries(ctx, t, member)
+		if r := s.summary(member); err != nil || r.Current().Loss.After != "" {
 			return nil, true, err
 		}
 		whole := map[int64]bool{}

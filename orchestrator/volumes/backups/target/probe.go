@@ -66,7 +66,7 @@ func Register(s *rpc.Server) {
 
 // probe tests a target from all managers, since each may become the leader. A recovery must not depend on a dead manager, or on
 // writing to a target that exists, so these cause only warnings.
-func (v *Vault) probe(ctx context.Context, t target, exists bool) (warnings []string, err error) {
+func (s *Server) probe(ctx context.Context, t target, exists bool) (warnings []string, err error) {
 	p := probeRequest{t.Folder, t.S3, store.NewID()}
 	if err := t.files.Put(ctx, p.file(), []byte(p.ID)); err != nil && exists {
 		return []string{"you can restore from the target, but backups will fail: " + err.Error()}, nil
@@ -74,26 +74,26 @@ func (v *Vault) probe(ctx context.Context, t target, exists bool) (warnings []st
 		return nil, err
 	}
 	var nodes []*store.Node
-	v.cfg.Store.View(func(view *store.View) { nodes = view.Nodes() })
+	s.cfg.Store.View(func(view *store.View) { nodes = view.Nodes() })
 	warnings, failures := make([]string, len(nodes)), make([]error, len(nodes))
 	var calls sync.WaitGroup
 	for i, n := range nodes {
-		if n.ManagerStatus != nil && n.ID != v.cfg.NodeID {
-			calls.Go(func() { warnings[i], failures[i] = v.probeFrom(ctx, n, p) })
+		if n.ManagerStatus != nil && n.ID != s.cfg.NodeID {
+			calls.Go(func() { warnings[i], failures[i] = s.probeFrom(ctx, n, p) })
 		}
 	}
 	calls.Wait()
 	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), cmp.Or(append(failures, t.cleanUp(ctx, p.file()))...)
 }
 
-func (v *Vault) probeFrom(ctx context.Context, n *store.Node, p probeRequest) (warning string, err error) {
+func (s *Server) probeFrom(ctx context.Context, n *store.Node, p probeRequest) (warning string, err error) {
 	if n.Status.State == swarm.NodeStateDown {
 		return fmt.Sprintf("manager %s could not test the target: it is down", n.Hostname()), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout)
 	defer cancel()
 	var result store.Attempt
-	if err := v.cfg.Call(ctx, n.ManagerStatus.Addr, pathProbe, p, &result); err != nil {
+	if err := s.cfg.Call(ctx, n.ManagerStatus.Addr, pathProbe, p, &result); err != nil {
 		return fmt.Sprintf("manager %s could not test the target: %v", n.Hostname(), err), nil
 	}
 	if result.Error != "" {

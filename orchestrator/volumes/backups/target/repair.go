@@ -18,16 +18,16 @@ const (
 )
 
 // mend repairs a damaged repository, unless this manager has done so since the last check. It waits for restores and checks to end.
-func (v *Vault) mend(ctx context.Context, path string) (damaged bool, err error) {
+func (s *Server) mend(ctx context.Context, path string) (damaged bool, err error) {
 	backoff := tick.Backoff{Min: time.Second, Max: busyPause}
 	for {
-		r := v.summary(path)
-		if at, _ := v.repaired.Load(path); !r.Damaged || at == r.Check.At.UnixNano() {
+		r := s.summary(path)
+		if at, _ := s.repaired.Load(path); !r.Damaged || at == r.Check.At.UnixNano() {
 			return r.Damaged, nil
 		}
-		switch err := v.repair(ctx, path); {
+		switch err := s.repair(ctx, path); {
 		case err == nil:
-			v.repaired.Store(path, r.Check.At.UnixNano())
+			s.repaired.Store(path, r.Check.At.UnixNano())
 			return true, nil
 		case !errors.Is(err, errBusy) || !tick.Sleep(ctx, backoff.Next()):
 			return true, fmt.Errorf("the repository %s is damaged, and its repair has failed: %w", path, err)
@@ -37,8 +37,8 @@ func (v *Vault) mend(ctx context.Context, path string) (damaged bool, err error)
 
 // repair makes the index list only data that is intact, so that the next backup stores the rest again. It removes no pack, because the
 // fault may be in this manager's reading. restic sees no snapshots, so it does not complain about data that only old backups lack.
-func (v *Vault) repair(ctx context.Context, path string) error {
-	g, err := v.Grant(ctx, path, "", repairing)
+func (s *Server) repair(ctx context.Context, path string) error {
+	g, err := s.Grant(ctx, path, "", repairing)
 	if err != nil {
 		return err
 	}

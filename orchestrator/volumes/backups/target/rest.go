@@ -244,10 +244,10 @@ func (g *Grant) put(w http.ResponseWriter, r *http.Request, kind, id string) err
 		return errTooLarge
 	}
 	if r.ContentLength > grantMemory {
-		if err := g.vault.large.Acquire(r.Context(), r.ContentLength); err != nil {
+		if err := g.server.large.Acquire(r.Context(), r.ContentLength); err != nil {
 			return err
 		}
-		defer g.vault.large.Release(r.ContentLength)
+		defer g.server.large.Release(r.ContentLength)
 		http.NewResponseController(w).SetReadDeadline(time.Now().Add(largeTimeout))
 	}
 	data := make([]byte, r.ContentLength)
@@ -263,8 +263,8 @@ func (g *Grant) put(w http.ResponseWriter, r *http.Request, kind, id string) err
 		}
 	}
 	if g.access != pruning {
-		defer g.vault.writing.Add(-r.ContentLength)
-		if err := g.checkSpace(g.vault.writing.Add(r.ContentLength)); err != nil {
+		defer g.server.writing.Add(-r.ContentLength)
+		if err := g.checkSpace(g.server.writing.Add(r.ContentLength)); err != nil {
 			return err
 		}
 	}

@@ -30,7 +30,7 @@ const (
 
 // rig is the leader of a cluster with a target.
 type rig struct {
-	*Vault
+	*Server
 	t      testing.TB
 	target store.BackupTarget
 }
@@ -49,8 +49,8 @@ func wantError(t testing.TB, err error, text string) {
 	}
 }
 
-// newCluster returns the vault of a cluster without a target.
-func newCluster(t testing.TB) *Vault {
+// newCluster returns the server of a cluster without a target.
+func newCluster(t testing.TB) *Server {
 	s, p := storetest.New()
 	c := &store.Cluster{}
 	c.ID, c.Level = store.NewID(), store.LevelKinds
@@ -86,7 +86,7 @@ func request(g *Grant, node, method, file string, body []byte) *httptest.Respons
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(bulk.WithCaller(context.Background(), node), http.MethodGet, g.URL, bytes.NewReader(body))
 	r.Method = method
 	r.URL.Path += file
-	g.vault.ServeHTTP(w, r)
+	g.server.ServeHTTP(w, r)
 	return w
 }
 
@@ -179,6 +179,6 @@ func (r rig) wantList(want ...string) {
 
 // do checks or prunes, and returns the summary.
 func (r rig) do(prune bool) store.Repository {
-	(&upkeep{vault: r.Vault}).try(r.t.Context(), job{repository: new(r.summary(repo)), prune: prune})
+	(&upkeep{server: r.Server}).try(r.t.Context(), job{repository: new(r.summary(repo)), prune: prune})
 	return r.summary(repo)
 }

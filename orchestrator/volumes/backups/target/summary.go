@@ -13,14 +13,14 @@ import (
 var errOutdated = errors.New("the list of backups has changed")
 
 // Refresh makes the stored summaries agree with the target. It works on any manager.
-func (v *Vault) Refresh(ctx context.Context) error {
+func (s *Server) Refresh(ctx context.Context) error {
 	last := map[string]entry{} // by path
-	v.cfg.Store.View(func(view *store.View) {
+	s.cfg.Store.View(func(view *store.View) {
 		for _, r := range view.Repositories() {
 			last[r.Path] = entry{}
 		}
 	})
-	t, err := v.open(ctx)
+	t, err := s.open(ctx)
 	if err == nil {
 		err = t.files.List(ctx, listsDir, maxFiles, func(name string, _ int64) {
 			if e, ok := parseName(name); ok && name > last[e.Repository].file {
@@ -34,25 +34,25 @@ func (v *Vault) Refresh(ctx context.Context) error {
 	var updates errgroup.Group
 	updates.SetLimit(parallelReads)
 	for path, e := range last {
-		if known := v.summary(path).Newest; t.ID == "" || e.ID != known.ID || known.ID != "" && !known.Compared {
-			updates.Go(func() error { return v.summarize(ctx, t, path) })
+		if known := s.summary(path).Newest; t.ID == "" || e.ID != known.ID || known.ID != "" && !known.Compared {
+			updates.Go(func() error { return s.summarize(ctx, t, path) })
 		}
 	}
 	return updates.Wait()
 }
 
 // summarize stores the newest backup of a repository. t is zero if the cluster has no target.
-func (v *Vault) summarize(ctx context.Context, t target, path string) (err error) {
+func (s *Server) summarize(ctx context.Context, t target, path string) (err error) {
 	for err = errOutdated; errors.Is(err, errOutdated); {
-		before := v.summary(path).Newest.ID
+		before := s.summary(path).Newest.ID
 		var entries []entry
 		if t.ID != "" {
-			if entries, err = v.entries(ctx, t, path); err != nil {
+			if entries, err = s.entries(ctx, t, path); err != nil {
 				return err
 			}
 		}
 		newest, _ := Newest(t.backups(entries))
-		err = v.transact(ctx, t, func(tx *store.Tx) error {
+		err = s.transact(ctx, t, func(tx *store.Tx) error {
 			switch old := tx.Repository(path); {
 			case old == nil && newest.ID != "":
 				tx.Create(&store.Repository{Path: path, Volume: newest.Volume, Service: newest.Service, Hostname: newest.Hostname, Newest: newest.VolumeBackup})

@@ -77,51 +77,51 @@ type Consent struct {
 
 // Set tests a target from all managers, makes it that of the cluster, and reads which backups it has. Without a password, it keeps the
 // present one or generates the first.
-func (v *Vault) Set(ctx context.Context, wanted store.BackupTarget, may Consent) (s Setting, err error) {
-	old, _ := v.current()
-	s.Generated = wanted.Password == "" && old.Password == ""
+func (s *Server) Set(ctx context.Context, wanted store.BackupTarget, may Consent) (out Setting, err error) {
+	old, _ := s.current()
+	out.Generated = wanted.Password == "" && old.Password == ""
 	wanted.Password = cmp.Or(wanted.Password, old.Password, rand.Text())
 	if err := cmp.Or(filestore.Check(wanted.Folder, wanted.S3), checkPassword(wanted.Password)); err != nil {
-		return s, rpc.Errorf(errdefs.ErrInvalidArgument, "%v", err)
+		return out, rpc.Errorf(errdefs.ErrInvalidArgument, "%v", err)
 	}
 	t := newTarget(wanted)
-	m, exists, err := v.identify(ctx, &t, old)
+	m, exists, err := s.identify(ctx, &t, old)
 	if err != nil {
-		return s, rpc.Errorf(errdefs.ErrInvalidArgument, "%v", err)
+		return out, rpc.Errorf(errdefs.ErrInvalidArgument, "%v", err)
 	}
-	if !exists && !may.New && v.knows(t, old) {
-		return s, rpc.Errorf(errdefs.ErrConflict, "the backup target that was in %s is not mounted or was emptied: bring it back, or add --new to start without its backups", t.place())
+	if !exists && !may.New && s.knows(t, old) {
+		return out, rpc.Errorf(errdefs.ErrConflict, "the backup target that was in %s is not mounted or was emptied: bring it back, or add --new to start without its backups", t.place())
 	}
 	var leaves bool
-	v.cfg.Store.View(func(view *store.View) {
+	s.cfg.Store.View(func(view *store.View) {
 		leaves, err = t.ID != old.ID && hasBackups(view), mayReplace(view, t.BackupTarget, may.Force)
 	})
 	if err != nil {
-		return s, err
+		return out, err
 	}
-	if s.Warnings, err = v.probe(ctx, t, exists); err == nil && !exists {
+	if out.Warnings, err = s.probe(ctx, t, exists); err == nil && !exists {
 		err = t.files.Put(ctx, markerFile, encode(m))
 	}
 	if err != nil {
-		return s, rpc.Errorf(errdefs.ErrInvalidArgument, "the target does not work: %v", err)
+		return out, rpc.Errorf(errdefs.ErrInvalidArgument, "the target does not work: %v", err)
 	}
-	if err := v.replace(ctx, old, t.BackupTarget, may.Force); err != nil {
-		return s, err
+	if err := s.replace(ctx, old, t.BackupTarget, may.Force); err != nil {
+		return out, err
 	}
 	if leaves {
-		s.Warnings = append(s.Warnings, "this is another target, so the swarm no longer sees the backups that it had in "+old.place())
+		out.Warnings = append(out.Warnings, "this is another target, so the swarm no longer sees the backups that it had in "+old.place())
 	}
-	if err := v.Refresh(ctx); err != nil {
-		s.Warnings = append(s.Warnings, "not all of its backups could be listed: "+err.Error())
+	if err := s.Refresh(ctx); err != nil {
+		out.Warnings = append(out.Warnings, "not all of its backups could be listed: "+err.Error())
 	}
-	return s, nil
+	return out, nil
 }
 
 // knows reports whether t is in the place of the present target, or of a former one with backups.
-func (v *Vault) knows(t, present target) (known bool) {
+func (s *Server) knows(t, present target) (known bool) {
 	resolved, _ := filepath.EvalSymlinks(t.Folder) // empty after an error
 	same := func(place string) bool { return place == t.place() || t.S3 == nil && place == resolved }
-	v.cfg.Store.View(func(view *store.View) { known = slices.ContainsFunc(view.Cluster().FormerTargets, same) })
+	s.cfg.Store.View(func(view *store.View) { known = slices.ContainsFunc(view.Cluster().FormerTargets, same) })
 	return known || same(present.place())
 }
 
@@ -134,13 +134,13 @@ func checkPassword(p string) error {
 }
 
 // identify sets the ID of t, and returns the marker that it has or should get.
-func (v *Vault) identify(ctx context.Context, t *target, old target) (m marker, exists bool, err error) {
+func (s *Server) identify(ctx context.Context, t *target, old target) (m marker, exists bool, err error) {
 	found, err := t.marker(ctx)
 	if exists = err == nil; !exists && !errors.Is(err, fs.ErrNotExist) {
 		return m, false, err
 	}
 	t.ID = cmp.Or(found.ID, store.NewID())
-	m = marker{t.ID, v.keyOf(*t).derive("check").fingerprint()}
+	m = marker{t.ID, s.keyOf(*t).derive("check").fingerprint()}
 	switch {
 	case m == found:
 		return m, true, nil
@@ -159,20 +159,20 @@ func (v *Vault) identify(ctx context.Context, t *target, old target) (m marker, 
 }
 
 // Unset leaves the cluster without a target. The files stay. force allows it to lose the password of existing backups.
-func (v *Vault) Unset(ctx context.Context, force bool) error {
-	old, err := v.current()
+func (s *Server) Unset(ctx context.Context, force bool) error {
+	old, err := s.current()
 	if err == nil {
-		err = v.replace(ctx, old, store.BackupTarget{}, force)
+		err = s.replace(ctx, old, store.BackupTarget{}, force)
 	}
 	if err != nil {
 		return err
 	}
-	return v.Refresh(ctx)
+	return s.Refresh(ctx)
 }
 
 // replace stores a target, or none if it is zero.
-func (v *Vault) replace(ctx context.Context, old target, t store.BackupTarget, force bool) error {
-	return v.transact(ctx, old, func(tx *store.Tx) error {
+func (s *Server) replace(ctx context.Context, old target, t store.BackupTarget, force bool) error {
+	return s.transact(ctx, old, func(tx *store.Tx) error {
 		if err := mayReplace(tx.View, t, force); err != nil {
 			return err
 		}

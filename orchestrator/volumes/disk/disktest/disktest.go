@@ -35,7 +35,7 @@ func New(t testing.TB) *Machine {
 	e := &Engine{Root: t.TempDir(), specs: map[string]disk.Spec{}, users: map[string][]disk.User{}}
 	m := &Machine{Engine: e, Config: disk.Config{
 		Engine: e, Journal: filepath.Join(t.TempDir(), "journal"), Logger: slog.New(slog.DiscardHandler),
-		Pin: func(context.Context, []string) (func(), error) { return func() {}, nil },
+		Protect: func(context.Context, []string) (func(), error) { return func() {}, nil },
 	}}
 	if err := os.Mkdir(filepath.Join(e.Root, "volumes"), 0o700); err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ var errTargetChanged = rpc.Errorf(errdefs.ErrConflict, "the backup target has ch
 // maxError limits the length of a stored error in characters.
 const maxError = 1 << 10
 
-// Config holds the dependencies of a Vault. All fields must be set.
+// Config holds the dependencies of a Server. All fields must be set.
 type Config struct {
 	NodeID   string
 	Store    *store.Store
@@ -40,8 +40,8 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// Vault is one manager's access to the target.
-type Vault struct {
+// Server is one manager's access to the target. On the leader, it also serves the repositories to nodes.
+type Server struct {
 	cfg Config
 	// writing counts the bytes of the uploads that are being stored.
 	writing atomic.Int64
@@ -61,9 +61,9 @@ type Vault struct {
 	secretOf [2]string
 }
 
-// New returns a Vault.
-func New(cfg Config) *Vault {
-	return &Vault{cfg: cfg, secret: passwordKey{cost: chosenCost}, large: semaphore.NewWeighted(maxFile), grants: map[string]*Grant{}, lists: map[string]map[string]entry{}}
+// New returns a Server.
+func New(cfg Config) *Server {
+	return &Server{cfg: cfg, secret: passwordKey{cost: chosenCost}, large: semaphore.NewWeighted(maxFile), grants: map[string]*Grant{}, lists: map[string]map[string]entry{}}
 }
 
 // target is an open target.
@@ -77,9 +77,9 @@ type target struct {
 }
 
 // current returns the target of the cluster without touching it.
-func (v *Vault) current() (t target, err error) {
+func (s *Server) current() (t target, err error) {
 	err = ErrNoTarget
-	v.cfg.Store.View(func(view *store.View) {
+	s.cfg.Store.View(func(view *store.View) {
 		if c := view.Cluster(); c != nil && c.BackupTarget != nil {
 			t, err = newTarget(*c.BackupTarget), nil
 			if t.cluster, t.writer = c.ID, c.ID; !c.Restored.IsZero() {
@@ -103,8 +103,8 @@ func (t target) place() string {
 }
 
 // open returns the target of the cluster, if this manager reaches it.
-func (v *Vault) open(ctx context.Context) (target, error) {
-	t, err := v.current()
+func (s *Server) open(ctx context.Context) (target, error) {
+	t, err := s.current()
 	if err != nil {
 		return t, err
 	}
@@ -112,18 +112,18 @@ func (v *Vault) open(ctx context.Context) (target, error) {
 }
 
 // keyOf returns the key of a target's password, from which those of all repositories are derived.
-func (v *Vault) keyOf(t target) passwordKey {
-	v.stretching.Lock()
-	defer v.stretching.Unlock()
-	if of := [2]string{t.ID, t.Password}; of != v.secretOf {
-		v.secret, v.secretOf = stretch(t.Password, t.ID, v.secret.cost), of
+func (s *Server) keyOf(t target) passwordKey {
+	s.stretching.Lock()
+	defer s.stretching.Unlock()
+	if of := [2]string{t.ID, t.Password}; of != s.secretOf {
+		s.secret, s.secretOf = stretch(t.Password, t.ID, s.secret.cost), of
 	}
-	return v.secret
+	return s.secret
 }
 
 // transact changes the store, unless the cluster has another target by now.
-func (v *Vault) transact(ctx context.Context, t target, change func(*store.Tx) error) error {
-	return store.Transact(ctx, v.cfg.Store, v.cfg.Proposer, func(tx *store.Tx) error {
+func (s *Server) transact(ctx context.Context, t target, change func(*store.Tx) error) error {
+	return store.Transact(ctx, s.cfg.Store, s.cfg.Proposer, func(tx *store.Tx) error {
 		if targetID(tx.View) != t.ID {
 			return errTargetChanged
 		}
@@ -140,8 +140,8 @@ func targetID(view *store.View) string {
 }
 
 // update changes the summary of a repository, if there is one.
-func (v *Vault) update(ctx context.Context, t target, path string, change func(*store.Repository)) error {
-	return v.transact(ctx, t, func(tx *store.Tx) error {
+func (s *Server) update(ctx context.Context, t target, path string, change func(*store.Repository)) error {
+	return s.transact(ctx, t, func(tx *store.Tx) error {
 		if old := tx.Repository(path); old != nil {
 			next := *old
 			change(&next)
@@ -152,8 +152,8 @@ func (v *Vault) update(ctx context.Context, t target, path string, change func(*
 }
 
 // summary returns the summary of a repository, which is zero if there is none.
-func (v *Vault) summary(path string) (r store.Repository) {
-	v.cfg.Store.View(func(view *store.View) {
+func (s *Server) summary(path string) (r store.Repository) {
+	s.cfg.Store.View(func(view *store.View) {
 		if found := view.Repository(path); found != nil {
 			r = *found
 		}

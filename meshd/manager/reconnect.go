@@ -14,17 +14,17 @@ import (
 )
 
 const (
-	// recallAll is how long after a restore all nodes are called, since they may not count as down yet. Later only those are that do.
-	recallAll = time.Minute
-	// recallFast and recallSlow are the pauses between two rounds, and recallEnd is when they end.
-	recallFast, recallSlow = 2 * time.Second, 30 * time.Second
-	recallEnd              = 30 * 24 * time.Hour
-	// recallsAtOnce limits the calls at the same time.
-	recallsAtOnce = 64
+	// reconnectAll is how long after a restore all nodes are called, since they may not count as down yet. Later, only nodes that are down are called.
+	reconnectAll = time.Minute
+	// reconnectFast and reconnectSlow are the pauses between two rounds, and reconnectEnd is when they end.
+	reconnectFast, reconnectSlow = 2 * time.Second, 30 * time.Second
+	reconnectEnd                 = 30 * 24 * time.Hour
+	// reconnectsAtOnce limits the calls at the same time.
+	reconnectsAtOnce = 64
 )
 
-// recall calls the nodes of a restored swarm that have not come back.
-func (m *Manager) recall(ctx context.Context) error {
+// reconnectNodes calls the nodes of a restored swarm that have not come back.
+func (m *Manager) reconnectNodes(ctx context.Context) error {
 	own, err := netip.ParseAddrPort(m.addr)
 	if err != nil {
 		<-ctx.Done()
@@ -40,7 +40,7 @@ func (m *Manager) recall(ctx context.Context) error {
 			}
 		})
 		var calls errgroup.Group
-		calls.SetLimit(recallsAtOnce)
+		calls.SetLimit(reconnectsAtOnce)
 		for _, addr := range nodes {
 			calls.Go(func() error {
 				_ = reconnect.Call(ctx, m.keeper, netip.AddrPortFrom(addr, own.Port()), own) // most have a manager, or are gone
@@ -48,9 +48,9 @@ func (m *Manager) recall(ctx context.Context) error {
 			})
 		}
 		_ = calls.Wait() // never fails
-		pause := recallSlow
-		if since > 0 && since < recallAll {
-			pause = recallFast
+		pause := reconnectSlow
+		if since > 0 && since < reconnectAll {
+			pause = reconnectFast
 		}
 		tick.Sleep(ctx, pause)
 	}
@@ -59,11 +59,11 @@ func (m *Manager) recall(ctx context.Context) error {
 
 // lostNodes returns the addresses of nodes that may not know this manager.
 func lostNodes(v *store.View, self string, since time.Duration) (out []netip.Addr) {
-	if since > recallEnd {
+	if since > reconnectEnd {
 		return nil
 	}
 	for _, n := range v.Nodes() {
-		if n.ID != self && n.DataAddr.IsValid() && (since < recallAll || n.Status.State == swarm.NodeStateDown) {
+		if n.ID != self && n.DataAddr.IsValid() && (since < reconnectAll || n.Status.State == swarm.NodeStateDown) {
 			out = append(out, n.DataAddr)
 		}
 	}

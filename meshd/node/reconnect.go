@@ -32,13 +32,13 @@ const (
 	confirmedFor = time.Minute
 )
 
-// awaitRecall lets a restored manager find this worker while it has no session with any manager.
-func (n *Node) awaitRecall(ctx context.Context) error {
+// awaitRestoredManager lets a restored manager find this worker while it has no session with any manager.
+func (n *Node) awaitRestoredManager(ctx context.Context) error {
 	var lost atomic.Bool
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	calls.Go(func() {
-		reconnect.Serve(n.port.Recalls(), func(id string, at netip.AddrPort) {
+		reconnect.Serve(n.port.Reconnects(), func(id string, at netip.AddrPort) {
 			if lost.Load() {
 				n.log.Info("called by a restored manager", "node", id, "address", at)
 				n.Agent.AddManager(swarm.Peer{NodeID: id, Addr: at.String()})
