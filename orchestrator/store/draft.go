@@ -72,3 +72,14 @@ func (m *merger) changes() (out []Change) {
 	}
 	return out
 }
+
+// Local returns a Proposer for a store that is not replicated. Each batch gets the next index.
+func (s *Store) Local() Proposer { return localProposer{s} }
+
+type localProposer struct{ store *Store }
+
+// Propose implements Proposer.
+func (p localProposer) Propose(_ context.Context, b Batch) (index uint64, err error) {
+	p.store.View(func(v *View) { index = v.Index() + 1 })
+	return index, p.store.Apply(index, b)
+}

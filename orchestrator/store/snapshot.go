@@ -107,3 +107,17 @@ func (s *Store) Restore(r io.Reader) error {
 	s.closeAllLocked()
 	return nil
 }
+
+// Advance gives all objects the version index, and the store itself, too. It is for a state that was restored from a backup and
+// continues with higher versions than any that nodes and clients may have seen. The store must not have watchers.
+func (s *Store) Advance(index uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, old := range s.view.objects() {
+		o := old.clone()
+		o.meta().Version.Index = index
+		s.view.put(o)
+	}
+	clear(s.view.edits)
+	s.view.index, s.view.changed, s.view.files.changed = index, index, index
+}

@@ -1,0 +1,122 @@
+package store
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+)
+
+// Service is a service that a user has created.
+type Service struct {
+	swarm.Service
+	// SpecVersion is the number of the Spec for new tasks of this service. After a rollback there
+	// are Specs with higher numbers.
+	SpecVersion uint64
+	// UpdateVersion is the SpecVersion that UpdateStatus belongs to.
+	UpdateVersion uint64 `json:",omitempty"`
+	// Hold is set while no task of SpecVersion may start. It needs LevelKinds.
+	Hold *Hold `json:",omitempty"`
+	// FileChanges has the Versions.Changes of the service's secrets and configs at its last update, by ID. It outlasts a rollback, so that
+	// the leader rolls out each change once.
+	FileChanges map[string]uint64 `json:",omitempty"`
+	// SentIn is the ID of the last deploy of its stack that had the service, or "" if that is unknown.
+	SentIn string `json:",omitempty"`
+	// Succeeds has the IDs of the services whose data a deploy has given to this one (package renames).
+	Succeeds []string `json:",omitempty"`
+	// Schedule is set for scheduled jobs.
+	Schedule *Schedule `json:",omitempty"`
+}
+
+// Kind implements Object.
+func (*Service) Kind() Kind { return KindService }
+
+// Key implements Object.
+func (o *Service) Key() string       { return o.ID }
+func (o *Service) meta() *swarm.Meta { return &o.Meta }
+func (o *Service) clone() Object     { c := *o; return &c }
+
+// Hold keeps the current version of a service from starting until its dependencies are ready and its hooks have run (package order).
+type Hold struct {
+	// Serving is the version that runs meanwhile, or zero if there is none. It belongs to the service's PreviousSpec.
+	Serving uint64 `json:",omitempty"`
+	// Since is when the deploy began.
+	Since time.Time
+	// Done is the number of hooks that have succeeded, and Task the ID of the task that runs the next one, if any.
+	Done int    `json:",omitempty"`
+	Task string `json:",omitempty"`
+	// Failed is set if a hook or a dependency has failed. The service's UpdateStatus has the reason.
+	Failed bool `json:",omitempty"`
+}
+
+// Active returns the spec whose ports, networks and routes are in effect. While the current one is held, it is that of the version that serves.
+func (o *Service) Active() *swarm.ServiceSpec {
+	if o.Hold != nil && o.Hold.Serving != 0 && o.PreviousSpec != nil {
+		return o.PreviousSpec
+	}
+	return &o.Spec
+}
+
+// PossibleSpecs returns the current spec of the service. It also returns the previous spec if that is still active, or if the
+// service is being updated and a failure would restore it.
+func (o *Service) PossibleSpecs() []*swarm.ServiceSpec {
+	out := []*swarm.ServiceSpec{&o.Spec}
+	u, c := o.UpdateStatus, o.Spec.UpdateConfig
+	rollsBack := u != nil && u.State == swarm.UpdateStateUpdating && c != nil && c.FailureAction == swarm.UpdateFailureActionRollback
+	if rollsBack && o.PreviousSpec != nil || o.Active() == o.PreviousSpec {
+		out = append(out, o.PreviousSpec)
+	}
+	return out
+}
+
+// PossiblePorts returns the published ports that the allocator has assigned to the service, and those in its PossibleSpecs.
+func (o *Service) PossiblePorts() []swarm.PortConfig {
+	out := slices.Clone(o.Endpoint.Ports)
+	for _, s := range o.PossibleSpecs() {
+		if s.EndpointSpec != nil {
+			out = append(out, s.EndpointSpec.Ports...)
+		}
+	}
+	return out
+}
+
+// Schedule is the state of a scheduled job.
+type Schedule struct {
+	// Since is the time of the last scheduled run that was started or skipped.
+	Since time.Time
+	// Skipped is the number of runs that were skipped since the schedule was set.
+	Skipped uint64 `json:",omitempty"`
+}
+
+// Spec is an immutable version of a service's task template. Tasks refer to it, so that 10,000
+// tasks of a service do not store the template 10,000 times.
+type Spec struct {
+	swarm.Meta
+	ServiceID string
+	Number    uint64
+	Template  swarm.TaskSpec
+	// Hook is set if this is not a version of the service, but the template of a pre-start hook or a one-off command.
+	Hook bool `json:",omitempty"`
+	// Base is the first version from which this one differs only in the data of secrets and configs, or zero.
+	Base uint64 `json:",omitempty"`
+	// RegistryAuth is the encoded X-Registry-Auth header to pull the image with.
+	RegistryAuth string `json:",omitempty"`
+}
+
+// SpecKey returns the key of a version of a service's task template.
+func SpecKey(serviceID string, number uint64) string {
+	return fmt.Sprintf("%s.%d", serviceID, number)
+}
+
+// Kind implements Object.
+func (*Spec) Kind() Kind { return KindSpec }
+
+// Key implements Object.
+func (o *Spec) Key() string       { return SpecKey(o.ServiceID, o.Number) }
+func (o *Spec) meta() *swarm.Meta { return &o.Meta }
+func (o *Spec) clone() Object     { c := *o; return &c }
+
+// BaseNumber returns the same number for versions of a service between which a task can be reloaded.
+func (o *Spec) BaseNumber() uint64 { return cmp.Or(o.Base, o.Number) }

@@ -1,0 +1,104 @@
+package store
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// Task is a run of a service's container. In the store its swarm.Task.Spec is empty (see Spec),
+// and NetworksAttachments contain only the IDs of the networks. View.JoinTask adds both.
+//
+// A task without a service is an attachment: a container that a user has connected to cluster
+// networks. It has its own spec with a NetworkAttachmentSpec and the networks, and the name of
+// the container. When the container is stopped, the state of the task returns from running to
+// starting.
+type Task struct {
+	swarm.Task
+	SpecVersion uint64
+	// Wanted are the addresses that an attachment requests.
+	Wanted []netip.Addr `json:",omitempty"`
+	// Beside is set if the container of an attachment needs the DNS server of its engine.
+	Beside bool `json:",omitempty"`
+	// WayOut is set if one of these networks provides a gateway for the container.
+	WayOut bool `json:",omitempty"`
+	// Restarts is the number of times that a task of this slot was replaced after it had ended
+	// by itself, and RestartedAt are the times. They are only recorded if the restart policy
+	// limits the attempts, and are reset when SpecVersion changes.
+	Restarts    uint64      `json:",omitempty"`
+	RestartedAt []time.Time `json:",omitempty"`
+	// MovesTo is a node with fewer tasks that has room for this one. The task will be replaced,
+	// and its replacement runs there if that is still possible.
+	MovesTo string `json:",omitempty"`
+	// Stranded is set while the task's node is down and no successor has started. The task continues if the node returns. Returned is when
+	// the leader noticed that, or zero.
+	Stranded bool      `json:",omitempty"`
+	Returned time.Time `json:",omitzero"`
+	// Standby is set if the task only shows whether another can be replaced. It gets no addresses and never starts. PreparedOn is the
+	// node of the standby task that came before this one.
+	Standby    bool   `json:",omitempty"`
+	PreparedOn string `json:",omitempty"`
+	// Replaces is the ID of the task that ran in the slot when this one was created. InPlace lets this one have its ports and resources.
+	Replaces string `json:",omitempty"`
+	InPlace  bool   `json:",omitempty"`
+	// AheadOf is the ID of the operation that brings the task's volumes to its node. It is cleared when the task is told to start.
+	AheadOf string `json:",omitempty"`
+	// HeldBy is the ID of the operation on volumes for which the task was stopped. Its successor has its node in Resumes.
+	HeldBy  string `json:",omitempty"`
+	Resumes string `json:",omitempty"`
+	// OneOff is set if the task runs a one-off command.
+	OneOff *OneOff `json:",omitempty"`
+	// Reload is the last reload of the task, or nil.
+	Reload *Reload `json:",omitempty"`
+	// Exposed are the TCP ports that the image names. The HTTP entry leads requests there.
+	Exposed []uint16 `json:",omitempty"`
+	// Fenced is set if the task cannot run without a lease (package fence). Lease is the name of the lease
+	// once it was granted; see tasklife.Leased.
+	Fenced bool   `json:",omitempty"`
+	Lease  string `json:",omitempty"`
+}
+
+// Kind implements Object.
+func (*Task) Kind() Kind { return KindTask }
+
+// Key implements Object.
+func (o *Task) Key() string       { return o.ID }
+func (o *Task) meta() *swarm.Meta { return &o.Meta }
+func (o *Task) clone() Object     { c := *o; return &c }
+
+// Attached reports whether the task is an attachment.
+func (o *Task) Attached() bool { return o.Spec.NetworkAttachmentSpec != nil }
+
+// Hook reports whether the task runs a pre-start hook or a one-off command. Such a task is not a replica of its service.
+func (o *Task) Hook() bool { return o.Labels[label.PreStart] != "" || o.OneOff != nil }
+
+// OneOffLease is how long the task of a one-off command outlives the last renewal by its client.
+const OneOffLease = time.Minute
+
+// OneOff is the state of the client of a one-off command. It needs LevelMarks.
+type OneOff struct {
+	// Attached is set once the client receives the container's output, so that the command may start.
+	Attached bool `json:",omitempty"`
+	// Renewals counts the signs of life of the client.
+	Renewals uint64 `json:",omitempty"`
+}
+
+// Reload is the move of a running task to a version of its service that differs only in the data of secrets and configs.
+type Reload struct {
+	// Number counts the reloads of the task.
+	Number uint64
+	Signal string
+	Began  time.Time
+	// From and To are numbers of Specs. The task has To from the beginning, and returns to From if the reload fails.
+	From, To uint64
+	// Pending is set until the node has reported the result.
+	Pending bool `json:",omitempty"`
+}
+
+// Reloading reports whether the task runs and may not have the files of its version yet.
+func (o *Task) Reloading() bool {
+	return o.Reload != nil && o.Reload.Pending && o.Status.State == swarm.TaskStateRunning
+}
