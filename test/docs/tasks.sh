@@ -12,3 +12,14 @@ prints() {
 	local output
 	output=$("${@:2}") && diff <(echo "$1") <(echo "$output")
 }
+
+# mentions PATTERN COMMAND checks that a command succeeds, and that its output or its errors match a pattern, which may span lines.
+mentions() { exits_with 0 "$@"; }
+
+# exits_with STATUS PATTERN COMMAND is mentions for any exit status.
+exits_with() {
+	local output status=0
+	output=$("${@:3}" 2>&1) || status=$?
+	echo "$output"
+	[[ $status == "$1" && $output =~ $2 ]]
+}

@@ -162,9 +162,9 @@ authorize 1 root
 as_reader meshctl context rm -f prod >/dev/null
 follow create-a-context
 follow create-a-context-2
+check "the context is the current one" says 0 '^prod [*]' as_reader meshctl context ls
 follow switch-between-clusters
-follow switch-between-clusters-2
-follow switch-between-clusters-3
+check "remove the context" as_reader meshctl context rm prod
 follow connect-without-a-context
 follow connect-without-a-context-2
 exit "$failed"

@@ -8,7 +8,7 @@ MESHD_BACKUP_PASSPHRASE=sesame follow take-a-backup-2
 
 mkdir /mnt/backups
 follow regular-backups
-follow regular-backups-2
+check "the schedule is listed" grep "/mnt/backups .* ago" <(meshctl swarm backups ls)
 follow backups-in-an-object-store
 follow backups-in-an-object-store-2
 meshctl swarm backups ls --format '{{.ID}}' | xargs meshctl swarm backups rm >/dev/null

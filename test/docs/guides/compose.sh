@@ -13,7 +13,7 @@ tasks=$(meshctl compose ps --quiet)
 cache=$(running shop_cache ID)
 check "a second up succeeds" meshctl compose up
 check "it keeps all tasks" prints "$tasks" meshctl compose ps --quiet
-follow start-a-project-2
+check "config prints the project" meshctl compose config
 follow work-with-it
 follow work-with-it-2
 follow change-it

@@ -17,12 +17,14 @@ follow dump-and-restore-2
 install -d -m 777 /mnt/dumps
 follow a-dump-every-night
 follow caches
-follow when-the-node-is-not-available
-await when-the-node-is-not-available-2
+meshctl service update --detach --label-add mesh.volume.move=false shop_db >/dev/null
+meshctl node update --availability drain node3 >/dev/null
+check "the database waits" within mentions 'Pending.*shop_pgdata is on node node3, whose availability is drain.*Shutdown' \
+	meshctl service ps --no-trunc --format '{{.CurrentState}} {{.Error}}' shop_db
 check "the cache does not wait" within runs shop_cache 1 Node 'node[12]'
 typing y start-on-another-node
 check "the database starts on another node" within runs shop_db 1 Node 'node[12]'
-await start-on-another-node-2
+check "both copies are listed" within mentions "released; other copy on" meshctl volume ls --all-nodes
 meshctl node update --availability active node3 >/dev/null
 
 # The job's dump must fill the empty database.

@@ -1,9 +1,11 @@
-# shellcheck shell=bash disable=SC2154 # lab.sh sets repo
+# shellcheck shell=bash disable=SC2034,SC2154 # lab.sh sets repo and reads page
+page=docs/updates.md
 # shellcheck source=test/docs/tasks.sh
 . "$repo/test/docs/tasks.sh"
 
 export VERSION=1.0 REGISTRY_TOKEN=token
-follow deploy-a-stack
+follow update-without-downtime
+follow deploy-from-ci
 
 # Version 2.1 crashes.
 image=registry.example.com/shop/web
@@ -14,8 +16,8 @@ image=registry.example.com/shop/web
 	docker push "$image:2.1"
 } >/dev/null
 old=$(running shop_web ID)
-fails deploy-a-stack-2
+fails deploy-from-ci-2
 check "the old tasks still run" prints "$old" running shop_web ID
 
-follow deploy-one-image
+check "an update of the image alone" meshctl service update --with-registry-auth --image "$image:1.1" shop_web
 check "the new version runs" runs shop_web 2 Image :1.1

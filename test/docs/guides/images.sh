@@ -5,10 +5,16 @@
 # shellcheck disable=SC2317 # check calls it
 page_is() { [ "$(on node3 sh -c 'docker ps -qf name=hello | xargs -I{} docker exec {} cat /www/index.html')" = "$1" ]; }
 
-follow images-without-a-registry
-follow images-without-a-registry-2
+build() { echo "$1" >index.html && docker build --quiet --tag hello . >/dev/null; }
+printf '%s\n' 'FROM busybox' 'COPY index.html /www/' 'CMD ["httpd", "-f", "-h", "/www"]' >Dockerfile
+build first
+check "a service uses a local image" mentions "uses the local image hello:latest .* the registry does not have it" \
+	meshctl service create --quiet --init --name hello --mode global hello
+build second
+check "an update to the second build" meshctl service update --quiet --image hello hello
+check "a rollback" meshctl service rollback --quiet hello
 check "the rollback brings the first build back on another node" within page_is first
-await copies
+check "three nodes keep it" within mentions 'node. node. node.' docker inspect --type service --format '{{.LocalImage.KeptOn}}' hello
 
 export REGISTRY_TOKEN=token
 follow private-registries

@@ -3,14 +3,16 @@
 . "$repo/test/docs/tasks.sh"
 
 follow run-a-job-once
-follow run-a-job-once-2
+check "the log remains" prints "the schema is up to date" meshctl service logs --raw shop_migrate
 meshctl stack deploy --detach=false -c migrate.yaml shop >/dev/null
 check "each deploy runs the job" prints 2 grep -c schema <(meshctl service logs shop_migrate)
 
-follow run-many-tasks
+check "a job with several tasks" mentions "4 of 4 tasks completed" \
+	meshctl service create --name resize --mode replicated-job --replicas 4 --max-concurrent 2 registry.example.com/shop/worker:1.0 echo batch
 check "four tasks have run" prints 4 grep -c batch <(meshctl service logs resize)
 
 follow scheduled-jobs
+check "the deploy only schedules it" grep "the job is scheduled" "$repo/build/manual/output/jobs.md#scheduled-jobs"
 follow scheduled-jobs-2
 check "the forced run has a log" grep "the report was sent" <(meshctl service logs shop_report)
 

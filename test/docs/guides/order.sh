@@ -1,4 +1,5 @@
-# shellcheck shell=bash disable=SC2154 # lab.sh sets repo
+# shellcheck shell=bash disable=SC2034,SC2154 # lab.sh sets repo and reads page
+page=docs/jobs.md
 # shellcheck source=test/docs/tasks.sh
 . "$repo/test/docs/tasks.sh"
 

@@ -1,4 +1,8 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034,SC2154 # lab.sh sets repo and reads page
+page=docs/backups.md
+# shellcheck source=test/docs/tasks.sh
+. "$repo/test/docs/tasks.sh"
+
 export MESHD_BACKUP_PASSPHRASE=sesame
 has_the_table() { meshctl service exec shop_db psql -U postgres -c 'TABLE products'; }
 set_aside() { on node3 docker volume ls | grep shop_pgdata.old-; }
@@ -17,14 +21,14 @@ for block in turn-backups-on turn-backups-on-2 back-up-now; do page=docs/volume-
 for node in node1 node2; do meshctl node update --availability active "$node" >/dev/null; done
 
 lab kill node3 >/dev/null
-await one-machine
-typing y one-machine-2
+await when-a-machine-dies
+typing y when-a-machine-dies-2
 lab start node3 >/dev/null
 check "the old copy is set aside" within set_aside
-await if-the-machine-returns
+check "it is listed" within mentions "data from before the restore" meshctl volume ls --all-nodes
 check "the table is back" has_the_table
 
-follow all-machines
+follow take-a-backup
 check "all machines are lost" reinstall node{3,2,1}
 meshctl swarm init >/dev/null
 follow without-a-backup-of-the-cluster
@@ -32,10 +36,10 @@ check "a new cluster has the table" has_the_table
 
 # This comes last, because it gives the next guides their cluster back.
 check "that cluster is lost, too" reinstall node1
-follow all-machines-2
+check "the cluster is restored" meshctl swarm restore cluster.backup
 check "the old nodes are removed" remove_old_nodes
 for node in node2 node3; do on "$node" meshctl swarm join --token "$(meshctl swarm join-token -q manager)" "$(address node1)" >/dev/null; done
-follow all-machines-3
+follow when-all-machines-are-lost
 meshctl service rm shop_db >/dev/null
 within meshctl volume forget shop_pgdata --all --yes >/dev/null # another guide starts a target in the same folder
 meshctl volume target rm --force >/dev/null

@@ -6,7 +6,8 @@ follow give-a-service-a-secret
 follow give-a-service-a-secret-2
 check "a secret in use cannot be removed" grep "is in use" <(meshctl secret rm api-key 2>&1)
 follow rotate-a-secret
-follow rotate-a-secret-2
+check "a rollback" meshctl service rollback shop_api
+check "it brings the old value back" prints "correct horse battery" meshctl service exec shop_api cat /run/secrets/api-key
 follow configs
 follow configs-2
 before=$(running site_web ID)

@@ -5,10 +5,11 @@
 follow create-a-service
 await create-a-service-2
 follow see-what-runs
-follow see-what-runs-2
+check "the service is listed" mentions 'web +replicated +2/2' meshctl service ls
 follow read-the-logs
+check "each line names its task" mentions 'web\.2\..*@node.* serves on' meshctl service logs web
 typing exit commands-in-tasks
-follow commands-in-tasks-2
+check "exec takes a slot" mentions ok meshctl service exec web.2 wget -q -O - http://127.0.0.1:8080/healthz
 follow scale-a-service
 follow change-or-restart-a-service
 check "three tasks run the new image" runs web 3 Image :1.1

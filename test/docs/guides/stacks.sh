@@ -4,7 +4,7 @@
 
 follow deploy-a-stack
 check "web reaches Redis by its short name" prints $'+OK\r' meshctl service exec shop_web sh -c 'echo QUIT | nc -w 10 cache 6379'
-follow see-what-runs
+check "the services are listed" mentions 'shop_cache +replicated.*shop_web +replicated' meshctl stack services shop
 cache=$(running shop_cache ID)
 follow change-a-stack
 check "web runs the new image" runs shop_web 2 Image :1.1

@@ -10,9 +10,9 @@ probe=$!
 
 check "node2 has a task" grep node2 <(running shop_web Node)
 meshctl node update --availability active node3 >/dev/null
-follow drains-and-reboots
+meshctl node update --availability drain node2 >/dev/null
 check "the task leaves the drained node" within runs shop_web 2 Node 'node[13]'
-follow drains-and-reboots-2
+meshctl node update --availability active node2 >/dev/null
 
 follow update-without-downtime-2
 check "the new version runs" runs shop_web 2 Image :1.1
