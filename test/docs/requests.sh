@@ -18,3 +18,11 @@ prints() {
 	local output
 	output=$("${@:2}") && echo "$output" && grep -Eq -- "$1" <<<"$output"
 }
+
+# fails_with checks that a command fails, and that a line of its output or its errors matches a pattern.
+fails_with() {
+	local output status=0
+	output=$("${@:2}" 2>&1) || status=$?
+	echo "$output"
+	[ "$status" -ne 0 ] && grep -Eq -- "$1" <<<"$output"
+}

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the network of containers on hosts with common firewalls and uplinks. Each condition has two machines and is checked after it is turned on, after it is reloaded, and
-# after a machine has restarted. docs/install.md lists them.
+# after a machine has restarted.
 #   run.sh [CONDITION...]    some minutes each; by default all except VLANs and bonds
 # If this machine's kernel has no VLANs or bonds, they are tested with Debian's kernel 6.12 in a virtual machine, which takes many times as long.
 set -euo pipefail
@@ -110,7 +110,7 @@ set_up() {
 	# The manual encrypts all networks. One opts out, so that plain VXLAN crosses NAT too.
 	nat) translate; options=(--opt encrypted=false) blocks=(docs/cloud.md#nodes-behind-nat docs/cloud.md#nodes-behind-nat-2) ;;
 	floating-advertised) public=203.0.113 options=(--opt encrypted) ;;
-	vpn-link) start_vpn "$1"; blocks=(docs/tailscale.md#create-the-cluster docs/tailscale.md#create-the-cluster-2) ;;
+	vpn-link) start_vpn "$1"; blocks=(docs/cloud.md#a-cluster-over-the-tailnet docs/cloud.md#a-cluster-over-the-tailnet-2) ;;
 	wireguard-port) options=(--opt encrypted) ;;
 	esac
 	local init="meshctl swarm init --advertise-addr $public.1" join="meshctl swarm join --advertise-addr $public.2 --token \$TOKEN $public.1:2377"

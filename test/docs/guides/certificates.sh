@@ -1,10 +1,12 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2034,SC2154
 . "$repo/test/docs/requests.sh"
 
 served() { openssl s_client -connect node1:443 -servername shop.example.com </dev/null 2>/dev/null | openssl x509 -noout -pubkey; }
 
-follow how-a-host-gets-its-certificate
-await how-a-host-gets-its-certificate-2
+page=docs/http.md
+follow from-a-domain-to-https
+await from-a-domain-to-https-2
+page=docs/certificates.md
 check "clients trust it" within status_is 200 https://shop.example.com
 first=$(served)
 follow when-an-order-fails

@@ -16,9 +16,8 @@ holder() { meshctl address ls --format '{{.Node}}'; }
 held_by() { [ "$(holder)" = "$1" ] && ip -n "$MESHD_LAB-hub" route show 203.0.113.10 | grep "via $(address "$1") "; }
 shop_answers() { curl -fsS --max-time 2 --resolve shop.example.com:443:203.0.113.10 https://shop.example.com/; }
 configure() { meshctl lab exec "$1" -- sh -c "echo $2 >>/etc/meshd/hetzner.env"; }
-refused() { ! "${@:2}" >said 2>&1 && grep "$1" said || { cat said; false; }; }
 
-check "an address needs its hook" refused 'hetzner is not installed' meshctl address create 203.0.113.10 --hook hetzner
+check "an address needs its hook" fails_with 'hetzner is not installed' meshctl address create 203.0.113.10 --hook hetzner
 printf '#!/bin/sh\nexec "$@"\n' | install -D /dev/stdin bin/sudo
 as_reader() { meshctl lab exec "$node" -- env -C "$PWD" PATH="$PWD/bin:$PATH" HCLOUD_TOKEN=manual "$@"; }
 for node in node{1,2,3}; do
@@ -29,14 +28,14 @@ for node in node{1,2,3}; do
 	configure "$node" "HCLOUD_ENDPOINT=http://$router:4000/v1"
 done
 as_reader() { "$@"; }
-check "the provider's refusal is shown" refused 'no Floating IP 203.0.113.11' meshctl address create 203.0.113.11 --hook hetzner
+check "the provider's refusal is shown" fails_with 'no Floating IP 203.0.113.11' meshctl address create 203.0.113.11 --hook hetzner
 follow a-floating-address-2
 check "the shop answers on the address" within shop_answers
 [ "$(holder)" = node3 ] || check "the address moves" meshctl address move 203.0.113.10 --to node3
 check "the route has moved when the command returns" held_by node3
 
 configure node1 HCLOUD_TOKEN=revoked
-check "a move fails with its hook" refused 'unable to authenticate' meshctl address move 203.0.113.10 --to node1
+check "a move fails with its hook" fails_with 'unable to authenticate' meshctl address move 203.0.113.10 --to node1
 check "the holder keeps the address" held_by node3
 lab kill node3 >/dev/null
 check "the node whose hook works takes over" within held_by node2

@@ -23,7 +23,7 @@ check "the other candidate takes over" within is_on node2
 check "and answers" within status_is 200 http://192.0.2.10:8000/healthz
 lab start node3 >/dev/null
 lab exec node3 -- ip address add 192.0.2.3/24 dev eth0
-follow remove-it
+follow remove-an-address
 check "no node has it" prints '^$' lab exec node2 -- ip address show to 192.0.2.10
 for node in node2 node3; do within docker node update --label-rm entry "$node"; done
 subnet delete

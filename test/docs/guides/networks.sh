@@ -1,10 +1,15 @@
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2034,SC2154
 . "$repo/test/docs/requests.sh"
 
 follow connect-services
 await connect-services-2
 check "api reaches the cache" within prints '^[+]OK' meshctl service exec shop_api sh -c 'echo quit | nc cache 6379'
 fails connect-services-3
+
+resolves_to() { [ "$(meshctl service exec shop_web nslookup -type=a "$2" | grep -c ^Name:)" -eq "$1" ]; }
+docker service scale --detach shop_api=3 >/dev/null
+for name in tasks.api all.api; do check "$name has all tasks" within resolves_to 3 "$name"; done
+for name in api shop_api api.shop_front 2.api shop.example.com; do check "$name has one address" resolves_to 1 "$name"; done
 
 follow connect-two-stacks
 docker service create --detach --name guest --network shared registry.example.com/shop/web:1.0 >/dev/null
@@ -20,6 +25,7 @@ on node2 await containers-started-by-hand-2
 follow ipv6
 check "a network has only IPv6" prints '^fd[0-9a-f:]*/64$' docker network inspect --format '{{range .IPAM.Config}}{{.Subnet}}{{end}}' only6
 
+page=docs/routers.md
 if unshare --net sh -c 'ip link add a0 type veth peer name b0 && ip link add link a0 type macvlan' 2>/dev/null; then
 	ip link add lan type bridge
 	ip address add 192.168.50.1/24 dev lan

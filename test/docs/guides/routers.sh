@@ -1,4 +1,6 @@
 # shellcheck shell=bash disable=SC2154
+. "$repo/test/docs/requests.sh"
+
 # The laptop is the lab's client machine, with the programs of the gateway's image.
 mkdir laptop
 docker export "$(docker create --quiet registry.example.com/shop/vpn:1.0 2>/dev/null)" | tar -x -C laptop
@@ -25,7 +27,7 @@ ip route add 10.7.0.0/24 dev wg0
 visit() { for _ in 1 2 3 4 5 6; do curl -sS --max-time 3 http://10.7.0.80:8080/ | grep -F 10.8.0.2 || return; done; }
 check "the tasks behind the virtual IP see the laptop's address" within visit
 follow a-vpn-gateway-2
-follow a-vpn-gateway-3
+check "a trace names the gateway's task" prints 'office_vpn.* holds 10.8.0.0/24' meshctl net trace probe 10.8.0.2
 check "a container's first packet has the route" on node3 docker run --rm --network office_default busybox ping -c 1 10.8.0.2
 
 docker service update --detach --label-add mesh.allow.from=vpn:9090 office_web >/dev/null
