@@ -9,9 +9,11 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
+	"sync"
 
 	"github.com/docker/cli/cli"
 	"github.com/moby/moby/client"
+	"github.com/sirupsen/logrus" //nolint:depguard // compose-go warns through it
 
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
@@ -77,3 +79,17 @@ var requestPrefix = regexp.MustCompile(`(error during connect: |cannot connect t
 // usage matches the text that Docker's packages add to command line errors: the usage of the
 // command and a reference to its help.
 var usage = regexp.MustCompile(`(?s)\n\n(?:Usage:  .*\n\n)?((?:Run|See) '[^\n]* --help' for more information)$`)
+
+// libraryWarnings formats what libraries log, such as the unset variables of a Compose file, like the other warnings.
+type libraryWarnings struct{ printed sync.Map }
+
+// Format implements logrus.Formatter. It drops repeated messages.
+func (w *libraryWarnings) Format(e *logrus.Entry) ([]byte, error) {
+	if e.Level != logrus.WarnLevel || len(e.Data) > 0 {
+		return new(logrus.TextFormatter).Format(e)
+	}
+	if _, repeated := w.printed.LoadOrStore(e.Message, true); repeated {
+		return nil, nil
+	}
+	return []byte("Warning: " + terminal.Printable(e.Message) + "\n"), nil
+}

@@ -96,6 +96,9 @@ func TestEveryCommandHasHelp(t *testing.T) {
 	root, _ := newRoot(clitest.NewCLI(t))
 	var walk func(*cobra.Command)
 	walk = func(cmd *cobra.Command) {
+		if cmd.Parent() == root && cmd.IsAvailableCommand() && !strings.Contains(root.UsageString(), "\n  "+cmd.Name()+" ") {
+			t.Errorf("%s is in no group of the help", cmd.Name())
+		}
 		if cmd.Short == "" && !cmd.Hidden {
 			t.Errorf("%s: nothing says what it is for", cmd.CommandPath())
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/input"
-	"github.com/meshd/meshd/cmd/meshctl/manual"
 	"github.com/meshd/meshd/cmd/meshctl/stacks"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/cmd/version"
@@ -111,7 +110,6 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.Version = version.Read().String()
 	root.SetVersionTemplate("meshctl {{.Version}}\n")
 	root.Flags().BoolP("version", "v", false, "Print version and commit, and quit")
-	root.Annotations["additionalHelp"] = "Every command except address, compose, dashboard, doctor, forward, http, image push, import, lab, net, policy, setup, shutdown, task, node add, drain and upgrade, secret and config update, service exec, service restart, service run, service stats, stack diff, history and rollback, the volume commands other than create, inspect, ls, prune, rm and update, and swarm backup, backups, level, restore and rotate-keys is Docker's own and uses meshd's API; the official docker client does the same with DOCKER_HOST=" + connect.DefaultHost
 	deploying := &dockercmd.CLI{Cli: dockerCLI}
 	dockers := dockercmd.All(deploying)
 	extendContext(dockerCLI, dockers)
@@ -130,15 +128,8 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	dockercmd.AwaitResults(deploying, root.Commands())
 	extendStack(dockerCLI, root.Commands())
 	dockercmd.ShowAddresses(dockerCLI, root.Commands())
+	groupCommands(root)
 	return root, opts
-}
-
-// manualCommand returns the command that writes the manual pages of the packages.
-func manualCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "manual DIRECTORY", Short: "Write a manual page for each command into a directory", Args: cli.ExactArgs(1), Hidden: true,
-		RunE: func(cmd *cobra.Command, args []string) error { return manual.Write(cmd.Root(), args[0]) },
-	}
 }
 
 const formatUsage = `"table", "json", or a Go template for each row`

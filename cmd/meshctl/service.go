@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
+	"github.com/meshd/meshd/cmd/meshctl/forwarder"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stats"
 )
@@ -96,4 +97,22 @@ func serviceRestart(service *cobra.Command) *cobra.Command {
 		return nil
 	}
 	return cmd
+}
+
+// forwardCommand returns the command that forwards local ports to services. dockers are Docker's commands.
+func forwardCommand(dockerCLI command.Cli, dockers []*cobra.Command) *cobra.Command {
+	services := dockercmd.SiblingCompletion(dockercmd.Find(dockers, "service"), "ps")
+	return &cobra.Command{
+		Use: "forward [LOCALPORT:]SERVICE[.SLOT]:PORT...", Short: "Reach a port of a service from this computer", Args: cli.RequiresMinArgs(1),
+		Long: "Reach a TCP port of a service from this computer, without publishing it. The command listens on the loopback address until you\n" +
+			"stop it, and passes each connection through a manager to a healthy task. LOCALPORT is PORT by default, and 0 chooses a free one.",
+		Example: "  meshctl forward db:5432\n  meshctl forward 15432:db.2:5432 8080:web:80",
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+			names, directive := services(cmd, args, typed)
+			return names, directive | cobra.ShellCompDirectiveNoSpace
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return forwarder.Run(cmd.Context(), dockerCLI.Client(), args, dockerCLI.Out(), dockerCLI.Err())
+		},
+	}
 }

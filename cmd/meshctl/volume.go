@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"net/url"
 
 	"github.com/docker/cli/cli"
@@ -75,4 +77,31 @@ func releaseCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().StringVar(&node, "node", "", "Release only the copy on this node")
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not ask for confirmation")
 	return cmd
+}
+
+// extendVolumeRemove adds --node to Docker's `volume rm`.
+func extendVolumeRemove(dockerCLI command.Cli, rm *cobra.Command) {
+	here, node := rm.RunE, rm.Flags().String("node", "", "Remove the volumes on this node instead of the connected one")
+	remove := func(name string) error {
+		if *node == "" {
+			if err := volumes.CheckHere(rm.Context(), dockerCLI, name); err != nil {
+				return err
+			}
+			return here(rm, []string{name})
+		}
+		err := volumes.RemoveOn(rm.Context(), dockerCLI, *node, name, rm.Flag("force").Value.String() == "true")
+		if err == nil {
+			fmt.Fprintln(dockerCLI.Out(), name)
+		}
+		return err
+	}
+	rm.RunE = func(_ *cobra.Command, names []string) (err error) {
+		if *node == "" && rm.Flags().Changed("node") {
+			return errors.New("--node is empty")
+		}
+		for _, name := range names {
+			err = errors.Join(err, remove(name))
+		}
+		return err
+	}
 }

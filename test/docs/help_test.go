@@ -96,7 +96,7 @@ func (h *helper) ask(path []string) (help, error) {
 	}
 	it := help{
 		depth: len(strings.Fields(string(usage[1]))),
-		group: regexp.MustCompile(`(?m)^(Management )?Commands:`).Match(out),
+		group: len(path) == 0 || regexp.MustCompile(`(?m)^(Management )?Commands:`).Match(out),
 		flags: map[string]string{"--help": ""},
 	}
 	for _, m := range flagLine.FindAllSubmatch(out, -1) {
