@@ -11,4 +11,6 @@
 // | Live.feeds                       | Live.mu                                                                     |
 // | feed.objects, changes of streams | feed.mu; a goroutine of the feed writes them, and ends with the last stream |
 // | Meter.last                       | Meter.mu                                                                    |
+//
+// Nodes count connections for each service, not for each client. The shares of several clients on one node are therefore estimates.
 package dashboard

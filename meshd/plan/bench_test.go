@@ -57,6 +57,7 @@ func large() Input {
 
 // BenchmarkChange measures what a node computes when one of 10,000 tasks starts or stops: the plan, the
 // resolver's tables, and the load balancer's difference.
+// The plan takes 33 ms on the machine of docs/benchmarks.md.
 func BenchmarkChange(b *testing.B) {
 	in := large()
 	changed := func(i int) Input {

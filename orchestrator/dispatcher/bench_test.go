@@ -21,6 +21,7 @@ import (
 
 // BenchmarkFanOut measures one change of a task whose service publishes a port, with 100 sessions
 // and 1,000 services of 10 tasks. It includes finding and encoding the change for each session.
+// It takes 12 ms on the machine of docs/benchmarks.md, and each node gets 300 bytes.
 func BenchmarkFanOut(b *testing.B) {
 	const nodes, services, tasks = 100, 1000, 10
 	st, proposer := storetest.New()

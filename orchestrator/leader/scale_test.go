@@ -251,6 +251,7 @@ func TestManyServicesOnOneNetwork(t *testing.T) {
 
 // BenchmarkChange scales one service up and down by a task, with all control loops, next to
 // many services with 10 tasks each on the same network.
+// It takes 0.9 ms on the machine of docs/benchmarks.md.
 func BenchmarkChange(b *testing.B) {
 	for _, count := range []int{10, 100, 1000} {
 		b.Run(fmt.Sprint("services=", count), func(b *testing.B) {

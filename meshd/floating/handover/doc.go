@@ -30,4 +30,10 @@
 // | watch             | the probes of a former holder      | its relay, or Run            |
 // | abandon           | the connections of a lost address  | the next holder, or Run      |
 // | tunnel, its pipes | the device, a request to each node | the last such move, or Run   |
+//
+// # Limits
+//
+//   - Connections that one of the two holders has opened itself may break, and a UDP flow may lose a datagram.
+//   - No connection survives if a provider translates the address to the node's own.
+//   - No other node knows the clients of a holder that loses power, so a client that only listens needs keepalives.
 package handover

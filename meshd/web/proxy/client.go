@@ -15,7 +15,7 @@ import (
 )
 
 // client sends fully buffered requests to a backend over HTTP/1.1. http.Transport passes each request and response through two
-// goroutines per connection; without them, a small response takes much less CPU time (docs/benchmarks.md). All other requests use
+// goroutines per connection; without them, a small response takes 56 µs of CPU time instead of 96. All other requests use
 // http.Transport.
 type client struct {
 	dial    func(context.Context) (net.Conn, error)

@@ -8,6 +8,12 @@
 // Certificates and HTTP/3 come from the libraries that Caddy uses. Caddy's server and reverse proxy are not used: compared with
 // net/http and httputil, they took about 1.5 times the CPU time for a small response, four times the binary size and three times
 // the idle memory.
+//
+// # Limits
+//
+//   - WebSockets use HTTP/1.1 on both sides, also if the route's protocol is h2c.
+//   - If one route of a host needs a client certificate, the whole host asks for one, and resumes no TLS sessions.
+//   - The proxy neither guesses a Content-Type nor staples OCSP responses.
 package proxy
 
 import (

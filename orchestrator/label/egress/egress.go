@@ -1,6 +1,13 @@
 // Package egress reads and checks the label that gives a service a fixed address for its connections to the outside.
 //
 // This package is internal to meshd. Other modules should not import it.
+//
+// # Limits
+//
+//   - The gateway's own routes choose the interface. If the floating address belongs to another link, a router may drop the packets.
+//   - On an encrypted ingress network, the task's node and the gateway both need eBPF.
+//   - After a restart of meshd, a node follows a move of the address only once it has reached a manager.
+//   - Calls to link-local addresses, floating addresses and the ranges of a router do not use the gateway.
 package egress
 
 import (

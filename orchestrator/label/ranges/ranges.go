@@ -2,6 +2,13 @@
 // network holds second addresses. Any other range is routed.
 //
 // This package is internal to meshd. Other modules should not import it.
+//
+// # Limits
+//
+//   - A range excludes the cluster's subnets, so a task that routes between two networks or ranges must masquerade.
+//   - Clients behind a router cannot use the virtual IP of the router's own service.
+//   - A second IPv6 address needs "preferred_lft 0", or all replicas may choose it as their source.
+//   - Before Engine 28, a container can get its routes just after its start. Under gVisor or Kata, it must add them itself.
 package ranges
 
 import (

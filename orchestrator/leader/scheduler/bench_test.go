@@ -19,6 +19,9 @@ import (
 // until all waiting tasks are assigned, without the creation of the tasks. Each task
 // belongs to a service of its own, except in the OneService benchmarks. With Constraints,
 // each task may run on every third node.
+//
+// In five rounds with -benchmem -benchtime 1x, SwarmKit 2.0.0 takes 13 to 14 times as long with 1,000 nodes and up to 10,000 tasks, and 43 times as
+// long with 100,000 nodes and 1,000 tasks. It needs 2.4 to 4.7 times the memory.
 
 func BenchmarkScheduler1kNodes1kTasks(b *testing.B)     { benchmark(b, shape{nodes: 1e3, tasks: 1e3}) }
 func BenchmarkScheduler1kNodes10kTasks(b *testing.B)    { benchmark(b, shape{nodes: 1e3, tasks: 1e4}) }

@@ -93,6 +93,8 @@ type counter struct{ atomic.Int64 }
 func (c *counter) Write(b []byte) (int, error) { c.Add(int64(len(b))); return len(b), nil }
 
 // Transfers use a slow link fully, and a round trip beside them stays well below raft's timeout of 600 ms.
+// With -link.mbit=10, transfers reach 9.3 Mbit/s. The longest round trip is 156 ms with -link.flows=4, and 432 ms with 16, which exceeds the test's
+// limit of 400 ms.
 func TestSlowLink(t *testing.T) {
 	if *linkRate == 0 {
 		t.Skip("needs -link.mbit")

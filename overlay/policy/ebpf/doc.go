@@ -7,4 +7,10 @@
 //
 // Only connections and events are pinned. The maps of rules belong to the programs, which stay in the pipeline when the process
 // ends. The next process fills maps of its own before it replaces the programs, so their layout may change with any version.
+//
+// # Limits
+//
+//   - After two idle minutes, a UDP response counts as a new connection.
+//   - Only meshd removes expired entries. If it is stopped for long, they can displace idle connections.
+//   - Forbidden packets with IP options or extension headers are dropped without a refusal.
 package ebpf

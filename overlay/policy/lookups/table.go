@@ -4,6 +4,8 @@
 //
 // A Table is the gate of the node's resolver (gate.go), and adds its grants to the node's filter (filter.go). It also remembers the
 // lookups of tasks without a policy, so that their first rule cuts no connection that it allows.
+//
+// The lookups of a task without a policy do not survive a crash of meshd. Its first rule then ends the connections to those names.
 package lookups
 
 import (

@@ -6,6 +6,8 @@
 // priority, and dies with meshd. For a backup or a restore, it sees no files of the machine except the volume (jail.go).
 //
 // As a separate program, it costs idle nodes no memory.
+//
+// restic was chosen for its REST protocol, with which the leader can give a node append-only access to one repository.
 package restic
 
 import (
