@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -82,7 +82,7 @@ func TestSwitchDriver(t *testing.T) {
 // hasEdge reports whether DriverBridge's rules exist.
 func (n *node) hasEdge() (there bool) {
 	n.lab.t.Helper()
-	n.lab.within(n.ns, func() (err error) { _, _, there, err = nft.EdgeOf(); return err })
+	n.lab.within(n.ns, func() (err error) { _, _, there, err = bridge.EdgeOf(); return err })
 	return there
 }
 

@@ -21,7 +21,7 @@ type Config struct {
 	// Direct lets packets to peers that accept them travel without encapsulation.
 	Direct bool
 	// Admit asks the host's packet filter about new connections to published ports, and
-	// passes those that it accepts to the load balancer; see nft/admit.go and CanAdmit.
+	// passes those that it accepts to the load balancer; see nft/firewall/admit.go and CanAdmit.
 	Admit bool
 	// KeepFirewall leaves the host's firewall unchanged, except for DOCKER-USER, even if it drops by
 	// default what containers and published ports need.

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
 )
 
 // WhyEBPF is the reason for which DriverAuto chooses DriverEBPF.
@@ -44,7 +44,7 @@ func Choose(mode Driver, others ...func() error) (d Driver, why string, err erro
 
 // BridgeInUse reports whether DriverBridge may carry this node's packets, as an earlier process left it.
 func BridgeInUse() bool {
-	_, _, exists, err := nft.EdgeOf()
+	_, _, exists, err := bridge.EdgeOf()
 	return exists || err != nil
 }
 
@@ -78,7 +78,7 @@ func tryBridge(k *linuxKernel) error {
 			return err
 		}
 	}
-	return nft.DeleteArrive()
+	return bridge.DeleteArrive()
 }
 
 // trialState returns a state that requires every kind of object. Its addresses are for documentation (RFC 5737).

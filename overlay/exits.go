@@ -10,6 +10,8 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/nft/rule"
 )
 
 // Exits says which containers reach the outside only through a certain node, their gateway. See DESIGN.md.
@@ -39,7 +41,7 @@ const (
 	// tableDiscard leads into the gateway device, which discards packets.
 	tableDiscard = link.ExitTables
 	// tableContainers leads to the containers. The route to a local one lasts as long as its interface, and so records that it has a gateway.
-	tableContainers = nft.MarkGateway
+	tableContainers = rule.MarkGateway
 )
 
 // Priorities of routing rules. Those of DriverBridge lie before the last two.
@@ -104,7 +106,7 @@ type exitPlan struct {
 	s      State
 	host   hostInfo
 	driver Driver
-	rules  nft.Exits
+	rules  nft.Egress
 	// hops are the routes to the peers that can be reached, by address.
 	hops map[netip.Addr]link.Hop
 }
@@ -114,7 +116,7 @@ func wantExits(w objects, s State, host hostInfo, driver Driver) objects {
 	if len(s.gateways()) == 0 || !s.Exits.used() && !slices.ContainsFunc(host.ports, func(p port) bool { return p.bound }) {
 		return w
 	}
-	x := exitPlan{w: w, s: s, host: host, driver: driver, hops: exitHops(s, host, driver), rules: nft.Exits{
+	x := exitPlan{w: w, s: s, host: host, driver: driver, hops: exitHops(s, host, driver), rules: nft.Egress{
 		MAC: link.ExitMAC(), Subnets: s.mesh().Subnets, Direct: s.Exits.Direct,
 		Local: map[netip.Addr]uint32{}, Remote: map[netip.Addr]uint32{}, Sources: map[netip.Addr]netip.Addr{},
 	}}
@@ -165,14 +167,14 @@ func (x exitPlan) addRule(r link.ExitRule) { x.w[exitRuleObject{r}] = present{} 
 func (x exitPlan) addSubnet(subnet netip.Prefix) {
 	v6 := subnet.Addr().Is6()
 	x.w[defaultExitRoute(tableDiscard, v6)] = link.Hop{Ifindex: x.host.gateway}
-	x.addRule(link.ExitRule{V6: v6, Priority: priorityDiscard, Mark: nft.MarkUnsorted, Mask: ^uint32(0), Table: tableDiscard})
-	x.addRule(link.ExitRule{V6: v6, Priority: priorityContainers, Mark: nft.MarkGateway, Mask: nft.MaskGateways, Table: tableContainers})
+	x.addRule(link.ExitRule{V6: v6, Priority: priorityDiscard, Mark: rule.MarkUnsorted, Mask: ^uint32(0), Table: tableDiscard})
+	x.addRule(link.ExitRule{V6: v6, Priority: priorityContainers, Mark: rule.MarkGateway, Mask: rule.MaskGateways, Table: tableContainers})
 	x.addRule(link.ExitRule{V6: v6, Priority: priorityErrors, To: subnet, Table: tableContainers}) // the node's ICMP errors have no mark at first
 	if x.host.tunnel != 0 && x.s.Exits.used() {
 		x.w[exitNeighbourObject{link.Neighbour{Ifindex: x.host.tunnel, Addr: link.ExitHop(v6)}}] = datapath.MAC(link.ExitMAC())
 	}
 	if x.w[acceptObject{v6}] != nil && len(x.s.Exits.Remote) > 0 {
-		x.w[acceptObject{v6}] = nft.AcceptsForwarded
+		x.w[acceptObject{v6}] = firewall.AcceptsForwarded
 	}
 }
 
@@ -185,7 +187,7 @@ func (x exitPlan) addRemote(e Exit) {
 		hop.Source = x.host.source // of ICMP errors; the container's node may have the other addresses too
 	}
 	x.w[containerRoute(e.Addr)] = hop
-	x.rules.Remote[e.Addr] = nft.MarkUnsorted // the program has checked the sender
+	x.rules.Remote[e.Addr] = rule.MarkUnsorted // the program has checked the sender
 	if x.driver == DriverBridge {
 		x.rules.Remote[e.Addr] = x.host.marks[tunnelAddr(e.Node)]
 	}
@@ -204,7 +206,7 @@ func (x exitPlan) addLocal(e Exit) {
 	case reached:
 		mark = x.addGateway(hop, e.Addr.Is6())
 	case e.Node.IsValid() && e.Node == x.s.Local:
-		if mark = nft.MarkGateway; e.Source.IsValid() {
+		if mark = rule.MarkGateway; e.Source.IsValid() {
 			x.rules.Sources[e.Addr] = e.Source
 		}
 	}
@@ -213,7 +215,7 @@ func (x exitPlan) addLocal(e Exit) {
 
 // addGateway adds the route to another node, and returns its mark. That follows from the node's address, so it rarely changes with other gateways.
 func (x exitPlan) addGateway(hop link.Hop, v6 bool) uint32 {
-	mark := nft.MarkGateway + 1 + preferredMark(hop.Node)&0xfff
+	mark := rule.MarkGateway + 1 + preferredMark(hop.Node)&0xfff
 	for cmp.Or(x.w[defaultExitRoute(mark, v6)], any(hop)) != any(hop) {
 		mark++
 	}
@@ -234,13 +236,13 @@ func (x exitPlan) addPort(p port) {
 	}
 }
 
-// dropUnmarked closes a container while nft.ExitTable is missing, on a node where no program sets nft.MarkUnsorted.
+// dropUnmarked closes a container while nft.EgressTable is missing, on a node where no program sets rule.MarkUnsorted.
 //
 // IPv4 cannot have the rule of IPv6: a strict reverse path filter of the host would follow it too, and drop packets to the container. So
 // unmarked packets get no route to the container, and the reverse path filter of its own interface drops those from it.
 func (x exitPlan) dropUnmarked(p port, a netip.Prefix) {
 	if a.Addr().Is6() {
-		x.addRule(link.ExitRule{V6: true, Priority: priorityUnmarked, Device: link.HostName(p.ID), Mask: nft.MaskExit, Table: tableDiscard})
+		x.addRule(link.ExitRule{V6: true, Priority: priorityUnmarked, Device: link.HostName(p.ID), Mask: rule.MaskEgress, Table: tableDiscard})
 		return
 	}
 	x.w[exitFilterObject{link.HostName(p.ID), p.ifindex}] = present{}

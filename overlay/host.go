@@ -6,7 +6,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/firewall"
 	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
@@ -39,11 +39,11 @@ type hostInfo struct {
 	wireguard map[string]wgDevice
 	keys      []wireguard.PublicKey
 	// forwarding is what iptables does with forwarded packets of IPv4 and IPv6.
-	forwarding, forwarding6 nft.Forwarding
+	forwarding, forwarding6 firewall.Forwarding
 	// routes says that the host forwards packets for reasons of its own, by whether they are of IPv6.
 	routes map[bool]bool
 	// closed are the chains of the host's firewall that drop by default what the overlay needs.
-	closed map[nft.Opening]nft.Passes
+	closed map[firewall.Opening]firewall.Passes
 	// nodePorts are the ports that the firewall must open for other nodes.
 	nodePorts NodePorts
 	// keepFirewall is Config.KeepFirewall. If it is set, the operator opens the firewall for packets with our marks.
@@ -66,7 +66,7 @@ type wgDevice struct {
 	peers   map[wireguard.Key]wireguard.Status
 }
 
-func (h hostInfo) forwardingOf(v6 bool) nft.Forwarding {
+func (h hostInfo) forwardingOf(v6 bool) firewall.Forwarding {
 	if v6 {
 		return h.forwarding6
 	}

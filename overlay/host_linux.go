@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/firewall"
 )
 
 // defaultMTU is Ethernet's, for a node without an underlay yet.
@@ -66,9 +67,9 @@ func (k *linuxKernel) underlay(host *hostInfo, devices map[int]link.Device, loca
 // chains from the last call of read.
 func (k *linuxKernel) firewall(host *hostInfo, fresh bool) (err error) {
 	if fresh || k.forwarding == nil {
-		k.forwarding = map[bool]nft.Forwarding{}
+		k.forwarding = map[bool]firewall.Forwarding{}
 		for _, v6 := range []bool{false, true} {
-			if k.forwarding[v6], err = nft.ForwardingOf(v6); err != nil {
+			if k.forwarding[v6], err = firewall.ForwardingOf(v6); err != nil {
 				k.forwarding = nil
 				return err
 			}

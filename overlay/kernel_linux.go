@@ -7,7 +7,8 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
+	"github.com/meshd/meshd/overlay/nft/firewall"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -27,7 +28,7 @@ type linuxKernel struct {
 	filtered bool
 	// leftovers says that there may be objects of DriverBridge or of Exits. It is always true with that driver.
 	leftovers bool
-	// exits is what this process has last written to nft.ExitTable.
+	// exits is what this process has last written to nft.EgressTable.
 	exits encodedExits
 
 	// The rest is remembered from the last complete reading, since it takes long or is needed between readings.
@@ -36,9 +37,9 @@ type linuxKernel struct {
 	rules      objects
 	generation uint32
 	// closed are the chains of the host's firewall that drop by default what the overlay needs.
-	closed map[nft.Opening]nft.Passes
+	closed map[firewall.Opening]firewall.Passes
 	// owned are such chains that we cannot change, and that a warning has been logged for.
-	owned map[nft.Opening]nft.Passes
+	owned map[firewall.Opening]firewall.Passes
 	// ipsec says that the host has IPsec policies for outgoing packets.
 	ipsec bool
 	// output says that the kernel supports nft.PutOutput. It is known once there are such policies.
@@ -52,7 +53,7 @@ type linuxKernel struct {
 	// source is local if the machine has that address.
 	source netip.Addr
 	// forwarding is what iptables does with forwarded packets, by whether they are of IPv6.
-	forwarding map[bool]nft.Forwarding
+	forwarding map[bool]firewall.Forwarding
 	// paths are the routes to peers.
 	paths map[netip.Addr]link.Path
 	// macs are the MAC addresses of peers with an IPv6 address.
@@ -146,7 +147,7 @@ func (k *linuxKernel) drops() (map[string]uint64, error) {
 
 // edgeDrops returns what the rules of DriverBridge have dropped, by reason.
 func (k *linuxKernel) edgeDrops() (map[string]uint64, error) {
-	_, counted, _, err := nft.EdgeOf()
+	_, counted, _, err := bridge.EdgeOf()
 	out := maps.Clone(k.dropped)
 	for reason, n := range counted {
 		out[reason] += n
@@ -157,16 +158,16 @@ func (k *linuxKernel) edgeDrops() (map[string]uint64, error) {
 func (k *linuxKernel) routeTo(to netip.Addr) (link.Way, error) { return k.netlink.WayTo(to) }
 
 // readFirewall reads the host's firewall, and logs once which chains only the host's own tools can open.
-func (k *linuxKernel) readFirewall() (nft.Firewall, error) {
-	firewall, err := nft.FirewallOf()
+func (k *linuxKernel) readFirewall() (firewall.Defaults, error) {
+	found, err := firewall.Read()
 	if err != nil {
-		return firewall, err
+		return found, err
 	}
-	for place := range firewall.Owned {
+	for place := range found.Owned {
 		if _, known := k.owned[place]; !known {
 			k.cfg.Logger.Warn("host firewall drops packets that containers need, and its rules cannot be changed", "chain", place, "remedy", "meshctl doctor")
 		}
 	}
-	k.closed, k.owned = firewall.Closed, firewall.Owned
-	return firewall, nil
+	k.closed, k.owned = found.Closed, found.Owned
+	return found, nil
 }

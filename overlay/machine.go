@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/overlay/hostroute"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/firewall"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -128,18 +129,18 @@ func CanEncrypt() (inKernel bool, err error) {
 func CanFilter() error { return link.InTemporaryNamespace(nft.CanFilter) }
 
 // CanAdmit reports whether the kernel supports Config.Admit.
-func CanAdmit() bool { return nft.CanAdmit() }
+func CanAdmit() bool { return firewall.CanAdmit() }
 
 // ClosedChains lists the packet filter's chains that drop packets to this machine unless a rule accepts them.
-func ClosedChains() ([]string, error) { return nft.Closed() }
+func ClosedChains() ([]string, error) { return firewall.Closed() }
 
 // OwnedChains lists those of the ClosedChains that only the program which created them can change. They
 // also drop what containers and published ports need.
 func OwnedChains() ([]string, error) {
-	f, err := nft.FirewallOf()
-	return nft.Names(f.Owned), err
+	f, err := firewall.Read()
+	return firewall.Names(f.Owned), err
 }
 
 // DenyingChains lists the packet filter's chains in which rules of others reject some packets: those
 // for packets to this machine, and those for forwarded packets.
-func DenyingChains() (input, forwarded []string, err error) { return nft.Denials() }
+func DenyingChains() (input, forwarded []string, err error) { return firewall.Denials() }

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/rule"
 )
 
 // nodeMarks maps the addresses of other nodes to the packet and connection marks that identify them on this node. A mark is also
@@ -49,7 +49,7 @@ func (m nodeMarks) assign(current objects, peers []Peer) nodeMarks {
 	for _, a := range slices.Compact(added) {
 		mark := preferredMark(a)
 		for taken[mark] {
-			mark = nft.MarkPrefix | (mark+1)&markBits
+			mark = rule.MarkPrefix | (mark+1)&markBits
 		}
 		m[a], taken[mark] = mark, true
 	}
@@ -71,7 +71,7 @@ func (m nodeMarks) only(peers []Peer) nodeMarks {
 func currentMarks(current objects) nodeMarks {
 	out, taken := nodeMarks{}, map[uint32]bool{}
 	add := func(a netip.Addr, mark uint32) {
-		if _, known := out[a]; !known && !taken[mark] && mark&^markBits == nft.MarkPrefix {
+		if _, known := out[a]; !known && !taken[mark] && mark&^markBits == rule.MarkPrefix {
 			out[a], taken[mark] = mark, true
 		}
 	}
@@ -98,5 +98,5 @@ func currentMarks(current objects) nodeMarks {
 // preferredMark returns the mark that a node gets unless another node has it. Earlier versions assigned no other marks.
 func preferredMark(node netip.Addr) uint32 {
 	b := shortID(node)
-	return nft.MarkPrefix | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
+	return rule.MarkPrefix | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
 }

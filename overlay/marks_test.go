@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/test/long"
 )
 
@@ -59,7 +59,7 @@ func TestMarksAreUnique(t *testing.T) {
 		m = m.assign(held, s.Peers)
 		for _, a := range here {
 			mark := m[a]
-			if other, taken := had[mark]; taken && other != a || mark&^markBits != nft.MarkPrefix {
+			if other, taken := had[mark]; taken && other != a || mark&^markBits != rule.MarkPrefix {
 				t.Fatalf("seed %d, step %d: %s has mark %x, which %s has", seed, step, a, mark, other)
 			}
 			had[mark] = a
@@ -94,7 +94,7 @@ func TestMaxMarks(t *testing.T) {
 	gone, stays := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
 	m = m.assign(nil, peersOf([]netip.Addr{gone, stays}))
 	for i := range maxMarks - 2 {
-		m[netip.AddrFrom4([4]byte{11, byte(i >> 16), byte(i >> 8), byte(i)})] = nft.MarkPrefix | uint32(0x800000+i)
+		m[netip.AddrFrom4([4]byte{11, byte(i >> 16), byte(i >> 8), byte(i)})] = rule.MarkPrefix | uint32(0x800000+i)
 	}
 	was := m[stays]
 	m = m.assign(nil, peersOf([]netip.Addr{stays, netip.MustParseAddr("12.0.0.2")}))

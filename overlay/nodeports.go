@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/firewall"
 )
 
 // NodePorts says which ports of this node the host's firewall must accept packets for, and from whom. The ports of WireGuard are
@@ -29,25 +29,27 @@ func (o *Overlay) SetNodePorts(p NodePorts) error {
 
 // OpensNodePorts reports whether some process has opened ports for other nodes on this machine.
 func OpensNodePorts() bool {
-	ports, _, _, _ := nft.NodesOf() // there are none after an error
+	ports, _, _, _ := firewall.NodesOf() // there are none after an error
 	return ports != ""
 }
 
 type (
-	nodePortsObject struct{}                  // nft.NodePorts
+	nodePortsObject struct{}                  // firewall.NodePorts
 	openForObject   struct{ addr netip.Addr } // present
 )
 
-func (nodePortsObject) rank() rank                      { return rankNodePorts }
-func (nodePortsObject) put(_ *linuxKernel, v any) error { return nft.PutNodePorts(v.(nft.NodePorts)) }
-func (nodePortsObject) remove(*linuxKernel, any) error  { return nft.DeleteNodePorts() }
+func (nodePortsObject) rank() rank { return rankNodePorts }
+func (nodePortsObject) put(_ *linuxKernel, v any) error {
+	return firewall.PutNodePorts(v.(firewall.NodePorts))
+}
+func (nodePortsObject) remove(*linuxKernel, any) error { return firewall.DeleteNodePorts() }
 func (nodePortsObject) describe() (kind, name string) {
 	return "accept", "ports that the host's firewall opens for other nodes"
 }
 
 func (openForObject) rank() rank                       { return rankOpenFor }
-func (o openForObject) put(*linuxKernel, any) error    { return nft.PutNode(o.addr) }
-func (o openForObject) remove(*linuxKernel, any) error { return nft.DeleteNode(o.addr) }
+func (o openForObject) put(*linuxKernel, any) error    { return firewall.PutNode(o.addr) }
+func (o openForObject) remove(*linuxKernel, any) error { return firewall.DeleteNode(o.addr) }
 func (o openForObject) describe() (kind, name string) {
 	return "accept", "opening of the host's firewall for " + o.addr.String()
 }
@@ -61,14 +63,14 @@ func wantNodePorts(w objects, host hostInfo) {
 	for _, k := range host.keys {
 		ports = append(ports, fmt.Sprintf("%d/udp", k.Port))
 	}
-	w[nodePortsObject{}] = nft.NodePorts(strings.Join(ports, " "))
+	w[nodePortsObject{}] = firewall.NodePorts(strings.Join(ports, " "))
 	for _, a := range host.nodePorts.From {
 		w[openForObject{a.Unmap().WithZone("")}] = present{}
 	}
 }
 
 func readNodePorts(current objects) error {
-	ports, nodes, there, err := nft.NodesOf()
+	ports, nodes, there, err := firewall.NodesOf()
 	if there {
 		current[nodePortsObject{}] = ports
 	}
@@ -79,4 +81,4 @@ func readNodePorts(current objects) error {
 }
 
 // OpenToAll estimates whether the host's firewall lets any sender reach a UDP port by one IP version.
-func OpenToAll(v6 bool, port uint16) (bool, error) { return nft.OpenToAll(v6, port) }
+func OpenToAll(v6 bool, port uint16) (bool, error) { return firewall.OpenToAll(v6, port) }

@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/rule"
 )
 
 // The objects for State.Exits, and the type of their values.
@@ -24,15 +25,15 @@ type (
 	}
 )
 
-// encodedExits is nft.Exits as a comparable value. It is empty if the content of the table is not known.
+// encodedExits is nft.Egress as a comparable value. It is empty if the content of the table is not known.
 type encodedExits string
 
-func encodeExits(e nft.Exits) encodedExits {
+func encodeExits(e nft.Egress) encodedExits {
 	text, _ := json.Marshal(e) // it has only addresses and numbers
 	return encodedExits(text)
 }
 
-func (e encodedExits) decode() (out nft.Exits) {
+func (e encodedExits) decode() (out nft.Egress) {
 	_ = json.Unmarshal([]byte(e), &out) // fails only if e is empty
 	return out
 }
@@ -79,7 +80,7 @@ func (exitTableObject) rank() rank { return rankExitTable }
 func (exitTableObject) put(k *linuxKernel, v any) error {
 	recheck := k.exits == ""
 	k.exits, k.leftovers = "", true
-	err := nft.PutExits(v.(encodedExits).decode(), recheck)
+	err := nft.PutEgress(v.(encodedExits).decode(), recheck)
 	if err == nil {
 		k.exits = v.(encodedExits)
 	}
@@ -88,7 +89,7 @@ func (exitTableObject) put(k *linuxKernel, v any) error {
 
 // remove keeps the subnets, since connections within them must stay as they are.
 func (o exitTableObject) remove(k *linuxKernel, v any) error {
-	return o.put(k, encodeExits(nft.Exits{Subnets: v.(encodedExits).decode().Subnets}))
+	return o.put(k, encodeExits(nft.Egress{Subnets: v.(encodedExits).decode().Subnets}))
 }
 
 func (exitTableObject) describe() (kind, name string) {
@@ -109,7 +110,7 @@ func (k *linuxKernel) readExits(current objects) error {
 			current[exitFilterObject{d.Name, d.Index}] = present{}
 		}
 	}
-	exists, same, err := nft.HasExits(k.exits.decode())
+	exists, same, err := nft.HasEgress(k.exits.decode())
 	switch {
 	case exists && same:
 		current[exitTableObject{}] = k.exits
@@ -130,5 +131,5 @@ func readExitNeighbour(current objects, n link.Neighbour, d link.Device, mac dat
 func hasExit(current objects, container netip.Addr) bool {
 	rules, _ := current[exitTableObject{}].(encodedExits)
 	mark := rules.decode().Local[container]
-	return mark == nft.MarkGateway || current[defaultExitRoute(mark, container.Is6())] != nil
+	return mark == rule.MarkGateway || current[defaultExitRoute(mark, container.Is6())] != nil
 }

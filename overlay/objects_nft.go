@@ -7,31 +7,35 @@ import (
 	"net/netip"
 
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
+	"github.com/meshd/meshd/overlay/nft/firewall"
 )
 
 // Objects that are nftables rules, and the type of their values.
 type (
-	masqueradeObject struct{}                    // nft.Egress
-	untrackedObject  struct{}                    // netip.AddrPort: this node's end of the tunnel
-	senderObject     struct{}                    // nft.Sender
-	acceptObject     struct{ v6 bool }           // nft.Accepting
-	openObject       struct{}                    // nft.Open
-	openingObject    struct{ place nft.Opening } // nft.Passes
-	admitObject      struct{ v6 bool }           // present
-	outputObject     struct{ v6 bool }           // present
+	masqueradeObject struct{}                         // nft.Masquerade
+	untrackedObject  struct{}                         // netip.AddrPort: this node's end of the tunnel
+	senderObject     struct{}                         // nft.Sender
+	acceptObject     struct{ v6 bool }                // firewall.Accepting
+	openObject       struct{}                         // firewall.Open
+	openingObject    struct{ place firewall.Opening } // firewall.Passes
+	admitObject      struct{ v6 bool }                // present
+	outputObject     struct{ v6 bool }                // present
 	// Only DriverBridge has the following.
-	edgeObject    struct{}                    // nft.Edge
-	sourceObject  struct{ source nft.Source } // present: the container may send from this address
-	isolateObject struct{ addr netip.Addr }   // present: the container with this address has no external access
-	arriveObject  struct{}                    // int: index of the tunnel device
-	nodeObject    struct{ addr netip.Addr }   // uint32: the peer's mark
-	upObject      struct{ mark uint32 }       // present: the peer with this mark is up
+	edgeObject    struct{}                       // bridge.Edge
+	sourceObject  struct{ source bridge.Source } // present: the container may send from this address
+	isolateObject struct{ addr netip.Addr }      // present: the container with this address has no external access
+	arriveObject  struct{}                       // int: index of the tunnel device
+	nodeObject    struct{ addr netip.Addr }      // uint32: the peer's mark
+	upObject      struct{ mark uint32 }          // present: the peer with this mark is up
 )
 
-func (masqueradeObject) rank() rank                      { return rankMasquerade }
-func (masqueradeObject) put(_ *linuxKernel, v any) error { return nft.PutEgress(v.(nft.Egress)) }
-func (masqueradeObject) remove(*linuxKernel, any) error  { return nft.Delete() }
-func (masqueradeObject) describe() (kind, name string)   { return "masquerade", "masquerading rules" }
+func (masqueradeObject) rank() rank { return rankMasquerade }
+func (masqueradeObject) put(_ *linuxKernel, v any) error {
+	return nft.PutMasquerade(v.(nft.Masquerade))
+}
+func (masqueradeObject) remove(*linuxKernel, any) error { return nft.DeleteMasquerade() }
+func (masqueradeObject) describe() (kind, name string)  { return "masquerade", "masquerading rules" }
 
 func (untrackedObject) rank() rank                      { return rankUntracked }
 func (untrackedObject) put(_ *linuxKernel, v any) error { return nft.PutTunnel(v.(netip.AddrPort)) }
@@ -47,28 +51,30 @@ func (senderObject) describe() (kind, name string) {
 	return "rules", "rules that set the source address of packets to other nodes"
 }
 
-func (acceptObject) rank() rank                        { return rankAccept }
-func (o acceptObject) put(_ *linuxKernel, v any) error { return nft.PutAccept(o.v6, v.(nft.Accepting)) }
-func (o acceptObject) remove(*linuxKernel, any) error  { return nft.DeleteAccept(o.v6) }
-func (acceptObject) describe() (kind, name string)     { return "accept", "rules in DOCKER-USER" }
+func (acceptObject) rank() rank { return rankAccept }
+func (o acceptObject) put(_ *linuxKernel, v any) error {
+	return firewall.PutAccept(o.v6, v.(firewall.Accepting))
+}
+func (o acceptObject) remove(*linuxKernel, any) error { return firewall.DeleteAccept(o.v6) }
+func (acceptObject) describe() (kind, name string)    { return "accept", "rules in DOCKER-USER" }
 
 func (openObject) rank() rank                      { return rankOpen }
-func (openObject) put(_ *linuxKernel, v any) error { return nft.PutOpen(v.(nft.Open)) }
-func (openObject) remove(*linuxKernel, any) error  { return nft.DeleteOpen() }
+func (openObject) put(_ *linuxKernel, v any) error { return firewall.PutOpen(v.(firewall.Open)) }
+func (openObject) remove(*linuxKernel, any) error  { return firewall.DeleteOpen() }
 func (openObject) describe() (kind, name string)   { return "accept", "marks for the host's firewall" }
 
 func (openingObject) rank() rank { return rankOpening }
 func (o openingObject) put(_ *linuxKernel, v any) error {
-	return nft.PutOpening(o.place, v.(nft.Passes))
+	return firewall.PutOpening(o.place, v.(firewall.Passes))
 }
-func (o openingObject) remove(*linuxKernel, any) error { return nft.DeleteOpening(o.place) }
+func (o openingObject) remove(*linuxKernel, any) error { return firewall.DeleteOpening(o.place) }
 func (o openingObject) describe() (kind, name string) {
 	return "accept", "rules in the host's firewall, " + o.place.String()
 }
 
 func (admitObject) rank() rank                       { return rankAdmit }
-func (o admitObject) put(*linuxKernel, any) error    { return nft.PutAdmit(o.v6) }
-func (o admitObject) remove(*linuxKernel, any) error { return nft.DeleteAdmit(o.v6) }
+func (o admitObject) put(*linuxKernel, any) error    { return firewall.PutAdmit(o.v6) }
+func (o admitObject) remove(*linuxKernel, any) error { return firewall.DeleteAdmit(o.v6) }
 func (admitObject) describe() (kind, name string) {
 	return "admit", "rule for published ports at the end of the input hook"
 }
@@ -84,11 +90,11 @@ func (edgeObject) rank() rank { return rankEdge }
 
 // put adds what the replaced rules have counted to k.dropped.
 func (edgeObject) put(k *linuxKernel, v any) error {
-	_, counted, _, err := nft.EdgeOf()
+	_, counted, _, err := bridge.EdgeOf()
 	if err != nil {
 		return err
 	}
-	if err := nft.PutEdge(v.(nft.Edge)); err != nil {
+	if err := bridge.PutEdge(v.(bridge.Edge)); err != nil {
 		return err
 	}
 	for reason, n := range counted {
@@ -96,41 +102,41 @@ func (edgeObject) put(k *linuxKernel, v any) error {
 	}
 	return nil
 }
-func (edgeObject) remove(*linuxKernel, any) error { return nft.DeleteEdge() }
+func (edgeObject) remove(*linuxKernel, any) error { return bridge.DeleteEdge() }
 func (edgeObject) describe() (kind, name string)  { return "rules", "isolation rules" }
 
 func (sourceObject) rank() rank                       { return rankSource }
-func (o sourceObject) put(*linuxKernel, any) error    { return nft.PutSource(o.source) }
-func (o sourceObject) remove(*linuxKernel, any) error { return nft.DeleteSource(o.source) }
+func (o sourceObject) put(*linuxKernel, any) error    { return bridge.PutSource(o.source) }
+func (o sourceObject) remove(*linuxKernel, any) error { return bridge.DeleteSource(o.source) }
 func (o sourceObject) describe() (kind, name string) {
 	return "interface", fmt.Sprintf("address %s of interface %s", o.source.Addr, o.source.Device)
 }
 
 func (isolateObject) rank() rank                       { return rankIsolated }
-func (o isolateObject) put(*linuxKernel, any) error    { return nft.PutIsolated(o.addr) }
-func (o isolateObject) remove(*linuxKernel, any) error { return nft.DeleteIsolated(o.addr) }
+func (o isolateObject) put(*linuxKernel, any) error    { return bridge.PutIsolated(o.addr) }
+func (o isolateObject) remove(*linuxKernel, any) error { return bridge.DeleteIsolated(o.addr) }
 func (o isolateObject) describe() (kind, name string) {
 	return "rules", "isolation of the container at " + o.addr.String()
 }
 
 func (arriveObject) rank() rank                      { return rankArrive }
-func (arriveObject) put(_ *linuxKernel, v any) error { return nft.PutArrive(v.(int)) }
-func (arriveObject) remove(*linuxKernel, any) error  { return nft.DeleteArrive() }
+func (arriveObject) put(_ *linuxKernel, v any) error { return bridge.PutArrive(v.(int)) }
+func (arriveObject) remove(*linuxKernel, any) error  { return bridge.DeleteArrive() }
 func (arriveObject) describe() (kind, name string) {
 	return "rules", "rule that accepts frames from the tunnel"
 }
 
 func (nodeObject) rank() rank                           { return rankNode }
-func (o nodeObject) put(_ *linuxKernel, v any) error    { return nft.PutEdgePeer(o.edgePeer(v)) }
-func (o nodeObject) remove(_ *linuxKernel, v any) error { return nft.DeleteEdgePeer(o.edgePeer(v)) }
+func (o nodeObject) put(_ *linuxKernel, v any) error    { return bridge.PutEdgePeer(o.edgePeer(v)) }
+func (o nodeObject) remove(_ *linuxKernel, v any) error { return bridge.DeleteEdgePeer(o.edgePeer(v)) }
 func (o nodeObject) describe() (kind, name string)      { return "peer", "peer " + o.addr.String() }
-func (o nodeObject) edgePeer(mark any) nft.EdgePeer {
-	return nft.EdgePeer{Addr: o.addr, MAC: nodeMAC(o.addr), Mark: mark.(uint32)}
+func (o nodeObject) edgePeer(mark any) bridge.EdgePeer {
+	return bridge.EdgePeer{Addr: o.addr, Mark: mark.(uint32)}
 }
 
 func (upObject) rank() rank                       { return rankNode }
-func (o upObject) put(*linuxKernel, any) error    { return nft.PutUp(o.mark) }
-func (o upObject) remove(*linuxKernel, any) error { return nft.DeleteUp(o.mark) }
+func (o upObject) put(*linuxKernel, any) error    { return bridge.PutUp(o.mark) }
+func (o upObject) remove(*linuxKernel, any) error { return bridge.DeleteUp(o.mark) }
 func (o upObject) describe() (kind, name string) {
 	return "peer", fmt.Sprintf("peer with mark %#x", o.mark)
 }
@@ -138,7 +144,7 @@ func (o upObject) describe() (kind, name string) {
 // readRules reads the rules of all drivers, and what the host's firewall drops. Dumping them takes most of the time of a reading, so it does
 // that only if they have changed since the last one.
 func (k *linuxKernel) readRules(current objects) error {
-	generation, unknown := nft.Generation()
+	generation, unknown := firewall.Generation()
 	if unknown == nil && k.rules != nil && k.generation == generation {
 		maps.Copy(current, k.rules)
 		return nil
@@ -156,7 +162,7 @@ func (k *linuxKernel) readRules(current objects) error {
 }
 
 func (k *linuxKernel) readMasquerade(current objects) error {
-	way, err := nft.EgressOf()
+	way, err := nft.MasqueradeOf()
 	if err != nil {
 		return err
 	}
@@ -180,14 +186,14 @@ func (k *linuxKernel) readSender(current objects) error {
 
 func (k *linuxKernel) readAccept(current objects) error {
 	for _, v6 := range []bool{false, true} {
-		a, err := nft.AcceptingOf(v6)
+		a, err := firewall.AcceptingOf(v6)
 		if err != nil {
 			return err
 		}
-		if a != nft.AcceptsNothing {
+		if a != firewall.AcceptsNothing {
 			current[acceptObject{v6}] = a
 		}
-		admits, err := nft.Admits(v6)
+		admits, err := firewall.Admits(v6)
 		if err != nil {
 			return err
 		}
@@ -207,14 +213,14 @@ func (k *linuxKernel) readAccept(current objects) error {
 
 // readOpenings reads our rules in the host's firewall, and remembers which of its chains need some.
 func (k *linuxKernel) readOpenings(current objects) error {
-	firewall, err := k.readFirewall()
+	found, err := k.readFirewall()
 	if err != nil {
 		return err
 	}
-	for place, passes := range firewall.Held {
+	for place, passes := range found.Held {
 		current[openingObject{place}] = passes
 	}
-	open, there, err := nft.OpenOf()
+	open, there, err := firewall.OpenOf()
 	if there {
 		current[openObject{}] = open
 	}
@@ -223,30 +229,30 @@ func (k *linuxKernel) readOpenings(current objects) error {
 
 // readEdge reads the rules of DriverBridge.
 func (k *linuxKernel) readEdge(current objects) error {
-	e, _, there, err := nft.EdgeOf()
+	e, _, there, err := bridge.EdgeOf()
 	if err != nil {
 		return err
 	}
 	if there {
 		current[edgeObject{}] = e
 	}
-	sources, serr := nft.Sources()
+	sources, serr := bridge.Sources()
 	for s := range sources {
 		current[sourceObject{s}] = present{}
 	}
-	isolated, ierr := nft.Isolated()
+	isolated, ierr := bridge.Isolated()
 	for _, a := range isolated {
 		current[isolateObject{a}] = present{}
 	}
-	peers, perr := nft.EdgePeers(func(a netip.Addr) [6]byte { return nodeMAC(a) })
+	peers, perr := bridge.EdgePeers()
 	for p := range peers {
 		current[nodeObject{p.Addr}] = p.Mark
 	}
-	up, uerr := nft.Up()
+	up, uerr := bridge.Up()
 	for _, mark := range up {
 		current[upObject{mark}] = present{}
 	}
-	index, aerr := nft.ArriveOf()
+	index, aerr := bridge.ArriveOf()
 	if index != 0 {
 		current[arriveObject{}] = index
 	}

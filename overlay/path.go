@@ -5,7 +5,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
 )
 
 // Place says where an address is.
@@ -197,7 +197,7 @@ func (p *Path) readBridge(s State, host hostInfo, current objects, vni uint32, t
 		p.Place = PlaceHere
 		p.setPort(host, h.Ifindex)
 		mac, _ := parseMAC(p.Attachment.MAC)
-		_, allowed := current[sourceObject{nft.Source{Device: p.Device, MAC: mac, Addr: to}}]
+		_, allowed := current[sourceObject{bridge.Source{Device: p.Device, MAC: mac, Addr: to}}]
 		_, rules := current[edgeObject{}]
 		p.Guarded = allowed && rules
 		_, p.Isolated = current[isolateObject{to}]

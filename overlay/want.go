@@ -7,6 +7,8 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -47,8 +49,8 @@ func wantEgress(w objects, s State) {
 			out = append(out, n.Subnets...)
 		}
 	}
-	if key := nft.Key(out); key != "" {
-		w[masqueradeObject{}] = nft.Egress{Subnets: key, Resolver: s.resolver()}
+	if key := rule.Key(out); key != "" {
+		w[masqueradeObject{}] = nft.Masquerade{Subnets: key, Resolver: s.resolver()}
 	}
 }
 
@@ -59,7 +61,7 @@ func wantOpen(w objects, s State, host hostInfo) {
 		return
 	}
 	if containers {
-		w[openObject{}] = nft.Open{Resolver: s.resolver(), Published: host.admit}
+		w[openObject{}] = firewall.Open{Resolver: s.resolver(), Published: host.admit}
 	}
 	wantNodePorts(w, host)
 	for place, passes := range host.closed {

@@ -4,7 +4,9 @@ import (
 	"net/netip"
 
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
+	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/nft/rule"
 )
 
 // bridgeDevices returns commonDevices, with a tunnel device that the kernel itself can forward to.
@@ -47,7 +49,7 @@ func wantBridge(s State, host hostInfo) objects {
 }
 
 // edgeRules returns what the isolation rules depend on.
-func edgeRules(s State) nft.Edge {
+func edgeRules(s State) bridge.Edge {
 	var networks, encrypted, mesh, gateways []netip.Prefix
 	for _, n := range s.Networks {
 		if n.encrypted() {
@@ -62,8 +64,8 @@ func edgeRules(s State) nft.Edge {
 	for _, g := range s.gateways() {
 		gateways = append(gateways, netip.PrefixFrom(g.addr, g.addr.BitLen()))
 	}
-	e := nft.Edge{Port: s.VXLANPort, Networks: nft.Key(networks), Sealed: nft.Key(encrypted), Mesh: nft.Key(mesh), Gateways: nft.Key(gateways)}
-	e.Multicast = nft.Key(s.relayedSubnets())
+	e := bridge.Edge{Port: s.VXLANPort, Networks: rule.Key(networks), Sealed: rule.Key(encrypted), Mesh: rule.Key(mesh), Gateways: rule.Key(gateways)}
+	e.Multicast = rule.Key(s.relayedSubnets())
 	if len(gateways) > 0 {
 		e.Resolver = s.resolver()
 	}
@@ -73,8 +75,8 @@ func edgeRules(s State) nft.Edge {
 // wantForwarded accepts containers' packets if iptables drops forwarded packets by default.
 func wantForwarded(w objects, s State, host hostInfo) {
 	for _, v6 := range s.families() {
-		if host.forwardingOf(v6) == nft.ForwardingDocker {
-			w[acceptObject{v6}] = nft.AcceptsForwarded
+		if host.forwardingOf(v6) == firewall.ForwardingDocker {
+			w[acceptObject{v6}] = firewall.AcceptsForwarded
 		}
 	}
 }
@@ -85,12 +87,12 @@ func wantTunnelRoutes(w objects, s State, host hostInfo) {
 	w[tunnelMTUObject{}] = tunnelMTU(s, host)
 	for _, n := range s.Networks {
 		for _, subnet := range n.Subnets {
-			rule := link.Rule{V6: subnet.Addr().Is6(), To: subnet.Masked()}
+			r := link.Rule{V6: subnet.Addr().Is6(), To: subnet.Masked()}
 			if !n.Mesh { // for all other senders these are addresses outside
-				rule.From = rule.To
-				w[ruleObject{link.Rule{V6: rule.V6, Errors: true}}] = present{} // for the refusals of network policy
+				r.From = r.To
+				w[ruleObject{link.Rule{V6: r.V6, Errors: true}}] = present{} // for the refusals of network policy
 			}
-			w[ruleObject{rule}] = present{}
+			w[ruleObject{r}] = present{}
 			switch {
 			case !n.Mesh:
 				w[hopObject{link.HopKey{Table: link.Table, To: subnet.Masked()}}] = link.Hop{}
@@ -174,7 +176,7 @@ func wantBridgePort(w objects, s State, p port) {
 		return // Attach has checked it
 	}
 	for _, a := range p.Addrs {
-		w[sourceObject{nft.Source{Device: link.HostName(p.ID), MAC: mac, Addr: a.Addr()}}] = present{}
+		w[sourceObject{bridge.Source{Device: link.HostName(p.ID), MAC: mac, Addr: a.Addr()}}] = present{}
 		w[neighbourObject{link.Neighbour{Ifindex: p.ifindex, Addr: a.Addr()}}] = mac
 		w[hopTo(a.Addr())] = link.Hop{Ifindex: p.ifindex, Source: s.gatewayFor(p.VNI, a)}
 		if p.isolated {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/firewall"
 )
 
 // wantEBPF returns the objects of DriverEBPF beside commonDevices.
@@ -177,8 +177,8 @@ func wantAccept(w objects, s State, host hostInfo) {
 	for _, n := range s.Networks {
 		for _, subnet := range n.Subnets {
 			v6 := subnet.Addr().Is6()
-			if n.Mesh && host.forwardingOf(v6) == nft.ForwardingDocker {
-				w[acceptObject{v6}] = nft.AcceptsAll
+			if n.Mesh && host.forwardingOf(v6) == firewall.ForwardingDocker {
+				w[acceptObject{v6}] = firewall.AcceptsAll
 			}
 			if n.Mesh && host.admit {
 				w[admitObject{v6}] = present{}

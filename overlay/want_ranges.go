@@ -8,7 +8,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
 )
 
 // rangeObject is a routed range of DriverEBPF. Its value is the datapath.Endpoint of the router.
@@ -63,12 +63,12 @@ func wantEBPFRanges(w objects, n Network, p port, mac datapath.MAC) {
 
 // wantBridgeRanges adds the ranges to the other objects of DriverBridge.
 func wantBridgeRanges(w objects, s State, host hostInfo) {
-	var routed []nft.Range
+	var routed []bridge.Range
 	for n, r := range s.ranges() {
-		var source nft.Source
+		var source bridge.Source
 		if i := slices.IndexFunc(host.ports, func(p port) bool { return p.VNI == n.VNI && p.holds(r) }); i >= 0 {
 			mac, _ := parseMAC(host.ports[i].MAC) // Attach has checked it
-			source = nft.Source{Device: link.HostName(host.ports[i].ID), MAC: mac, Addr: r.Prefix.Addr()}
+			source = bridge.Source{Device: link.HostName(host.ports[i].ID), MAC: mac, Addr: r.Prefix.Addr()}
 		}
 		hop, _ := w[hopTo(r.Via)].(link.Hop)
 		if !n.routed(r) {
@@ -81,12 +81,12 @@ func wantBridgeRanges(w objects, s State, host hostInfo) {
 		w[rangeHop(n.VNI, r.Prefix)] = hop
 		for _, subnet := range n.Subnets {
 			if subnet.Addr().Is6() == r.Prefix.Addr().Is6() {
-				routed = append(routed, nft.Range{VNI: n.VNI, Prefix: r.Prefix, Subnet: subnet.Masked(), Device: source.Device})
+				routed = append(routed, bridge.Range{VNI: n.VNI, Prefix: r.Prefix, Subnet: subnet.Masked(), Device: source.Device})
 			}
 		}
 	}
-	if edge, ok := w[edgeObject{}].(nft.Edge); ok && len(routed) > 0 {
-		edge.Ranges = nft.RangesKey(routed)
+	if edge, ok := w[edgeObject{}].(bridge.Edge); ok && len(routed) > 0 {
+		edge.Ranges = bridge.RangesKey(routed)
 		w[edgeObject{}] = edge
 		maps.Copy(w, hopsForRouted(w, s))
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/nftset"
 )
 
 // stickySet has the UDP marks of VIPs with affinity. IPVS keeps affinity for each service, so a rule gives their datagrams to the
@@ -63,7 +65,7 @@ func addSticky(c *nftables.Conn, chain *nftables.Chain, marks []uint32) error {
 	for i, m := range marks {
 		elements[i].Key = binaryutil.NativeEndian.PutUint32(m)
 	}
-	if err := addSet(c, set, elements); err != nil {
+	if err := nftset.Create(c, set, elements); err != nil {
 		return fmt.Errorf("nftables: VIPs with affinity: %w", err)
 	}
 	c.AddRule(&nftables.Rule{Table: chain.Table, Chain: chain, Exprs: []expr.Any{

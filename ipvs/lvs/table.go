@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"net/netip"
 	"slices"
 	"strings"
@@ -14,6 +13,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/nftset"
 )
 
 // Names in a container's nftables rule set.
@@ -113,15 +114,6 @@ func putTable(marks map[netip.Addr]uint32, sticky ...uint32) error {
 	return nil
 }
 
-// addSet adds the elements in parts, because the length of a netlink attribute has 16 bits.
-func addSet(c *nftables.Conn, set *nftables.Set, elements []nftables.SetElement) error {
-	err := c.AddSet(set, nil)
-	for part := range slices.Chunk(elements, math.MaxUint16/elementSize) {
-		err = errors.Join(err, c.SetAddElements(set, part))
-	}
-	return err
-}
-
 func addTable(c *nftables.Conn, marks map[netip.Addr]uint32, sticky []uint32) error {
 	t := c.AddTable(&nftables.Table{Name: tableName, Family: nftables.TableFamilyINet})
 	chain := func(name string, kind nftables.ChainType, priority *nftables.ChainPriority) *nftables.Chain {
@@ -137,7 +129,7 @@ func addTable(c *nftables.Conn, marks map[netip.Addr]uint32, sticky []uint32) er
 				elements = append(elements, nftables.SetElement{Key: a.AsSlice(), Val: binaryutil.NativeEndian.PutUint32(m)})
 			}
 		}
-		if err := addSet(c, set, elements); err != nil {
+		if err := nftset.Create(c, set, elements); err != nil {
 			return fmt.Errorf("nftables: VIPs' marks: %w", err)
 		}
 		for protocol, bit := range transports() {

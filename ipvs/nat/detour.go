@@ -7,13 +7,15 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+
+	"github.com/meshd/meshd/meshd/base/nftset"
 )
 
 // If this node or one of its containers calls a published port of another node, the task may be here. The connection then returns through
 // the tunnel with an address of this node as its source. The kernel would drop it as forged, and would deliver responses to the node
 // itself. So that address has a stand-in while the kernel looks up the route. No checksum is updated, since the address is restored at once.
 
-// nodeMark is nft.MarkPrefix of the overlay. Packets from the node where a connection entered have such a mark, and so do responses.
+// nodeMark is rule.MarkPrefix of the overlay. Packets from the node where a connection entered have such a mark, and so do responses.
 const nodeMark = 0x6d000000
 
 // detourRules is the number of rules that writeDetour adds.
@@ -35,10 +37,10 @@ func (e entries) writeDetour(c *nftables.Conn, v version, containers *nftables.S
 			shown = append(shown, nftables.SetElement{Key: standIn(a, i), Val: a.AsSlice()})
 		}
 	}
-	if err := putSet(c, hide, hidden); err != nil {
+	if err := nftset.Create(c, hide, hidden); err != nil {
 		return err
 	}
-	if err := putSet(c, show, shown); err != nil {
+	if err := nftset.Create(c, show, shown); err != nil {
 		return err
 	}
 	add := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, by *nftables.Set) {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/base/nftset"
 )
 
 // EntryTable closes all ports of this node's containers on the mesh network to other nodes, except those that published ports forward
@@ -120,10 +121,10 @@ func (e entries) write(c *nftables.Conn, t *nftables.Table, comment []byte) erro
 				ports = append(ports, nftables.SetElement{Key: portKey(p.Addr, p.Protocol, p.Port)})
 			}
 		}
-		if err := putSet(c, containers, addrs); err != nil {
+		if err := nftset.Create(c, containers, addrs); err != nil {
 			return err
 		}
-		if err := putSet(c, targets, ports); err != nil {
+		if err := nftset.Create(c, targets, ports); err != nil {
 			return err
 		}
 		c.AddRule(&nftables.Rule{Table: t, Chain: chain, UserData: comment, Exprs: v.closed(containers, targets)})

@@ -2,7 +2,6 @@ package nat
 
 import (
 	"encoding/binary"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/base/nftset"
 )
 
 // tables are the maps of one IP version. They are constant, so that other programs cannot change them.
@@ -48,28 +48,13 @@ func putTables(c *nftables.Conn, v version, rules []rule) (tables, error) {
 		lookup("backends", slot, backend, true),
 	}
 	ports, vips, backends := t.elements(rules)
-	if err := putSet(c, t.ports, ports); err != nil {
+	if err := nftset.Create(c, t.ports, ports); err != nil {
 		return t, err
 	}
-	if err := putSet(c, t.vips, vips); err != nil {
+	if err := nftset.Create(c, t.vips, vips); err != nil {
 		return t, err
 	}
-	return t, putSet(c, t.backends, backends)
-}
-
-// maxElements is the number of elements in one message, whose length is a 16-bit number.
-const maxElements = 200
-
-func putSet(c *nftables.Conn, s *nftables.Set, elements []nftables.SetElement) error {
-	if err := c.AddSet(s, nil); err != nil {
-		return fmt.Errorf("nftables: map %s: %w", s.Name, err)
-	}
-	for part := range slices.Chunk(elements, maxElements) {
-		if err := c.SetAddElements(s, part); err != nil {
-			return fmt.Errorf("nftables: map %s: %w", s.Name, err)
-		}
-	}
-	return nil
+	return t, nftset.Create(c, t.backends, backends)
 }
 
 // elements returns the elements of the three maps. A port that is published on a specific address has priority over one on all addresses.
@@ -259,7 +244,7 @@ func (v version) hairpin(c *nftables.Conn, rules []rule) ([]expr.Any, error) {
 	if len(elements) == 0 {
 		return nil, nil
 	}
-	if err := putSet(c, set, elements); err != nil {
+	if err := nftset.Create(c, set, elements); err != nil {
 		return nil, err
 	}
 	return append(v.isVersion(),

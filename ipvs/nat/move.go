@@ -109,7 +109,7 @@ func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ip
 // Forget implements ipvs.Mover.
 func (b *Balancer) Forget(list []ipvs.Connection) error { return conntrack.Forget(list) }
 
-// pinned is the bit that the overlay clears in the mark of a connection whose entry node has been down, see nft.DeleteUp.
+// pinned is the bit that the overlay clears in the mark of a connection whose entry node has been down, see bridge.DeleteUp.
 const pinned = 0x01000000
 
 // entered returns the entry for the responses of a connection that has entered at from. A UDP flow follows its client to the next node by itself.

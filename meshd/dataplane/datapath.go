@@ -13,7 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/multicast"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/policyfilter"
 )
 
 // Datapath describes how this node carries packets.
@@ -90,7 +90,7 @@ func (cfg KernelConfig) open(driver overlay.Driver, why string) (Kernel, error) 
 		return Kernel{}, errors.Join(fmt.Errorf("open the load balancer: %w", err), p.Close(), o.Close())
 	}
 	if driver != overlay.DriverBridge && overlay.BridgeInUse() {
-		if err := nft.DeletePolicy(); err != nil {
+		if err := policyfilter.Delete(); err != nil {
 			cfg.Overlay.Logger.Warn("cannot remove the network policy of the former data path", "error", err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/meshd/meshd/ipvs/lvs"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/policyfilter"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/ebpf"
 	"github.com/meshd/meshd/overlay/policy/enforce"
@@ -50,7 +50,7 @@ func (cfg KernelConfig) newPolicy(o *overlay.Overlay, path Datapath, files *poli
 	c.BalancedInside, _, _ = chooseBalancer(cfg.Balancer.Balancer, path, lvs.Supported) // OpenBalancer reports the error
 	supported := ebpf.Supported
 	if path.Driver == overlay.DriverBridge {
-		c.Filter, c.Watch, supported = table.Wrap(nft.NewPolicyFilter(plan.ResolverPort)), nft.WatchPolicy, nft.CanEnforce
+		c.Filter, c.Watch, supported = table.Wrap(policyfilter.New(plan.ResolverPort)), policyfilter.Watch, policyfilter.CanEnforce
 	} else {
 		p.programs = ebpf.New(o)
 		c.Filter = table.Wrap(p.programs)

@@ -9,6 +9,8 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/nft/table"
 	"github.com/meshd/meshd/overlay/wellknown"
 )
 
@@ -41,12 +43,12 @@ func RedirectQueries(ns *os.File, own, resolver netip.Addr, confined bool) error
 //
 //	chain arriving { type filter hook prerouting priority raw; iifname != lo ip daddr 127.0.0.0/8 drop; the same for saddr }
 func TranslateQueries(ns *os.File, own, resolver netip.Addr, confined bool) error {
-	err := change("close loopback addresses", func(c *nftables.Conn) error {
+	err := table.Change("close loopback addresses", func(c *nftables.Conn) error {
 		t := c.AddTable(&nftables.Table{Name: Table + "_loopback", Family: nftables.TableFamilyIPv4})
-		chain := c.AddChain(&nftables.Chain{Name: "arriving", Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: nftables.ChainPriorityRaw})
+		chain := table.AddBase(c, t, "arriving", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, *nftables.ChainPriorityRaw)
 		c.FlushChain(chain)
-		for _, offset := range []uint32{destination4, source4} {
-			c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(fromOutside(), within(netip.PrefixFrom(EngineResolver, 8), offset, 0), discard())})
+		for _, end := range []rule.Addr{rule.Destination, rule.Source} {
+			table.AddRule(c, chain, "", rule.NotFromLoopback(), rule.Within(netip.PrefixFrom(EngineResolver, 8), end), rule.Discard())
 		}
 		return nil
 	}, nftables.WithNetNSFd(int(ns.Fd())))
@@ -58,60 +60,55 @@ func TranslateQueries(ns *os.File, own, resolver netip.Addr, confined bool) erro
 
 func redirectQueries(ns *os.File, own, resolver netip.Addr, confined, setFields bool) error {
 	loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
-	return change("redirect DNS queries", func(c *nftables.Conn) error {
-		t, err := remove(c, resolverTable, nftables.TableFamilyIPv4)
-		if err != nil {
+	return table.Change("redirect DNS queries", func(c *nftables.Conn) error {
+		if err := table.Remove(c, resolverTable, table.IPv4); err != nil {
 			return err
 		}
-		c.AddTable(t)
+		t := c.AddTable(&nftables.Table{Name: resolverTable, Family: table.IPv4})
 		if confined {
-			chain := c.AddChain(&nftables.Chain{Name: "confined", Table: t, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter})
-			c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(has4(destination4, EngineResolver), discard())})
+			chain := table.AddBase(c, t, "confined", nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityFilter)
+			table.AddRule(c, chain, "", has4(rule.Destination, EngineResolver), rule.Discard())
 		}
 		add := func(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority nftables.ChainPriority, address []expr.Any, port uint32, rest ...[]expr.Any) {
-			chain := c.AddChain(&nftables.Chain{Name: name, Table: t, Type: kind, Hooknum: hook, Priority: &priority})
+			chain := table.AddBase(c, t, name, kind, hook, priority)
 			for _, number := range []byte{unix.IPPROTO_UDP, unix.IPPROTO_TCP} {
-				c.AddRule(&nftables.Rule{Table: t, Chain: chain, Exprs: slices.Concat(address, portOf(number, port, wellknown.DNSPort), slices.Concat(rest...))})
+				table.AddRule(c, chain, "", address, rule.PortOf(number, port, wellknown.DNSPort), slices.Concat(rest...))
 			}
 		}
 		add("server", nftables.ChainTypeNAT, nftables.ChainHookOutput, *nftables.ChainPriorityNATDest-10, // before the engine's rules
-			has4(destination4, EngineResolver), destinationPort,
-			compare(expr.CmpOpNeq, netip.PrefixFrom(loopback, 8), expr.PayloadBaseNetworkHeader, source4, 0), translate4(expr.NATTypeDestNAT, resolver))
+			has4(rule.Destination, EngineResolver), rule.DestinationPort,
+			rule.NotWithin(netip.PrefixFrom(loopback, 8), rule.Source), translate4(expr.NATTypeDestNAT, resolver))
 		add("bound", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, *nftables.ChainPriorityNATSource-10, // for sockets with another address
-			has4(destination4, resolver), destinationPort, translated(), translate4(expr.NATTypeSourceNAT, own))
+			has4(rule.Destination, resolver), rule.DestinationPort, rule.Translated(), translate4(expr.NATTypeSourceNAT, own))
 		if !setFields {
 			add("loopback", nftables.ChainTypeNAT, nftables.ChainHookOutput, *nftables.ChainPriorityNATDest-10,
-				has4(destination4, EngineResolver), destinationPort, has4(source4, loopback), translate4(expr.NATTypeDestNAT, resolver))
+				has4(rule.Destination, EngineResolver), rule.DestinationPort, has4(rule.Source, loopback), translate4(expr.NATTypeDestNAT, resolver))
 			return nil
 		}
 		add("source", nftables.ChainTypeFilter, nftables.ChainHookOutput, *nftables.ChainPriorityRaw,
-			has4(destination4, EngineResolver), destinationPort, has4(source4, loopback), setAddr(own, source4, source6))
+			has4(rule.Destination, EngineResolver), rule.DestinationPort, has4(rule.Source, loopback), rule.SetAddr(own, rule.Source))
 		add("answers", nftables.ChainTypeFilter, nftables.ChainHookInput, *nftables.ChainPriorityNATSource+10, // after conntrack has restored the source
-			has4(source4, EngineResolver), sourcePort, has4(destination4, own), setAddr(loopback, destination4, destination6))
+			has4(rule.Source, EngineResolver), rule.SourcePort, has4(rule.Destination, own), rule.SetAddr(loopback, rule.Destination))
 		return nil
 	}, nftables.WithNetNSFd(int(ns.Fd())))
 }
 
 // RestoreQueries undoes RedirectQueries.
 func RestoreQueries(ns *os.File) error {
-	return change("remove the redirect of DNS queries", func(c *nftables.Conn) error {
-		_, err := remove(c, resolverTable, nftables.TableFamilyIPv4)
-		return err
+	return table.Change("remove the redirect of DNS queries", func(c *nftables.Conn) error {
+		return table.Remove(c, resolverTable, nftables.TableFamilyIPv4)
 	}, nftables.WithNetNSFd(int(ns.Fd())))
 }
 
-// has4 matches the address at an offset of the IPv4 header.
-func has4(offset uint32, addr netip.Addr) []expr.Any {
-	return []expr.Any{
-		&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: 4},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: register, Data: addr.AsSlice()},
-	}
+// has4 matches an address of the IPv4 header.
+func has4(field rule.Addr, addr netip.Addr) []expr.Any {
+	return []expr.Any{field.Load(false), &expr.Cmp{Op: expr.CmpOpEq, Register: rule.Register, Data: addr.AsSlice()}}
 }
 
 // translate4: dnat to <addr>, or snat.
 func translate4(kind expr.NATType, addr netip.Addr) []expr.Any {
 	return []expr.Any{
-		&expr.Immediate{Register: register, Data: addr.AsSlice()},
-		&expr.NAT{Type: kind, Family: unix.NFPROTO_IPV4, RegAddrMin: register},
+		&expr.Immediate{Register: rule.Register, Data: addr.AsSlice()},
+		&expr.NAT{Type: kind, Family: unix.NFPROTO_IPV4, RegAddrMin: rule.Register},
 	}
 }

@@ -1,12 +1,12 @@
 package nft
 
 import (
-	"fmt"
-
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
 	"github.com/google/nftables/expr"
-	"github.com/google/nftables/userdata"
+
+	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/nft/table"
 )
 
 // This file sends packets of eBPF programs through the kernel's own output path, as if a process of the node
@@ -31,80 +31,25 @@ const (
 )
 
 // CanOutput reports whether this kernel supports PutOutput. It leaves nothing behind.
-func CanOutput() bool {
-	return change("trial of the output path", func(c *nftables.Conn) error {
-		for _, v6 := range []bool{false, true} {
-			table := c.AddTable(&nftables.Table{Name: OutputTable + "_probe", Family: family(v6)})
-			addOutput(c, table, v6)
-			c.DelTable(table)
-		}
-		return nil
-	}) == nil
-}
+func CanOutput() bool { return table.Try(OutputTable, addOutput, table.IPv4, table.IPv6) == nil }
 
 // PutOutput replaces the table of one IP version.
-func PutOutput(v6 bool) error {
-	return change("table "+OutputTable, func(c *nftables.Conn) error {
-		table, err := remove(c, OutputTable, family(v6))
-		if err != nil {
-			return err
-		}
-		c.AddTable(table)
-		addOutput(c, table, v6)
-		return nil
-	})
-}
+func PutOutput(v6 bool) error { return table.Put(OutputTable, table.Family(v6), addOutput) }
 
 // DeleteOutput removes the table. A missing table is no error.
-func DeleteOutput(v6 bool) error {
-	return change("table "+OutputTable, func(c *nftables.Conn) error {
-		_, err := remove(c, OutputTable, family(v6))
-		return err
-	})
-}
+func DeleteOutput(v6 bool) error { return table.Delete(OutputTable, table.Family(v6)) }
 
 // Outputs reports whether the table is as PutOutput creates it.
 func Outputs(v6 bool) (bool, error) {
-	c, err := nftables.New()
-	if err != nil {
-		return false, fmt.Errorf("nftables: %w", err)
-	}
-	table, err := find(c, OutputTable, family(v6))
-	if err != nil || table == nil {
-		return false, err
-	}
-	for _, name := range []string{outputArrive, outputLeave} {
-		rules, err := c.GetRules(table, &nftables.Chain{Name: name, Table: table})
-		if err != nil || len(rules) != 1 || commentIn(rules[0].UserData) != outputComment {
-			return false, nil // a chain is missing or different
-		}
-	}
-	return true, nil
+	return table.EachHas(OutputTable, table.Family(v6), outputComment, outputArrive, outputLeave)
 }
 
-func addOutput(c *nftables.Conn, table *nftables.Table, v6 bool) {
-	// Before connection tracking, and before all filters for received packets.
-	first := nftables.ChainPriority(*nftables.ChainPriorityRaw - 1)
-	arrive := c.AddChain(&nftables.Chain{
-		Name: outputArrive, Table: table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookPrerouting, Priority: &first,
-	})
-	leave := c.AddChain(&nftables.Chain{
-		Name: outputLeave, Table: table, Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: &first,
-	})
-	comment := userdata.AppendString(nil, userdata.TypeComment, outputComment)
-	onLoopback := append(toOutput(),
-		&expr.Meta{Key: expr.MetaKeyIIF, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(loopback)})
-	c.AddRule(&nftables.Rule{Table: table, Chain: arrive, UserData: comment, Exprs: append(onLoopback, byLoopback(v6)...)})
-	c.AddRule(&nftables.Rule{Table: table, Chain: leave, UserData: comment, Exprs: append(toOutput(),
-		&expr.Immediate{Register: 1, Data: binaryutil.NativeEndian.PutUint32(0)},
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1, SourceRegister: true})})
-}
-
-// toOutput: meta mark <outputMark>.
-func toOutput() []expr.Any {
-	return []expr.Any{
-		&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(outputMark)},
-	}
+func addOutput(c *nftables.Conn, t *nftables.Table) {
+	first := *nftables.ChainPriorityRaw - 1 // before connection tracking, and before all filters for received packets
+	arrive := table.AddBase(c, t, outputArrive, nftables.ChainTypeFilter, nftables.ChainHookPrerouting, first)
+	leave := table.AddBase(c, t, outputLeave, nftables.ChainTypeRoute, nftables.ChainHookOutput, first)
+	marked := rule.Meta(expr.MetaKeyMARK, expr.CmpOpEq, binaryutil.NativeEndian.PutUint32(outputMark))
+	onLoopback := rule.Meta(expr.MetaKeyIIF, expr.CmpOpEq, binaryutil.NativeEndian.PutUint32(rule.Loopback))
+	table.AddRule(c, arrive, outputComment, marked, onLoopback, rule.ByLoopback(t.Family == table.IPv6))
+	table.AddRule(c, leave, outputComment, marked, rule.PutMark(0))
 }

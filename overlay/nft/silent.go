@@ -7,6 +7,9 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+
+	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/nft/table"
 )
 
 // SilentTable keeps addresses out of ARP that the node has only for its open connections.
@@ -20,25 +23,22 @@ func PutSilent(addrs map[netip.Addr]netip.Addr) error {
 		sender, target, size = 14, 24, 4
 	)
 	if len(addrs) == 0 {
-		return change("table "+SilentTable, func(c *nftables.Conn) error {
-			_, err := remove(c, SilentTable, nftables.TableFamilyARP)
-			return err
-		})
+		return table.Delete(SilentTable, nftables.TableFamilyARP)
 	}
 	has := func(offset uint32, a netip.Addr) []expr.Any {
 		return []expr.Any{
-			&expr.Payload{DestRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: size},
-			&expr.Cmp{Op: expr.CmpOpEq, Register: register, Data: a.AsSlice()},
+			&expr.Payload{DestRegister: rule.Register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: size},
+			&expr.Cmp{Op: expr.CmpOpEq, Register: rule.Register, Data: a.AsSlice()},
 		}
 	}
-	t := newWantedTable(&nftables.Table{Name: SilentTable, Family: nftables.TableFamilyARP})
-	in, out := t.addHook("input", nftables.ChainHookRef(hookIn), 0), t.addHook("output", nftables.ChainHookRef(hookOut), 0)
+	t := table.New(&nftables.Table{Name: SilentTable, Family: nftables.TableFamilyARP})
+	in, out := t.AddHook("input", nftables.ChainHookRef(hookIn), 0), t.AddHook("output", nftables.ChainHookRef(hookOut), 0)
 	for _, a := range slices.SortedFunc(maps.Keys(addrs), netip.Addr.Compare) {
-		in.add(has(target, a), discard())
-		out.add(has(sender, a), []expr.Any{
-			&expr.Immediate{Register: register, Data: addrs[a].AsSlice()},
-			&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: sender, Len: size},
+		in.Add(has(target, a), rule.Discard())
+		out.Add(has(sender, a), []expr.Any{
+			&expr.Immediate{Register: rule.Register, Data: addrs[a].AsSlice()},
+			&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: rule.Register, Base: expr.PayloadBaseNetworkHeader, Offset: sender, Len: size},
 		})
 	}
-	return t.apply(nil)
+	return t.Apply(nil)
 }

@@ -8,6 +8,9 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"github.com/google/nftables/userdata"
+
+	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/nft/table"
 )
 
 // SourceTable gives packets to other nodes the address that this node advertises, if their sender cannot choose it. WireGuard has
@@ -34,11 +37,11 @@ const senderFormat = "from %s %d %d %d"
 // checksum of an outer packet whose inner checksum is left to the network card.
 func (s Sender) matches() (out [][]expr.Any) {
 	if s.Addr.Is4() {
-		out = append(out, udpPort(destinationPort, s.Tunnel))
+		out = append(out, rule.UDPPort(rule.DestinationPort, s.Tunnel))
 	}
 	for _, port := range s.WireGuard {
 		if port != 0 {
-			out = append(out, udpPort(sourcePort, port))
+			out = append(out, rule.UDPPort(rule.SourcePort, port))
 		}
 	}
 	return out
@@ -51,14 +54,13 @@ func (s Sender) Empty() bool { return len(s.matches()) == 0 }
 func PutSender(s Sender) error {
 	// The kernel looks up the route again if a chain of this type changes the source.
 	chain := &nftables.Chain{
-		Name: sourceChain, Table: &nftables.Table{Name: SourceTable, Family: family(s.Addr.Is6())},
+		Name: sourceChain, Table: &nftables.Table{Name: SourceTable, Family: table.Family(s.Addr.Is6())},
 		Type: nftables.ChainTypeRoute, Hooknum: nftables.ChainHookOutput, Priority: new(*nftables.ChainPriorityRaw - 1),
 	}
-	err := change("table "+SourceTable, func(c *nftables.Conn) error {
+	err := table.Change("table "+SourceTable, func(c *nftables.Conn) error {
 		c.AddTable(chain.Table)
 		c.AddChain(chain)
-		_, err := remove(c, SourceTable, family(!s.Addr.Is6()))
-		return err
+		return table.Remove(c, SourceTable, table.Family(!s.Addr.Is6()))
 	})
 	if err != nil {
 		return err
@@ -68,34 +70,29 @@ func PutSender(s Sender) error {
 		rules = append(rules, slices.Concat(match, setSource(s.Addr)))
 	}
 	comment := fmt.Sprintf(senderFormat, s.Addr, s.Tunnel, s.WireGuard[0], s.WireGuard[1])
-	return replaceRules(chain, userdata.AppendString(nil, userdata.TypeComment, comment), rules)
+	return table.ReplaceRules(chain, userdata.AppendString(nil, userdata.TypeComment, comment), rules)
 }
 
 // DeleteSender removes the table. A missing table is no error.
-func DeleteSender() error { return replaceTables(SourceTable, func(*nftables.Conn) {}) }
+func DeleteSender() error { return table.Delete(SourceTable, table.IPv4, table.IPv6) }
 
 // SenderOf returns what PutSender was last called with, and whether the table exists. s is zero if the rules differ from what PutSender creates.
 func SenderOf() (s Sender, there bool, err error) {
-	c, err := nftables.New()
-	if err != nil {
-		return s, false, fmt.Errorf("nftables: %w", err)
-	}
-	var rules []*nftables.Rule
+	var rules []string
 	for _, v6 := range []bool{false, true} {
-		t, err := find(c, SourceTable, family(v6))
+		found, err := table.Comments(SourceTable, table.Family(v6), sourceChain)
 		if err != nil {
 			return s, false, err
 		}
-		if t != nil {
-			found, _ := c.GetRules(t, &nftables.Chain{Name: sourceChain, Table: t}) // a missing chain has no rules
-			rules, there = append(rules, found...), true
+		if found != nil {
+			rules, there = append(rules, found[0]...), true
 		}
 	}
 	if len(rules) == 0 {
 		return s, there, nil
 	}
 	var addr string
-	_, _ = fmt.Sscanf(commentIn(rules[0].UserData), senderFormat, &addr, &s.Tunnel, &s.WireGuard[0], &s.WireGuard[1])
+	_, _ = fmt.Sscanf(rules[0], senderFormat, &addr, &s.Tunnel, &s.WireGuard[0], &s.WireGuard[1])
 	if s.Addr, _ = netip.ParseAddr(addr); len(rules) != len(s.matches()) { // also for a rule of another program
 		s = Sender{}
 	}
@@ -104,6 +101,6 @@ func SenderOf() (s Sender, there bool, err error) {
 
 // setSource: ip saddr != <a> ip saddr set <a>; ip6 for IPv6.
 func setSource(a netip.Addr) []expr.Any {
-	other := compare(expr.CmpOpNeq, netip.PrefixFrom(a, a.BitLen()), expr.PayloadBaseNetworkHeader, source4, source6)
-	return append(other, setAddr(a, source4, source6)...)
+	other := rule.NotWithin(netip.PrefixFrom(a, a.BitLen()), rule.Source)
+	return append(other, rule.SetAddr(a, rule.Source)...)
 }

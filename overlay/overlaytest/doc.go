@@ -1,4 +1,4 @@
-// Package overlaytest helps to test encryption. It inspects the packets between nodes, and separates the
+// Package overlaytest helps to test the overlay. It creates namespaces, inspects the packets between nodes, and separates the
 // WireGuard processes of several nodes on one machine.
 //
 // This package is internal to meshd. Other modules should not import it.

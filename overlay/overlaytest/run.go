@@ -3,7 +3,10 @@ package overlaytest
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"runtime"
+	"testing"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,4 +26,26 @@ func OwnRun(dir string) error {
 		return err
 	}
 	return unix.Mount(sockets, "/run/wireguard", "", unix.MS_BIND, "")
+}
+
+// OwnNamespace moves the test's goroutine, and the programs that it starts, to a new network namespace.
+func OwnNamespace(t testing.TB) {
+	if os.Getuid() != 0 {
+		t.Skip("SKIPPED: needs root for network namespaces")
+	}
+	runtime.LockOSThread() // the thread ends with the goroutine
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		t.Fatal(err)
+	}
+	Command(t, "ip", "link", "set", "lo", "up")
+}
+
+// Command runs a program and returns its output. The test fails if the program does.
+func Command(t testing.TB, name string, args ...string) string {
+	t.Helper()
+	out, err := exec.Command(name, args...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s %q: %v\n%s", name, args, err, out)
+	}
+	return string(out)
 }

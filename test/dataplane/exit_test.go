@@ -248,7 +248,7 @@ func (l *exitLab) failsClosed() {
 		l.nft(n.ns, "flush ruleset; table ip filter { chain DOCKER-USER { }; }; table inet host { chain out { type nat hook postrouting priority 100; oifname eth0 masquerade; }; }")
 		l.leaksNothing("the firewall was replaced")
 		l.check(n.cmd.Process.Signal(syscall.SIGCONT))
-		eventually.True(l.t, "the rules are restored", func() bool { return strings.Contains(l.nft(n.ns, "list tables"), nft.ExitTable) })
+		eventually.True(l.t, "the rules are restored", func() bool { return strings.Contains(l.nft(n.ns, "list tables"), nft.EgressTable) })
 		l.through(l.gateway, fixed) // waits for the rest of the repair
 		l.comesFrom(fixed, outside)
 	}

@@ -2,7 +2,7 @@ package dataplane
 
 import (
 	"github.com/meshd/meshd/overlay"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/policyfilter"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/ebpf"
 )
@@ -13,7 +13,7 @@ const policyResolver = 5300
 // openFilter returns the filter of a driver.
 func openFilter(o *overlay.Overlay, driver overlay.Driver) policy.Filter {
 	if driver == overlay.DriverBridge {
-		return nft.NewPolicyFilter(policyResolver)
+		return policyfilter.New(policyResolver)
 	}
 	return ebpf.New(o)
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/policyfilter"
 	"github.com/meshd/meshd/test/labname"
 	"github.com/meshd/meshd/test/probe"
 )
@@ -150,7 +150,7 @@ func (d policyDrill) flushedRules() {
 		d.t.Fatal(r)
 	}
 	d.eventually("the rules are back", func() error {
-		if r := d.on("node2", "nft", "list", "tables"); !strings.Contains(r.out, nft.PolicyTable) {
+		if r := d.on("node2", "nft", "list", "tables"); !strings.Contains(r.out, policyfilter.Table) {
 			return fmt.Errorf("tables: %v", r)
 		}
 		return nil

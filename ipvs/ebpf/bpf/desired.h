@@ -171,7 +171,7 @@ struct node {
 
 /*
  * Priority of packets that pass the host's packet filter, with the index of the device on
- * which they came in; see ask_filter() and overlay/nft/admit.go.
+ * which they came in; see ask_filter() and overlay/nft/firewall/admit.go.
  */
 #define ADMIT 0x4d000000
 #define ADMIT_MASK 0xff000000

@@ -141,7 +141,7 @@ static __always_inline void set_peer6(struct bpf_sock_addr *ctx, const struct so
 
 /*
  * keep_destination marks a connection to a published port that has a backend. Rules of other programs, such as
- * Docker's for the same port, would lead it elsewhere before balance_local sees it; see overlay/nft/admit.go.
+ * Docker's for the same port, would lead it elsewhere before balance_local sees it; see overlay/nft/firewall/admit.go.
  */
 static __always_inline void keep_destination(struct bpf_sock_addr *ctx, const struct mesh_addr *to)
 {

@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/overlay/nft"
+	"github.com/meshd/meshd/overlay/nft/bridge"
 )
 
 // cluster is what the managers have sent last.
@@ -73,7 +73,7 @@ func (c *cluster) entry(self, id string) (ipvs.EntryNode, error) {
 		return ipvs.EntryNode{}, fmt.Errorf("unknown node %.64q", id)
 	}
 	out := ipvs.EntryNode{Addr: c.nodes[i].DataAddr.WithZone("")}
-	peers, err := nft.EdgePeers(func(netip.Addr) (none [6]byte) { return none })
+	peers, err := bridge.EdgePeers()
 	for p := range peers {
 		if p.Addr == out.Addr {
 			out.Mark = p.Mark

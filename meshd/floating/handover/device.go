@@ -55,7 +55,7 @@ type rawSockets map[rawKind]int
 
 type rawKind struct{ family, priority int }
 
-// send sends a packet with nft.CarryRequest or nft.CarryResponse. An error loses it, as on any link.
+// send sends a packet with nft.HandoverRequest or nft.HandoverResponse. An error loses it, as on any link.
 func (s rawSockets) send(packet []byte, to netip.Addr, priority int) {
 	kind, target := rawKind{unix.AF_INET6, priority}, unix.Sockaddr(&unix.SockaddrInet6{Addr: to.As16()})
 	if to.Is4() {

@@ -113,7 +113,7 @@ func Clean(file string) error {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := nft.PutCarry(nil); err != nil {
+	if err := nft.PutHandover(nil); err != nil {
 		return err
 	}
 	return os.Remove(file)
@@ -263,7 +263,7 @@ func (c *Carrier) apply() error {
 	if len(rules) > 0 && text != c.saved {
 		c.saved, fileErr = text, durable.WriteFile(c.cfg.File, []byte(text))
 	}
-	if err := nft.PutCarry(rules); err != nil {
+	if err := nft.PutHandover(rules); err != nil {
 		return fmt.Errorf("relay: %w", err)
 	}
 	if len(rules) == 0 {
@@ -276,12 +276,12 @@ func (c *Carrier) apply() error {
 }
 
 // wanted returns the rules and the content of the file. device is the index of the tunnel.
-func (c *Carrier) wanted(device int) (rules []nft.Carry, file string) {
+func (c *Carrier) wanted(device int) (rules []nft.Handover, file string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, a := range slices.SortedFunc(maps.Keys(c.moves), netip.Addr.Compare) {
 		m := c.moves[a]
-		want := nft.Carry{Addr: a, Quiet: m.Drain != nil || time.Now().Before(m.Quiet), Swapping: m.swapping > 0}
+		want := nft.Handover{Addr: a, Quiet: m.Drain != nil || time.Now().Before(m.Quiet), Swapping: m.swapping > 0}
 		if m.Drain != nil && !m.Drain.Via.IsValid() {
 			want.Responses = tunnelHop(a, device)
 		}

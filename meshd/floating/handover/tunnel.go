@@ -164,9 +164,9 @@ func (t *tunnel) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 		t.carrier.look(to, func(m *move) { request = slices.Contains(m.tunnelHolder(), caller) })
 		t.carrier.look(from, func(m *move) { response = slices.Contains(m.tunnelFormer(), caller) })
 		if request {
-			out.send(packet, to, nft.CarryRequest)
+			out.send(packet, to, nft.HandoverRequest)
 		} else if response {
-			out.send(packet, to, nft.CarryResponse)
+			out.send(packet, to, nft.HandoverResponse)
 		}
 	}
 }

@@ -8,7 +8,7 @@
 #define IFACE_EXIT 0x100    /* on the mesh network, of such a container */
 #define ENDPOINT_EXIT 0x100 /* such a container on another node, whose packets may leave here */
 
-/* The kernel discards packets with this mark, unless nftables replaces it (nft.MarkUnsorted). */
+/* The kernel discards packets with this mark, unless nftables replaces it (rule.MarkUnsorted). */
 #define EXIT_MARK 0x65000000
 
 /* is_exit_mac reports whether a frame with this destination is on its way to or from a gateway (link.ExitMAC). */
