@@ -21,7 +21,6 @@ require (
 	github.com/google/btree v1.1.2
 	github.com/google/go-cmp v0.7.0
 	github.com/google/nftables v0.3.0
-	github.com/google/renameio/v2 v2.0.2
 	github.com/grafana/grafana-foundation-sdk/go v0.0.22
 	github.com/hashicorp/go-msgpack/v2 v2.1.2
 	github.com/hashicorp/memberlist v0.5.3

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // Config configures a Server. The zero value is usable.
@@ -178,10 +180,7 @@ func (s *Server) serveWithRetry(ctx context.Context, addr netip.AddrPort, serve 
 			last = err.Error()
 			s.cfg.Logger.Warn("cannot serve DNS, retrying", "address", addr, "error", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(listenRetryDelay):
-		}
+		tick.Sleep(ctx, listenRetryDelay)
 	}
 }
 

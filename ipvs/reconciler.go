@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // Reconciler keeps a Balancer in the desired state. It retries what failed, repairs what
@@ -260,10 +262,7 @@ func (r *Reconciler) detectOutliers(ctx context.Context) {
 		if err := d.Suspects(ctx, r.eject); err != nil && ctx.Err() == nil {
 			r.config.Logger.Error("outlier detection failed", "err", err, "retry", r.config.Resync)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(r.config.Resync):
-		}
+		tick.Sleep(ctx, r.config.Resync)
 	}
 }
 

@@ -1,6 +1,10 @@
 package lvs
 
-import "time"
+import (
+	"time"
+
+	"github.com/meshd/meshd/meshd/base/tick"
+)
 
 const (
 	// firstPause and lastPause bound the backoff before a failed container is set up again. It doubles with each failure.
@@ -27,7 +31,7 @@ func (f failure) next(err error, now time.Time) failure {
 	if now.Sub(f.until) > resetAfter {
 		f.times = 0
 	}
-	pause := min(firstPause<<min(f.times, 16), lastPause)
+	pause := tick.Backoff{Min: firstPause, Max: lastPause}.Delay(f.times + 1)
 	return failure{err, f.times + 1, now.Add(pause)}
 }
 

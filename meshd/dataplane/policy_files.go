@@ -100,12 +100,7 @@ func (f *policyFile) replace(s policy.State, sync bool) error {
 	if sync {
 		return durable.WriteFile(f.path, data)
 	}
-	temporary := f.path + ".new"
-	defer os.Remove(temporary)
-	if err := os.WriteFile(temporary, data, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(temporary, f.path)
+	return durable.ReplaceUnsynced(f.path, data)
 }
 
 func (f *policyFile) empty(sync bool) error {

@@ -10,10 +10,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/google/renameio/v2"
-
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/dns/ebpf"
+	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/policy/lookups"
@@ -104,7 +103,7 @@ func (r *Resolver) Close() error {
 	}
 	data, err := json.Marshal(r.state)
 	if err == nil {
-		err = renameio.WriteFile(r.path, data, 0o600)
+		err = durable.Replace(r.path, data, 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("save names for the next daemon: %w", err)

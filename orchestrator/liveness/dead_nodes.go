@@ -50,10 +50,8 @@ func (m *Monitor) Run(ctx context.Context) error {
 		}
 		// The pause comes before the work: one after each tick would wake an idle manager once more.
 		if pause := m.cfg.Coalesce - time.Since(last); pause > 0 {
-			select {
-			case <-ctx.Done():
+			if !tick.Sleep(ctx, pause) {
 				return nil
-			case <-time.After(pause):
 			}
 		}
 		select {

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/google/renameio/v2"
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // store persists the data that the engine sends only once, in a file that is replaced as a whole. It holds
@@ -41,7 +41,7 @@ func openStore(dir string) (*store, error) {
 		return nil, err
 	}
 	path := filepath.Join(dir, "engine-networks.json")
-	s := &store{write: func(text []byte) error { return renameio.WriteFile(path, text, 0o600) }}
+	s := &store{write: func(text []byte) error { return durable.Replace(path, text, 0o600) }}
 	b, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(b, &s.saved)

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/proc"
 )
 
 // answerTime is how long a relay may take to start or to answer. It usually takes milliseconds.
@@ -34,27 +34,16 @@ func adopt(path string, ended func()) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	peer, err := peerOf(conn)
+	peer, err := proc.Peer(conn)
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	p := connect(peer, conn, ended)
+	relay, _ := os.FindProcess(int(peer.Pid)) // it never fails on Unix
+	p := connect(relay, conn, ended)
 	own, _ := os.Stat("/proc/self/exe")
 	its, _ := os.Stat(fmt.Sprintf("/proc/%d/exe", peer.Pid))
 	p.outdated = !os.SameFile(own, its)
 	return p, nil
-}
-
-func peerOf(conn *net.UnixConn) (*os.Process, error) {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	var peer *unix.Ucred
-	if failed := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); failed != nil || err != nil {
-		return nil, errors.Join(failed, err)
-	}
-	return os.FindProcess(int(peer.Pid))
 }
 
 // start starts a relay that listens at a path, and returns when it answers.
@@ -67,12 +56,11 @@ func start(path string, ended func()) (*process, error) {
 	if err != nil {
 		return nil, errors.Join(err, listener.Close())
 	}
-	cmd := exec.Command("/proc/self/exe", Command)
-	cmd.Args[0], cmd.Dir, cmd.ExtraFiles, cmd.SysProcAttr = os.Args[0], "/", []*os.File{listener}, &syscall.SysProcAttr{Setsid: true}
-	if err := errors.Join(cmd.Start(), listener.Close()); err != nil {
+	cmd := proc.Self(os.Args[0], Command)
+	cmd.ExtraFiles = []*os.File{listener}
+	if err := errors.Join(proc.Start(cmd), listener.Close()); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	go func() { _ = cmd.Wait() }() // reaps the relay if it ends before this process
 	p := connect(cmd.Process, conn, ended)
 	_, err = p.call(nil)
 	return p, err

@@ -8,11 +8,9 @@ import (
 	"log"
 	"net"
 	"os"
-	"os/exec"
 	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -20,6 +18,8 @@ import (
 	"golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/ipc"
 	"golang.zx2c4.com/wireguard/tun"
+
+	"github.com/meshd/meshd/meshd/base/proc"
 )
 
 // A TUN device and its sessions end with the process that opened it. So wireguard-go has a process of its own,
@@ -51,10 +51,7 @@ func Start(name string, mtu int) error {
 	if err := os.Remove(socketPath(name)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	cmd := exec.Command("/proc/self/exe", HelperCommand, name, strconv.Itoa(mtu))
-	cmd.Args[0] = os.Args[0]
-	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd := proc.Self(os.Args[0], HelperCommand, name, strconv.Itoa(mtu))
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err

@@ -11,8 +11,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/renameio/v2"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // PublicKey is what a node announces to its peers about one of its keys.
@@ -136,7 +137,7 @@ func (r *Keyring) save() error {
 	data, err := json.MarshalIndent(r.keys, "", "  ")
 	if err == nil && r.path != "" {
 		if err = os.MkdirAll(filepath.Dir(r.path), 0o700); err == nil {
-			err = renameio.WriteFile(r.path, data, 0o600, renameio.WithTempDir(filepath.Dir(r.path)))
+			err = durable.WriteFile(r.path, data)
 		}
 	}
 	if err != nil {

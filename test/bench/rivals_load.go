@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // requests measures the rates of requests on each path to the server, and of DNS queries, with eight clients in parallel.
@@ -52,10 +53,8 @@ func idle(ctx context.Context, rivals []*rival, t *table) error {
 	if err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
+	if !tick.Sleep(ctx, idleTime) {
 		return ctx.Err()
-	case <-time.After(idleTime):
 	}
 	after, err := useOf(rivals)
 	if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -78,7 +79,7 @@ func runAgents(ctx context.Context, args []string) error {
 			turns <- struct{}{}
 			err := n.join(life, filepath.Join(*dir, n.name), *token)
 			for try := 1; err != nil && try < joinTries && life.Err() == nil; try++ {
-				pause(life, again)
+				tick.Sleep(life, again)
 				err = n.join(life, filepath.Join(*dir, n.name), *token)
 			}
 			<-turns

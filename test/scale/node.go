@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -112,7 +113,7 @@ func (n *node) run(ctx context.Context) error {
 			failures = 0
 		}
 		failures++
-		pause(ctx, agent.DefaultBackoff().Delay(failures))
+		tick.Sleep(ctx, agent.DefaultBackoff().Delay(failures))
 		manager += 1 + rand.N(max(len(n.addrs)-1, 1)) // any other one, as agents choose
 	}
 	n.mu.Lock()
@@ -278,7 +279,7 @@ func (n *node) flush(ctx context.Context, addr string) error {
 			maps.Copy(batch, n.pending)
 			n.pending = batch
 			n.mu.Unlock()
-			pause(ctx, again)
+			tick.Sleep(ctx, again)
 			poke(n.reports)
 		}
 	}
@@ -320,12 +321,5 @@ func poke(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // process is a child process of the coordinator that reports its state as a value of type S.
@@ -127,7 +129,7 @@ func (p *process[S]) collect(ctx context.Context) (usage, error) {
 	if _, err := fmt.Fprintln(p.in, commandCollect); err != nil {
 		return usage{}, err
 	}
-	pause(ctx, collectTime)
+	tick.Sleep(ctx, collectTime)
 	const resetPeak = "5" // proc(5), clear_refs
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.cmd.Process.Pid), []byte(resetPeak), 0); err != nil {
 		return usage{}, err

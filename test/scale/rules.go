@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
@@ -75,7 +76,7 @@ func (s *scenario) changeRules(ctx context.Context) (string, error) {
 	}
 	var most, last []time.Duration
 	for i := range s.trials + 1 {
-		pause(ctx, time.Duration(s.nodes)*spreadPerNode)
+		tick.Sleep(ctx, time.Duration(s.nodes)*spreadPerNode)
 		began, got, err := s.changeRule(ctx, fmt.Sprintf("%06d", i))
 		if err != nil {
 			return "", err

@@ -9,6 +9,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // createAtOnce is how many services are created at the same time.
@@ -73,7 +75,7 @@ func patiently(ctx context.Context, do func() error) error {
 		if !errdefs.IsUnavailable(err) || ctx.Err() != nil {
 			return err
 		}
-		pause(ctx, again)
+		tick.Sleep(ctx, again)
 	}
 }
 
@@ -131,6 +133,6 @@ func (s *scenario) update(ctx context.Context) (string, error) {
 		default:
 			return "", fmt.Errorf("the update is %s: %s", u.State, u.Message)
 		}
-		pause(ctx, again)
+		tick.Sleep(ctx, again)
 	}
 }

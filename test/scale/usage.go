@@ -9,6 +9,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // memory returns the memory of the manager that uses most.
@@ -34,7 +36,7 @@ func (s *scenario) idle(ctx context.Context) (string, error) {
 		}
 	}
 	began := time.Now()
-	pause(ctx, s.rest)
+	tick.Sleep(ctx, s.rest)
 	took := time.Since(began)
 	each := make([]float64, len(s.managers))
 	for i, m := range s.managers {

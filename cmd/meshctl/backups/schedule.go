@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // ScheduleOptions contains the flags for regular backups.
@@ -111,10 +112,8 @@ func awaitFirstBackup(ctx context.Context, mesh meshapi.Client, id string) (back
 		default:
 			answered = time.Now()
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, 200*time.Millisecond) {
 			return backup.Schedule{}, ctx.Err()
-		case <-time.After(200 * time.Millisecond):
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/connect"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -197,10 +198,8 @@ func followRows(ctx context.Context, w io.Writer, o FlowsOptions, table string, 
 		if !o.Follow {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, followEvery) {
 			return nil
-		case <-time.After(followEvery):
 		}
 	}
 }

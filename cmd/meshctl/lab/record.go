@@ -12,8 +12,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/google/renameio/v2"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // ErrNotExist is returned if there is no lab with that name.
@@ -116,7 +117,7 @@ func writeRecord(r record) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o711); err != nil {
 		return err
 	}
-	return renameio.WriteFile(path, append(raw, '\n'), 0o644)
+	return durable.Replace(path, append(raw, '\n'), 0o644)
 }
 
 // updateNode changes the record of one node while holding the global lock.

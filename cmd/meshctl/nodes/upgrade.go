@@ -18,6 +18,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 )
@@ -208,10 +209,8 @@ func retry(ctx context.Context, timeout time.Duration, try func(context.Context)
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, 500*time.Millisecond) {
 			return err
-		case <-time.After(500 * time.Millisecond):
 		}
 	}
 }

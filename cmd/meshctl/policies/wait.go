@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -145,10 +146,8 @@ func (w Waiter) follow(ctx context.Context, query url.Values, done func(report.P
 		if err == nil && done(p) || err != nil && !temporary(err) || !time.Now().Before(deadline) {
 			return last, err
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, min(max(poll, 2*time.Since(began)), time.Until(deadline))) { // a large cluster must not keep the manager busy
 			return last, err
-		case <-time.After(min(max(poll, 2*time.Since(began)), time.Until(deadline))): // a large cluster must not keep the manager busy
 		}
 	}
 }

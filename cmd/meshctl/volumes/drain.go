@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -97,10 +98,7 @@ func awaitDrain(ctx context.Context, dockerCLI command.Cli, id string, timeout t
 				fmt.Fprintln(dockerCLI.Err(), terminal.Printable(r.Kind+" "+r.Name+": "+r.Reason))
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pollPause):
-		}
+		tick.Sleep(ctx, pollPause)
 	}
 }
 

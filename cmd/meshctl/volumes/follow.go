@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -68,10 +69,8 @@ func poll(ctx context.Context, api meshapi.Client, path string, query url.Values
 		if err == nil || errdefs.IsNotFound(err) || time.Since(began) > managerPatience {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, pollPause) {
 			return ctx.Err()
-		case <-time.After(pollPause):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -25,10 +26,8 @@ func Check(ctx context.Context, dockerCLI command.Cli, name string) error {
 		return err
 	}
 	for answered := time.Now(); len(c.paths) > 0; {
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
-		case <-time.After(500 * time.Millisecond):
 		}
 		var t report.BackupTarget
 		if err := mesh.Get(ctx, report.BackupTargetPath, nil, &t); err == nil {

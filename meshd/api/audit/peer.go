@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 
-	"golang.org/x/sys/unix"
+	"github.com/meshd/meshd/meshd/base/proc"
 )
 
 // Peer is the client of a request: a process on this machine, the holder of a client certificate,
@@ -24,19 +24,15 @@ type Peer struct {
 type peerKey struct{}
 
 // WithPeer returns a context with the client at the other end of c. For a unix socket, this is the user and
-// the process that opened the connection (SO_PEERCRED, unix(7)).
+// the process that opened the connection.
 func WithPeer(ctx context.Context, c net.Conn) context.Context {
 	sc, ok := c.(*net.UnixConn)
 	if !ok {
 		return context.WithValue(ctx, peerKey{}, Peer{Addr: c.RemoteAddr().String()})
 	}
 	var p Peer
-	if raw, err := sc.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // if this fails, the process stays unknown
-			if cred, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED); err == nil {
-				p.UID, p.PID = &cred.Uid, cred.Pid
-			}
-		})
+	if cred, err := proc.Peer(sc); err == nil { // otherwise the process stays unknown
+		p.UID, p.PID = &cred.Uid, cred.Pid
 	}
 	return context.WithValue(ctx, peerKey{}, p)
 }

@@ -1,10 +1,12 @@
-// Package durable writes files that survive a loss of power: the file system may forget a new name until its directory is synced.
+// Package durable replaces files atomically, so that readers see either the old or the new content. After a loss of power, WriteFile
+// leaves the new content, Replace one of the two, and ReplaceUnsynced possibly neither.
 //
 // This package is internal to meshd. Other modules should not import it.
 package durable
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"io"
 	"os"
@@ -12,8 +14,7 @@ import (
 	"runtime"
 )
 
-// WriteFile replaces a file that only its owner can read. After a crash, either the old or the new content is complete. The temporary
-// file is in the same directory and not in /tmp, because it may contain keys.
+// WriteFile replaces a file that only its owner can read, and syncs the file and its directory.
 func WriteFile(path string, data []byte) error {
 	return Write(path, func(w io.Writer) error {
 		_, err := w.Write(data)
@@ -23,19 +24,49 @@ func WriteFile(path string, data []byte) error {
 
 // Write is like WriteFile, but gets the content from a function. If that fails, the old file stays.
 func Write(path string, write func(io.Writer) error) error {
-	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, "."+filepath.Base(path))
+	if err := replace(path, 0o600, func(f *os.File) error { return write(f) }); err != nil {
+		return err
+	}
+	return SyncDir(filepath.Dir(path))
+}
+
+// Replace replaces a file and syncs it, but not its directory. An existing file keeps its mode.
+func Replace(path string, data []byte, mode os.FileMode) error {
+	return replace(path, mode, func(f *os.File) (err error) {
+		if old, missing := os.Lstat(path); missing == nil && old.Mode().IsRegular() {
+			err = f.Chmod(old.Mode().Perm())
+		}
+		if err == nil {
+			_, err = f.Write(data)
+		}
+		return err
+	})
+}
+
+// ReplaceUnsynced replaces a file that only its owner can read, without waiting for the disk. Calls for one path must not overlap.
+func ReplaceUnsynced(path string, data []byte) error {
+	temporary := path + ".new"
+	return commit(temporary, path, os.WriteFile(temporary, data, 0o600))
+}
+
+// replace has its temporary file in the same directory and not in /tmp, because it may contain keys.
+func replace(path string, mode os.FileMode, write func(*os.File) error) error {
+	f, err := os.OpenFile(filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+rand.Text()[:10]), os.O_RDWR|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
-	if err = cmp.Or(write(f), f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
+	return commit(f.Name(), path, cmp.Or(write(f), f.Sync(), f.Close()))
+}
+
+// commit renames a temporary file to path. If err is set or that fails, it removes the file.
+func commit(temporary, path string, err error) error {
+	if err == nil {
+		err = os.Rename(temporary, path)
 	}
 	if err != nil {
-		os.Remove(f.Name())
-		return err
+		os.Remove(temporary)
 	}
-	return SyncDir(dir)
+	return err
 }
 
 // SyncDir makes new, renamed and removed names in a directory durable.

@@ -12,6 +12,12 @@ func TestWriteFileReplacesWithoutLeftovers(t *testing.T) {
 	if err := os.WriteFile(path, []byte("a longer old content"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	if err := Replace(path, []byte("another long content"), 0o400); err != nil {
+		t.Fatal(err)
+	}
+	if info, _ := os.Stat(path); info.Mode()&0o200 == 0 {
+		t.Errorf("mode %v after Replace, want that of the old file", info.Mode())
+	}
 	if err := WriteFile(path, []byte("new")); err != nil {
 		t.Fatal(err)
 	}

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
 	"github.com/meshd/meshd/meshd/host/machine"
@@ -223,10 +224,7 @@ func (e *Examiner) awaitPort(ctx context.Context, task string) bool {
 		if ctx.Err() != nil {
 			return false
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(often):
-		}
+		tick.Sleep(ctx, often)
 	}
 	return true
 }

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/renameio/v2"
-
 	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/doctor"
@@ -246,5 +244,5 @@ func replace(path, content string, mode os.FileMode) error {
 		path = target
 	}
 	dir := filepath.Dir(path)
-	return cmp.Or(renameio.WriteFile(path, []byte(content), mode, renameio.WithExistingPermissions(), renameio.WithTempDir(dir)), durable.SyncDir(dir))
+	return cmp.Or(durable.Replace(path, []byte(content), mode), durable.SyncDir(dir))
 }

@@ -8,14 +8,13 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"os/signal"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/meshd/base/fdpass"
+	"github.com/meshd/meshd/meshd/base/proc"
 )
 
 // The keeper is this program in a second process with its own session. It listens on a second socket next to the API's, and passes the
@@ -78,20 +77,7 @@ func keep(c Config) (net.Listener, error) {
 }
 
 // heldBySystemd reports whether process 1 listens at path. Its file must not be replaced, since systemd would not notice.
-func heldBySystemd(path string) bool {
-	conn, err := net.DialUnix("unix", nil, unixAddr(path))
-	if err != nil {
-		return false
-	}
-	defer conn.Close()
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var peer *unix.Ucred // the process that called listen
-	cerr := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	return errors.Join(cerr, err) == nil && peer.Pid == 1 && os.Getpid() != 1
-}
+func heldBySystemd(path string) bool { return proc.Listener(path) == 1 && os.Getpid() != 1 }
 
 // start starts the keeper for a socket.
 func start(path string, l *net.UnixListener) error {
@@ -101,10 +87,7 @@ func start(path string, l *net.UnixListener) error {
 	}
 	control.SetUnlinkOnClose(false)
 	defer control.Close()
-	cmd := exec.Command("/proc/self/exe", KeeperCommand, path)
-	cmd.Args[0] = os.Args[0]
-	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd := proc.Self(os.Args[0], KeeperCommand, path)
 	for _, l := range []*net.UnixListener{l, control} {
 		f, err := copyOf(l)
 		if err != nil {
@@ -113,10 +96,9 @@ func start(path string, l *net.UnixListener) error {
 		defer f.Close()
 		cmd.ExtraFiles = append(cmd.ExtraFiles, f)
 	}
-	if err := cmd.Start(); err != nil {
+	if err := proc.Start(cmd); err != nil {
 		return errors.Join(fmt.Errorf("start the keeper of the API's socket: %w", err), os.Remove(keeperSocket(path)))
 	}
-	go func() { _ = cmd.Wait() }() // reaps the process if it ends first
 	return nil
 }
 

@@ -16,15 +16,14 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/meshd/base/proc"
 	"github.com/meshd/meshd/meshd/web"
 )
 
@@ -208,9 +207,8 @@ func (p *Proxy) run() error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.Command(p.cfg.Program, append([]string{"--socket", p.socket()}, p.cfg.Args...)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = "/", log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd := proc.Detached(p.cfg.Program, append([]string{"--socket", p.socket()}, p.cfg.Args...)...)
+	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the HTTP proxy: %w", err)
 	}

@@ -14,13 +14,14 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"time"
 
-	"github.com/google/renameio/v2"
 	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/meshd/base/proc"
 )
 
 // Command is the first argument with which meshd starts itself as the guard. The program must then call Serve.
@@ -119,7 +120,7 @@ func (g *Guard) write(leases []Lease) error {
 	if err := os.MkdirAll(g.dir, 0o700); err != nil {
 		return err
 	}
-	return renameio.WriteFile(filepath.Join(g.dir, leasesFile), data, 0o600, renameio.WithTempDir(g.dir))
+	return durable.Replace(filepath.Join(g.dir, leasesFile), data, 0o600)
 }
 
 // start starts a guard process unless one holds the lock. The new process inherits the lock.
@@ -135,14 +136,9 @@ func (g *Guard) start() error {
 	case err != nil:
 		return err
 	}
-	cmd := exec.Command("/proc/self/exe", Command)
-	cmd.Args[0], cmd.Dir, cmd.ExtraFiles = processName, g.dir, []*os.File{lock}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	go func() { _ = cmd.Wait() }() // reaps the process if it ends first
-	return nil
+	cmd := proc.Self(processName, Command)
+	cmd.Dir, cmd.ExtraFiles = g.dir, []*os.File{lock}
+	return proc.Start(cmd)
 }
 
 // Kill kills the processes that a container still has.

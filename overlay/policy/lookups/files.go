@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // Each task has a file. It is not synced, since a power cut also ends the containers.
@@ -89,11 +91,7 @@ func (t *Table) save(k *task) error {
 	if err := os.MkdirAll(t.cfg.Dir, 0o700); err != nil {
 		return err
 	}
-	temporary := filepath.Join(t.cfg.Dir, "new")
-	if err := os.WriteFile(temporary, data, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(temporary, t.path(k))
+	return durable.ReplaceUnsynced(t.path(k), data)
 }
 
 func (t *Table) removeFile(k *task) {

@@ -202,14 +202,14 @@ func TestRestart(t *testing.T) {
 
 func TestLookupsWorkWithoutADisk(t *testing.T) {
 	n := newNode(t)
-	obstacle := filepath.Join(n.cfg.Dir, "new")
-	n.must(os.Mkdir(obstacle, 0o700))
+	obstacle := filepath.Join(n.cfg.Dir, "task.json.new")
+	n.must(os.MkdirAll(obstacle+"/full", 0o700))
 	n.allow("a.test:443")
 	n.must(n.resolve("a.test", "192.0.2.1"))
 	if n.Save() == nil {
 		t.Error("Save reports success")
 	}
-	n.must(os.Remove(obstacle))
+	n.must(os.RemoveAll(obstacle))
 	n.allow("a.test:443")
 	n = openNode(t, n.cfg.Dir)
 	n.allow("a.test:443")

@@ -19,8 +19,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/renameio/v2"
-
+	"github.com/meshd/meshd/meshd/base/durable"
 	"github.com/meshd/meshd/test/arch"
 )
 
@@ -127,7 +126,7 @@ func released(t *testing.T, revision string) (out facts) {
 	// The source has a fixed path, because Go's build cache depends on it.
 	run(t, root, "bash", "-eo", "pipefail", "-c", `[ -d "$0" ] || { mkdir -p "$0.$$"; git archive "$1" | tar -xC "$0.$$"; mv -T "$0.$$" "$0"; }`, dir+"/source", commit)
 	out = extract(t, filepath.Join(root, dir, "source"))
-	check(renameio.WriteFile(cache, must(json.MarshalIndent(out, "", "")), 0o644))
+	check(durable.Replace(cache, must(json.MarshalIndent(out, "", "")), 0o644))
 	return out
 }
 

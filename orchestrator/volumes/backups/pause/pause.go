@@ -11,12 +11,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/meshd/meshd/meshd/base/proc"
 )
 
 // Command is the first argument with which meshd starts itself to pause containers. The program must then call Serve.
@@ -62,8 +62,8 @@ func (p *Pauser) While(ctx context.Context, containers []string, limit time.Dura
 
 func (p *Pauser) run(ctx context.Context, args []string, f func(context.Context) error) error {
 	var complaint strings.Builder
-	cmd := exec.Command("/proc/self/exe", args...)
-	cmd.Args[0], cmd.Stderr, cmd.SysProcAttr = processName, &complaint, &syscall.SysProcAttr{Setsid: true}
+	cmd := proc.Self(processName, args...)
+	cmd.Dir, cmd.Stderr = "", &complaint // the paths in args may be relative
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return err
