@@ -34,7 +34,8 @@ func StuckTask(v *store.View, t *store.Task, now time.Time) (f Finding, stuck bo
 	reason, limit := tasklife.Problem(t.Status), maxExplained
 	advice := "it starts by itself when that is resolved; on the node, journalctl -u meshd -u docker has the details"
 	switch {
-	case strings.HasPrefix(t.Status.Err, tasklife.Pulling), strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume), reason == "" && t.AheadOf != "":
+	case strings.HasPrefix(t.Status.Err, tasklife.Pulling), strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume),
+		reason == "" && tasklife.In(t, tasklife.AheadOfData):
 		return f, false // a pull that stalls fails, and operations have their own findings
 	case tasklife.AwaitsStop(t.Status):
 		limit = longestGrace(v, t) + maxStopping

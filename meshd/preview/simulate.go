@@ -126,7 +126,7 @@ func (n nodes) Round(ctx context.Context) (time.Time, error) {
 func advance(s *store.Service, t store.Task) *store.Task {
 	state := t.DesiredState
 	switch {
-	case !tasklife.Placed(&t), tasklife.Ended(&t), t.Stranded:
+	case !tasklife.Placed(&t), tasklife.Ended(&t), tasklife.In(&t, tasklife.Stranded|tasklife.GivenUp):
 		return nil
 	case t.Reloading():
 		t.Reload = new(*t.Reload)

@@ -164,7 +164,7 @@ func (c *cluster) agents(failures bool) {
 			}
 			next := *t
 			switch {
-			case !tasklife.Wanted(t) && !tasklife.Stranded(t):
+			case !tasklife.Wanted(t) && !tasklife.In(t, tasklife.Stranded):
 				next.Status.State = swarm.TaskStateShutdown
 			case failures && c.rng.IntN(20) == 0:
 				next.Status.State = swarm.TaskStateFailed

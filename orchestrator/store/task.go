@@ -30,25 +30,20 @@ type Task struct {
 	// limits the attempts, and are reset when SpecVersion changes.
 	Restarts    uint64      `json:",omitempty"`
 	RestartedAt []time.Time `json:",omitempty"`
-	// MovesTo is a node with fewer tasks that has room for this one. The task will be replaced,
-	// and its replacement runs there if that is still possible.
-	MovesTo string `json:",omitempty"`
-	// Stranded is set while the task's node is down and no successor has started. The task continues if the node returns. Returned is when
-	// the leader noticed that, or zero.
-	Stranded bool      `json:",omitempty"`
-	Returned time.Time `json:",omitzero"`
-	// Standby is set if the task only shows whether another can be replaced. It gets no addresses and never starts. PreparedOn is the
-	// node of the standby task that came before this one.
-	Standby    bool   `json:",omitempty"`
-	PreparedOn string `json:",omitempty"`
-	// Replaces is the ID of the task that ran in the slot when this one was created. InPlace lets this one have its ports and resources.
-	Replaces string `json:",omitempty"`
-	InPlace  bool   `json:",omitempty"`
-	// AheadOf is the ID of the operation that brings the task's volumes to its node. It is cleared when the task is told to start.
-	AheadOf string `json:",omitempty"`
-	// HeldBy is the ID of the operation on volumes for which the task was stopped. Its successor has its node in Resumes.
-	HeldBy  string `json:",omitempty"`
-	Resumes string `json:",omitempty"`
+
+	// The fields from here to Resumes record how one task replaces another. tasklife.Phase says what they mean together.
+
+	MovesTo    string    `json:",omitempty"` // an emptier node that has room for the task
+	Stranded   bool      `json:",omitempty"` // its node went down after it had started
+	Returned   time.Time `json:",omitzero"`  // when the leader noticed that this node is back
+	Standby    bool      `json:",omitempty"` // it only tests whether a successor could run
+	PreparedOn string    `json:",omitempty"` // the node of the standby that came before it
+	Replaces   string    `json:",omitempty"` // the task that ran in the slot when this one was created
+	InPlace    bool      `json:",omitempty"` // it may have the ports and resources of that task
+	AheadOf    string    `json:",omitempty"` // the operation that brings its volumes, until it is told to start
+	HeldBy     string    `json:",omitempty"` // the operation on volumes for which it was stopped
+	Resumes    string    `json:",omitempty"` // the node on which it continues the work of a task that was held
+
 	// OneOff is set if the task runs a one-off command.
 	OneOff *OneOff `json:",omitempty"`
 	// Reload is the last reload of the task, or nil.

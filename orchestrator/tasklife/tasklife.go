@@ -1,4 +1,4 @@
-// Package tasklife defines the order of the states of a task. A task only moves forward.
+// Package tasklife defines the order of the states of a task. A task only moves forward. Phase says how one task replaces another.
 //
 // This package is internal to meshd. Other modules should not import it.
 package tasklife
@@ -67,15 +67,10 @@ func Wanted(t *store.Task) bool {
 	return !Before(swarm.TaskStateRunning, t.DesiredState)
 }
 
-// Stranded reports whether the task's node is down or has just returned, and the task has not been given up yet.
-func Stranded(t *store.Task) bool {
-	return t.Stranded && Before(t.DesiredState, swarm.TaskStateShutdown)
-}
-
 // Desired returns the desired state that users see. As in Swarm, it is shutdown on a node that is down, because programs such as Traefik
 // send requests to all tasks that run and should run.
 func Desired(t *store.Task) swarm.TaskState {
-	if Stranded(t) {
+	if In(t, Stranded) {
 		return swarm.TaskStateShutdown
 	}
 	return t.DesiredState

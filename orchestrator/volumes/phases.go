@@ -48,7 +48,7 @@ func Restarting(v *store.View, op *store.VolumeOp) (waitsFor string) {
 			continue
 		}
 		for _, o := range v.TasksOfService(t.ServiceID) {
-			if o.Slot != t.Slot && follows(v, o) && tasklife.Placed(o) && o.AheadOf == "" && o.Status.State != swarm.TaskStateRunning {
+			if o.Slot != t.Slot && follows(v, o) && tasklife.Placed(o) && !tasklife.In(o, tasklife.AheadOfData) && o.Status.State != swarm.TaskStateRunning {
 				return taskName(v, o) + " to become healthy"
 			}
 		}
@@ -67,7 +67,7 @@ func affected(v *store.View, op *store.VolumeOp) []*store.Task {
 
 // mayRun reports whether the node of a task that has not ended may have been told to start it.
 func mayRun(t *store.Task) bool {
-	return tasklife.Placed(t) && t.DesiredState != swarm.TaskStateReady && t.AheadOf == ""
+	return tasklife.Placed(t) && t.DesiredState != swarm.TaskStateReady && !tasklife.In(t, tasklife.AheadOfData)
 }
 
 // prepared reports whether the successor of a task is prepared on op.To.
@@ -192,7 +192,7 @@ func awaited(v *store.View, op *store.VolumeOp, s *store.Service, t *store.Task)
 		case tasklife.Wanted(o) && o.Status.State == swarm.TaskStateRunning && withData:
 			return nil, ""
 		case tasklife.Wanted(o), o.HeldBy == op.ID, tasklife.Failed(o) && o.UpdatedAt.After(op.CreatedAt):
-			if last = o; tasklife.Problem(o.Status) != "" && o.HeldBy == "" && (withData || o.NodeID == "") {
+			if last = o; tasklife.Problem(o.Status) != "" && !tasklife.In(o, tasklife.Held) && (withData || o.NodeID == "") {
 				problem = " (" + o.Status.Err + ")"
 			}
 		}

@@ -19,8 +19,8 @@ import (
 // started gets its secrets and configs, too, because the node creates the container again if it is
 // gone after a restart.
 func Assignment(v *store.View, t *store.Task) protocol.Assignment {
-	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced, Standby: t.Standby}
-	out.Early = t.Standby || t.Replaces != "" && t.DesiredState == swarm.TaskStateReady
+	out := protocol.Assignment{Task: v.JoinTask(t), Beside: t.Beside, WayOut: t.WayOut, Fenced: t.Fenced, Standby: tasklife.In(t, tasklife.Standby)}
+	out.Early = tasklife.In(t, tasklife.Standby|tasklife.Waiting)
 	for i, a := range out.Task.NetworksAttachments {
 		out.Task.NetworksAttachments[i].Network = networkReference(a.Network)
 	}

@@ -21,7 +21,7 @@ func MustFilter(v *store.View, t *store.Task) bool {
 
 // filterable reports whether a task is on networks of the cluster, or stands for one that may be.
 func filterable(t *store.Task) bool {
-	return t.Attached() || t.Standby || len(t.NetworksAttachments) > 0
+	return t.Attached() || tasklife.In(t, tasklife.Standby) || len(t.NetworksAttachments) > 0
 }
 
 // Demand says which new tasks need a node that enforces policy. It is valid during one view.

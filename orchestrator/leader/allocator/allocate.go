@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // clusterState is the part of the store that allocations depend on.
@@ -228,7 +229,7 @@ func (al *allocations) allocateTask(v clusterState, t *store.Task, template *swa
 		networks = append([]*store.Network{mesh}, networks...)
 	}
 	steps := len(al.undo)
-	if t.Standby {
+	if tasklife.In(t, tasklife.Standby) {
 		networks = nil
 	} else if lost, err = al.inheritAddrs(v, t); err != nil {
 		return nil, nil, err

@@ -107,7 +107,7 @@ func (l *Loop) observeTask(t *store.Task) {
 	case !needsAllocation(t): // a failed request for another network was reverted, for example
 		delete(l.blocked[store.KindTask], t.ID)
 		delete(l.exhausted, t.ID)
-	case l.blocked[store.KindTask][t.ID] == "", t.Standby && l.exhausted[t.ID] != "":
+	case l.blocked[store.KindTask][t.ID] == "", tasklife.In(t, tasklife.Standby) && l.exhausted[t.ID] != "":
 		l.pending[store.KindTask][t.ID] = true
 	}
 }

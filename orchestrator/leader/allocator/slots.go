@@ -59,7 +59,7 @@ func (al *allocations) observeTask(t *store.Task, gone bool) error {
 		}
 		return al.setAddrs(attachmentOwner(t.ID), claimsOfTask(t))
 	}
-	if t.Standby {
+	if tasklife.In(t, tasklife.Standby) {
 		return nil
 	}
 	ended := gone || tasklife.Ended(t)

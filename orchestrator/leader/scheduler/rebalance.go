@@ -115,7 +115,7 @@ func (l *Loop) settled(s *store.Service, tasks []*store.Task) (since time.Time, 
 		switch {
 		case tasklife.Wanted(t):
 			if t.Status.State != swarm.TaskStateRunning || t.DesiredState != swarm.TaskStateRunning ||
-				t.SpecVersion != s.SpecVersion || t.MovesTo != "" {
+				t.SpecVersion != s.SpecVersion || tasklife.In(t, tasklife.Rebalancing) {
 				return since, false
 			}
 			if t.UpdatedAt.After(since) {

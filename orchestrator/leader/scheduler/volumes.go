@@ -59,7 +59,7 @@ func homesOf(v *store.View, tasks []*store.Task) map[string]home {
 
 func homeOf(v *store.View, locator volumes.Locator, t *store.Task) home {
 	h := home{barred: locator.BarredNodes(t)}
-	if t.AheadOf != "" {
+	if tasklife.In(t, tasklife.AheadOfData) {
 		if stopsTasks(v, t.NodeID) { // a lack of room would end the operation
 			h.awaits = volumes.Barred(v, t)
 		}

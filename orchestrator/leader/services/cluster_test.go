@@ -103,7 +103,7 @@ func (cl *testCluster) agents() {
 				continue
 			}
 			switch {
-			case tasklife.Ended(t), tasklife.Stranded(t):
+			case tasklife.Ended(t), stranded(t):
 				continue
 			case !tasklife.Wanted(t):
 				n.Status.State = swarm.TaskStateShutdown
@@ -227,6 +227,8 @@ func running(t *store.Task) bool {
 func atVersion(version uint64) func(*store.Task) bool {
 	return func(t *store.Task) bool { return running(t) && t.SpecVersion == version }
 }
+
+func stranded(t *store.Task) bool { return tasklife.In(t, tasklife.Stranded) }
 
 func all(*store.Task) bool { return true }
 

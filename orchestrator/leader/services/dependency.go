@@ -108,7 +108,7 @@ func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
 			met++
 		case p.Condition == order.Started && p.finished(s) && !p.runsOnce() && !tasklife.Failed(p.lastAttempt(s)): // stopped with its node, for good
 			met++
-		case p.finished(s) && tasklife.Stranded(s.newest()) && p.now.Sub(s.newest().UpdatedAt) < hookPatience: // its node may return
+		case p.finished(s) && tasklife.In(s.newest(), tasklife.Stranded) && p.now.Sub(s.newest().UpdatedAt) < hookPatience: // its node may return
 		case p.finished(s):
 			failure = failureOf(p.lastAttempt(s))
 		case p.Optional && failed >= 0:

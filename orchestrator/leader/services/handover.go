@@ -93,7 +93,7 @@ func (c *cycle) makeRoom(s *slot, t *store.Task) step {
 		return step{}
 	case s.moving && !s.withData && !c.startsFirst(): // the node has to be emptied all the same
 		return c.stopIncumbent(s, t)
-	case !unschedulable(t) && !t.Standby && !c.startsFirst():
+	case !unschedulable(t) && !tasklife.In(t, tasklife.Standby) && !c.startsFirst():
 		next.Standby = true
 	case unschedulable(t) && !t.InPlace && !c.anyStopping(): // tasks that are stopping may free enough
 		next.Replaces, next.InPlace = s.incumbent.ID, true
@@ -106,7 +106,7 @@ func (c *cycle) makeRoom(s *slot, t *store.Task) step {
 // stopIncumbent returns the step that ends a handover to t.
 func (c *cycle) stopIncumbent(s *slot, t *store.Task) step {
 	st := step{update: []*store.Task{c.shutDown(s.incumbent)}}
-	if t.Standby {
+	if tasklife.In(t, tasklife.Standby) {
 		st.update, st.create = append(st.update, withDesiredState(t, swarm.TaskStateRemove)), c.newSuccessor(s)
 		st.create.Standby, st.create.PreparedOn = false, t.NodeID
 	}
@@ -115,7 +115,7 @@ func (c *cycle) stopIncumbent(s *slot, t *store.Task) step {
 
 // overlaps reports whether the successor t starts while the incumbent runs.
 func (c *cycle) overlaps(s *slot, t *store.Task) bool {
-	if t.Standby || t.InPlace && t.NodeID == s.incumbent.NodeID {
+	if tasklife.In(t, tasklife.Standby) || t.InPlace && t.NodeID == s.incumbent.NodeID {
 		return false
 	}
 	// A successor that has crashed may need something that the incumbent holds, such as a lock.

@@ -151,7 +151,7 @@ func stage(t *store.Task) swarm.TaskState {
 	switch {
 	case !tasklife.Placed(t):
 		return swarm.TaskStateNew
-	case (t.Replaces != "" || t.Hook()) && t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady:
+	case t.Status.State == swarm.TaskStateReady && (tasklife.In(t, tasklife.Waiting) || t.Hook() && t.DesiredState == swarm.TaskStateReady):
 	case tasklife.Before(t.Status.State, swarm.TaskStateRunning):
 		return swarm.TaskStateAssigned
 	}

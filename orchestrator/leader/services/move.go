@@ -17,7 +17,7 @@ func (c *cycle) moves(t *store.Task) bool {
 // rebalanced reports whether a task has to move only because the scheduler found an emptier
 // node for it.
 func (c *cycle) rebalanced(t *store.Task) bool {
-	return t.MovesTo != "" && placement.Usable(c.nodes[t.NodeID]) && c.mayRestart(t)
+	return tasklife.In(t, tasklife.Rebalancing) && placement.Usable(c.nodes[t.NodeID]) && c.mayRestart(t)
 }
 
 // interchangeable reports whether the service runs several replicas that have nothing of their own. One more does no harm then, whatever

@@ -24,7 +24,7 @@ const (
 func (c *cycle) promoteReady(slots []*slot, d *decision) {
 	for _, s := range slots {
 		for _, t := range s.wanted {
-			if t.DesiredState != swarm.TaskStateReady || t.Standby || s.incumbent != nil || s.changing || c.data.bars(t, d) {
+			if t.DesiredState != swarm.TaskStateReady || tasklife.In(t, tasklife.Standby) || s.incumbent != nil || s.changing || c.data.bars(t, d) {
 				continue
 			}
 			if c.runsOnce() && tasklife.Before(t.Status.State, swarm.TaskStateReady) {

@@ -6,6 +6,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 // With label.Reload, an update that changes only the data of secrets and configs moves each running task to the new version. The task
@@ -14,7 +15,7 @@ import (
 // reloaded returns the task of a slot as it begins to reload, or nil if it has to be replaced.
 func (c *cycle) reloaded(s *slot) *store.Task {
 	t, signal, to := s.incumbent, c.service.Spec.Labels[label.Reload], c.service.SpecVersion
-	if signal == "" || t == nil || s.moving || len(s.wanted) != 1 || t.Stranded || !c.sameBase(t.SpecVersion, to) {
+	if signal == "" || t == nil || s.moving || len(s.wanted) != 1 || tasklife.In(t, tasklife.Stranded|tasklife.GivenUp) || !c.sameBase(t.SpecVersion, to) {
 		return nil
 	}
 	if n := c.nodes[t.NodeID]; n == nil || n.Capability() < store.LevelKinds || order.Once(&c.service.Spec) {

@@ -61,7 +61,7 @@ func (c *cycle) finished(s *slot) bool {
 // lastAttempt returns the task to which the restart policy applies, or nil if the slot had none. That is the newest one, unless its update
 // was rolled back and the task that it was to replace has outlived it. A task that was ahead of its data does not count.
 func (c *cycle) lastAttempt(s *slot) *store.Task {
-	i := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return t.AheadOf == "" })
+	i := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return !tasklife.In(t, tasklife.AheadOfData) })
 	if i < 0 {
 		return nil
 	}

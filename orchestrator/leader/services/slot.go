@@ -141,7 +141,7 @@ func (c *cycle) actionFor(t *store.Task, s *slot, kept []*store.Task) action {
 		return withdrawTask
 	case !placement.Reached(c.nodes[t.NodeID]) && c.mayContinue(t) && s.incumbent == nil:
 		return strandTask
-	case c.mustReplace(t) && !c.endedBeforeStart(s, t), t.Standby && !s.stranded && s.incumbent == nil:
+	case c.mustReplace(t) && !c.endedBeforeStart(s, t), tasklife.In(t, tasklife.Standby) && !s.stranded && s.incumbent == nil:
 		return stopTask
 	case slices.ContainsFunc(kept, sameVersion): // left over from a change of leader
 		return stopTask

@@ -35,7 +35,8 @@ func (c *cycle) mayContinue(t *store.Task) bool {
 	if !c.standbys && c.stableIP() || c.data.heldBy(t) != "" {
 		return false
 	}
-	return tasklife.Started(t) && !tasklife.Ended(t) && t.MovesTo == "" && c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !tasklife.IsJob(c.service.Spec.Mode))
+	return tasklife.Started(t) && !tasklife.Ended(t) && !tasklife.In(t, tasklife.Rebalancing) &&
+		c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !tasklife.IsJob(c.service.Spec.Mode))
 }
 
 func strand(t *store.Task) *store.Task {
@@ -48,7 +49,7 @@ func strand(t *store.Task) *store.Task {
 func (c *cycle) resolveStranded(slots []*slot, d *decision) {
 	for _, s := range slots {
 		for i, t := range s.tasks {
-			if !tasklife.Stranded(t) {
+			if !tasklife.In(t, tasklife.Stranded) {
 				continue
 			}
 			s.inUse = true
@@ -69,13 +70,13 @@ func (c *cycle) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision
 	case t.Status.State == swarm.TaskStateComplete && (tasklife.IsJob(c.service.Spec.Mode) || c.runsOnce()) && c.isCurrent(t):
 		return append(s.withdraw(newer), c.shutDown(t)) // the work is done
 	case !c.mayContinue(t):
-	case returned && t.Returned.IsZero():
+	case returned && tasklife.In(t, tasklife.Unreachable):
 		return append(s.withdraw(newer), c.resume(s, t, d)...)
 	case returned: // newer tasks are now those of an update
 		return c.resume(s, t, d)
-	case !slices.ContainsFunc(s.wanted, func(o *store.Task) bool { return o.Standby && tasklife.Placed(o) }):
+	case !slices.ContainsFunc(s.wanted, func(o *store.Task) bool { return tasklife.In(o, tasklife.Standby) && tasklife.Placed(o) }):
 		s.stranded = true
-		if !t.Returned.IsZero() {
+		if tasklife.In(t, tasklife.Returning) {
 			return []*store.Task{strand(t)}
 		}
 		return nil
@@ -101,7 +102,7 @@ func (c *cycle) resume(s *slot, t *store.Task, d *decision) []*store.Task {
 	s.running = s.running || t.Status.State == swarm.TaskStateRunning
 	next := *t
 	switch end := t.Returned.Add(returnTime); {
-	case t.Returned.IsZero():
+	case tasklife.In(t, tasklife.Unreachable):
 		next.Returned = c.now
 		d.wake(c.now.Add(returnTime))
 	case end.After(c.now):

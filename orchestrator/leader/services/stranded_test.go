@@ -63,7 +63,7 @@ func TestSuccessorEndsStrandedTask(t *testing.T) {
 				old := cl.tasks(running)[0]
 				cl.node(old.NodeID, down)
 				cl.advance(time.Second)
-				cl.expect(0, "stranded", tasklife.Stranded)
+				cl.expect(0, "stranded", stranded)
 				cl.node(old.NodeID, up)
 				cl.advance(time.Minute)
 				cl.expect(1, "on the other node", func(t *store.Task) bool { return running(t) && t.NodeID != old.NodeID && !t.Standby })
@@ -106,10 +106,10 @@ func TestStrandedTaskIsGivenUp(t *testing.T) {
 				cl.advance(time.Second)
 				old := cl.tasks(running)[0]
 				cl.node("n1", down)
-				cl.expect(1, "stranded", tasklife.Stranded)
+				cl.expect(1, "stranded", stranded)
 				change(cl, old)
 				cl.advance(time.Second)
-				cl.expect(0, "stranded or on standby", func(t *store.Task) bool { return tasklife.Stranded(t) || t.Standby && tasklife.Wanted(t) })
+				cl.expect(0, "stranded or on standby", func(t *store.Task) bool { return stranded(t) || t.Standby && tasklife.Wanted(t) })
 				cl.expect(Tasks(cl.service().Spec.Mode, 0), "wanted", tasklife.Wanted)
 			})
 		})

@@ -59,13 +59,13 @@ func (x *data) stays(t *store.Task) bool {
 // inSlot reports whether a task of a slot has the data that the service owns.
 func (x *data) inSlot(s *slot) bool {
 	return x.used && slices.ContainsFunc(s.tasks, func(t *store.Task) bool {
-		return (tasklife.Wanted(t) || tasklife.Stranded(t)) && volumes.HasData(x.c.view, t)
+		return (tasklife.Wanted(t) || tasklife.In(t, tasklife.Stranded)) && volumes.HasData(x.c.view, t)
 	})
 }
 
 // heldBy returns the ID of the operation for which a task was stopped or has to be, or "".
 func (x *data) heldBy(t *store.Task) string {
-	if !x.used || t.HeldBy != "" || !tasklife.Placed(t) || tasklife.Ended(t) || t.AheadOf != "" {
+	if !x.used || tasklife.In(t, tasklife.Held|tasklife.AheadOfData) || !tasklife.Placed(t) || tasklife.Ended(t) {
 		return t.HeldBy
 	}
 	switch op, misplaced := volumes.OpOf(x.c.view, t), x.locator.Misplaced(t); {
@@ -106,13 +106,16 @@ func (x *data) moves(t *store.Task) bool {
 
 // actionFor returns the action that the volumes demand for a wanted task. keepTask demands none.
 func (x *data) actionFor(t *store.Task, s *slot) action {
-	waits := t.DesiredState == swarm.TaskStateReady
+	if !x.used {
+		return keepTask
+	}
+	waits, ahead := t.DesiredState == swarm.TaskStateReady, tasklife.In(t, tasklife.AheadOfData)
 	switch {
-	case !x.used, t.AheadOf != "" && x.stillAhead(t, s):
-	case t.AheadOf != "" && tasklife.Ended(t), !waits && x.heldBy(t) != "":
+	case ahead && x.stillAhead(t, s):
+	case ahead && tasklife.Ended(t), !waits && x.heldBy(t) != "":
 		return stopTask
 	case tasklife.Ended(t), !waits:
-	case t.AheadOf != "", tasklife.Placed(t) && x.locator.Misplaced(t), s.withData && x.relocation(s.incumbent) != nil:
+	case ahead, tasklife.Placed(t) && x.locator.Misplaced(t), s.withData && x.relocation(s.incumbent) != nil:
 		return withdrawTask
 	}
 	return keepTask
@@ -125,7 +128,7 @@ func (x *data) stillAhead(t *store.Task, s *slot) bool {
 		return false
 	case op.Phase == store.OpCopying, op.Phase == store.OpQueued:
 		return s.withData
-	case t.Standby:
+	case tasklife.In(t, tasklife.Standby):
 		return false
 	case op.Phase == store.OpHolding:
 		return true

@@ -55,14 +55,14 @@ func SetsOf(v *store.View, s *store.Service) (out []Set) {
 	for _, t := range v.TasksOfService(s.ID) {
 		slots = max(slots, t.Slot)
 		switch spec := v.Spec(s.ID, t.SpecVersion); {
-		case spec == nil || t.Hook() || t.Standby:
+		case spec == nil || t.Hook() || tasklife.In(t, tasklife.Standby):
 		case t.NodeID == "" && tasklife.Wanted(t):
 			pending[t.Slot] = t
 		case volumes.Finite(s) && tasklife.Ended(t):
 			if len(volumes.Owned(s.Spec.Mode, &spec.Template)) == 0 {
 				add(t.NodeID, expand(covered(&spec.Template), s, t.Slot, v.Node(t.NodeID)), nil)
 			}
-		case tasklife.Wanted(t) || t.Stranded:
+		case tasklife.Wanted(t) || tasklife.In(t, tasklife.Stranded|tasklife.GivenUp):
 			add(t.NodeID, expand(covered(&spec.Template), s, t.Slot, v.Node(t.NodeID)), t)
 			served[t.Slot] = served[t.Slot] || tasklife.Started(t)
 		}
