@@ -16,9 +16,9 @@ import (
 // Docker's client reports success as soon as it sees the state completed, so a service gets it only when it runs as requested.
 
 // completeUpdate ends an update or a rollback, after which some slots may still have no node.
-func (c *cycle) completeUpdate(unplaced int, d *decision) {
-	end := func(s *swarm.UpdateStatus) { s.CompletedAt = &c.now }
-	status, note := c.updateStatus(d), ""
+func (w statusWriter) completeUpdate(unplaced int) {
+	end := func(s *swarm.UpdateStatus) { s.CompletedAt = &w.now }
+	status, note := w.current(), ""
 	if strings.HasSuffix(status.Message, noRoom) {
 		note = noRoom
 	}
@@ -27,17 +27,17 @@ func (c *cycle) completeUpdate(unplaced int, d *decision) {
 		if strings.HasPrefix(status.Message, RolledBack) { // not by a user, who has to learn the reason
 			message = "rollback completed: " + status.Message
 		}
-		c.setStatus(d, swarm.UpdateStateRollbackCompleted, message, end)
+		w.set(swarm.UpdateStateRollbackCompleted, message, end)
 		return
 	}
-	c.setStatus(d, swarm.UpdateStateCompleted, "update completed"+cmp.Or(note, c.orderNote())+unplacedNote(unplaced), end)
+	w.set(swarm.UpdateStateCompleted, "update completed"+cmp.Or(note, w.orderNote())+unplacedNote(unplaced), end)
 }
 
 // completeChange reports the end of a change that replaces no task, such as a new port or number of replicas. Such a change has no state
 // before, and is never paused or rolled back.
-func (c *cycle) completeChange(slots []*slot, d *decision) {
-	spec, previous := &c.service.Spec, c.service.PreviousSpec
-	if previous == nil || len(d.steps) > 0 || len(slots) < Tasks(spec.Mode, 0) || !c.portsAllocated() {
+func (u *updater) completeChange(slots []*slot, d *decision) {
+	spec, previous := &u.service.Spec, u.service.PreviousSpec
+	if previous == nil || len(d.steps) > 0 || len(slots) < Tasks(spec.Mode, 0) || !u.portsAllocated() {
 		return
 	}
 	unplaced, started := 0, time.Time{}
@@ -47,34 +47,34 @@ func (c *cycle) completeChange(slots []*slot, d *decision) {
 			started = latest(started, s.incumbent.UpdatedAt)
 		case len(s.wanted) > 0 && unschedulable(s.wanted[0]):
 			unplaced++
-		case len(s.wanted) > 0, c.finished(s) && tasklife.Failed(c.lastAttempt(s)):
+		case len(s.wanted) > 0, u.restarts.finished(s) && tasklife.Failed(u.restarts.lastAttempt(s)):
 			return
 		}
 	}
-	switch end := started.Add(updateConfig(c.service, swarm.UpdateStateUpdating).Monitor); {
-	case !c.completeWithout(unplaced, slots):
+	switch end := started.Add(updateConfig(u.service, swarm.UpdateStateUpdating).Monitor); {
+	case !u.completeWithout(unplaced, slots):
 	case unplaced > 0 && reflect.DeepEqual(spec, previous): // the client repeats a request that has not completed
-	case end.After(c.now):
+	case end.After(u.now):
 		d.wake(end)
 	default:
-		requested := c.service.UpdatedAt
-		c.setStatus(d, swarm.UpdateStateCompleted, "update completed"+unplacedNote(unplaced), func(s *swarm.UpdateStatus) {
-			s.StartedAt, s.CompletedAt = &requested, &c.now
+		requested := u.service.UpdatedAt
+		u.status.set(swarm.UpdateStateCompleted, "update completed"+unplacedNote(unplaced), func(s *swarm.UpdateStatus) {
+			s.StartedAt, s.CompletedAt = &requested, &u.now
 		})
 	}
 }
 
 // portsAllocated reports whether the allocator has given the service the ports of its spec.
-func (c *cycle) portsAllocated() bool {
-	want := c.service.Spec.EndpointSpec
-	return want == nil || slices.Equal(want.Ports, c.service.Endpoint.Spec.Ports)
+func (u *updater) portsAllocated() bool {
+	want := u.service.Spec.EndpointSpec
+	return want == nil || slices.Equal(want.Ports, u.service.Endpoint.Spec.Ports)
 }
 
 // completeWithout reports whether a change can complete although some slots have no node. Others must run, and the change must not have
 // asked for more replicas.
-func (c *cycle) completeWithout(unplaced int, slots []*slot) bool {
-	previous := c.service.PreviousSpec
-	grown := previous != nil && Tasks(c.service.Spec.Mode, 0) > Tasks(previous.Mode, 0)
+func (u *updater) completeWithout(unplaced int, slots []*slot) bool {
+	previous := u.service.PreviousSpec
+	grown := previous != nil && Tasks(u.service.Spec.Mode, 0) > Tasks(previous.Mode, 0)
 	return unplaced == 0 || !grown && slices.ContainsFunc(slots, func(s *slot) bool { return s.running })
 }
 

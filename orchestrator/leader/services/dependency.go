@@ -48,7 +48,7 @@ func (g gate) awaitDependencies() bool {
 			}
 			continue
 		}
-		switch ready, failure := g.dependencyOn(other, dep).check(g.d); {
+		switch ready, failure := g.checkDependency(other, dep); {
 		case ready, failure != "" && dep.Optional:
 		case failure != "":
 			g.fail("service " + other.Spec.Name + " " + failure)
@@ -64,41 +64,38 @@ func (g gate) awaitDependencies() bool {
 	return len(messages) > 0
 }
 
-// dependency is a service that another one waits for, in a deploy that began at since.
+// dependency is a service that another one waits for.
 type dependency struct {
 	*cycle
+	restarts *restarts
 	order.Dependency
-	since time.Time
 }
 
-func (g gate) dependencyOn(other *store.Service, dep order.Dependency) dependency {
+// checkDependency reports whether the current version of s meets the condition, or why it never will.
+func (g gate) checkDependency(s *store.Service, dep order.Dependency) (ready bool, failure string) {
 	snap := g.snapshot
-	snap.id, snap.service, snap.tasks, snap.specs = other.ID, other, g.view.TasksOfService(other.ID), g.view.SpecsOf(other.ID)
-	return dependency{newCycle(snap), dep, g.service.Hold.Since}
-}
-
-// check reports whether the current version of the service meets the condition, or why it never will.
-func (p dependency) check(d *decision) (ready bool, failure string) {
-	s, status := p.service, p.service.UpdateStatus
+	snap.id, snap.service, snap.tasks, snap.specs = s.ID, s, g.view.TasksOfService(s.ID), g.view.SpecsOf(s.ID)
+	r, status := newReconciler(snap), s.UpdateStatus
 	switch {
 	case Tasks(s.Spec.Mode, 1) == 0:
 		return true, ""
 	case s.Hold != nil && s.Hold.Failed:
 		return false, "has not started its new version"
-	case s.Hold != nil, p.plan != nil, p.template == nil:
+	case s.Hold != nil, scheduleOf(s) != nil, r == nil:
 		return !order.Waits(s), ""
-	case status != nil && strings.Contains(status.Message, RolledBack) && status.StartedAt != nil && !status.StartedAt.Before(p.since):
+	case status != nil && strings.Contains(status.Message, RolledBack) && status.StartedAt != nil && !status.StartedAt.Before(g.service.Hold.Since):
 		return false, "was rolled back"
 	}
-	if ready, failure = p.checkSlots(d); !ready && failure == "" && p.paused() {
+	p := dependency{r.cycle, &r.restarts, dep}
+	if ready, failure = p.checkSlots(r.slots(), g.d); !ready && failure == "" && Paused(s) {
 		failure = "has paused its update"
 	}
 	return ready, failure
 }
 
-// checkSlots is check for the tasks. As in an update, replicas without a node delay nothing while others run.
-func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
-	slots, want := p.expectedSlots()
+// checkSlots is checkDependency for the tasks. As in an update, replicas without a node delay nothing while others run.
+func (p dependency) checkSlots(all []*slot, d *decision) (ready bool, failure string) {
+	slots, want := p.expectedSlots(all)
 	met, unplaced := 0, 0
 	for _, s := range slots {
 		outdated := slices.ContainsFunc(s.wanted, func(t *store.Task) bool { return !p.isCurrent(t) })
@@ -106,11 +103,11 @@ func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
 		switch {
 		case !outdated && slices.ContainsFunc(s.tasks, func(t *store.Task) bool { return p.meets(t, d) }):
 			met++
-		case p.Condition == order.Started && p.finished(s) && !p.runsOnce() && !tasklife.Failed(p.lastAttempt(s)): // stopped with its node, for good
-			met++
-		case p.finished(s) && tasklife.In(s.newest(), tasklife.Stranded) && p.now.Sub(s.newest().UpdatedAt) < hookPatience: // its node may return
-		case p.finished(s):
-			failure = failureOf(p.lastAttempt(s))
+		case p.Condition == order.Started && p.restarts.finished(s) && !p.runsOnce() && !tasklife.Failed(p.restarts.lastAttempt(s)):
+			met++ // stopped with its node, for good
+		case p.restarts.finished(s) && tasklife.In(s.newest(), tasklife.Stranded) && p.now.Sub(s.newest().UpdatedAt) < hookPatience: // its node may return
+		case p.restarts.finished(s):
+			failure = failureOf(p.restarts.lastAttempt(s))
 		case p.Optional && failed >= 0:
 			failure = failureOf(s.tasks[failed])
 		case len(s.wanted) == 1 && !outdated && unschedulable(s.wanted[0]) && (p.Condition != order.Completed || p.Optional):
@@ -121,11 +118,11 @@ func (p dependency) checkSlots(d *decision) (ready bool, failure string) {
 }
 
 // expectedSlots returns the slots that count, and how many there should be.
-func (p dependency) expectedSlots() (slots []*slot, want int) {
+func (p dependency) expectedSlots(all []*slot) (slots []*slot, want int) {
 	if m := p.service.Spec.Mode; m.Global == nil && m.GlobalJob == nil {
-		return p.slots(), Tasks(m, 0)
+		return all, Tasks(m, 0)
 	}
-	for id, s := range p.slotsByNode(p.slots()) {
+	for id, s := range p.slotsByNode(all) {
 		if n := p.nodes[id]; s.running && p.isCurrent(s.wanted[0]) || placement.Open(n) && p.allows(p.service.SpecVersion, n) {
 			slots = append(slots, s)
 		}
@@ -140,13 +137,13 @@ func (p dependency) meets(t *store.Task, d *decision) bool {
 	}
 	switch t.Status.State {
 	case swarm.TaskStateComplete:
-		return p.Condition != order.Healthy || !p.mayRestart(t)
+		return p.Condition != order.Healthy || !p.restarts.mayRestart(t)
 	case swarm.TaskStateRunning:
 		return p.Condition != order.Completed && tasklife.Wanted(t) && p.servedEverywhere(t, d)
 	case swarm.TaskStateStarting:
 		return p.Condition == order.Started && tasklife.Wanted(t) && p.now.Sub(t.UpdatedAt) >= startTime
 	case swarm.TaskStateFailed:
-		return p.Condition == order.Started && !p.paused()
+		return p.Condition == order.Started && !Paused(p.service)
 	default:
 		return false
 	}

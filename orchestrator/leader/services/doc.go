@@ -27,5 +27,6 @@
 //   - A slot whose restart policy allows no further task is finished until the
 //     template changes or the service is scaled down.
 //
-// A new version may first have to wait for other services and for its hooks (hold.go).
+// decide runs three parts, which read the same facts (cycle). The gate lets a new version wait for other services and for its hooks. The
+// reconciler applies the rules above. The updater then replaces outdated tasks. tasklife.Phase shows what one task goes through.
 package services

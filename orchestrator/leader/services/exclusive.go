@@ -1,6 +1,8 @@
 package services
 
 import (
+	"slices"
+
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
@@ -22,14 +24,10 @@ func Exclusive(s *swarm.ServiceSpec) string {
 			return "it has the local volume " + m.Source
 		}
 	}
-	r := s.Mode.Replicated
-	single := r != nil && (r.Replicas == nil || *r.Replicas == 1)
-	if !single && s.Mode.Global == nil {
-		return ""
-	}
-	if s.EndpointSpec != nil {
+	single := s.Mode.Replicated != nil && Tasks(s.Mode, 0) == 1
+	if (single || s.Mode.Global != nil) && s.EndpointSpec != nil {
 		for _, p := range s.EndpointSpec.Ports {
-			if p.PublishMode == swarm.PortConfigPublishModeHost && (p.PublishedPort != 0 || onHostNetwork(s.TaskTemplate.Networks)) {
+			if p.PublishMode == swarm.PortConfigPublishModeHost && (p.PublishedPort != 0 || slices.ContainsFunc(s.TaskTemplate.Networks, isHost)) {
 				return "it publishes a port in mode host"
 			}
 		}
@@ -37,11 +35,4 @@ func Exclusive(s *swarm.ServiceSpec) string {
 	return ""
 }
 
-func onHostNetwork(networks []swarm.NetworkAttachmentConfig) bool {
-	for _, n := range networks {
-		if n.Target == network.NetworkHost {
-			return true
-		}
-	}
-	return false
-}
+func isHost(n swarm.NetworkAttachmentConfig) bool { return n.Target == network.NetworkHost }

@@ -18,10 +18,12 @@ import (
 //  3. The hooks have succeeded, one after the other (hook.go).
 //  4. The hold ends, and a usual update begins.
 
-// gate is a cycle that works on hooks and on the hold. Its methods add their changes to d.
+// gate runs the hooks, the one-off commands and the hold of a service. Its methods add their changes to d.
 type gate struct {
 	*cycle
-	d *decision
+	data    *data
+	evictor *evictor
+	d       *decision
 }
 
 // reconcileHold advances the hold, and keeps the earlier version running meanwhile.
@@ -62,8 +64,8 @@ func (g gate) keepServing() {
 	serving.SpecVersion, serving.UpdateStatus = serving.Hold.Serving, nil
 	serving.Spec.Mode, serving.Spec.TaskTemplate = serving.PreviousSpec.Mode, serving.PreviousSpec.TaskTemplate
 	snap.service = &serving
-	if c := newCycle(snap); c.template != nil {
-		c.reconcileTasks(g.d)
+	if r := newReconciler(snap); r != nil {
+		r.reconcileTasks(g.d)
 	}
 	if scheduled := g.d.service; scheduled != nil { // a run of a job is due
 		g.d.service = new(*g.service)
@@ -84,7 +86,7 @@ func (g gate) change() *store.Service {
 func (g gate) wait(message string) {
 	if g.service.UpdateStatus.Message != message {
 		g.change()
-		g.setStatus(g.d, swarm.UpdateStateUpdating, message, nil)
+		statusWriter{g.cycle, g.d}.set(swarm.UpdateStateUpdating, message, nil)
 	}
 }
 
@@ -93,11 +95,11 @@ func (g gate) fail(reason string) {
 	s := g.change()
 	if updateConfig(s, swarm.UpdateStateUpdating).FailureAction != swarm.UpdateFailureActionRollback || s.Hold.Serving == 0 || s.PreviousSpec == nil {
 		s.Hold.Failed, s.Hold.Task = true, ""
-		g.setStatus(g.d, swarm.UpdateStatePaused, "update paused because "+reason, nil)
+		statusWriter{g.cycle, g.d}.set(swarm.UpdateStatePaused, "update paused because "+reason, nil)
 		return
 	}
 	s.Spec, s.SpecVersion, s.PreviousSpec, s.Hold = *s.PreviousSpec, s.Hold.Serving, nil, nil
-	g.setStatus(g.d, swarm.UpdateStateRollbackStarted, RolledBack+"because "+reason, func(u *swarm.UpdateStatus) { u.StartedAt = &g.now })
+	statusWriter{g.cycle, g.d}.set(swarm.UpdateStateRollbackStarted, RolledBack+"because "+reason, func(u *swarm.UpdateStatus) { u.StartedAt = &g.now })
 }
 
 // release ends the hold. A service that runs once loses its failed tasks first, so that their slots are filled again.

@@ -65,7 +65,7 @@ func (g gate) followHook(t *store.Task, name string) {
 	case lost:
 		g.change().Hold.Task = ""
 	case t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady && !g.data.bars(t, g.d):
-		g.d.add(step{update: []*store.Task{toldToStart(t, swarm.TaskStateComplete)}})
+		g.d.update(toldToStart(t, swarm.TaskStateComplete))
 	case tasklife.Placed(t) && !placement.Reached(g.nodes[t.NodeID]):
 		g.wait(order.Waiting + "the node of " + name + " to return (task " + t.ID + ")")
 	default:
@@ -112,7 +112,7 @@ func (g gate) stopEarlierHooks() {
 		spec := g.view.Spec(g.id, t.SpecVersion)
 		forced := spec == nil || spec.Template.ForceUpdate != g.template.ForceUpdate
 		if hold == nil || forced || t.DesiredState == swarm.TaskStateReady || g.hookLost(t) {
-			g.d.add(step{update: []*store.Task{g.shutDown(t)}})
+			g.d.update(g.evictor.shutDown(t))
 		}
 	}
 }

@@ -80,7 +80,7 @@ func (l *Loop) Observe(e store.Event) {
 	case *store.Cluster:
 		if limit := limits.Tasks(o); limit != l.quota.limit {
 			l.quota.limit, l.quota.cached = limit, 0
-			l.retryLimited()
+			maps.Copy(l.dirty, l.limited)
 		}
 	case *store.Service:
 		l.dirty[o.ID] = true
@@ -92,7 +92,7 @@ func (l *Loop) Observe(e store.Event) {
 			asked = replicatedTasks(o)
 		}
 		if l.quota.set(o.ID, asked) {
-			l.retryLimited()
+			maps.Copy(l.dirty, l.limited)
 		}
 	case *store.Task:
 		l.observeOneOff(e)
@@ -120,14 +120,6 @@ func (l *Loop) Observe(e store.Event) {
 // replicatedTasks returns how many tasks of a service count towards the quota. Global
 // services are exempt, because a node that joins must get their tasks.
 func replicatedTasks(s *store.Service) int { return Tasks(s.Spec.Mode, 0) }
-
-// retryLimited marks the services that the quota limited, because they may get further
-// tasks now.
-func (l *Loop) retryLimited() {
-	for id := range l.limited {
-		l.dirty[id] = true
-	}
-}
 
 // checkQuota records whether the quota limits a service, and logs a warning when that
 // begins.
@@ -316,7 +308,10 @@ func apply(tx *store.Tx, d decision, size int) {
 			break
 		}
 		for _, t := range st.update {
-			merge(changed, t)
+			// If a decision both starts a task and shuts it down, the later state wins.
+			if old := changed[t.ID]; old == nil || tasklife.Before(old.DesiredState, t.DesiredState) {
+				changed[t.ID] = t
+			}
 		}
 		if st.create != nil {
 			tx.Create(st.create)
@@ -324,14 +319,5 @@ func apply(tx *store.Tx, d decision, size int) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(changed)) {
 		tx.Update(changed[id])
-	}
-}
-
-// merge keeps one change of each task. If a decision both promotes a task and shuts it
-// down, the shutdown wins, because it comes later in a task's life.
-func merge(changed map[string]*store.Task, t *store.Task) {
-	old := changed[t.ID]
-	if old == nil || tasklife.Before(old.DesiredState, t.DesiredState) {
-		changed[t.ID] = t
 	}
 }

@@ -37,7 +37,7 @@ func (g gate) followOneOffs() {
 		}
 		g.d.wake(end)
 		if t.OneOff.Attached && t.DesiredState == swarm.TaskStateReady && t.Status.State == swarm.TaskStateReady && !g.data.bars(t, g.d) {
-			g.d.add(step{update: []*store.Task{toldToStart(t, swarm.TaskStateComplete)}})
+			g.d.update(toldToStart(t, swarm.TaskStateComplete))
 		}
 	}
 }

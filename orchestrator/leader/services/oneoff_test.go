@@ -33,7 +33,7 @@ func TestOneOff(t *testing.T) {
 			c.nodes = map[string]*store.Node{"n": node}
 		}
 		var d decision
-		gate{c, &d}.followOneOffs()
+		gate{cycle: c, data: &data{}, d: &d}.followOneOffs()
 		var got swarm.TaskState
 		for _, st := range d.steps {
 			got = st.update[0].DesiredState

@@ -13,17 +13,17 @@ import (
 // then counts as the new task of its slot, so that the settings of the update apply. A task that cannot be reloaded is replaced.
 
 // reloaded returns the task of a slot as it begins to reload, or nil if it has to be replaced.
-func (c *cycle) reloaded(s *slot) *store.Task {
-	t, signal, to := s.incumbent, c.service.Spec.Labels[label.Reload], c.service.SpecVersion
-	if signal == "" || t == nil || s.moving || len(s.wanted) != 1 || tasklife.In(t, tasklife.Stranded|tasklife.GivenUp) || !c.sameBase(t.SpecVersion, to) {
+func (u *updater) reloaded(s *slot) *store.Task {
+	t, signal, to := s.incumbent, u.service.Spec.Labels[label.Reload], u.service.SpecVersion
+	if signal == "" || t == nil || s.moving || len(s.wanted) != 1 || tasklife.In(t, tasklife.Stranded|tasklife.GivenUp) || !u.sameBase(t.SpecVersion, to) {
 		return nil
 	}
-	if n := c.nodes[t.NodeID]; n == nil || n.Capability() < store.LevelKinds || order.Once(&c.service.Spec) {
+	if n := u.nodes[t.NodeID]; n == nil || n.Capability() < store.LevelKinds || order.Once(&u.service.Spec) {
 		return nil
 	}
 	next := *t
 	next.SpecVersion, next.Restarts, next.RestartedAt = to, 0, nil
-	next.Reload = &store.Reload{Number: 1, Signal: signal, Began: c.now, From: t.SpecVersion, To: to, Pending: true}
+	next.Reload = &store.Reload{Number: 1, Signal: signal, Began: u.now, From: t.SpecVersion, To: to, Pending: true}
 	if last := t.Reload; last != nil {
 		if last.To == to { // it has failed; a successor either works or shows the reason
 			return nil
@@ -34,10 +34,10 @@ func (c *cycle) reloaded(s *slot) *store.Task {
 }
 
 // sameBase reports whether two versions differ only in their files.
-func (c *cycle) sameBase(a, b uint64) bool {
+func (u *updater) sameBase(a, b uint64) bool {
 	base := func(number uint64) uint64 {
-		if i := slices.IndexFunc(c.specs, func(s *store.Spec) bool { return s.Number == number }); i >= 0 {
-			return c.specs[i].BaseNumber()
+		if i := slices.IndexFunc(u.specs, func(s *store.Spec) bool { return s.Number == number }); i >= 0 {
+			return u.specs[i].BaseNumber()
 		}
 		return number
 	}

@@ -24,23 +24,14 @@ type policy struct {
 	window      time.Duration
 }
 
-func (c *cycle) policy() policy {
-	out := policy{condition: swarm.RestartPolicyConditionAny, delay: defaultDelay}
+func policyOf(c *cycle) policy {
 	p := cmp.Or(c.template.RestartPolicy, &swarm.RestartPolicy{})
-	if p.Condition != "" {
-		out.condition = p.Condition
+	out := policy{
+		condition: cmp.Or(p.Condition, swarm.RestartPolicyConditionAny), delay: *cmp.Or(p.Delay, new(defaultDelay)),
+		maxAttempts: *cmp.Or(p.MaxAttempts, new(uint64)), window: *cmp.Or(p.Window, new(time.Duration)),
 	}
 	if c.runsOnce() {
 		out.condition = order.RestartCondition(&c.service.Spec, out.condition)
-	}
-	if p.Delay != nil {
-		out.delay = *p.Delay
-	}
-	if p.MaxAttempts != nil {
-		out.maxAttempts = *p.MaxAttempts
-	}
-	if p.Window != nil {
-		out.window = *p.Window
 	}
 	if out.window > 0 && out.maxAttempts > limits.Restarts {
 		out.maxAttempts = 0
@@ -48,26 +39,30 @@ func (c *cycle) policy() policy {
 	return out
 }
 
-// runsOnce reports whether label.Once applies. It does not while managers of an earlier version may lead.
-func (c *cycle) runsOnce() bool { return c.standbys && order.Once(&c.service.Spec) }
+// restarts applies the restart policy.
+type restarts struct {
+	*cycle
+	data   *data
+	policy policy
+}
 
 // finished reports whether the slot had a task and the restart policy allows no further
 // one.
-func (c *cycle) finished(s *slot) bool {
-	last := c.lastAttempt(s)
-	return len(s.wanted) == 0 && last != nil && c.isCurrent(last) && !c.mayRestart(last)
+func (r *restarts) finished(s *slot) bool {
+	last := r.lastAttempt(s)
+	return len(s.wanted) == 0 && last != nil && r.isCurrent(last) && !r.mayRestart(last)
 }
 
 // lastAttempt returns the task to which the restart policy applies, or nil if the slot had none. That is the newest one, unless its update
 // was rolled back and the task that it was to replace has outlived it. A task that was ahead of its data does not count.
-func (c *cycle) lastAttempt(s *slot) *store.Task {
+func (r *restarts) lastAttempt(s *slot) *store.Task {
 	i := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return !tasklife.In(t, tasklife.AheadOfData) })
 	if i < 0 {
 		return nil
 	}
 	last := s.tasks[i]
 	for _, t := range s.tasks {
-		if t.ID == last.Replaces && !c.isCurrent(last) && c.isCurrent(t) && endedByItself(t) && t.UpdatedAt.After(last.UpdatedAt) {
+		if t.ID == last.Replaces && !r.isCurrent(last) && r.isCurrent(t) && endedByItself(t) && t.UpdatedAt.After(last.UpdatedAt) {
 			return t
 		}
 	}
@@ -75,15 +70,15 @@ func (c *cycle) lastAttempt(s *slot) *store.Task {
 }
 
 // mayRestart reports whether the restart policy allows a successor of t.
-func (c *cycle) mayRestart(t *store.Task) bool {
-	p := c.policy()
+func (r *restarts) mayRestart(t *store.Task) bool {
+	p := r.policy
 	switch {
-	case tasklife.IsJob(c.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
+	case tasklife.IsJob(r.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
 		return false
-	case c.data.heldBy(t) != "" && !c.runsOnce():
+	case r.data.heldBy(t) != "" && !r.runsOnce():
 		return true
 	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
-		return tasklife.IsJob(c.service.Spec.Mode) // a lost node does not count as a failure of the job
+		return tasklife.IsJob(r.service.Spec.Mode) // a lost node does not count as a failure of the job
 	case p.condition == swarm.RestartPolicyConditionNone:
 		return false
 	case p.condition == swarm.RestartPolicyConditionOnFailure && t.Status.State == swarm.TaskStateComplete:
@@ -109,11 +104,11 @@ func recentRestarts(t *store.Task, window time.Duration) int {
 	return n
 }
 
-// countRestart copies the restart count of last to its successor t, and increments it if
+// inheritCount copies the restart count of last to its successor t, and increments it if
 // last ended by itself.
-func (c *cycle) countRestart(t, last *store.Task) {
-	p := c.policy()
-	if p.maxAttempts == 0 || !c.isCurrent(last) {
+func (r *restarts) inheritCount(t, last *store.Task) {
+	p := r.policy
+	if p.maxAttempts == 0 || !r.isCurrent(last) {
 		return
 	}
 	t.Restarts, t.RestartedAt = last.Restarts, last.RestartedAt
@@ -122,18 +117,18 @@ func (c *cycle) countRestart(t, last *store.Task) {
 	}
 	t.Restarts++
 	if p.window > 0 {
-		old := slices.DeleteFunc(slices.Clone(last.RestartedAt), func(at time.Time) bool { return c.now.Sub(at) > p.window })
-		t.RestartedAt = append(old, c.now)
+		old := slices.DeleteFunc(slices.Clone(last.RestartedAt), func(at time.Time) bool { return r.now.Sub(at) > p.window })
+		t.RestartedAt = append(old, r.now)
 	}
 }
 
-// restartDelay returns how long t has to wait after its predecessor last. It is zero if last was stopped, lost its node, or belongs to
+// delay returns how long t has to wait after its predecessor last. It is zero if last was stopped, lost its node, or belongs to
 // another version or run.
-func (c *cycle) restartDelay(t, last *store.Task) time.Duration {
-	if !endedByItself(last) || c.isCurrent(t) && !c.isCurrent(last) {
+func (r *restarts) delay(t, last *store.Task) time.Duration {
+	if !endedByItself(last) || r.isCurrent(t) && !r.isCurrent(last) {
 		return 0
 	}
-	return c.policy().delay
+	return r.policy.delay
 }
 
 func endedByItself(t *store.Task) bool {

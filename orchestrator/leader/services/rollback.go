@@ -11,7 +11,7 @@ import (
 )
 
 // tooManyFailures reports whether more of the new tasks failed than the service tolerates.
-func (c *cycle) tooManyFailures(r rollout) bool {
+func (r *rollout) tooManyFailures() bool {
 	if r.config.FailureAction == swarm.UpdateFailureActionContinue || len(r.failed) == 0 {
 		return false
 	}
@@ -23,46 +23,46 @@ func (c *cycle) tooManyFailures(r rollout) bool {
 const RolledBack = "update rolled back "
 
 // handleFailure pauses the update or rolls it back.
-func (c *cycle) handleFailure(failed *store.Task, action swarm.FailureAction, d *decision) {
+func (w statusWriter) handleFailure(failed *store.Task, action swarm.FailureAction) {
 	reason := "due to failure or early termination of task " + failed.ID
 	if why := tasklife.Problem(failed.Status); why != "" {
 		reason += ": " + why
 	}
-	if c.updateStatus(d).State == swarm.UpdateStateRollbackStarted {
-		c.setStatus(d, swarm.UpdateStateRollbackPaused, "rollback paused "+reason, nil)
+	if w.current().State == swarm.UpdateStateRollbackStarted {
+		w.set(swarm.UpdateStateRollbackPaused, "rollback paused "+reason, nil)
 		return
 	}
-	if action != swarm.UpdateFailureActionRollback || c.service.PreviousSpec == nil {
-		c.setStatus(d, swarm.UpdateStatePaused, "update paused "+reason, nil)
+	if action != swarm.UpdateFailureActionRollback || w.service.PreviousSpec == nil {
+		w.set(swarm.UpdateStatePaused, "update paused "+reason, nil)
 		return
 	}
-	c.rollback(RolledBack+reason, d)
+	w.rollback(RolledBack + reason)
 }
 
 // rollback restores the previous spec. Its template is still stored, so tasks that already
 // run it are left alone.
-func (c *cycle) rollback(message string, d *decision) {
-	next := *c.service
-	next.Spec, next.PreviousSpec = *c.service.PreviousSpec, nil
+func (w statusWriter) rollback(message string) {
+	next := *w.service
+	next.Spec, next.PreviousSpec = *w.service.PreviousSpec, nil
 	newest := uint64(0)
 	found := false
-	for _, s := range c.specs {
+	for _, s := range w.specs {
 		newest = max(newest, s.Number)
-		if s.Number != c.service.SpecVersion && reflect.DeepEqual(s.Template, next.Spec.TaskTemplate) {
+		if s.Number != w.service.SpecVersion && reflect.DeepEqual(s.Template, next.Spec.TaskTemplate) {
 			next.SpecVersion, found = s.Number, true
 		}
 	}
 	if !found {
 		next.SpecVersion = newest + 1
-		d.spec = &store.Spec{ServiceID: next.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate}
-		for _, s := range c.specs {
-			if s.Number == c.service.SpecVersion && registries.Same(s.Template, d.spec.Template) {
-				d.spec.RegistryAuth = s.RegistryAuth
+		w.d.spec = &store.Spec{ServiceID: next.ID, Number: next.SpecVersion, Template: next.Spec.TaskTemplate}
+		for _, s := range w.specs {
+			if s.Number == w.service.SpecVersion && registries.Same(s.Template, w.d.spec.Template) {
+				w.d.spec.RegistryAuth = s.RegistryAuth
 			}
 		}
 	}
-	d.service = &next
-	c.setStatus(d, swarm.UpdateStateRollbackStarted, message, func(s *swarm.UpdateStatus) {
-		s.StartedAt, s.CompletedAt = &c.now, nil
+	w.d.service = &next
+	w.set(swarm.UpdateStateRollbackStarted, message, func(s *swarm.UpdateStatus) {
+		s.StartedAt, s.CompletedAt = &w.now, nil
 	})
 }

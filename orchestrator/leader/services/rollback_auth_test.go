@@ -18,7 +18,7 @@ func TestRollbackKeepsCredentialsWithTheirRegistry(t *testing.T) {
 		c.service = &store.Service{SpecVersion: 2}
 		c.service.PreviousSpec, c.service.UpdateStatus = &swarm.ServiceSpec{TaskTemplate: template(previous)}, &swarm.UpdateStatus{}
 		c.specs = []*store.Spec{{Number: 2, Template: template("a.test/app:2"), RegistryAuth: "login"}}
-		if c.rollback("", &d); d.spec.RegistryAuth != want {
+		if (statusWriter{&c, &d}).rollback(""); d.spec.RegistryAuth != want {
 			t.Errorf("%s gets %q, want %q", previous, d.spec.RegistryAuth, want)
 		}
 	}

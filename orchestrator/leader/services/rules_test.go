@@ -33,14 +33,14 @@ func TestConstraintsEvaluatedOncePerNode(t *testing.T) {
 		task.DesiredState, task.Status.State = swarm.TaskStateRunning, swarm.TaskStateRunning
 		tasks = append(tasks, task)
 	}
-	c := newCycle(snapshot{id: "svc", service: svc, tasks: tasks, specs: []*store.Spec{spec}, nodes: nodes})
-	first := []bool{c.mustReplace(tasks[0]), c.mustReplace(tasks[1])}
+	c := newReconciler(snapshot{id: "svc", service: svc, tasks: tasks, specs: []*store.Spec{spec}, nodes: nodes})
+	first := []bool{c.evictor.mustReplace(tasks[0]), c.evictor.mustReplace(tasks[1])}
 	if first[0] || !first[1] {
 		t.Fatalf("tasks to replace: %v, want only the one in zone b", first)
 	}
 	nodes["n0"].Spec.Labels["zone"], nodes["n1"].Spec.Labels["zone"] = "b", "a"
 	for i, task := range tasks {
-		if c.mustReplace(task) != first[i%2] {
+		if c.evictor.mustReplace(task) != first[i%2] {
 			t.Errorf("the constraints were evaluated again for %s", task.ID)
 		}
 	}

@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -10,22 +11,28 @@ import (
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
+// scheduleOf returns the schedule of a job, or nil if there is none.
+func scheduleOf(s *store.Service) (plan *cron.Plan) {
+	if tasklife.IsJob(s.Spec.Mode) {
+		plan, _ = cron.Of(s.Spec.Labels) // the API rejects invalid labels
+	}
+	return plan
+}
+
 // awaitsFirstRun reports whether a scheduled job has not started yet.
-func (c *cycle) awaitsFirstRun() bool {
-	return c.plan != nil && (c.service.JobStatus == nil || c.service.JobStatus.LastExecution.IsZero())
+func (j *jobRuns) awaitsFirstRun() bool {
+	return j.plan != nil && (j.service.JobStatus == nil || j.service.JobStatus.LastExecution.IsZero())
 }
 
 // runSchedule starts a run of a scheduled job if one is due, and reports whether it changed
 // the service. The same change starts the run and records its time. So a new leader
 // continues from stored state and starts no run twice.
-func (c *cycle) runSchedule(slots []*slot, d *decision) bool {
-	state := store.Schedule{Since: c.service.CreatedAt}
-	if c.service.Schedule != nil {
-		state = *c.service.Schedule
-	}
-	due, again := c.plan.Due(state.Since, c.now)
+func (j *jobRuns) runSchedule(slots []*slot, d *decision) bool {
+	state := *cmp.Or(j.service.Schedule, &store.Schedule{Since: j.service.CreatedAt})
+	due, again := j.plan.Due(state.Since, j.now)
 	if !again.IsZero() {
 		d.wake(again)
 	}
@@ -33,18 +40,18 @@ func (c *cycle) runSchedule(slots []*slot, d *decision) bool {
 		return false
 	}
 	state.Since = due
-	next := *c.service
+	next := *j.service
 	next.Schedule = &state
 	d.service = &next
-	missed := c.now.Sub(due) > cron.Late
-	if missed && c.plan.SkipMissed || c.plan.Concurrency == cron.Forbid && c.runInProgress(slots) || c.tooManyRunning(slots) {
+	missed := j.now.Sub(due) > cron.Late
+	if missed && j.plan.SkipMissed || j.plan.Concurrency == cron.Forbid && j.runInProgress(slots) || j.tooManyRunning(slots) {
 		state.Skipped++
 		return true
 	}
-	status := swarm.JobStatus{LastExecution: c.now}
-	if old := c.service.JobStatus; old != nil {
+	status := swarm.JobStatus{LastExecution: j.now}
+	if old := j.service.JobStatus; old != nil {
 		status.JobIteration = old.JobIteration
-		if !c.awaitsFirstRun() {
+		if !j.awaitsFirstRun() {
 			status.JobIteration.Index++
 		}
 	}
@@ -54,36 +61,36 @@ func (c *cycle) runSchedule(slots []*slot, d *decision) bool {
 
 // tooManyRunning reports whether overlapping runs have accumulated too many tasks. Without
 // this limit they would use up all addresses of the swarm.
-func (c *cycle) tooManyRunning(slots []*slot) bool {
-	if c.plan.Concurrency != cron.Allow {
+func (j *jobRuns) tooManyRunning(slots []*slot) bool {
+	if j.plan.Concurrency != cron.Allow {
 		return false
 	}
 	working := 0
 	for _, s := range slots {
 		for _, t := range s.tasks {
-			if !c.mustReplace(t) {
+			if !j.reconciler.evictor.mustReplace(t) {
 				working++
 			}
 		}
 	}
-	return working >= max(limits.TasksOfRuns, 2*Tasks(c.service.Spec.Mode, len(c.nodes)))
+	return working >= max(limits.TasksOfRuns, 2*Tasks(j.service.Spec.Mode, len(j.nodes)))
 }
 
 // runInProgress reports whether a task of the current run has neither completed nor used up
 // its restarts.
-func (c *cycle) runInProgress(slots []*slot) bool {
-	if c.awaitsFirstRun() {
+func (j *jobRuns) runInProgress(slots []*slot) bool {
+	if j.awaitsFirstRun() {
 		return false
 	}
-	ended := func(s *slot) bool { return c.completed(s) || c.finished(s) }
-	if c.service.Spec.Mode.GlobalJob != nil {
-		byNode := c.slotsByNode(slots)
+	ended := func(s *slot) bool { return j.completed(s) || j.reconciler.restarts.finished(s) }
+	if j.service.Spec.Mode.GlobalJob != nil {
+		byNode := j.slotsByNode(slots)
 		return slices.ContainsFunc(slices.Collect(maps.Keys(byNode)), func(id string) bool {
-			n := c.nodes[id]
-			return n != nil && c.allows(c.service.SpecVersion, n) && placement.Open(n) && !ended(byNode[id])
+			n := j.nodes[id]
+			return n != nil && j.allows(j.service.SpecVersion, n) && placement.Open(n) && !ended(byNode[id])
 		})
 	}
-	total, _ := completions(c.service.Spec.Mode.ReplicatedJob)
+	total, _ := completions(j.service.Spec.Mode.ReplicatedJob)
 	done := 0
 	for _, s := range slots {
 		if s.number < total && ended(s) {

@@ -6,7 +6,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -27,16 +26,16 @@ import (
 const returnTime = time.Second
 
 // mayContinue reports whether a task has started, and nothing but the loss of its node is a reason to end it.
-func (c *cycle) mayContinue(t *store.Task) bool {
-	n := c.nodes[t.NodeID]
+func (e *evictor) mayContinue(t *store.Task) bool {
+	n := e.nodes[t.NodeID]
 	if n == nil || n.Stopping || n.Spec.Availability == swarm.NodeAvailabilityDrain {
 		return false
 	}
-	if !c.standbys && c.stableIP() || c.data.heldBy(t) != "" {
+	if !e.standbys && e.stableIP() || e.data.heldBy(t) != "" {
 		return false
 	}
 	return tasklife.Started(t) && !tasklife.Ended(t) && !tasklife.In(t, tasklife.Rebalancing) &&
-		c.allows(t.SpecVersion, n) && (c.isCurrent(t) || !tasklife.IsJob(c.service.Spec.Mode))
+		e.allows(t.SpecVersion, n) && (e.isCurrent(t) || !tasklife.IsJob(e.service.Spec.Mode))
 }
 
 func strand(t *store.Task) *store.Task {
@@ -46,34 +45,32 @@ func strand(t *store.Task) *store.Task {
 }
 
 // resolveStranded ends or continues the stranded tasks of the slots.
-func (c *cycle) resolveStranded(slots []*slot, d *decision) {
+func (e *evictor) resolveStranded(slots []*slot, d *decision) {
 	for _, s := range slots {
 		for i, t := range s.tasks {
 			if !tasklife.In(t, tasklife.Stranded) {
 				continue
 			}
 			s.inUse = true
-			if changed := c.resolve(s, t, s.tasks[:i], d); len(changed) > 0 {
-				d.steps = append(d.steps, step{update: changed})
-			}
+			d.update(e.resolve(s, t, s.tasks[:i], d)...)
 		}
 	}
 }
 
 // resolve decides about a stranded task and returns the tasks that change.
-func (c *cycle) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision) []*store.Task {
-	returned := placement.Reached(c.nodes[t.NodeID])
+func (e *evictor) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision) []*store.Task {
+	returned := placement.Reached(e.nodes[t.NodeID])
 	switch {
 	case slices.ContainsFunc(newer, func(o *store.Task) bool {
 		return tasklife.Started(o) && tasklife.Before(o.DesiredState, swarm.TaskStateShutdown)
 	}):
-	case t.Status.State == swarm.TaskStateComplete && (tasklife.IsJob(c.service.Spec.Mode) || c.runsOnce()) && c.isCurrent(t):
-		return append(s.withdraw(newer), c.shutDown(t)) // the work is done
-	case !c.mayContinue(t):
+	case t.Status.State == swarm.TaskStateComplete && (tasklife.IsJob(e.service.Spec.Mode) || e.runsOnce()) && e.isCurrent(t):
+		return append(s.withdraw(newer), e.shutDown(t)) // the work is done
+	case !e.mayContinue(t):
 	case returned && tasklife.In(t, tasklife.Unreachable):
-		return append(s.withdraw(newer), c.resume(s, t, d)...)
+		return append(s.withdraw(newer), e.resume(s, t, d)...)
 	case returned: // newer tasks are now those of an update
-		return c.resume(s, t, d)
+		return e.resume(s, t, d)
 	case !slices.ContainsFunc(s.wanted, func(o *store.Task) bool { return tasklife.In(o, tasklife.Standby) && tasklife.Placed(o) }):
 		s.stranded = true
 		if tasklife.In(t, tasklife.Returning) {
@@ -81,7 +78,7 @@ func (c *cycle) resolve(s *slot, t *store.Task, newer []*store.Task, d *decision
 		}
 		return nil
 	}
-	return []*store.Task{c.shutDown(t)}
+	return []*store.Task{e.shutDown(t)}
 }
 
 // withdraw takes the given tasks out of the slot, and returns those that were wanted with their new desired state.
@@ -97,25 +94,19 @@ func (s *slot) withdraw(tasks []*store.Task) (out []*store.Task) {
 }
 
 // resume gives a task on a node that has returned its place in the slot back. It returns the task if it changes.
-func (c *cycle) resume(s *slot, t *store.Task, d *decision) []*store.Task {
+func (e *evictor) resume(s *slot, t *store.Task, d *decision) []*store.Task {
 	s.wanted = slices.SortedFunc(slices.Values(slices.Concat(s.wanted, []*store.Task{t})), newestFirst)
 	s.running = s.running || t.Status.State == swarm.TaskStateRunning
 	next := *t
 	switch end := t.Returned.Add(returnTime); {
 	case tasklife.In(t, tasklife.Unreachable):
-		next.Returned = c.now
-		d.wake(c.now.Add(returnTime))
-	case end.After(c.now):
+		next.Returned = e.now
+		d.wake(e.now.Add(returnTime))
+	case end.After(e.now):
 		d.wake(end)
 		return nil
 	default:
 		next.Stranded, next.Returned = false, time.Time{}
 	}
 	return []*store.Task{&next}
-}
-
-// stableIP reports whether a new task takes the addresses of its predecessor.
-func (c *cycle) stableIP() bool {
-	stable, _ := allocator.StableIP(c.service.Spec.Labels) // the API rejects invalid labels
-	return stable
 }

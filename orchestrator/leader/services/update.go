@@ -46,109 +46,116 @@ type rollout struct {
 	monitorUntil time.Time
 }
 
+// updater runs the rolling updates and rollbacks of a service that is not a job.
+type updater struct {
+	*cycle
+	restarts *restarts
+	launcher *launcher
+	evictor  *evictor
+	status   statusWriter
+}
+
 // reconcileUpdate moves the slots to the current version of the template, a few at a time.
-func (c *cycle) reconcileUpdate(slots []*slot, d *decision) {
-	if c.isNewUpdate() && slices.ContainsFunc(slots, func(s *slot) bool { return c.outdated(s) || c.movesToNewVersion(s) || s.reloading() }) {
-		c.startUpdate(d)
+func (u *updater) reconcileUpdate(slots []*slot, d *decision) {
+	if u.status.isNewUpdate() && slices.ContainsFunc(slots, func(s *slot) bool { return u.outdated(s) || u.movesToNewVersion(s) || s.reloading() }) {
+		u.status.startUpdate()
 	}
-	status := c.updateStatus(d)
+	status := u.status.current()
 	if status == nil {
-		c.completeChange(slots, d)
+		u.completeChange(slots, d)
 	}
 	if status == nil || !inProgress(status.State) {
 		return
 	}
-	switch r := c.surveySlots(slots, status, d); {
-	case c.tooManyFailures(r):
-		c.handleFailure(r.failed[0], r.config.FailureAction, d)
+	switch r := u.surveySlots(slots, status, d); {
+	case r.tooManyFailures():
+		u.status.handleFailure(r.failed[0], r.config.FailureAction)
 	case len(r.outdated) > 0:
-		c.updateMore(r, d)
-	case r.waiting, r.updating > 0, !c.completeWithout(len(r.unplaced), slots):
+		u.updateMore(r, d)
+	case r.waiting, r.updating > 0, !u.completeWithout(len(r.unplaced), slots):
 	case r.givenUp != nil:
-		c.handleFailure(r.givenUp, swarm.UpdateFailureActionPause, d)
-	case r.monitorUntil.After(c.now):
+		u.status.handleFailure(r.givenUp, swarm.UpdateFailureActionPause)
+	case r.monitorUntil.After(u.now):
 		d.wake(r.monitorUntil)
 	default:
 		for _, s := range r.unplaced {
-			if c.movesToNewVersion(s) { // the old version must not outlast the update on a drained node
-				d.add(step{update: []*store.Task{c.shutDown(s.incumbent)}})
+			if u.movesToNewVersion(s) { // the old version must not outlast the update on a drained node
+				d.update(u.evictor.shutDown(s.incumbent))
 			}
 		}
-		c.completeUpdate(len(r.unplaced), d)
+		u.status.completeUpdate(len(r.unplaced))
 	}
 }
 
 // outdated reports whether the slot has a task of another version that can be replaced
 // now. It cannot be replaced on a node that takes no new tasks, because stopping it would
 // leave the slot empty, or if the restart policy allows no further attempt.
-func (c *cycle) outdated(s *slot) bool {
-	if s.node != "" && !placement.Open(c.nodes[s.node]) {
+func (u *updater) outdated(s *slot) bool {
+	if s.node != "" && !placement.Open(u.nodes[s.node]) {
 		return false
 	}
-	old := slices.ContainsFunc(s.wanted, func(t *store.Task) bool { return !c.hasNewVersion(t) })
-	return old && !c.retriesExhausted(s)
+	old := slices.ContainsFunc(s.wanted, func(t *store.Task) bool { return !u.isCurrent(t) })
+	return old && !u.retriesExhausted(s)
 }
 
-func (c *cycle) hasNewVersion(t *store.Task) bool { return t.SpecVersion == c.service.SpecVersion }
-
 // movesToNewVersion reports whether a task of another version leaves its node, which also updates the slot.
-func (c *cycle) movesToNewVersion(s *slot) bool { return s.moving && !c.hasNewVersion(s.incumbent) }
+func (u *updater) movesToNewVersion(s *slot) bool { return s.moving && !u.isCurrent(s.incumbent) }
 
 // retriesExhausted reports whether the latest update has tried the new version in a slot as often as it may. A task that
 // cannot be prepared is not tried again, so that an update that tolerates failures ends, too.
-func (c *cycle) retriesExhausted(s *slot) bool {
-	last, status := s.newest(), c.service.UpdateStatus
-	tried := status != nil && status.StartedAt != nil && c.hasNewVersion(last) && !last.CreatedAt.Before(*status.StartedAt)
-	final := last.Status.State == swarm.TaskStateRejected || endedByItself(last) && !c.mayRestart(last)
+func (u *updater) retriesExhausted(s *slot) bool {
+	last, status := s.newest(), u.service.UpdateStatus
+	tried := status != nil && status.StartedAt != nil && u.isCurrent(last) && !last.CreatedAt.Before(*status.StartedAt)
+	final := last.Status.State == swarm.TaskStateRejected || endedByItself(last) && !u.restarts.mayRestart(last)
 	return tried && final && !slices.Contains(s.wanted, last)
 }
 
 // surveySlots determines the progress of the update.
-func (c *cycle) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *decision) rollout {
-	r := rollout{config: updateConfig(c.service, status.State), rollback: status.State == swarm.UpdateStateRollbackStarted, total: len(slots)}
+func (u *updater) surveySlots(slots []*slot, status *swarm.UpdateStatus, d *decision) rollout {
+	r := rollout{config: updateConfig(u.service, status.State), rollback: status.State == swarm.UpdateStateRollbackStarted, total: len(slots)}
 	if status.StartedAt != nil {
 		r.started = *status.StartedAt
 	}
 	for _, s := range slots {
-		failed := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return c.partOf(t, r) && tasklife.Failed(t) })
+		failed := slices.IndexFunc(s.tasks, func(t *store.Task) bool { return u.partOf(t, r) && tasklife.Failed(t) })
 		if failed >= 0 {
 			r.failed = append(r.failed, s.tasks[failed])
 		}
-		i, outdated := slices.IndexFunc(s.wanted, c.hasNewVersion), c.outdated(s)
+		i, outdated := slices.IndexFunc(s.wanted, u.isCurrent), u.outdated(s)
 		switch {
-		case i >= 0 && unschedulable(s.wanted[i]) && len(s.wanted) == 1 && c.handsOver() && !s.withData:
+		case i >= 0 && unschedulable(s.wanted[i]) && len(s.wanted) == 1 && u.handsOver() && !s.withData:
 			r.unplaced = append(r.unplaced, s)
 			continue
 		case i >= 0:
 			// A slot whose failure was tolerated does not delay the others, unless the new task takes over from one that runs.
-			if t := s.wanted[i]; c.updating(s, t, &r, d) && (failed < 0 || t.InPlace) {
+			if t := s.wanted[i]; u.updating(s, t, &r, d) && (failed < 0 || t.InPlace) {
 				r.updating++
 			}
 		case outdated:
 			r.outdated = append(r.outdated, s)
-		case len(s.wanted) > 0 && c.retriesExhausted(s):
+		case len(s.wanted) > 0 && u.retriesExhausted(s):
 			r.givenUp = s.newest()
 		}
-		r.waiting = r.waiting || outdated || c.movesToNewVersion(s) || s.withData && !c.allows(c.service.SpecVersion, c.nodes[s.incumbent.NodeID])
+		r.waiting = r.waiting || outdated || u.movesToNewVersion(s) || s.withData && !u.allows(u.service.SpecVersion, u.nodes[s.incumbent.NodeID])
 	}
 	return r
 }
 
 // partOf reports whether a task is a new one of an update. If a client repeats an update, those of the first attempt that did not run yet count, too.
-func (c *cycle) partOf(t *store.Task, r rollout) bool {
+func (u *updater) partOf(t *store.Task, r rollout) bool {
 	inherited := !r.rollback && (starting(t) || t.Status.Timestamp.After(r.started))
-	return c.hasNewVersion(t) && (inherited || reloadedIn(t, r) || !t.CreatedAt.Before(r.started))
+	return u.isCurrent(t) && (inherited || reloadedIn(t, r) || !t.CreatedAt.Before(r.started))
 }
 
 // updating reports whether the update of a slot with the new task t is still in progress.
 // It stops the old tasks of the slot that no handover stops.
-func (c *cycle) updating(s *slot, t *store.Task, r *rollout, d *decision) bool {
+func (u *updater) updating(s *slot, t *store.Task, r *rollout, d *decision) bool {
 	if len(s.wanted) > 1 {
-		d.add(c.stopOldTasks(s, s.incumbent))
+		d.add(u.stopOldTasks(s, s.incumbent))
 		return true
 	}
-	ready := t.Status.State == swarm.TaskStateRunning && !t.Reloading() && c.servedEverywhere(t, d)
-	if !c.partOf(t, *r) {
+	ready := t.Status.State == swarm.TaskStateRunning && !t.Reloading() && u.servedEverywhere(t, d)
+	if !u.partOf(t, *r) {
 		return false
 	}
 	if !ready {
@@ -161,7 +168,7 @@ func (c *cycle) updating(s *slot, t *store.Task, r *rollout, d *decision) bool {
 	if reloadedIn(t, *r) { // only time shows whether the process survives its new files
 		delayEnd = latest(delayEnd, t.UpdatedAt.Add(r.config.Monitor))
 	}
-	if !delayEnd.After(c.now) {
+	if !delayEnd.After(u.now) {
 		return false
 	}
 	d.wake(delayEnd)
@@ -169,9 +176,9 @@ func (c *cycle) updating(s *slot, t *store.Task, r *rollout, d *decision) bool {
 }
 
 // stopOldTasks returns the step that shuts down the slot's tasks of other versions, except for one. It may be nil.
-func (c *cycle) stopOldTasks(s *slot, except *store.Task) (st step) {
+func (u *updater) stopOldTasks(s *slot, except *store.Task) (st step) {
 	for _, old := range s.wanted {
-		if !c.hasNewVersion(old) && old != except {
+		if !u.isCurrent(old) && old != except {
 			st.update = append(st.update, withDesiredState(old, swarm.TaskStateShutdown))
 		}
 	}
@@ -186,24 +193,24 @@ func latest(a, b time.Time) time.Time {
 }
 
 // updateMore begins to update as many further slots as the parallelism allows.
-func (c *cycle) updateMore(r rollout, d *decision) {
+func (u *updater) updateMore(r rollout, d *decision) {
 	free := control.MaxBatch
 	if r.config.Parallelism > 0 {
 		free = min(free, count(r.config.Parallelism)-r.updating)
 	}
-	for _, s := range c.updateOrder(r)[:max(0, min(free, len(r.outdated)))] {
-		d.add(c.updateSlot(s))
+	for _, s := range u.updateOrder(r)[:max(0, min(free, len(r.outdated)))] {
+		d.add(u.updateSlot(s))
 	}
 }
 
 // updateOrder returns the outdated slots. Those whose tasks do not run come first, because that interrupts nothing. Next are those
 // on nodes that keep the new image, so that the others get their copies meanwhile. Slots in which the
 // new version has failed come later, in turn. The last are on nodes that take no new tasks, because they may have to wait.
-func (c *cycle) updateOrder(r rollout) []*slot {
+func (u *updater) updateOrder(r rollout) []*slot {
 	var stopped, quick, untried, tried, blocked []*slot
-	holders := c.imageHolders()
+	holders := u.imageHolders()
 	for _, s := range r.outdated {
-		switch n := c.nodes[s.nodeID()]; {
+		switch n := u.nodes[s.nodeID()]; {
 		case !s.running:
 			stopped = append(stopped, s)
 		case !placement.Open(n) || placement.FullDisk(n) != "":
@@ -221,25 +228,25 @@ func (c *cycle) updateOrder(r rollout) []*slot {
 }
 
 // imageHolders returns the IDs of the nodes that keep the service's image, if no registry has it.
-func (c *cycle) imageHolders() []string {
-	if image := c.view.Image(sources.Parse(sources.ImageOf(&c.service.Spec.TaskTemplate)).Key()); image != nil {
+func (u *updater) imageHolders() []string {
+	if image := u.view.Image(sources.Parse(sources.ImageOf(&u.service.Spec.TaskTemplate)).Key()); image != nil {
 		return image.Holders
 	}
 	return nil
 }
 
 // updateSlot returns the step that creates the new task of a slot, or reloads its task.
-func (c *cycle) updateSlot(s *slot) step {
-	if t := c.reloaded(s); t != nil {
+func (u *updater) updateSlot(s *slot) step {
+	if t := u.reloaded(s); t != nil {
 		return step{update: []*store.Task{t}}
 	}
-	if s.incumbent == nil || !c.handsOver() {
-		st := c.stopOldTasks(s, nil)
-		st.create = c.nextTask(s)
+	if s.incumbent == nil || !u.handsOver() {
+		st := u.stopOldTasks(s, nil)
+		st.create = u.launcher.nextTask(s)
 		return st
 	}
 	if s.moving || len(s.wanted) > 1 { // the handover of an earlier update is about to end
 		return step{}
 	}
-	return step{create: c.newSuccessor(s)}
+	return step{create: u.launcher.newSuccessor(s)}
 }

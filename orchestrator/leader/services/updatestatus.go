@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -11,53 +12,50 @@ import (
 // defaultMonitor is how long an update monitors a new task if the service does not say.
 const defaultMonitor = 5 * time.Second
 
+// statusWriter records in a decision that an update begins, fails or completes.
+type statusWriter struct {
+	*cycle
+	d *decision
+}
+
 // isNewUpdate reports whether no update to the current version was started yet.
-func (c *cycle) isNewUpdate() bool {
-	s := c.service.UpdateStatus
-	return s == nil || c.service.UpdateVersion != c.service.SpecVersion ||
+func (w statusWriter) isNewUpdate() bool {
+	s := w.service.UpdateStatus
+	return s == nil || w.service.UpdateVersion != w.service.SpecVersion ||
 		s.State == swarm.UpdateStateCompleted || s.State == swarm.UpdateStateRollbackCompleted
 }
 
-// updateStatus returns the update status of the service after the changes in d.
-func (c *cycle) updateStatus(d *decision) *swarm.UpdateStatus {
-	if d.service != nil {
-		return d.service.UpdateStatus
-	}
-	return c.service.UpdateStatus
+// current returns the update status of the service after the changes in d.
+func (w statusWriter) current() *swarm.UpdateStatus {
+	return cmp.Or(w.d.service, w.service).UpdateStatus
 }
 
-// setStatus adds a new update status to the changes in d.
-func (c *cycle) setStatus(d *decision, state swarm.UpdateState, message string, change func(*swarm.UpdateStatus)) {
-	if d.service == nil {
-		next := *c.service
-		d.service = &next
+// set adds a new update status to the changes in d.
+func (w statusWriter) set(state swarm.UpdateState, message string, change func(*swarm.UpdateStatus)) {
+	if w.d.service == nil {
+		w.d.service = new(*w.service)
 	}
-	status := swarm.UpdateStatus{StartedAt: &c.now}
-	if old := d.service.UpdateStatus; old != nil {
-		status = *old
-	}
+	status := *cmp.Or(w.d.service.UpdateStatus, &swarm.UpdateStatus{StartedAt: &w.now})
 	status.State, status.Message = state, message
 	if change != nil {
 		change(&status)
 	}
-	d.service.UpdateStatus = &status
-	d.service.UpdateVersion = d.service.SpecVersion
+	w.d.service.UpdateStatus = &status
+	w.d.service.UpdateVersion = w.d.service.SpecVersion
 }
 
-func (c *cycle) startUpdate(d *decision) {
-	start := func(s *swarm.UpdateStatus) { s.StartedAt, s.CompletedAt = &c.now, nil }
-	if s := c.service.UpdateStatus; s != nil && s.State == swarm.UpdateStateRollbackStarted {
-		c.setStatus(d, s.State, s.Message, start) // the user asked for a rollback
+func (w statusWriter) startUpdate() {
+	start := func(s *swarm.UpdateStatus) { s.StartedAt, s.CompletedAt = &w.now, nil }
+	if s := w.service.UpdateStatus; s != nil && s.State == swarm.UpdateStateRollbackStarted {
+		w.set(s.State, s.Message, start) // the user asked for a rollback
 		return
 	}
-	c.setStatus(d, swarm.UpdateStateUpdating, "update in progress"+c.orderNote(), start)
+	w.set(swarm.UpdateStateUpdating, "update in progress"+w.orderNote(), start)
 }
 
 func inProgress(s swarm.UpdateState) bool {
 	return s == swarm.UpdateStateUpdating || s == swarm.UpdateStateRollbackStarted
 }
-
-func (c *cycle) paused() bool { return Paused(c.service) }
 
 // Paused reports whether a failure has stopped the update or the rollback of a service.
 func Paused(service *store.Service) bool {
@@ -65,32 +63,16 @@ func Paused(service *store.Service) bool {
 	return s != nil && (s.State == swarm.UpdateStatePaused || s.State == swarm.UpdateStateRollbackPaused)
 }
 
-// startsFirst reports whether the order of the running rollback, or else of updates, is start-first.
-func (c *cycle) startsFirst() bool {
-	state := swarm.UpdateStateUpdating
-	if s := c.service.UpdateStatus; s != nil {
-		state = s.State
-	}
-	return updateConfig(c.service, state).Order == swarm.UpdateOrderStartFirst
-}
-
 // updateConfig returns the configuration of an update, or of a rollback, with defaults
 // filled in.
 func updateConfig(svc *store.Service, state swarm.UpdateState) swarm.UpdateConfig {
-	out := swarm.UpdateConfig{Parallelism: 1}
 	given := svc.Spec.UpdateConfig
 	if state == swarm.UpdateStateRollbackStarted {
 		given = svc.Spec.RollbackConfig
 	}
-	if given != nil {
-		out = *given
-	}
-	if out.Monitor == 0 {
-		out.Monitor = defaultMonitor
-	}
-	if out.FailureAction == "" {
-		out.FailureAction = swarm.UpdateFailureActionPause
-	}
+	out := *cmp.Or(given, &swarm.UpdateConfig{Parallelism: 1})
+	out.Monitor = cmp.Or(out.Monitor, defaultMonitor)
+	out.FailureAction = cmp.Or(out.FailureAction, swarm.UpdateFailureActionPause)
 	if out.Order == "" || Exclusive(&svc.Spec) != "" {
 		out.Order = swarm.UpdateOrderStopFirst
 	}
@@ -99,8 +81,8 @@ func updateConfig(svc *store.Service, state swarm.UpdateState) swarm.UpdateConfi
 
 // orderNote returns the part of the status message that explains why the update does not
 // use the requested order, or "" if it does.
-func (c *cycle) orderNote() string {
-	u, why := c.service.Spec.UpdateConfig, Exclusive(&c.service.Spec)
+func (w statusWriter) orderNote() string {
+	u, why := w.service.Spec.UpdateConfig, Exclusive(&w.service.Spec)
 	if u == nil || u.Order != swarm.UpdateOrderStartFirst || why == "" {
 		return ""
 	}

@@ -2,7 +2,6 @@ package services
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -32,7 +31,7 @@ const (
 
 // data answers what the volumes of a service mean for its tasks in a cycle.
 type data struct {
-	c *cycle
+	*cycle
 	// used is set if a version of the service has volumes, and the cluster can have operations on them.
 	used bool
 	// staying is set once a task was found that waits for its volumes to move.
@@ -43,15 +42,15 @@ type data struct {
 
 func newData(c *cycle) data {
 	if !c.standbys || !slices.ContainsFunc(c.specs, func(s *store.Spec) bool { return volumes.HasAny(&s.Template) }) {
-		return data{c: c}
+		return data{cycle: c}
 	}
-	return data{c: c, used: true, locator: volumes.NewLocator(c.view)}
+	return data{cycle: c, used: true, locator: volumes.NewLocator(c.view)}
 }
 
 // stays reports whether a task would have to leave its node, but waits there until its volumes move.
 func (x *data) stays(t *store.Task) bool {
-	n := x.c.nodes[t.NodeID]
-	stays := x.used && n != nil && (!placement.Usable(n) || !x.c.allows(t.SpecVersion, n)) && volumes.Stays(x.c.view, t)
+	n := x.nodes[t.NodeID]
+	stays := x.used && n != nil && (!placement.Usable(n) || !x.allows(t.SpecVersion, n)) && volumes.Stays(x.view, t)
 	x.staying = x.staying || stays
 	return stays
 }
@@ -59,7 +58,7 @@ func (x *data) stays(t *store.Task) bool {
 // inSlot reports whether a task of a slot has the data that the service owns.
 func (x *data) inSlot(s *slot) bool {
 	return x.used && slices.ContainsFunc(s.tasks, func(t *store.Task) bool {
-		return (tasklife.Wanted(t) || tasklife.In(t, tasklife.Stranded)) && volumes.HasData(x.c.view, t)
+		return (tasklife.Wanted(t) || tasklife.In(t, tasklife.Stranded)) && volumes.HasData(x.view, t)
 	})
 }
 
@@ -68,8 +67,8 @@ func (x *data) heldBy(t *store.Task) string {
 	if !x.used || tasklife.In(t, tasklife.Held|tasklife.AheadOfData) || !tasklife.Placed(t) || tasklife.Ended(t) {
 		return t.HeldBy
 	}
-	switch op, misplaced := volumes.OpOf(x.c.view, t), x.locator.Misplaced(t); {
-	case op != nil && (misplaced || op.Phase == store.OpHolding && !x.c.runsOnce()):
+	switch op, misplaced := volumes.OpOf(x.view, t), x.locator.Misplaced(t); {
+	case op != nil && (misplaced || op.Phase == store.OpHolding && !x.runsOnce()):
 		return op.ID
 	case misplaced:
 		return pastOperation
@@ -79,11 +78,10 @@ func (x *data) heldBy(t *store.Task) string {
 
 // relocation returns the operation that is copying the volumes of a task to a node where its successor may run, or nil.
 func (x *data) relocation(t *store.Task) *store.VolumeOp {
-	c := x.c
-	if !x.used || c.service.Spec.Mode.Replicated == nil || c.runsOnce() || !placement.Reached(c.nodes[t.NodeID]) || c.nodes[t.NodeID].Stopping {
+	if !x.used || x.service.Spec.Mode.Replicated == nil || x.runsOnce() || !placement.Reached(x.nodes[t.NodeID]) || x.nodes[t.NodeID].Stopping {
 		return nil
 	}
-	op := volumes.OpOf(c.view, t)
+	op := volumes.OpOf(x.view, t)
 	if !volumes.Relocates(op) || op.From != t.NodeID || op.Phase == store.OpQueued {
 		return nil
 	}
@@ -95,13 +93,8 @@ func (x *data) relocation(t *store.Task) *store.VolumeOp {
 }
 
 func (x *data) suits(nodeID string) bool {
-	n := x.c.nodes[nodeID]
-	return placement.Usable(n) && x.c.allows(x.c.service.SpecVersion, n)
-}
-
-// moves reports whether a running task gets a successor because of its volumes.
-func (x *data) moves(t *store.Task) bool {
-	return x.relocation(t) != nil || x.stays(t) && x.c.mayRestart(t) && len(volumes.Owned(x.c.service.Spec.Mode, x.c.template)) > 0
+	n := x.nodes[nodeID]
+	return placement.Usable(n) && x.allows(x.service.SpecVersion, n)
 }
 
 // actionFor returns the action that the volumes demand for a wanted task. keepTask demands none.
@@ -123,7 +116,7 @@ func (x *data) actionFor(t *store.Task, s *slot) action {
 
 // stillAhead reports whether a task that was created ahead of its data is going to get it, or has it.
 func (x *data) stillAhead(t *store.Task, s *slot) bool {
-	switch op := x.c.view.VolumeOp(t.AheadOf); {
+	switch op := x.view.VolumeOp(t.AheadOf); {
 	case op == nil, op.Phase == store.OpFailed, !x.suits(t.NodeID):
 		return false
 	case op.Phase == store.OpCopying, op.Phase == store.OpQueued:
@@ -136,18 +129,6 @@ func (x *data) stillAhead(t *store.Task, s *slot) bool {
 	return x.locator.HomeOf(t).Missing(t.NodeID) == nil
 }
 
-// successor returns the task that will replace the incumbent of a slot that moves with its data, or nil if it is too early.
-func (x *data) successor(s *slot) *store.Task {
-	t := x.c.newSuccessor(s)
-	if op := x.relocation(s.incumbent); op != nil {
-		if !placement.Open(x.c.nodes[op.To]) {
-			return nil
-		}
-		t.NodeID, t.AheadOf = op.To, op.ID
-	}
-	return t
-}
-
 // resume directs a new task to the data of its predecessor, if an operation has stopped that.
 func (x *data) resume(t, last *store.Task) {
 	id := x.heldBy(last)
@@ -155,7 +136,7 @@ func (x *data) resume(t, last *store.Task) {
 		return
 	}
 	t.DesiredState, t.Replaces, t.InPlace, t.Resumes = swarm.TaskStateReady, last.ID, true, last.NodeID
-	switch op := x.c.view.VolumeOp(id); {
+	switch op := x.view.VolumeOp(id); {
 	case op == nil, op.Phase == store.OpFailed, op.To == "", t.NodeID != "":
 	case op.Phase != store.OpHolding:
 		t.Resumes = op.To
@@ -166,7 +147,7 @@ func (x *data) resume(t, last *store.Task) {
 
 // resumes reports whether the slot of a global service gets a new task although its node may be paused.
 func (x *data) resumes(s *slot) bool {
-	return x.used && s.newest() != nil && placement.Usable(x.c.nodes[s.node]) && x.heldBy(s.newest()) != ""
+	return x.used && s.newest() != nil && placement.Usable(x.nodes[s.node]) && x.heldBy(s.newest()) != ""
 }
 
 // bars reports whether a task in the desired state ready must not start yet. It shows the reason in the task's status.
@@ -177,22 +158,13 @@ func (x *data) bars(t *store.Task, d *decision) bool {
 	if tasklife.Ended(t) {
 		return false // it only keeps its slot for the restart delay
 	}
-	why := volumes.Barred(x.c.view, t)
+	why := volumes.Barred(x.view, t)
 	if why != "" && why != t.Status.Err && t.Status.State == swarm.TaskStateReady {
 		next := *t
 		next.Status.Err = why
-		d.add(step{update: []*store.Task{&next}})
+		d.update(&next)
 	}
-	return why != "" || volumes.Relocates(x.c.view.VolumeOp(t.AheadOf))
-}
-
-// toldToStart returns a prepared task with the desired state in which it does its work.
-func toldToStart(t *store.Task, state swarm.TaskState) *store.Task {
-	next := withDesiredState(t, state)
-	if next.AheadOf = ""; tasklife.Placed(t) && strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume) {
-		next.Status.Err = ""
-	}
-	return next
+	return why != "" || volumes.Relocates(x.view.VolumeOp(t.AheadOf))
 }
 
 // observeVolumes marks the nodes whose tasks a change of a volume or of an operation concerns.

@@ -1,0 +1,71 @@
+package services
+
+import (
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// evictor decides which tasks cannot stay on their nodes.
+type evictor struct {
+	*cycle
+	data     *data
+	restarts *restarts
+}
+
+// mustReplace reports whether a wanted task has to be replaced: it ended, its node is
+// unusable or no longer satisfies its constraints, or the scheduler found an emptier node.
+func (e *evictor) mustReplace(t *store.Task) bool {
+	if tasklife.Ended(t) {
+		return true
+	}
+	if t.NodeID == "" {
+		return false
+	}
+	n := e.nodes[t.NodeID]
+	if e.runsOnce() && t.DesiredState == swarm.TaskStateRunning && placement.Reached(n) {
+		return false // it may finish there
+	}
+	if e.data.stays(t) {
+		return false
+	}
+	if !placement.Usable(n) || e.rebalanced(t) {
+		return true
+	}
+	return e.versions[t.SpecVersion] != nil && !e.allows(t.SpecVersion, n)
+}
+
+// moves reports whether a running task leaves its node by a handover: the node is drained or shuts down, or the scheduler found an
+// emptier one.
+func (e *evictor) moves(t *store.Task) bool {
+	mustLeave := placement.Draining(e.nodes[t.NodeID]) || e.rebalanced(t)
+	return mustLeave && e.service.Spec.Mode.Replicated != nil && !e.runsOnce() && e.restarts.mayRestart(t) && e.handsOver() && !e.data.stays(t)
+}
+
+// rebalanced reports whether a task has to move only because the scheduler found an emptier
+// node for it.
+func (e *evictor) rebalanced(t *store.Task) bool {
+	return tasklife.In(t, tasklife.Rebalancing) && placement.Usable(e.nodes[t.NodeID]) && e.restarts.mayRestart(t)
+}
+
+// movesWithData reports whether a running task gets a successor because of its volumes.
+func (e *evictor) movesWithData(t *store.Task) bool {
+	return e.data.relocation(t) != nil || e.data.stays(t) && e.restarts.mayRestart(t) && len(volumes.Owned(e.service.Spec.Mode, e.template)) > 0
+}
+
+// shutDown returns t with the desired state shutdown.
+func (e *evictor) shutDown(t *store.Task) *store.Task {
+	next := withDesiredState(t, swarm.TaskStateShutdown)
+	next.HeldBy = e.data.heldBy(t)
+	if t.NodeID != "" && e.nodes[t.NodeID] == nil && !tasklife.Ended(t) {
+		// A removed node cannot report the end of the task, and the addresses of the task
+		// must be released.
+		next.Status.State = swarm.TaskStateOrphaned
+		next.Status.Timestamp = e.now
+		next.Status.Message = "node was removed from the swarm"
+	}
+	return next
+}
