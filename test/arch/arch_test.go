@@ -83,7 +83,7 @@ func libraryRules() []libraryRule {
 		{"github.com/prometheus/client_golang", []string{"meshd/observe"}, "one collector reads the metrics from all parts, which only count"},
 		{"github.com/caddyserver/certmagic", []string{"meshd/web/certificates", "meshd/web/proxy", "meshd/web/storage", "cmd/meshd-http"}, "one package orders certificates, one stores them"},
 		{"github.com/quic-go/quic-go", []string{"meshd/web/proxy"}, "only the HTTP proxy speaks HTTP/3"},
-		{module + "/meshd/web/proxy", []string{"cmd/meshd-http"}, "nodes that serve no HTTP do not load the proxy's code"},
+		{module + "/meshd/web/proxy", []string{"cmd/meshd-http", "meshd/web/proxy"}, "nodes that serve no HTTP do not load the proxy's code"},
 		{"github.com/compose-spec/compose-go", []string{"cmd/meshctl/compose"}, "one package knows the formats of stack files"},
 		{"github.com/moby/buildkit", []string{"cmd/meshctl/builder"}, "the engine builds; one package is its client"},
 		{"filippo.io/age", []string{"meshd/backup", "cmd/meshctl/importer"}, "one package knows the format of backups; the other encrypts what it keeps nowhere"},

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -50,9 +51,9 @@ func rawTask(t *testing.T, respond func(*http.Request) string) (*backend, *atomi
 	return newBackend(backendKey{task: "task", addr: netip.MustParseAddrPort(l.Addr().String()), protocol: route.HTTP}, "task"), &conns
 }
 
-func messageOf(r *http.Request) *message {
+func messageOf(r *http.Request) *upstream.Message {
 	x := exchange{request: r, taskHost: r.Host, taskURL: r.URL, target: &target{Route: &route.Route{}}}
-	return &message{text: x.appendMessage(nil), early: func(int, http.Header) {}}
+	return &upstream.Message{Text: x.appendMessage(nil), Early: func(int, http.Header) {}}
 }
 
 func probe(t *testing.T, b *backend, method string) (int, string, error) {
@@ -88,7 +89,7 @@ func TestResponsesOfTasks(t *testing.T) {
 		"until the end":    {"GET", "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", "ok", 200, 3},
 		"more than asked":  {"GET", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nokHTTP/1.1 200 OK\r\n\r\n", "ok", 200, 3},
 		"wanted to go on":  {"GET", "HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\nConnection: Upgrade\r\n\r\n", "", 0, 3},
-		"too many headers": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", maxResponseHeader) + "\r\n\r\n", "", 0, 3},
+		"too many headers": {"GET", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", upstream.MaxResponseHeader) + "\r\n\r\n", "", 0, 3},
 	} {
 		b, conns := rawTask(t, func(*http.Request) string { return c.response })
 		for range 3 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/meshd/web/proxy/login"
 )
 
 // visitor returns a function that checks responses over one connection with a version of HTTP.
@@ -71,8 +72,8 @@ func TestClientCertificates(t *testing.T) {
 	n.expect("b.example/", "=403")
 	n.expect("open.example/", "=200|!forged", "X-Forwarded-Tls-Client-Cert: forged")
 
-	ca, _ := parseClientCA("ann", ann, nil)
-	if sent := []*x509.Certificate{pair.Leaf}; !ca.admits(sent, time.Now()) || ca.admits(sent, pair.Leaf.NotAfter.Add(time.Second)) {
+	ca, _ := login.ParseClientCA("ann", ann, nil)
+	if sent := []*x509.Certificate{pair.Leaf}; !ca.Admits(sent, time.Now()) || ca.Admits(sent, pair.Leaf.NotAfter.Add(time.Second)) {
 		t.Error("want a certificate to be admitted until it expires")
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,34 +18,9 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/test/eventually"
 )
-
-func TestLimitsOfClients(t *testing.T) {
-	c := newClients()
-	public, neighbour, private := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2"), netip.MustParseAddr("10.0.0.1")
-	for i := range maxConnections {
-		if !c.connect(public) || !c.connect(private) {
-			t.Fatalf("connection %d is refused", i)
-		}
-	}
-	if c.connect(neighbour) || !c.connect(private) || !c.connect(netip.MustParseAddr("192.0.2.1")) {
-		t.Error("want one connection too many for a public network, and room for all others")
-	}
-	for i := range maxRequests {
-		if !c.begin(public) {
-			t.Fatalf("request %d is refused", i)
-		}
-	}
-	if c.begin(neighbour) {
-		t.Error("no limit of requests")
-	}
-	c.end(neighbour)
-	c.end(public)
-	if !c.begin(neighbour) {
-		t.Error("a request that has ended counts")
-	}
-}
 
 // A connection counts as long as it is open, whatever its protocol.
 func TestWebSocketsCount(t *testing.T) {
@@ -76,16 +50,11 @@ func TestWebSocketsCount(t *testing.T) {
 	if res, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || res.StatusCode != http.StatusSwitchingProtocols {
 		t.Fatal(res, err)
 	}
-	connections := func() int {
-		p.clients.mu.Lock()
-		defer p.clients.mu.Unlock()
-		return p.clients.all
-	}
-	if n := connections(); n != 1 {
+	if n := p.clients.Connections(); n != 1 {
 		t.Errorf("%d connections count, want 1", n)
 	}
 	conn.Close()
-	eventually.True(t, "no connection counts", func() bool { return connections() == 0 })
+	eventually.True(t, "no connection counts", func() bool { return p.clients.Connections() == 0 })
 }
 
 // deaf is a socket that drops everything it receives, as if its source address were spoofed. It counts QUIC Retry packets.
@@ -130,7 +99,7 @@ func TestForgedHandshakes(t *testing.T) {
 	defer all.Wait()
 	defer cancel()
 	cheap := &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}, CurvePreferences: []tls.CurveID{tls.X25519}}
-	for range maxHandshakes + 10 {
+	for range clients.MaxHandshakes + 10 {
 		all.Go(func() {
 			for ctx.Err() == nil { // a busy proxy drops packets
 				_, _ = transport.Dial(ctx, to, cheap, nil) // times out

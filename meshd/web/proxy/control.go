@@ -82,16 +82,16 @@ func (p *Proxy) run(ctx context.Context) error {
 // process is no longer needed.
 func (p *Proxy) maintain() (done bool) {
 	if l := p.access.Load(); l != nil {
-		l.flush()
+		l.Flush()
 	}
 	for _, b := range p.view.Load().backends {
 		if b.client != nil {
-			b.client.clean()
+			b.client.Clean()
 		}
 	}
 	p.closeMoved()
 	if p.leaving.Load() {
-		return p.clients.idle()
+		return p.clients.Idle()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,7 +99,7 @@ func (p *Proxy) maintain() (done bool) {
 		p.open(b, l)
 	}
 	p.checkPorts()
-	return !p.idleSince.IsZero() && time.Since(p.idleSince) > idleExit && p.clients.idle()
+	return !p.idleSince.IsZero() && time.Since(p.idleSince) > idleExit && p.clients.Idle()
 }
 
 // end shuts down gracefully: it stops accepting connections and waits up to endTime for requests in flight.
@@ -120,7 +120,7 @@ func (p *Proxy) end() error {
 		l.close()
 	}
 	if l := p.access.Load(); l != nil {
-		l.flush()
+		l.Flush()
 	}
 	return err
 }
@@ -200,7 +200,7 @@ func (p *Proxy) handleStatus(w http.ResponseWriter, r *http.Request) {
 
 func (p *Proxy) status(v *view, places iter.Seq[*route.Place]) web.Status {
 	s := web.Status{Version: p.cfg.Version, PID: os.Getpid(), Problems: slices.Clone(v.problems)}
-	if err := p.access.Load().problem(); err != nil {
+	if err := p.access.Load().Problem(); err != nil {
 		s.Problems = append(s.Problems, web.Problem{Text: fmt.Sprintf("requests are not logged: %v", err)})
 	}
 	p.mu.Lock()

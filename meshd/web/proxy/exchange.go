@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -24,11 +25,11 @@ type exchange struct {
 	host      string
 	user      string
 	target    *target
-	backend   *backend // the last backend that was tried
-	cookie    string   // sticky session cookie
-	body      []byte   // the request body, if it is fully buffered
-	message   *message // what relay sends, or nil
-	responded bool     // whether backend responded
+	backend   *backend          // the last backend that was tried
+	cookie    string            // sticky session cookie
+	body      []byte            // the request body, if it is fully buffered
+	message   *upstream.Message // what relay sends, or nil
+	responded bool              // whether backend responded
 	stall     stallWatch
 	hijacked  net.Conn // the connection after a protocol upgrade
 	status    int

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/duplex"
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -163,7 +164,7 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	if x.target.Protocol == route.Proxy {
 		r = r.WithContext(x.withOrigin(r.Context()))
 	}
-	safe := r.ContentLength == 0 && safeMethod(r.Method)
+	safe := r.ContentLength == 0 && upstream.SafeMethod(r.Method)
 	if x.message == nil && r.Body != nil {
 		// The transport also calls GetBody, if a task has closed an idle connection before anything was written.
 		r.GetBody = (&sharedBody{from: x.request.Body, interrupt: x.request.ProtoMajor > 1}).open

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -24,7 +25,7 @@ const (
 
 // outside reaches authentication servers that are no services.
 var outside = &http.Transport{
-	MaxIdleConnsPerHost: maxIdle, IdleConnTimeout: idleTime, TLSHandshakeTimeout: authTime, DisableCompression: true, MaxResponseHeaderBytes: maxResponseHeader,
+	MaxIdleConnsPerHost: upstream.MaxIdle, IdleConnTimeout: idleTime, TLSHandshakeTimeout: authTime, DisableCompression: true, MaxResponseHeaderBytes: upstream.MaxResponseHeader,
 }
 
 // authorize reports whether the route's authentication server admits the request. If not, it writes the response.

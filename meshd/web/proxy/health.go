@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 )
 
 const (
@@ -101,6 +102,6 @@ func (h *health) probe(ctx context.Context, b *backend) bool {
 		return false
 	}
 	defer res.Body.Close()
-	_, _ = io.CopyN(io.Discard, res.Body, maxResponseHeader) // so that the connection can be used again
+	_, _ = io.CopyN(io.Discard, res.Body, upstream.MaxResponseHeader) // so that the connection can be used again
 	return res.StatusCode < http.StatusBadRequest
 }

@@ -2,7 +2,7 @@ package proxy
 
 import "time"
 
-// Limits on clients. docs/limits.md lists them.
+// Limits on clients. docs/limits.md lists them, with those of the packages below.
 const (
 	// headerTime is how long a client may take to send the headers of a request.
 	headerTime = 10 * time.Second
@@ -17,23 +17,10 @@ const (
 	streamTime = 2 * stallTime
 	// maxHeader is the maximum size of a request's headers. A single cookie may be 4 KiB.
 	maxHeader = 64 << 10
-	// maxResponseHeader is the maximum size of a task's response headers.
-	maxResponseHeader = 256 << 10
 	// maxStreams limits concurrent requests on one HTTP/2 or HTTP/3 connection.
 	maxStreams = 250
 	// maxFrame is the maximum size of an HTTP/2 frame. The server allocates a whole frame even if the client sends only part of it.
 	maxFrame = 16 << 10
-	// maxConnections limits the connections of one public address, and maxRequests its concurrent HTTP/2 and HTTP/3 requests. See
-	// the function most for private addresses.
-	maxConnections, maxRequests = 1000, 5000
-	// requestMemory is how much memory a request uses in the proxy, in bytes.
-	requestMemory = 40 << 10
-	// maxHandshakes is the number of pending HTTP/3 handshakes from which new clients must validate their address.
-	maxHandshakes = 250
-	// maxClients is how many clients the rate limiter of a route tracks. Each takes about 100 bytes.
-	maxClients = 100_000
-	// maxLogins is how many wrong passwords a client may send per minute. Each costs as much CPU time as hundreds of requests.
-	maxLogins = 30
 	// maxWaiting is how many requests of a route may wait for a task.
 	maxWaiting = 1000
 )

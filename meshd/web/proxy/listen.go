@@ -94,7 +94,7 @@ func (p *Proxy) openQUIC(l *listener) error {
 	if err != nil {
 		return err
 	}
-	transport := quic.Transport{Conn: udp, ConnContext: p.clients.trackQUIC, VerifySourceAddress: p.clients.verifyAddress}
+	transport := quic.Transport{Conn: udp, ConnContext: p.clients.TrackQUIC, VerifySourceAddress: p.clients.VerifyAddress}
 	from, err := transport.Listen(p.quic.TLSConfig, p.quic.QUICConfig)
 	if err != nil {
 		udp.Close()

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
 )
 
 // movedTime is how long idle connections stay open after their address has moved. Closing one may cross the client's next request. Busy
@@ -20,7 +22,7 @@ func (x *exchange) handedOver() bool {
 		return false
 	}
 	local, ok := x.request.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	return ok && slices.Contains(x.view.state.Moved, address(local))
+	return ok && slices.Contains(x.view.state.Moved, clients.Address(local))
 }
 
 // closeMoved sends clients without a request to the new holders of their addresses.
@@ -33,9 +35,9 @@ func (p *Proxy) closeMoved() {
 			since = time.Now()
 		}
 		p.moved[a] = since
-		p.quic.leave(a)
+		p.quic.Leave(a)
 		if time.Since(since) >= movedTime {
-			match := func(c net.Conn) bool { return address(socketOf(c).LocalAddr()) == a }
+			match := func(c net.Conn) bool { return clients.Address(socketOf(c).LocalAddr()) == a }
 			p.plain.CloseIdle(match)
 			p.secure.CloseIdle(match)
 		}

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
 )
 
 // This file determines the client's address, and passes it over the PROXY protocol to tasks that are configured for it. Load
@@ -34,40 +36,17 @@ func (l proxyProtocolListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v := l.proxy.view.Load(); len(v.state.Proxies) == 0 || !v.trusts(address(conn.RemoteAddr())) {
+	if v := l.proxy.view.Load(); len(v.state.Proxies) == 0 || !v.trusts(clients.Address(conn.RemoteAddr())) {
 		return conn, nil
 	}
 	return proxyproto.NewConn(conn, proxyproto.WithPolicy(proxyproto.USE), proxyproto.SetReadHeaderTimeout(headerTime)), nil
-}
-
-// address returns the IP address of a network address, without a zone.
-func address(a net.Addr) netip.Addr { return parsePort(a.String()).Addr() }
-
-// parsePort parses an address and port, and removes the zone. The result is invalid if text cannot be parsed.
-func parsePort(text string) netip.AddrPort {
-	a, _ := netip.ParseAddrPort(text)
-	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
-}
-
-// isTrustedProxy reports whether a connection comes from a trusted proxy. RemoteAddr of such a connection blocks until the header arrives.
-func isTrustedProxy(conn net.Conn) bool {
-	for {
-		switch c := conn.(type) {
-		case *proxyproto.Conn:
-			return true
-		case interface{ NetConn() net.Conn }: // with TLS, for example
-			conn = c.NetConn()
-		default:
-			return false
-		}
-	}
 }
 
 // findOrigin sets the client's address, and whether it uses HTTPS.
 func (x *exchange) findOrigin() {
 	r := x.request
 	x.secure = r.TLS != nil
-	if x.client = parsePort(r.RemoteAddr).Addr(); !x.view.trusts(x.client) {
+	if x.client = clients.ParsePort(r.RemoteAddr).Addr(); !x.view.trusts(x.client) {
 		return
 	}
 	if proto := firstValue(r.Header, "X-Forwarded-Proto"); proto != "" {
@@ -100,7 +79,7 @@ func parseForwarded(text string) netip.Addr {
 	if a, err := netip.ParseAddr(strings.Trim(text, "[]")); err == nil {
 		return a.Unmap().WithZone("")
 	}
-	if a := parsePort(text); a.IsValid() {
+	if a := clients.ParsePort(text); a.IsValid() {
 		return a.Addr()
 	}
 	return netip.IPv4Unspecified()
@@ -131,8 +110,8 @@ type originKey struct{}
 
 // withOrigin adds the client's address to the context of a request to a task.
 func (x *exchange) withOrigin(ctx context.Context) context.Context {
-	from := netip.AddrPortFrom(x.client, parsePort(x.request.RemoteAddr).Port())
-	to := parsePort(fmt.Sprint(ctx.Value(http.LocalAddrContextKey)))
+	from := netip.AddrPortFrom(x.client, clients.ParsePort(x.request.RemoteAddr).Port())
+	to := clients.ParsePort(fmt.Sprint(ctx.Value(http.LocalAddrContextKey)))
 	return context.WithValue(ctx, originKey{}, proxyproto.HeaderProxyFromAddrs(2, net.TCPAddrFromAddrPort(from), net.TCPAddrFromAddrPort(to)))
 }
 

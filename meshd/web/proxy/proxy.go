@@ -37,6 +37,9 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates"
 	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/h3"
 )
 
 // Config configures a proxy.
@@ -54,13 +57,13 @@ type Proxy struct {
 	cfg     Config
 	view    atomic.Pointer[view]
 	certs   *certificates.Provider
-	access  atomic.Pointer[accessLog]
+	access  atomic.Pointer[accesslog.Log]
 	quiet   *log.Logger
-	clients *clients
+	clients *clients.Counter
 	streams streams
 
 	plain, secure *http1.Server
-	quic          *quicServer
+	quic          *h3.Server
 
 	mu          sync.Mutex // held while the state changes
 	listeners   map[binding]*listener
@@ -83,7 +86,7 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 func newProxy(cfg Config) (*Proxy, error) {
-	p := &Proxy{cfg: cfg, clients: newClients(), listeners: map[binding]*listener{}, idleSince: time.Now()}
+	p := &Proxy{cfg: cfg, clients: clients.NewCounter(), listeners: map[binding]*listener{}, idleSince: time.Now()}
 	p.streams.open = map[*admission]func(){}
 	var err error
 	if p.certs, err = certificates.New(cfg.Storage, cfg.Logger); err != nil {
@@ -102,12 +105,12 @@ func newProxy(cfg Config) (*Proxy, error) {
 	plain.Protocols.SetUnencryptedHTTP2(true) // for gRPC without TLS
 	secure.TLSConfig = encryption.Clone()     // the server changes it when it sets up HTTP/2, in another goroutine
 	p.plain, p.secure = http1.New(plain), http1.New(secure)
-	p.quic = newQUICServer(func() *http3.Server {
+	p.quic = h3.New(func() *http3.Server {
 		return &http3.Server{
 			Handler: p, TLSConfig: http3.ConfigureTLSConfig(encryption.Clone()), MaxHeaderBytes: maxHeader, IdleTimeout: idleTime,
 			QUICConfig:  &quic.Config{MaxIncomingStreams: maxStreams, HandshakeIdleTimeout: headerTime, MaxIdleTimeout: idleTime, KeepAlivePeriod: pingTime},
 			Logger:      slog.New(slog.DiscardHandler),
-			ConnContext: p.clients.accept,
+			ConnContext: p.clients.Accept,
 		}
 	})
 	return p, nil
@@ -115,7 +118,7 @@ func newProxy(cfg Config) (*Proxy, error) {
 
 func (p *Proxy) server() *http.Server {
 	s := &http.Server{
-		Handler: p, ReadHeaderTimeout: headerTime, WriteTimeout: streamTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeader, ConnState: p.clients.track,
+		Handler: p, ReadHeaderTimeout: headerTime, WriteTimeout: streamTime, IdleTimeout: idleTime, MaxHeaderBytes: maxHeader, ConnState: p.clients.Track,
 		ErrorLog: log.New(panics{p.cfg.Logger}, "", 0), Protocols: new(http.Protocols),
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame, WriteByteTimeout: stallTime},
 	}
@@ -203,10 +206,31 @@ func (x *exchange) done() {
 		x.target.stats.count(x.status, took, x.written)
 	}
 	if l := x.proxy.access.Load(); l != nil {
-		l.write(x, took)
+		e := accesslog.Entry{Client: x.client, User: x.user, Host: x.host, Start: x.start, Took: took, Status: x.status, Written: x.written}
+		if x.backend != nil {
+			e.Task = x.backend.name
+		}
+		l.Write(x.request, e)
 	}
-	x.proxy.clients.requests.Add(-1)
+	x.proxy.clients.Requests.Add(-1)
 	if x.hijacked != nil {
-		x.proxy.clients.disconnect(clientOf(x.hijacked))
+		x.proxy.clients.Disconnect(clients.Of(x.hijacked))
+	}
+}
+
+// logTo switches the access log to path. An empty path disables it.
+func (p *Proxy) logTo(path string) {
+	old := p.access.Load()
+	if old != nil && old.Path == path || old == nil && path == "" {
+		return
+	}
+	var next *accesslog.Log
+	if path != "" {
+		next = &accesslog.Log{Path: path}
+		next.Flush()
+	}
+	p.access.Store(next)
+	if old != nil {
+		old.Flush()
 	}
 }

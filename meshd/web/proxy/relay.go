@@ -10,18 +10,13 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
 // This file is the fast path for forwarding. It serializes the request for the task directly, without building a second
 // http.Request. httputil.ReverseProxy handles the rest: upgrades, bodies that are not fully buffered, and tasks that use a
 // protocol other than plain HTTP/1.1.
-
-// message is a serialized request to a task, including its body.
-type message struct {
-	text  []byte
-	early func(status int, h http.Header) // called for each 1xx response
-}
 
 // simple reports whether relay can forward the request.
 func (x *exchange) simple() bool {
@@ -31,7 +26,7 @@ func (x *exchange) simple() bool {
 // relay forwards a request on the fast path and writes the response to the client.
 func (x *exchange) relay() {
 	buffer := buffers{}.Get()
-	x.message = &message{text: x.appendMessage(buffer[:0]), early: x.forward1xx}
+	x.message = &upstream.Message{Text: x.appendMessage(buffer[:0]), Early: x.forward1xx}
 	res, err := x.RoundTrip(x.request)
 	buffers{}.Put(buffer)
 	x.message = nil
@@ -39,8 +34,8 @@ func (x *exchange) relay() {
 		x.errorPage(err)
 		return
 	}
-	if body, ok := res.Body.(*clientBody); ok {
-		body.release = x.watchAdmission(func() { body.conn.Conn.Close() })
+	if body, ok := res.Body.(*upstream.Body); ok {
+		body.Release = x.watchAdmission(body.Abort)
 	}
 	removeHops(res.Header)
 	_ = x.modifyResponse(res) // never fails
@@ -75,18 +70,21 @@ func (x *exchange) relay() {
 	}
 }
 
+// minSpliceSize is the minimum length of a body that is spliced in the kernel instead of being copied through this process.
+const minSpliceSize = 64 << 10
+
 // copyBody copies a response body to the client. A body of unknown length is flushed as it arrives.
 func (x *exchange) copyBody(res *http.Response) error {
-	from, direct := res.Body.(*clientBody)
+	from, direct := res.Body.(*upstream.Body)
 	if to, ok := x.ResponseWriter.(io.ReaderFrom); ok && direct && x.request.TLS == nil && res.ContentLength >= minSpliceSize {
-		n, err := from.spliceTo(to, res.ContentLength)
+		n, err := from.SpliceTo(to, res.ContentLength)
 		x.written += n
 		return err
 	}
 	buffer := buffers{}.Get()
 	defer buffers{}.Put(buffer)
 	stream := res.ContentLength < 0
-	if stream && (!direct || from.conn.r.Buffered() == 0) {
+	if stream && (!direct || from.Buffered() == 0) {
 		if err := x.FlushError(); err != nil {
 			return err
 		}
@@ -104,7 +102,7 @@ func (x *exchange) copyBody(res *http.Response) error {
 		if err != nil {
 			return err
 		}
-		if stream && (!direct || !from.complete()) {
+		if stream && (!direct || !from.Complete()) {
 			if err := x.FlushError(); err != nil {
 				return err
 			}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -26,14 +27,14 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := &exchange{ResponseWriter: w, proxy: p, request: r, view: p.view.Load(), start: time.Now()}
 	x.findOrigin()
 	if r.ProtoMajor > 1 {
-		defer p.clients.end(x.client)
-		if !p.clients.begin(x.client) {
+		defer p.clients.End(x.client)
+		if !p.clients.Begin(x.client) {
 			panic(http.ErrAbortHandler) // a response would hold memory until the client reads it
 		}
 	}
 	x.stall.begin(w, r.ProtoMajor)
 	defer x.stall.end(r.ProtoMajor)
-	p.clients.requests.Add(1)
+	p.clients.Requests.Add(1)
 	defer x.done()
 	if (p.leaving.Load() || x.handedOver()) && r.ProtoMajor < 3 && r.Header.Get("Upgrade") == "" {
 		w.Header().Set("Connection", "close") // for HTTP/2 this means GOAWAY
@@ -115,7 +116,7 @@ func (x *exchange) route() {
 		defer func(own io.ReadCloser) { r.Body = own }(r.Body) // so that the server sees an unread rest, and closes gently
 		r.Body = &stallTimeoutBody{ReadCloser: r.Body, watch: &x.stall, limit: max(stallTime, t.Timeout)}
 	}
-	if r.ProtoMajor == 3 && r.ContentLength < 0 && safeMethod(r.Method) {
+	if r.ProtoMajor == 3 && r.ContentLength < 0 && upstream.SafeMethod(r.Method) {
 		probeBody(r)
 	}
 	if r.ContentLength != 0 && t.MaxBody > 0 {
@@ -221,7 +222,7 @@ func (x *exchange) admit() bool {
 		return false
 	}
 	if t.limiter != nil {
-		if wait := t.limiter.allow(x.client, x.start); wait > 0 {
+		if wait := t.limiter.Allow(x.client, x.start); wait > 0 {
 			x.Header().Set("Retry-After", strconv.Itoa(int(wait/time.Second)+1))
 			x.page(http.StatusTooManyRequests, "You have sent too many requests. Try again later.")
 			return false
@@ -232,7 +233,7 @@ func (x *exchange) admit() bool {
 	}
 	if t.users != nil {
 		name, password, _ := x.request.BasicAuth()
-		ok, err := t.users.check(x.request.Context(), x.client, name, password)
+		ok, err := t.users.Check(x.request.Context(), x.client, name, password)
 		if err != nil {
 			x.page(http.StatusTooManyRequests, "You have sent too many wrong passwords. Try again in a minute.")
 			return false

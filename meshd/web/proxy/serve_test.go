@@ -13,6 +13,7 @@ import (
 	"github.com/caddyserver/certmagic"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/proxy/login"
 )
 
 // echo responds with the request as JSON.
@@ -162,7 +163,7 @@ func TestAccess(t *testing.T) {
 	began := time.Now()
 	for tried := 1; status("http://auth.example", wrong) != http.StatusTooManyRequests; tried++ {
 		// The client earns further attempts while the test runs.
-		if took := time.Since(began); tried > maxLogins+int(maxLogins*took.Minutes()) {
+		if took := time.Since(began); tried > login.MaxFailures+int(login.MaxFailures*took.Minutes()) {
 			t.Fatalf("wrong passwords are not limited: %d in %v", tried, took)
 		}
 	}

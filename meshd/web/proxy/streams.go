@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -51,14 +50,14 @@ func (a *admission) validLogin(v *view, t *target) bool {
 	if t.Auth != "" && v.state.Secrets[t.Auth] == nil { // meshd is fetching it, as after each restart
 		return a.target.users != nil
 	}
-	return t.Auth == "" && len(t.Users) == 0 || t.users != nil && a.target.users != nil && bytes.Equal(t.users.hashes[a.user], a.target.users.hashes[a.user])
+	return t.Auth == "" && len(t.Users) == 0 || t.users != nil && a.target.users != nil && t.users.SamePassword(a.target.users, a.user)
 }
 
 func (a *admission) validCertificate(v *view, t *target) bool {
 	if t.clientCA == nil {
 		return t.ClientCA == "" || v.state.Secrets[t.ClientCA] == nil && a.target.clientCA != nil
 	}
-	return t.clientCA == a.target.clientCA || a.request.TLS != nil && t.clientCA.admits(a.request.TLS.PeerCertificates, a.start)
+	return t.clientCA == a.target.clientCA || a.request.TLS != nil && t.clientCA.Admits(a.request.TLS.PeerCertificates, a.start)
 }
 
 // streams has the requests that may last, such as WebSockets and downloads, with the functions that end them.

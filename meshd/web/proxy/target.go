@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/login"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -28,13 +30,13 @@ type target struct {
 	addresses []netip.Addr      // of this node, which Publish selects
 	auth      *authServer       // nil without forward authentication
 	untrusted route.HeaderNames // identity headers, which clients must not set
-	clientCA  *clientCA         // nil if clients need no certificate
+	clientCA  *login.ClientCA   // nil if clients need no certificate
 
 	// These fields carry over from state to state.
 	stats   *stats
-	limiter *limiter // nil without a limit
-	users   *users   // nil if there is no password
-	health  *health  // nil without a health check
+	limiter *clients.Limiter // nil without a limit
+	users   *login.Users     // nil if there is no password
+	health  *health          // nil without a health check
 }
 
 type weighted struct {
@@ -132,7 +134,7 @@ func (t *target) published(r *http.Request) bool {
 		return true
 	}
 	local, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
-	return ok && slices.Contains(t.addresses, address(local))
+	return ok && slices.Contains(t.addresses, clients.Address(local))
 }
 
 // allowed reports whether a client's network may use the route.

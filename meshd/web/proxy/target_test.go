@@ -5,13 +5,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/cookiejar"
-	"net/netip"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/meshd/meshd/meshd/web"
-	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -114,22 +111,5 @@ func TestHealth(t *testing.T) {
 	n.serve(service("shop", "host=shop.example tls=off health=/healthz", one))
 	if _, body, _ := n.get("http://shop.example/"); body != "one" {
 		t.Error("a sick task is better than none:", body)
-	}
-}
-
-func TestLimiter(t *testing.T) {
-	l := newLimiter(route.Rate{Requests: 3, Per: 3 * time.Second})
-	now := time.Now()
-	a, b := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2")
-	for i, want := range []time.Duration{0, 0, 0, time.Second, time.Second} {
-		if got := l.allow([]netip.Addr{a, b}[i%2], now); got != want {
-			t.Errorf("request %d has to wait for %v, want %v", i, got, want)
-		}
-	}
-	if got := l.allow(a, now.Add(time.Second)); got != 0 {
-		t.Error("no request after a second:", got)
-	}
-	if got := l.allow(netip.MustParseAddr("2001:db8:0:1::1"), now); got != 0 {
-		t.Error("another network has to wait:", got)
 	}
 }

@@ -10,17 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
 const (
 	// dialTime is the timeout for connecting to a task. It is short because tasks are in the same cluster.
 	dialTime = 3 * time.Second
-	// reuseTime is how long a connection to a task may be idle. Application servers close idle connections after a few seconds,
-	// some after two, and a request that races with the close is lost unless it can be retried.
-	reuseTime = 1500 * time.Millisecond
-	// maxIdle is how many idle connections to a task are kept.
-	maxIdle = 512
 	// settleTime is how long a state change waits for responses from draining tasks. After that, a task is assumed to have read
 	// its requests.
 	settleTime = 500 * time.Millisecond
@@ -43,8 +39,8 @@ type backend struct {
 	name      string // of the task
 	cookie    string // its sticky cookie value
 	transport *http.Transport
-	upgrades  *http.Transport // for WebSockets and other upgrades, which exist only in HTTP/1.1
-	client    *client         // for the fast path, or nil
+	upgrades  *http.Transport  // for WebSockets and other upgrades, which exist only in HTTP/1.1
+	client    *upstream.Client // for the fast path, or nil
 
 	// A request increments awaitingHeader before it checks closed, so every request admitted before closed was set is counted.
 	closed         atomic.Bool
@@ -61,11 +57,11 @@ func newBackend(d backendKey, name string) *backend {
 	b := &backend{backendKey: d, name: name, cookie: cookieOf(d.task)}
 	b.transport = &http.Transport{
 		DialContext:            b.dial,
-		MaxIdleConnsPerHost:    maxIdle,
-		IdleConnTimeout:        reuseTime,
+		MaxIdleConnsPerHost:    upstream.MaxIdle,
+		IdleConnTimeout:        upstream.ReuseTime,
 		DisableCompression:     true, // pass on the client's Accept-Encoding unchanged
 		ExpectContinueTimeout:  time.Second,
-		MaxResponseHeaderBytes: maxResponseHeader,
+		MaxResponseHeaderBytes: upstream.MaxResponseHeader,
 		ResponseHeaderTimeout:  d.timeout,
 	}
 	b.upgrades = b.transport
@@ -81,7 +77,7 @@ func newBackend(d backendKey, name string) *backend {
 	case route.Proxy:
 		b.transport.DisableKeepAlives = true // a PROXY header describes only one client
 	default:
-		b.client = &client{timeout: d.timeout, dial: func(ctx context.Context) (net.Conn, error) { return b.dial(ctx, "", "") }}
+		b.client = &upstream.Client{Timeout: d.timeout, Dial: func(ctx context.Context) (net.Conn, error) { return b.dial(ctx, "", "") }}
 	}
 	return b
 }
@@ -128,7 +124,7 @@ func (b *backend) settle(ctx context.Context) {
 	b.transport.CloseIdleConnections()
 	b.upgrades.CloseIdleConnections()
 	if b.client != nil {
-		b.client.end()
+		b.client.End()
 	}
 }
 
@@ -141,12 +137,12 @@ func (b *backend) markFailed() {
 
 // send sends a request that enter has admitted. It uses the fast path if m is not nil. On success, the caller must decrement
 // active when the response is complete.
-func (b *backend) send(r *http.Request, m *message) (*http.Response, error) {
+func (b *backend) send(r *http.Request, m *upstream.Message) (*http.Response, error) {
 	b.active.Add(1)
 	var res *http.Response
 	var err error
 	if m != nil {
-		res, err = b.client.roundTrip(r, m)
+		res, err = b.client.RoundTrip(r, m)
 	} else {
 		res, err = b.roundTrip(r)
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates"
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/login"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 )
@@ -26,7 +28,7 @@ type view struct {
 	problems []route.Problem
 	replaced chan struct{} // closed when there is a newer view
 
-	clientCAs map[string][]*clientCA // by host name or wildcard
+	clientCAs map[string][]*login.ClientCA // by host name or wildcard
 }
 
 // place is a host and path with the services that share them.
@@ -42,7 +44,7 @@ func newView(s web.State, before *view) *view {
 	}
 	v := &view{
 		state: s, table: route.NewTable(s.Services), places: map[*route.Place]*place{}, targets: map[string]*target{}, backends: map[backendKey]*backend{},
-		replaced: make(chan struct{}), clientCAs: map[string][]*clientCA{},
+		replaced: make(chan struct{}), clientCAs: map[string][]*login.ClientCA{},
 	}
 	v.problems = slices.Clone(v.table.Problems())
 	for p := range v.table.Places() {
@@ -75,19 +77,19 @@ func (v *view) target(of route.Target, before *view) *target {
 	v.targets[key] = t
 	if t.Rate != (route.Rate{}) {
 		if t.limiter = earlier.limiter; t.Rate != earlier.Rate {
-			t.limiter = newLimiter(t.Rate)
+			t.limiter = clients.NewLimiter(t.Rate)
 		}
 	}
 	if t.ClientCA != "" {
 		var err error
-		if t.clientCA, err = parseClientCA(t.ClientCA, v.state.Secrets[t.ClientCA], earlier.clientCA); err != nil {
+		if t.clientCA, err = login.ParseClientCA(t.ClientCA, v.state.Secrets[t.ClientCA], earlier.clientCA); err != nil {
 			v.fail(t, err)
 		}
 	}
 	if t.Auth != "" || len(t.Users) > 0 {
 		text := slices.Concat(v.state.Secrets[t.Auth], []byte("\n"+strings.Join(t.Users, "\n")))
 		var err error
-		if t.users, err = parseUsers(t.Auth, text, earlier.users); err != nil {
+		if t.users, err = login.ParseUsers(t.Auth, text, earlier.users); err != nil {
 			v.fail(t, err)
 		}
 	}

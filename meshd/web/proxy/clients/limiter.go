@@ -1,4 +1,4 @@
-package proxy
+package clients
 
 import (
 	"net/netip"
@@ -8,24 +8,28 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// limiter is a per-client rate limiter. An idle client may send a burst of rate.Requests requests, and after that one request
+// maxClients is how many clients the rate limiter of a route tracks. Each takes about 100 bytes.
+const maxClients = 100_000
+
+// Limiter is a per-client rate limiter. An idle client may send a burst of rate.Requests requests, and after that one request
 // every rate.Per/rate.Requests.
-type limiter struct {
+type Limiter struct {
 	rate route.Rate
 	mu   sync.Mutex
 	// free is when each client's full burst becomes available again.
 	free map[netip.Addr]time.Time
 }
 
-func newLimiter(r route.Rate) *limiter { return &limiter{rate: r, free: map[netip.Addr]time.Time{}} }
+// NewLimiter returns a Limiter for a rate.
+func NewLimiter(r route.Rate) *Limiter { return &Limiter{rate: r, free: map[netip.Addr]time.Time{}} }
 
-// allow counts a request and returns zero if it is within the limit. Otherwise it returns how long the client should wait.
-func (l *limiter) allow(client netip.Addr, now time.Time) time.Duration {
-	return l.count(client, now, true)
+// Allow counts a request and returns zero if it is within the limit. Otherwise it returns how long the client should wait.
+func (l *Limiter) Allow(client netip.Addr, now time.Time) time.Duration {
+	return l.Count(client, now, true)
 }
 
-// count is like allow, but counts the request only if add is set.
-func (l *limiter) count(client netip.Addr, now time.Time, add bool) time.Duration {
+// Count is like Allow, but counts the request only if add is set.
+func (l *Limiter) Count(client netip.Addr, now time.Time, add bool) time.Duration {
 	client = network(client)
 	share := l.rate.Per / time.Duration(l.rate.Requests)
 	l.mu.Lock()
@@ -47,7 +51,7 @@ func (l *limiter) count(client netip.Addr, now time.Time, add bool) time.Duratio
 }
 
 // clean removes idle clients. If too many remain, it evicts arbitrary ones.
-func (l *limiter) clean(now time.Time) {
+func (l *Limiter) clean(now time.Time) {
 	for c, free := range l.free {
 		if free.Before(now) {
 			delete(l.free, c)

@@ -1,4 +1,4 @@
-package proxy
+package upstream
 
 import (
 	"bufio"
@@ -116,14 +116,14 @@ func (c *clientConn) open() bool {
 }
 
 // exchange sends a request and reads the response header.
-func (c *clientConn) exchange(r *http.Request, m *message) (*http.Response, error) {
-	if len(m.text) > connBuffer {
+func (c *clientConn) exchange(r *http.Request, m *Message) (*http.Response, error) {
+	if len(m.Text) > connBuffer {
 		c.watch() // the write may block
 	}
-	if _, err := c.Write(m.text); err != nil {
+	if _, err := c.Write(m.Text); err != nil {
 		return nil, errors.Join(errStale, err)
 	}
-	c.left.N = maxResponseHeader
+	c.left.N = MaxResponseHeader
 	runtime.Gosched() // under load, the response arrives while other goroutines run, and one system call is enough to read it
 	if _, err := c.r.Peek(1); err != nil {
 		if errors.Is(err, os.ErrDeadlineExceeded) {
@@ -147,7 +147,7 @@ func (c *clientConn) exchange(r *http.Request, m *message) (*http.Response, erro
 }
 
 // response reads the header of the final response, and passes on any 1xx responses before it.
-func (c *clientConn) response(r *http.Request, m *message) (*http.Response, error) {
+func (c *clientConn) response(r *http.Request, m *Message) (*http.Response, error) {
 	if res := readWhole(c.r, r.Method); res != nil {
 		return res, nil
 	}
@@ -159,6 +159,6 @@ func (c *clientConn) response(r *http.Request, m *message) (*http.Response, erro
 		if res.StatusCode == http.StatusSwitchingProtocols {
 			return nil, errors.New("the task switches to a protocol that nobody asked for")
 		}
-		m.early(res.StatusCode, res.Header)
+		m.Early(res.StatusCode, res.Header)
 	}
 }

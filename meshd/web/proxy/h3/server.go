@@ -1,4 +1,8 @@
-package proxy
+// Package h3 serves HTTP/3 with one server for each local address, so that the clients of a floating address can be sent to its new
+// holder. The library sends GOAWAY only when a whole server shuts down.
+//
+// This package is internal to meshd. Other modules should not import it.
+package h3
 
 import (
 	"context"
@@ -7,11 +11,12 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
 )
 
-// quicServer serves HTTP/3 with one server for each local address, because the library sends GOAWAY only when a whole server shuts down.
-// The embedded server has no connections. It knows the listeners, for Alt-Svc.
-type quicServer struct {
+// Server accepts connections for all addresses. The embedded server has no connections. It knows the listeners, for Alt-Svc.
+type Server struct {
 	*http3.Server
 	create func() *http3.Server
 
@@ -20,19 +25,20 @@ type quicServer struct {
 	leaving map[*http3.Server]chan struct{} // closed when the server has no connection left
 }
 
-func newQUICServer(create func() *http3.Server) *quicServer {
-	return &quicServer{Server: create(), create: create, current: map[netip.Addr]*http3.Server{}, leaving: map[*http3.Server]chan struct{}{}}
+// New returns a Server that calls create for each address.
+func New(create func() *http3.Server) *Server {
+	return &Server{Server: create(), create: create, current: map[netip.Addr]*http3.Server{}, leaving: map[*http3.Server]chan struct{}{}}
 }
 
 // ServeListener serves the connections of l until it is closed.
-func (q *quicServer) ServeListener(l *quic.Listener) error {
+func (q *Server) ServeListener(l *quic.Listener) error {
 	return q.Server.ServeListener(quicDispatcher{l, q})
 }
 
 // quicDispatcher passes each connection to the server of its address.
 type quicDispatcher struct {
 	*quic.Listener
-	to *quicServer
+	to *Server
 }
 
 // Accept implements http3.QUICListener. It returns only errors.
@@ -43,7 +49,7 @@ func (d quicDispatcher) Accept(ctx context.Context) (*quic.Conn, error) {
 			return nil, err
 		}
 		go func() {
-			if s := d.to.serverAt(address(conn.LocalAddr())); s != nil {
+			if s := d.to.serverAt(clients.Address(conn.LocalAddr())); s != nil {
 				_ = s.ServeQUICConn(conn)
 			}
 			_ = conn.CloseWithError(quic.ApplicationErrorCode(http3.ErrCodeNoError), "")
@@ -52,7 +58,7 @@ func (d quicDispatcher) Accept(ctx context.Context) (*quic.Conn, error) {
 }
 
 // serverAt returns the server for new connections to an address, or nil after Shutdown.
-func (q *quicServer) serverAt(a netip.Addr) *http3.Server {
+func (q *Server) serverAt(a netip.Addr) *http3.Server {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.current != nil && q.current[a] == nil {
@@ -61,14 +67,14 @@ func (q *quicServer) serverAt(a netip.Addr) *http3.Server {
 	return q.current[a]
 }
 
-// leave asks the clients of an address to reconnect. Their requests may finish.
-func (q *quicServer) leave(a netip.Addr) {
+// Leave asks the clients of an address to reconnect. Their requests may finish.
+func (q *Server) Leave(a netip.Addr) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.leaveLocked(a)
 }
 
-func (q *quicServer) leaveLocked(a netip.Addr) {
+func (q *Server) leaveLocked(a netip.Addr) {
 	s := q.current[a]
 	if s == nil {
 		return
@@ -86,7 +92,7 @@ func (q *quicServer) leaveLocked(a netip.Addr) {
 }
 
 // Shutdown asks all clients to leave, and closes the remaining connections when ctx ends.
-func (q *quicServer) Shutdown(ctx context.Context) error {
+func (q *Server) Shutdown(ctx context.Context) error {
 	err := q.Server.Shutdown(ctx)
 	q.mu.Lock()
 	defer q.mu.Unlock()

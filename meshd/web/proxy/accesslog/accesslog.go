@@ -1,17 +1,22 @@
-package proxy
+// Package accesslog writes one line per request in the combined log format of Apache and nginx, followed by the host, the task and the
+// duration in seconds.
+//
+// This package is internal to meshd. Other modules should not import it.
+package accesslog
 
 import (
 	"bufio"
+	"net/http"
+	"net/netip"
 	"os"
 	"strconv"
 	"sync"
 	"time"
 )
 
-// accessLog writes one line per request in the combined log format of Apache and nginx, followed by the host, the task and the
-// duration in seconds.
-type accessLog struct {
-	path string
+// Log is a buffered log file. Flush opens it.
+type Log struct {
+	Path string
 
 	mu   sync.Mutex
 	file *os.File // nil while it cannot be opened
@@ -19,45 +24,28 @@ type accessLog struct {
 	err  error // why lines are lost
 }
 
-// logTo switches the access log to path. An empty path disables it.
-func (p *Proxy) logTo(path string) {
-	old := p.access.Load()
-	if old != nil && old.path == path || old == nil && path == "" {
-		return
-	}
-	var next *accessLog
-	if path != "" {
-		next = &accessLog{path: path}
-		next.flush()
-	}
-	p.access.Store(next)
-	if old != nil {
-		old.flush()
-	}
-}
-
-// flush writes buffered lines. If the file was renamed, for example by logrotate, it opens a new one.
-func (l *accessLog) flush() {
+// Flush writes buffered lines. If the file was renamed, for example by logrotate, it opens a new one.
+func (l *Log) Flush() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.file != nil {
 		if l.err = l.w.Flush(); l.err != nil {
 			l.w.Reset(l.file) // bufio.Writer errors are sticky
 		}
-		there, terr := os.Stat(l.path)
+		there, terr := os.Stat(l.Path)
 		own, oerr := l.file.Stat()
 		if terr == nil && oerr == nil && os.SameFile(there, own) {
 			return
 		}
 		l.file.Close()
 	}
-	if l.file, l.err = os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640); l.err == nil {
-		l.w = bufio.NewWriterSize(l.file, bufferSize)
+	if l.file, l.err = os.OpenFile(l.Path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640); l.err == nil {
+		l.w = bufio.NewWriterSize(l.file, 32<<10)
 	}
 }
 
-// problem returns why lines are lost, or nil.
-func (l *accessLog) problem() error {
+// Problem returns why lines are lost, or nil.
+func (l *Log) Problem() error {
 	if l == nil {
 		return nil
 	}
@@ -66,18 +54,28 @@ func (l *accessLog) problem() error {
 	return l.err
 }
 
-func (l *accessLog) write(x *exchange, took time.Duration) {
-	r := x.request
+// Entry is what the proxy knows of a request when it has responded.
+type Entry struct {
+	Client           netip.Addr
+	User, Host, Task string
+	Start            time.Time
+	Took             time.Duration
+	Status           int
+	Written          int64 // bytes of the response's body
+}
+
+// Write logs a request.
+func (l *Log) Write(r *http.Request, e Entry) {
 	line := make([]byte, 0, 512)
-	line = append(line, x.client.String()...)
+	line = append(line, e.Client.String()...)
 	line = append(line, " - "...)
-	line = appendWord(line, x.user)
-	line = x.start.AppendFormat(append(line, " ["...), "02/Jan/2006:15:04:05 -0700")
+	line = appendWord(line, e.User)
+	line = e.Start.AppendFormat(append(line, " ["...), "02/Jan/2006:15:04:05 -0700")
 	line = append(line, "] \""...)
 	line = appendText(append(appendText(line, r.Method), ' '), r.RequestURI)
 	line = append(appendText(append(line, ' '), r.Proto), "\" "...)
-	line = strconv.AppendInt(line, int64(x.status), 10)
-	line = strconv.AppendInt(append(line, ' '), x.written, 10)
+	line = strconv.AppendInt(line, int64(e.Status), 10)
+	line = strconv.AppendInt(append(line, ' '), e.Written, 10)
 	for _, text := range []string{r.Referer(), r.UserAgent()} {
 		line = append(line, " \""...)
 		if text == "" {
@@ -85,13 +83,9 @@ func (l *accessLog) write(x *exchange, took time.Duration) {
 		}
 		line = append(appendText(line, text), '"')
 	}
-	line = appendWord(append(line, ' '), x.host)
-	task := ""
-	if x.backend != nil {
-		task = x.backend.name
-	}
-	line = appendWord(append(line, ' '), task)
-	line = strconv.AppendFloat(append(line, ' '), took.Seconds(), 'f', 6, 64)
+	line = appendWord(append(line, ' '), e.Host)
+	line = appendWord(append(line, ' '), e.Task)
+	line = strconv.AppendFloat(append(line, ' '), e.Took.Seconds(), 'f', 6, 64)
 	line = append(line, '\n')
 	l.mu.Lock()
 	defer l.mu.Unlock()

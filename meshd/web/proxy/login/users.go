@@ -1,4 +1,7 @@
-package proxy
+// Package login verifies the passwords and the certificates of clients of the HTTP proxy. It caches successes, because both are expensive.
+//
+// This package is internal to meshd. Other modules should not import it.
+package login
 
 import (
 	"bytes"
@@ -18,14 +21,18 @@ import (
 	auth "github.com/abbot/go-http-auth"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// users holds the basic auth credentials of a route, in the format of htpasswd.
-type users struct {
+// MaxFailures is how many wrong passwords a client may send per minute. Each costs as much CPU time as hundreds of requests.
+const MaxFailures = 30
+
+// Users holds the basic auth credentials of a route, in the format of htpasswd.
+type Users struct {
 	text   []byte
 	hashes map[string][]byte
-	logins *limiter
+	logins *clients.Limiter
 
 	mu    sync.Mutex
 	known map[string][sha256.Size]byte // hash of each user's last correct password, since bcrypt takes about 50 ms
@@ -34,8 +41,8 @@ type users struct {
 // comparisons limits concurrent bcrypt comparisons to half of the CPUs, so that they do not starve requests.
 var comparisons = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
 
-// parseUsers parses the users in a secret. It returns earlier if the text is unchanged.
-func parseUsers(name string, text []byte, earlier *users) (*users, error) {
+// ParseUsers parses the users in a secret. It returns earlier if the text is unchanged.
+func ParseUsers(name string, text []byte, earlier *Users) (*Users, error) {
 	if earlier != nil && bytes.Equal(earlier.text, text) {
 		return earlier, nil
 	}
@@ -43,9 +50,9 @@ func parseUsers(name string, text []byte, earlier *users) (*users, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := &users{
+	u := &Users{
 		text: text, hashes: hashes, known: map[string][sha256.Size]byte{},
-		logins: newLimiter(route.Rate{Requests: maxLogins, Per: time.Minute}),
+		logins: clients.NewLimiter(route.Rate{Requests: MaxFailures, Per: time.Minute}),
 	}
 	if len(u.hashes) == 0 {
 		return nil, fmt.Errorf("secret %s has no users", name)
@@ -56,8 +63,8 @@ func parseUsers(name string, text []byte, earlier *users) (*users, error) {
 // errLogins means that a client sent too many wrong passwords.
 var errLogins = errors.New("too many wrong passwords; wait a minute")
 
-// check reports whether a user name and password are valid.
-func (u *users) check(ctx context.Context, client netip.Addr, name, password string) (bool, error) {
+// Check reports whether a user name and password are valid.
+func (u *Users) Check(ctx context.Context, client netip.Addr, name, password string) (bool, error) {
 	if name == "" && password == "" { // a browser's first request guesses nothing
 		return false, nil
 	}
@@ -75,7 +82,7 @@ func (u *users) check(ctx context.Context, client netip.Addr, name, password str
 	if u.trusts(name, sum) {
 		return true, nil
 	}
-	if u.logins.count(client, time.Now(), false) > 0 {
+	if u.logins.Count(client, time.Now(), false) > 0 {
 		return false, errLogins
 	}
 	hash, exists := u.hashes[name]
@@ -85,7 +92,7 @@ func (u *users) check(ctx context.Context, client netip.Addr, name, password str
 		}
 	}
 	if !isPassword(hash, []byte(password)) || !exists {
-		u.logins.allow(client, time.Now())
+		u.logins.Allow(client, time.Now())
 		return false, nil
 	}
 	u.mu.Lock()
@@ -108,9 +115,14 @@ func isPassword(hash, password []byte) bool {
 	return len(password) <= longest && subtle.ConstantTimeCompare(hash, auth.MD5Crypt(password, []byte(parts[2]), []byte("$"+parts[1]+"$"))) == 1
 }
 
-func (u *users) trusts(name string, password [sha256.Size]byte) bool {
+func (u *Users) trusts(name string, password [sha256.Size]byte) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	known, ok := u.known[name]
 	return ok && known == password
+}
+
+// SamePassword reports whether a user has the same hash in both lists.
+func (u *Users) SamePassword(other *Users, name string) bool {
+	return bytes.Equal(u.hashes[name], other.hashes[name])
 }
