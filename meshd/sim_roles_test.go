@@ -31,7 +31,7 @@ import (
 func workerRoutes() []string {
 	return []string{
 		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at",
-		protocol.PathSession, protocol.PathStatus, protocol.PathAcks, protocol.PathAck,
+		protocol.PathSession, protocol.PathStatus, protocol.PathAcks,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
 		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses,
 	}

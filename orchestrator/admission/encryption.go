@@ -61,7 +61,7 @@ func (e *Encryption) Round(ctx context.Context) (again time.Time, err error) {
 		}
 		next, due := *c, c.KeyEpochSince.Add(cmp.Or(c.KeyLife, DefaultKeyLife))
 		switch {
-		case c.KeyEpochSince.IsZero(): // new swarm, or one created by an earlier version
+		case c.KeyEpochSince.IsZero(): // a new swarm
 			next.KeyEpochSince = now.UTC()
 		case now.Before(due):
 			again = due

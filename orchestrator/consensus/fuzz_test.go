@@ -46,11 +46,14 @@ func FuzzEntry(f *testing.F) {
 	f.Add(entry(f, b))
 	b.Changes = append(b.Changes, b.Changes[0])
 	f.Add(entry(f, b))
-	for _, seed := range []string{
-		"", `{}`, `null`, `{"Changes":[{}]}`, `{"Changes":[{"Action":"create","Kind":"task","Key":"t","Body":{"ID":"t"}}]}`,
-		`{"Changes":[{"Action":"remove","Kind":"config","Key":"first"}]}`, `{"Changes":[{"Action":"update","Kind":"node","Key":"","Body":null}]}`,
-		`{"Changes":[{"Action":"rename","Kind":"node","Key":"n","Body":{"ID":"n"}}]}`, `{"Changes":[{"Action":"remove","Kind":"moon","Key":"n"}]}`,
+	for _, c := range []store.Change{
+		{Action: store.Create, Kind: store.KindTask, Key: "t", Object: &store.Task{}}, {Action: store.Update, Kind: store.KindNode, Object: &store.Node{}},
+		{Action: store.Remove, Kind: store.KindConfig, Key: "first"}, {Action: store.Remove, Kind: "moon", Key: "n"},
+		{Action: "rename", Kind: store.KindNode, Object: &store.Node{}},
 	} {
+		f.Add(entry(f, store.Batch{Changes: []store.Change{c}}))
+	}
+	for _, seed := range []string{"", "{}", "\xa0", "\xf6"} { // the last two are an empty map and null in CBOR
 		f.Add(encodeEntry(proposalID{2}, []byte(seed)))
 	}
 	first := createConfig("first")

@@ -10,20 +10,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
-// handleAck records which network revisions the caller's kernel holds.
-func (d *Dispatcher) handleAck(w http.ResponseWriter, r *http.Request) {
-	var req protocol.Ack
-	if err := rpc.Read(r, &req); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	if err := d.recordAck(rpc.Peer(r.Context()).NodeID, req); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, struct{}{})
-}
-
 // handleAcks reads the acknowledgements of a node while its session is open.
 func (d *Dispatcher) handleAcks(w http.ResponseWriter, r *http.Request) {
 	node := rpc.Peer(r.Context()).NodeID

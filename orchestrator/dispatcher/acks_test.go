@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
@@ -95,11 +96,11 @@ func TestAcksAreLimited(t *testing.T) {
 		}
 		return a
 	}
-	if code, _ := call(t, f.handleAck, "n1", ackOf(protocol.MaxAckNetworks+1)); code != http.StatusBadRequest {
-		t.Errorf("too many networks: %d", code)
+	if err := f.recordAck("n1", ackOf(protocol.MaxAckNetworks+1)); !errdefs.IsInvalidArgument(err) {
+		t.Errorf("too many networks: %v", err)
 	}
-	if code, _ := call(t, f.handleAck, "n1", protocol.Ack{Networks: map[string]uint64{strings.Repeat("n", 1000): 1}}); code != http.StatusBadRequest {
-		t.Errorf("network with a long ID: %d", code)
+	if err := f.recordAck("n1", protocol.Ack{Networks: map[string]uint64{strings.Repeat("n", 1000): 1}}); !errdefs.IsInvalidArgument(err) {
+		t.Errorf("network with a long ID: %v", err)
 	}
 	w.Change(func(tx *store.Tx) {
 		for i := range 8 {
@@ -107,11 +108,11 @@ func TestAcksAreLimited(t *testing.T) {
 		}
 	})
 	for i := range 8 { // more than one request to the leader can have
-		if code, text := call(t, f.handleAck, fmt.Sprint("w", i), ackOf(protocol.MaxAckNetworks)); code != http.StatusOK {
-			t.Errorf("%d: %s", code, text)
+		if err := f.recordAck(fmt.Sprint("w", i), ackOf(protocol.MaxAckNetworks)); err != nil {
+			t.Error(err)
 		}
 	}
-	call(t, f.handleAck, "n2", protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: 7}})
+	f.recordAck("n2", protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: 7}})
 	caller.mu.Lock()
 	caller.fail = nil
 	caller.mu.Unlock()

@@ -94,7 +94,6 @@ func (d *Dispatcher) Register(r liveness.Router) {
 	r.Handle(protocol.PathSession, d.handleSession, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathStatus, d.handleStatus, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAcks, d.handleAcks, certs.RoleManager, certs.RoleWorker)
-	r.Handle(protocol.PathAck, d.handleAck, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathDrained, d.handleDrained, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAttach, d.handleAttach, certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAttached, d.handleAttached, certs.RoleManager, certs.RoleWorker)

@@ -273,7 +273,7 @@ func TestWarningLimit(t *testing.T) {
 	d := w.start(Config{Config: liveness.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}})
 	for _, node := range []string{"n1", "n2"} {
 		for range 100 {
-			call(t, d.handleAck, node, protocol.Ack{Networks: map[string]uint64{strings.Repeat("n", 100): 1}})
+			d.recordAck(node, protocol.Ack{Networks: map[string]uint64{strings.Repeat("n", 100): 1}})
 		}
 	}
 	for _, node := range []string{"n1", "n2"} {

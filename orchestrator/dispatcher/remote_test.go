@@ -3,7 +3,6 @@ package dispatcher
 import (
 	"context"
 	"net/netip"
-	"sync"
 	"testing"
 	"time"
 
@@ -136,15 +135,9 @@ func TestRemoteCalls(t *testing.T) {
 	for _, n := range []string{"n1", "n3"} {
 		leader.liveness.Ack(n, map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn})
 	}
-	var acking sync.WaitGroup
-	defer acking.Wait() // the drain may end before the response arrives
-	acking.Go(func() {
-		all := map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn}
-		// Agents of earlier versions acknowledge with single requests.
-		if err := client.Call(ctx, addr, protocol.PathAck, protocol.Ack{Networks: all}, &struct{}{}); err != nil {
-			t.Error(err)
-		}
-	})
+	if err := acks.Send(protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn}}); err != nil {
+		t.Error(err)
+	}
 	if err := acks.Send(protocol.Ack{Same: true}); err != nil {
 		t.Error(err)
 	}

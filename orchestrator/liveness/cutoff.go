@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/containerd/errdefs"
-
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -85,7 +83,7 @@ func (m *Monitor) othersReachLeader(ctx context.Context) bool {
 			if err == nil {
 				answers.Add(1)
 			}
-			if reply.Reaches || errdefs.IsNotImplemented(err) { // an earlier version may reach it
+			if reply.Reaches {
 				reaching.Add(1)
 			}
 		})

@@ -41,7 +41,6 @@ func TestSessionsWithoutALeader(t *testing.T) {
 			return false, nil
 		}, false},
 		{"none answers", map[string]string{"n2": "n2:1", "n3": "n3:1"}, func(string, string) (bool, error) { return false, errdefs.ErrUnavailable }, true},
-		{"the others have an earlier version", map[string]string{"n2": "n2:1"}, func(string, string) (bool, error) { return false, errdefs.ErrNotImplemented }, true},
 		{"there are no other managers", nil, unreachable, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -47,7 +47,7 @@ func (m *Monitor) sendRelay(ctx context.Context, state *heartbeatState, leader s
 			return err
 		}
 	}
-	if reply.Ledger == "" || reply.Ledger != state.leaderLedger {
+	if reply.Ledger != state.leaderLedger {
 		state.leaderLedger = reply.Ledger
 		m.ledger.resendAcks(m.sessions.Nodes()) // nodes that moved to another manager acknowledge there
 	}
@@ -55,7 +55,6 @@ func (m *Monitor) sendRelay(ctx context.Context, state *heartbeatState, leader s
 }
 
 // relayReply has the ID of the leader's ledger. A new leader has to be sent all acknowledgements.
-// Earlier versions reply without an ID, and are sent all of them each time.
 type relayReply struct{ Ledger string }
 
 // handleRelay records the heartbeats and acknowledgements of another manager's nodes.

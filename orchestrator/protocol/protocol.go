@@ -32,8 +32,6 @@ const (
 	PathSession = "/v1/session"
 	PathStatus  = "/v1/status"
 	PathAcks    = "/v1/acks"
-	// PathAck takes a single Ack, from agents of earlier versions.
-	PathAck     = "/v1/ack"
 	PathDrained = "/v1/drained"
 
 	PathAttach   = "/v1/attach" // see attach.go

@@ -40,8 +40,8 @@ type Change struct {
 	Action Action
 	Kind   Kind
 	Key    string
-	Base   uint64 `json:",omitempty"`
-	Object Object `json:"-"`
+	Base   uint64
+	Object Object
 
 	// old is the object that an Update replaces, if it is known.
 	old Object

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/json"
 	"fmt"
 	"time"
 
@@ -9,8 +8,7 @@ import (
 )
 
 // Batches are encoded in CBOR (RFC 8949), and objects as maps of their fields. Fields of later versions
-// are kept although they are not understood (unknown.go). Updates contain only the changed fields. Logs
-// of earlier versions contain batches in JSON, which start with a brace.
+// are kept although they are not understood (unknown.go). Updates contain only the changed fields.
 
 var (
 	encoding = must(cbor.EncOptions{Time: cbor.TimeRFC3339Nano, TextMarshaler: cbor.TextMarshalerTextString}.EncMode())
@@ -92,9 +90,6 @@ func (c Change) encode() (body []byte, as Action, err error) {
 
 // DecodeBatch decodes the result of Encode, from this version or an earlier one.
 func DecodeBatch(data []byte) (Batch, error) {
-	if len(data) > 0 && data[0] == '{' {
-		return decodeJSONBatch(data)
-	}
 	var w wireBatch
 	if err := decoding.Unmarshal(data, &w); err != nil {
 		return Batch{}, fmt.Errorf("store: decode batch: %w", err)
@@ -134,42 +129,8 @@ func (c wireChange) decode() (Change, error) {
 	if out.unknown, err = decodeObjectBody(out.Object, unknownField{CBOR: c.Body}); err != nil {
 		return out, fmt.Errorf("store: decode %s: %w", c.Kind, err)
 	}
-	return out, out.checkKey()
-}
-
-// checkKey returns an error if the body is that of another object.
-func (c Change) checkKey() error {
-	if c.Object.Key() != c.Key {
-		return fmt.Errorf("store: decode batch: %s %s has the body of %s", c.Kind, c.Key, c.Object.Key())
+	if out.Object.Key() != c.Key {
+		return out, fmt.Errorf("store: decode batch: %s %s has the body of %s", c.Kind, c.Key, out.Object.Key())
 	}
-	return nil
-}
-
-// decodeJSONBatch decodes a batch of an earlier version.
-func decodeJSONBatch(data []byte) (Batch, error) {
-	var w struct {
-		Time    time.Time
-		Changes []struct {
-			Change
-			Body json.RawMessage
-		}
-	}
-	if err := json.Unmarshal(data, &w); err != nil {
-		return Batch{}, fmt.Errorf("store: decode batch: %w", err)
-	}
-	b := Batch{Time: w.Time, Changes: make([]Change, len(w.Changes))}
-	for i, c := range w.Changes {
-		b.Changes[i] = c.Change
-		if c.Action == Remove {
-			continue
-		}
-		var err error
-		if b.Changes[i].Object, b.Changes[i].unknown, err = decodeObject(c.Kind, c.Body); err == nil {
-			err = b.Changes[i].checkKey()
-		}
-		if err != nil {
-			return Batch{}, err
-		}
-	}
-	return b, nil
+	return out, nil
 }

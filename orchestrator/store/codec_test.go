@@ -1,12 +1,10 @@
 package store
 
 import (
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -173,27 +171,6 @@ func TestNoPatchForAnotherVersion(t *testing.T) {
 	}})
 	if out.Changes[0].Object == nil {
 		t.Error("the patch is based on another version of the object")
-	}
-}
-
-// Logs on disk may be from an earlier version.
-func TestDecodeJSONBatch(t *testing.T) {
-	o := filled(t, newRand(t), KindTask).(*Task)
-	body, err := json.Marshal(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	data := fmt.Sprintf(`{"Time":"2026-01-02T03:04:05Z","Changes":[{"Action":"update","Kind":"task","Key":%q,"Base":4,"Body":%s}]}`, o.ID, body)
-	b, err := DecodeBatch([]byte(data))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if c := b.Changes[0]; c.Action != Update || c.Base != 4 || b.Time.Year() != 2026 {
-		t.Errorf("got %+v at %s", c, b.Time)
-	}
-	same(t, "task", b.Changes[0].Object, Object(o))
-	if _, err := DecodeBatch([]byte(strings.Replace(data, o.ID, "other", 1))); err == nil {
-		t.Error("decoded a change with the body of another task")
 	}
 }
 
