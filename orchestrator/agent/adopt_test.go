@@ -132,26 +132,6 @@ func TestSavedTasksShareSpec(t *testing.T) {
 	}
 }
 
-// A large config may arrive after its task.
-func TestConfigsArriveLater(t *testing.T) {
-	r := newRig(t)
-	r.start()
-	bare, whole := task("t1", "assigned", "running"), task("t1", "assigned", "running")
-	bare.FilesFollow = true
-	whole.Configs = []swarm.Config{{ID: "its-id"}}
-	r.send(full(bare))
-	r.waitForState("t1", swarm.TaskStatePreparing)
-	if r.engine.Events.Index("prepare t1") >= 0 {
-		t.Error("the container was created without its files")
-	}
-	r.engine.Fail("prepare t1", errdefs.ErrUnavailable)
-	r.send(change(whole))
-	r.waitFor("the container is being prepared", func() bool { return r.engine.Events.Index("prepare t1") >= 0 })
-	r.send(full(bare)) // from another manager; the agent already has the files
-	r.engine.Fail("prepare t1", nil)
-	r.waitForState("t1", swarm.TaskStateRunning)
-}
-
 // A full set of assignments may be split into several messages. Tasks of later messages must
 // continue.
 func TestFullSetInSeveralMessages(t *testing.T) {

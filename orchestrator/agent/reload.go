@@ -41,7 +41,7 @@ func (w *worker) reload(ctx context.Context) bool {
 	t := w.assignment()
 	r := cmp.Or(t.Reload, protocol.Reload{Signal: t.Service.Labels[label.Reload]})
 	asked := r.Number > 0 && !r.EndsWith(w.status.Message)
-	if !asked && w.loaded == fileVersionsOf(t) || r.Signal == "" || t.FilesFollow || w.target().interrupts() {
+	if !asked && w.loaded == fileVersionsOf(t) || r.Signal == "" || w.target().interrupts() {
 		return true
 	}
 	err := w.agent.cfg.Runner.Reload(ctx, w.container.ID, Task{Assignment: t, Node: w.agent.desc}, r.Signal)

@@ -69,7 +69,6 @@ func TestDifferentTasksDoNotShare(t *testing.T) {
 		nil,
 		func(a *protocol.Assignment) { a.Configs[0].Spec.Data[0] = 'y' },
 		func(a *protocol.Assignment) { a.Configs, a.Secrets = nil, nil }, // a task that is being stopped
-		func(a *protocol.Assignment) { a.Configs, a.Secrets, a.FilesFollow = nil, nil, true },
 		func(a *protocol.Assignment) { a.Task.Spec.ContainerSpec.Image = "web:1" },
 		func(a *protocol.Assignment) { a.Service.Labels = map[string]string{"a": "b"} },
 		func(a *protocol.Assignment) { a.Endpoint = nil },

@@ -41,9 +41,6 @@ func (w *worker) execute(ctx context.Context, s step) error {
 func (w *worker) prepare(ctx context.Context) error {
 	w.report(swarm.TaskStatePreparing, "preparing")
 	if w.container.State == ContainerNone || w.container.State == ContainerCreated {
-		if w.assignment().FilesFollow {
-			return fmt.Errorf("secrets and configs have not arrived from a manager yet: %w", errdefs.ErrUnavailable)
-		}
 		if err := w.checkExclusive(); err != nil {
 			return err
 		}

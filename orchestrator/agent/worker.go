@@ -69,9 +69,6 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 // task may have been removed before, if an earlier manager was lagging.
 func (w *worker) assign(task protocol.Assignment) {
 	w.mu.Lock()
-	if task.FilesFollow && !w.task.FilesFollow && fileVersionsOf(task) == fileVersionsOf(w.task) {
-		task.Secrets, task.Configs, task.FilesFollow = w.task.Secrets, w.task.Configs, false
-	}
 	if tasklife.Rank(task.Task.DesiredState) < tasklife.Rank(w.task.Task.DesiredState) {
 		task.Task.DesiredState = w.task.Task.DesiredState
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -47,9 +46,9 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 		next := sentTask{task: t, service: v.Service(t.ServiceID), unfiltered: s.unfiltered(v, t), volumes: awaitedVolumes(v, t)}
 		otherData := next.volumes != nil && !slices.Equal(sent.volumes, next.volumes)
 		if sent.task == nil || sent.incomplete || sent.unfiltered != next.unfiltered || otherData || !sent.same(t, next.service) {
-			// A node stops tasks that it runs and that are not in a full set. Nodes of earlier
-			// versions reject new tasks whose files follow later.
-			mayWait := !out.Full || !s.acceptsParts && s.maxMessage <= rpc.MinMaxMessage && t.Status.State == swarm.TaskStateAssigned
+			// A node stops tasks that it runs and that are not in a full set. Nodes of the first
+			// release reject new tasks whose files follow later.
+			mayWait := !out.Full || !s.acceptsParts && t.Status.State == swarm.TaskStateAssigned
 			if mayWait && sent.task == nil && len(deferred) > 0 {
 				deferred = append(deferred, id)
 				continue
@@ -67,12 +66,12 @@ func (s *session) nextTasks(v *store.View, p pending) *protocol.Tasks {
 			case mayWait && total+size > maxDelta:
 				deferred = append(deferred, id)
 				continue
-			case total+size > maxFull && len(a.Secrets)+len(a.Configs) > 0:
-				a.Secrets, a.Configs, a.FilesFollow, next.incomplete = nil, nil, true, true
+			case total+size > maxFull && len(a.Secrets)+len(a.Configs) > 0: // only for nodes of the first release
+				a.Secrets, a.Configs, next.incomplete = nil, nil, true
 				size = sizes.Of(a, t)
 				deferred = append(deferred, id)
 			}
-			if !next.incomplete || a.FilesFollow {
+			if !next.incomplete || !s.acceptsParts {
 				total += size
 				sizes.AddReferable(a, t)
 				out.Set = append(out.Set, a)

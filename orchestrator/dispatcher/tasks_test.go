@@ -85,17 +85,15 @@ func TestTasksWithLargeFiles(t *testing.T) {
 	n := w.serveNode(Config{}, "n2")
 	for _, c := range []struct {
 		state swarm.TaskState
-		most  int // SessionRequest.MaxMessage
 		// first is true if the full set has all tasks, even if files follow later. files is true if
 		// files are sent.
 		first, files bool
 	}{
-		{swarm.TaskStateAssigned, 0, false, true},
-		{swarm.TaskStateAssigned, rpc.MaxMessage, true, true},
-		{swarm.TaskStatePreparing, 0, true, true},
-		{swarm.TaskStateStarting, 0, true, true},
-		{swarm.TaskStateRunning, rpc.MaxMessage, true, true},
-		{swarm.TaskStateComplete, 0, true, false},
+		{swarm.TaskStateAssigned, false, true},
+		{swarm.TaskStatePreparing, true, true},
+		{swarm.TaskStateStarting, true, true},
+		{swarm.TaskStateRunning, true, true},
+		{swarm.TaskStateComplete, true, false},
 	} {
 		if testing.Short() && c.files && c.state != swarm.TaskStatePreparing {
 			continue // each of these cases sends 20 MB
@@ -108,7 +106,7 @@ func TestTasksWithLargeFiles(t *testing.T) {
 			}
 		})
 		listed, complete := map[string]bool{}, map[string]bool{}
-		err := n.session(protocol.SessionRequest{MaxMessage: c.most}, func(m protocol.Message) bool {
+		err := n.session(protocol.SessionRequest{}, func(m protocol.Message) bool {
 			if m.Tasks == nil {
 				return true
 			}
@@ -119,9 +117,6 @@ func TestTasksWithLargeFiles(t *testing.T) {
 				listed[a.Task.ID] = true
 				if !c.files && len(a.Configs) > 0 {
 					t.Errorf("%s: files were sent that the node does not need", c.state)
-				}
-				if a.FilesFollow != (c.files && len(a.Configs) == 0) {
-					t.Errorf("%s: FilesFollow is %t, with %d configs", c.state, a.FilesFollow, len(a.Configs))
 				}
 				if !c.files || len(a.Configs) == 1 && len(a.Configs[0].Spec.Data) == limits.Config {
 					complete[a.Task.ID] = true
@@ -154,10 +149,10 @@ func TestTasksWithLargeFiles(t *testing.T) {
 		}
 		withoutFiles := 0
 		for _, a := range m.Tasks.Set {
-			if a.FilesFollow {
+			if len(a.Configs) == 0 {
 				withoutFiles++
 			}
-			if a.FilesFollow && a.Task.ID == last {
+			if len(a.Configs) == 0 && a.Task.ID == last {
 				t.Error("the files of a task that does not run yet were not sent first")
 			}
 		}

@@ -201,8 +201,6 @@ type Assignment struct {
 	Standby bool `json:",omitempty"`
 	// Reload is set until the managers know its result.
 	Reload Reload `json:",omitzero"`
-	// FilesFollow says that secrets and configs did not fit into this message and follow later.
-	FilesFollow bool `json:",omitempty"`
 }
 
 // EndpointState is the state of an endpoint for load balancing.
