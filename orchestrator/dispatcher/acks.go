@@ -29,17 +29,13 @@ func (d *Dispatcher) handleAcks(w http.ResponseWriter, r *http.Request) {
 // recordAck records an acknowledgement. It rejects one that names more networks than a node can be
 // on.
 func (d *Dispatcher) recordAck(node string, a protocol.Ack) error {
-	d.liveness.Heartbeat(node)
 	if err := checkAck(a); err != nil {
+		d.liveness.Heartbeat(node)
 		d.warn(node, "acknowledgement rejected", "error", err)
 		return err
 	}
-	if s := d.sessionOf(node); s != nil {
-		s.recordAck(a, d.cfg.Clock())
-	}
-	if !a.Same {
-		d.liveness.Ack(node, a.Networks)
-	}
+	a.PolicyError = protocol.Printable(protocol.Truncate(a.PolicyError, protocol.MaxPolicyError))
+	d.liveness.Ack(node, a)
 	return nil
 }
 

@@ -67,7 +67,7 @@ func TestNewLeaderGetsAcks(t *testing.T) {
 	connect(t, f, "n2")
 	f.liveness.Heartbeat("n2")
 	for _, node := range []string{"n2", "n3"} {
-		f.liveness.Ack(node, map[string]uint64{dispatchertest.UserNet: 7})
+		f.liveness.Ack(node, protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: 7}})
 	}
 	eventually.True(t, "the acknowledgements at the first leader", func() bool {
 		return first.liveness.Acked("n2", dispatchertest.UserNet) == 7 && first.liveness.Acked("n3", dispatchertest.UserNet) == 7

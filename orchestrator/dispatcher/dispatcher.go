@@ -132,7 +132,7 @@ func (d *Dispatcher) openSession(node string, cancel context.CancelCauseFunc) (*
 		old.cancel(errReplaced)
 	}
 	s := newSession(node, d.cache.appliedIndex(), cancel)
-	d.sessions[node] = s
+	s.since, d.sessions[node] = d.cfg.Clock(), s
 	d.handlers.Add(1)
 	return s, nil
 }

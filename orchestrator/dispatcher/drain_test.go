@@ -77,11 +77,11 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 				})
 			} else {
 				mesh := max(dr.revision-uint64(rng.IntN(2)), d.liveness.Acked(node, dispatchertest.MeshNet))
-				d.liveness.Ack(node, map[string]uint64{dispatchertest.UserNet: dr.revision, dispatchertest.MeshNet: mesh})
+				d.liveness.Ack(node, protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: dr.revision, dispatchertest.MeshNet: mesh}})
 			}
 			if step == 0 {
 				for _, n := range []string{"n1", "n2", "n3"} {
-					d.liveness.Ack(n, map[string]uint64{dispatchertest.UserNet: dr.revision, dispatchertest.MeshNet: dr.revision})
+					d.liveness.Ack(n, protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: dr.revision, dispatchertest.MeshNet: dr.revision}})
 				}
 			}
 			late, want := d.lateNodes(dr), d.expectedLate(id, dr.revision)
@@ -140,7 +140,7 @@ func TestDrainWaitsForRelayedAcks(t *testing.T) {
 	}()
 	ack := func(d *Dispatcher, node string, revision uint64) {
 		d.liveness.Heartbeat(node)
-		d.liveness.Ack(node, map[string]uint64{dispatchertest.MeshNet: revision, dispatchertest.UserNet: revision})
+		d.liveness.Ack(node, protocol.Ack{Networks: map[string]uint64{dispatchertest.MeshNet: revision, dispatchertest.UserNet: revision}})
 	}
 	ack(leader, "n1", withdrawn)
 	ack(f, "n3", withdrawn)
@@ -167,7 +167,7 @@ func TestDrainReturnsLateNodes(t *testing.T) {
 	d := w.start(Config{DrainTimeout: 100 * time.Millisecond})
 	w.Set("d1", swarm.TaskStateRunning, swarm.TaskStateShutdown)
 	eventually.True(t, "the drain to start", func() bool { _, ok := d.cache.withdrawnIndex("d1"); return ok })
-	d.liveness.Ack("n1", map[string]uint64{dispatchertest.UserNet: w.Index()})
+	d.liveness.Ack("n1", protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: w.Index()}})
 	reply, err := d.waitDrained(context.Background(), protocol.DrainedRequest{TaskID: "d1"})
 	if err != nil || len(reply.Late) != 1 || reply.Late[0] != "n2" {
 		t.Errorf("got %+v, %v", reply, err)

@@ -35,7 +35,7 @@ func TestLags(t *testing.T) {
 		for _, n := range connect(t, d, node).until("the tasks", tasks).Networks {
 			revisions[n.ID] = n.Revision
 		}
-		d.liveness.Ack(node, revisions)
+		d.liveness.Ack(node, protocol.Ack{Networks: revisions})
 	}
 	if nodes, lags := w.watched(d); len(nodes) != 2 || len(lags) != 0 {
 		t.Fatalf("after both nodes acknowledged: nodes %v, lags %v", nodes, lags)
@@ -48,7 +48,7 @@ func TestLags(t *testing.T) {
 	if !late || l.Held != revisions[dispatchertest.UserNet] || l.Revision != w.Index() || l.Since.Before(before) {
 		t.Errorf("n2 has not acknowledged revision %d: %+v in %v", w.Index(), l, lags)
 	}
-	d.liveness.Ack("n1", map[string]uint64{dispatchertest.MeshNet: w.Index(), dispatchertest.UserNet: w.Index()})
+	d.liveness.Ack("n1", protocol.Ack{Networks: map[string]uint64{dispatchertest.MeshNet: w.Index(), dispatchertest.UserNet: w.Index()}})
 	_, lags = w.watched(d)
 	if _, late := lags["n1 "+dispatchertest.UserNet]; late || lags["n2 "+dispatchertest.UserNet] != l {
 		t.Errorf("after n1 acknowledged, n2 lags since %v: %+v", l.Since, lags)

@@ -40,28 +40,18 @@ type policyAck struct {
 	Age time.Duration
 }
 
-// recordAck records an acknowledgement that checkAck has accepted.
-func (s *session) recordAck(a protocol.Ack, now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ackedAt = now; !a.Same {
-		a.PolicyError = protocol.Printable(protocol.Truncate(a.PolicyError, protocol.MaxPolicyError))
-		s.ack = a
-	}
-}
-
-func (s *session) policyAck(v *store.View, now time.Time) policyAck {
+func (s *session) policyAck(v *store.View, ack protocol.Ack, age time.Duration) policyAck {
 	networks := render.NetworksOf(v, s.node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := policyAck{Error: s.ack.PolicyError, ProxyBehind: s.ack.ProxyBehind, Revocations: true, Age: now.Sub(s.ackedAt)}
+	out := policyAck{Error: ack.PolicyError, ProxyBehind: ack.ProxyBehind, Revocations: true, Age: age}
 	for _, n := range networks {
 		due := max(s.openedAt, s.policyAt[n.ID], s.resetAt)
 		if n.Spec.Ingress {
 			due = max(due, s.pending.ownPolicy)
 		}
 		// A revision from the future is one from before the cluster was restored.
-		if held := s.ack.Networks[n.ID]; !has(s.networkSince, n.ID) || held < due || held > v.Index() {
+		if held := ack.Networks[n.ID]; !has(s.networkSince, n.ID) || held < due || held > v.Index() {
 			out.Behind = addTo(out.Behind, n.ID)
 		}
 	}
@@ -84,11 +74,10 @@ func (d *Dispatcher) ownPolicyAcks(ctx context.Context) (policyAcks, error) {
 	d.cache.commitMu.RUnlock()
 	out := policyAcks{}
 	for _, s := range sessions {
-		d.cfg.Store.View(func(v *store.View) {
-			if a := s.policyAck(v, d.cfg.Clock()); a.Age < silentPeriods*d.liveness.Period() {
-				out[s.node] = a
-			}
-		})
+		ack, at := d.liveness.LastAck(s.node)
+		if age := d.cfg.Clock().Sub(at); !at.Before(s.since) && age < silentPeriods*d.liveness.Period() {
+			d.cfg.Store.View(func(v *store.View) { out[s.node] = s.policyAck(v, ack, age) })
+		}
 	}
 	return out, nil
 }

@@ -128,7 +128,6 @@ func TestPoliciesConverge(t *testing.T) {
 	send := func(v *store.View) {
 		if m := s.next(v, c); m != nil {
 			r.apply(t, m)
-			s.recordAck(r.ack(), time.Now())
 		}
 	}
 	for step := range 1000 {
@@ -155,7 +154,7 @@ func TestPoliciesConverge(t *testing.T) {
 					t.Fatalf("step %d: the node has\n%s, want\n%s", step, got, want)
 				}
 			}
-			if behind := s.policyAck(v, time.Now()).Behind; len(behind) > 0 {
+			if behind := s.policyAck(v, r.ack(), 0).Behind; len(behind) > 0 {
 				t.Fatalf("step %d: the node has acknowledged all messages, but is behind on %v", step, behind)
 			}
 		})
@@ -242,10 +241,10 @@ func TestStartWaitsForPeers(t *testing.T) {
 	w := newTestCluster(t)
 	w.Add(dispatchertest.Task("d1", "db", "n1", 13, swarm.TaskStateRunning))
 	d := w.start(Config{DrainTimeout: 20 * time.Millisecond})
-	d.liveness.Ack("n1", map[string]uint64{dispatchertest.UserNet: w.Index()})
+	d.liveness.Ack("n1", protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: w.Index()}})
 	w.Add(dispatchertest.Task("w1", "web", "n2", 14, swarm.TaskStateAssigned))
 	for _, c := range []struct{ acks, late string }{{"n2", "n1"}, {"n1", ""}} {
-		d.liveness.Ack(c.acks, map[string]uint64{dispatchertest.UserNet: w.Index()})
+		d.liveness.Ack(c.acks, protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: w.Index()}})
 		reply, err := d.waitDrained(t.Context(), protocol.DrainedRequest{TaskID: "w1", Starting: true})
 		if err != nil || strings.Join(reply.Late, " ") != c.late {
 			t.Errorf("late nodes %v, error %v, want %q", reply.Late, err, c.late)

@@ -133,7 +133,7 @@ func TestRemoteCalls(t *testing.T) {
 	withdrawn := w.Index()
 	eventually.True(t, "the drain", func() bool { i, _ := leader.cache.withdrawnIndex(second); return i == withdrawn })
 	for _, n := range []string{"n1", "n3"} {
-		leader.liveness.Ack(n, map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn})
+		leader.liveness.Ack(n, protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn}})
 	}
 	if err := acks.Send(protocol.Ack{Networks: map[string]uint64{dispatchertest.UserNet: withdrawn, dispatchertest.MeshNet: withdrawn}}); err != nil {
 		t.Error(err)

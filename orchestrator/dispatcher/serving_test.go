@@ -6,6 +6,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/eventually"
 )
@@ -25,7 +26,7 @@ func TestServingWaitsForEverySubscriber(t *testing.T) {
 	w.Set("w1", swarm.TaskStateRunning, swarm.TaskStateRunning)
 	eventually.True(t, "the task to serve", func() bool { _, ok := d.cache.servingIndex("w1"); return ok })
 	ack := func(node string, mesh, user uint64) {
-		d.liveness.Ack(node, map[string]uint64{dispatchertest.MeshNet: mesh, dispatchertest.UserNet: user})
+		d.liveness.Ack(node, protocol.Ack{Networks: map[string]uint64{dispatchertest.MeshNet: mesh, dispatchertest.UserNet: user}})
 	}
 	now, _ := d.cache.servingIndex("w1") // not w.Index(), because the leader may have changed a node since
 	for _, step := range []struct {

@@ -31,7 +31,9 @@ type session struct {
 	node string
 	// openedAt is the newest commit that the cache had applied when the session opened.
 	openedAt uint64
-	wake     chan struct{}
+	// since is when it opened. Earlier acknowledgements say nothing about policy.
+	since time.Time
+	wake  chan struct{}
 	// hurry gets a value beside wake if the change is more urgent than those that the session was woken for before.
 	hurry  chan struct{}
 	cancel context.CancelCauseFunc
@@ -47,9 +49,6 @@ type session struct {
 	// policyAt has the newest commit that changed policies, by network. resetAt is the index up to which commits were missed.
 	policyAt map[string]uint64
 	resetAt  uint64
-	// ack is the last acknowledgement.
-	ack     protocol.Ack
-	ackedAt time.Time
 
 	// The fields below are what the node was sent. Only the handler's goroutine uses them.
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -27,9 +28,21 @@ type entry struct {
 	lastHeartbeat time.Time // zero if there was none
 	grace         time.Time // start of the lease if there was no heartbeat since
 	ignoreUntil   time.Time // earlier heartbeats are ignored
-	acks          map[string]uint64
+	// ack came from the node itself, at ackedAt. relayed has revisions that a follower has sent since, or is nil. They may be older
+	// than ack, if the node has just left that follower.
+	ack     protocol.Ack
+	ackedAt time.Time
+	relayed map[string]uint64
 
 	newHeartbeat, newAcks bool // not relayed yet
+}
+
+// revisions returns the revisions that arrived last. The map is never modified.
+func (e *entry) revisions() map[string]uint64 {
+	if e.relayed != nil {
+		return e.relayed
+	}
+	return e.ack.Networks
 }
 
 func newLedger(ignoreAfterDown time.Duration) *ledger {
@@ -59,17 +72,37 @@ func (l *ledger) recordHeartbeat(node string, now time.Time, lease time.Duration
 	return now.Sub(was) > lease
 }
 
-// recordAck records the network revisions that a node's kernel holds, and reports whether they
-// changed.
-func (l *ledger) recordAck(node string, networks map[string]uint64) bool {
+// recordAck records an acknowledgement from a node, and reports whether its revisions changed.
+func (l *ledger) recordAck(node string, a protocol.Ack, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := l.entryLocked(node)
-	e.newAcks = true
-	if maps.Equal(e.acks, networks) {
+	if e.ackedAt = now; a.Same {
 		return false
 	}
-	e.acks = maps.Clone(networks)
+	before := e.revisions()
+	e.ack, e.relayed = a, nil
+	return l.announceLocked(e, before)
+}
+
+// recordRelayed records the revisions that a node has acknowledged to a follower.
+func (l *ledger) recordRelayed(node string, networks map[string]uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	e := l.entryLocked(node)
+	before := e.revisions()
+	if e.relayed = networks; networks == nil {
+		e.relayed = map[string]uint64{}
+	}
+	l.announceLocked(e, before)
+}
+
+// announceLocked wakes the callers of NextAck if the revisions of e have changed, and reports whether they have.
+func (l *ledger) announceLocked(e *entry, before map[string]uint64) bool {
+	e.newAcks = true
+	if maps.Equal(before, e.revisions()) {
+		return false
+	}
 	close(l.acksChanged)
 	l.acksChanged = make(chan struct{})
 	return true
@@ -87,9 +120,19 @@ func (l *ledger) Acked(node, network string) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e := l.nodes[node]; e != nil {
-		return e.acks[network]
+		return e.revisions()[network]
 	}
 	return 0
+}
+
+// LastAck returns what a node has last acknowledged to this manager and when, or zero values if it never has.
+func (l *ledger) LastAck(node string) (protocol.Ack, time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if e := l.nodes[node]; e != nil {
+		return e.ack, e.ackedAt
+	}
+	return protocol.Ack{}, time.Time{}
 }
 
 // markDown records that a node was marked down. Only later heartbeats bring it back.
@@ -142,7 +185,7 @@ func (l *ledger) takeNew() relayRequest {
 			out.Beats = append(out.Beats, id)
 		}
 		if e.newAcks {
-			out.Acks[id] = e.acks // never modified, only replaced
+			out.Acks[id] = e.revisions()
 		}
 		e.newHeartbeat, e.newAcks = false, false
 	}
@@ -155,7 +198,7 @@ func (l *ledger) resendAcks(nodes []string) {
 	defer l.mu.Unlock()
 	for _, id := range nodes {
 		e := l.entryLocked(id)
-		e.newAcks = e.acks != nil
+		e.newAcks = e.revisions() != nil
 	}
 }
 

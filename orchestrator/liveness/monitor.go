@@ -131,9 +131,13 @@ func (m *Monitor) Observe(v *store.View, events []store.Event) {
 	}
 }
 
-// Ack records the revisions of networks that a node's kernel holds, unless the node is not in the store.
-func (m *Monitor) Ack(node string, networks map[string]uint64) {
-	if m.knows(node) && m.ledger.recordAck(node, networks) {
+// Ack records an acknowledgement, which is also a heartbeat, unless the node is not in the store. It keeps a.Networks.
+func (m *Monitor) Ack(node string, a protocol.Ack) {
+	if !m.knows(node) {
+		return
+	}
+	m.recordKnownHeartbeat(node)
+	if m.ledger.recordAck(node, a, m.cfg.Clock()) {
 		if _, _, me := m.cfg.Leader(); !me {
 			m.wakeHeartbeats() // a drain on the leader may wait for it
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -67,11 +68,16 @@ func TestUnknownNodesAreNotKept(t *testing.T) {
 		m := w.start(Config{})
 		for _, node := range []string{"n1", "n2", "unknown"} {
 			m.Heartbeat(node)
-			m.Ack(node, map[string]uint64{"net": 7})
+			m.Ack(node, protocol.Ack{Networks: map[string]uint64{"net": 7}})
 		}
 		synctest.Wait()
 		w.change(func(tx *store.Tx) { tx.Remove(tx.Node("n2")) })
 		synctest.Wait()
+		m.recordRelayed("n1", map[string]uint64{"net": 6}) // late, from the node's former manager
+		if own, _ := m.LastAck("n1"); own.Networks["net"] != 7 {
+			t.Errorf("a relay replaced the node's own acknowledgement: %v", own)
+		}
+		m.Ack("n1", protocol.Ack{Networks: map[string]uint64{"net": 7}})
 		if m.Acked("n1", "net") != 7 || m.ledger.nodes["n2"] != nil || m.ledger.nodes["unknown"] != nil {
 			t.Errorf("the ledger has %v, want n1 at revision 7 and only nodes of the store", m.ledger.nodes)
 		}

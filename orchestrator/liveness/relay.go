@@ -77,7 +77,7 @@ func (m *Monitor) handleRelay(w http.ResponseWriter, r *http.Request) {
 		m.recordKnownHeartbeat(node)
 	}
 	for node, acks := range req.Acks {
-		m.ledger.recordAck(node, acks)
+		m.ledger.recordRelayed(node, acks)
 	}
 	rpc.Reply(w, relayReply{m.ledger.id})
 }
