@@ -46,7 +46,7 @@ type Cluster struct {
 	GossipPort    uint16 `json:",omitempty"`
 	WireGuardPort uint16 `json:",omitempty"`
 	// PinsVolumes makes "pinned" the default of label.Volume. It is not set in clusters of earlier versions until they switch.
-	PinsVolumes bool `json:",omitempty"`
+	PinsVolumes bool `json:",omitempty"` // patches store this name and ignore tags, so it cannot change
 	// HeartbeatSet tells a heartbeat period of five seconds in the spec from Docker's default, which meshd does not use.
 	HeartbeatSet bool `json:",omitempty"`
 	// Backups are the regular backups.
