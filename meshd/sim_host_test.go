@@ -26,6 +26,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -96,7 +98,7 @@ func dataDir(root, name string) string { return filepath.Join(root, "volumes", n
 // Describe implements agent.Engine.
 func (h *simHost) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 	d, err := h.Engine.Describe(ctx)
-	d.Hostname, d.Engine.Plugins = h.name, []swarm.PluginDescription{placement.VolumeOps}
+	d.Hostname, d.Engine.Plugins = h.name, []swarm.PluginDescription{store.Plugin(feature.VolumeOps)}
 	if err == nil && h.full.Load() {
 		d.Engine.Labels[label.DiskFull] = placement.NoSpace
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/health"
@@ -123,7 +122,7 @@ func cores(nano int64) float64 { return float64(nano) / 1e9 }
 
 func (r Reader) network(n *store.Network) Network {
 	out := Network{
-		ID: n.ID, Name: n.Spec.Name, Driver: store.DriverOverlay, Stack: n.Spec.Labels[plan.LabelStack], Subnets: []string{}, Encrypted: n.Encrypted(),
+		ID: n.ID, Name: n.Spec.Name, Driver: store.DriverOverlay, Stack: n.Spec.Labels[store.StackLabel], Subnets: []string{}, Encrypted: n.Encrypted(),
 		Attachable: n.Spec.Attachable, Internal: n.Spec.Internal, Ingress: n.Spec.Ingress,
 	}
 	if n.NodeLocal() {
@@ -143,5 +142,5 @@ func (r Reader) network(n *store.Network) Network {
 }
 
 func fileOf(id string, a swarm.Annotations, m swarm.Meta) File {
-	return File{ID: id, Name: a.Name, Stack: a.Labels[plan.LabelStack], Created: m.CreatedAt, Updated: m.UpdatedAt}
+	return File{ID: id, Name: a.Name, Stack: a.Labels[store.StackLabel], Created: m.CreatedAt, Updated: m.UpdatedAt}
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/view"
-	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -22,7 +21,7 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 	tasks := slices.Collect(r.EachTaskOfService(s.ID))
 	status := view.ServiceStatus(s, tasks)
 	out := Service{
-		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[plan.LabelStack], Mode: deploy.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
+		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[store.StackLabel], Mode: deploy.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
 		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Active().Labels),
 		UpdatedAt: s.UpdatedAt, Version: s.Version.Index,
 	}

@@ -13,10 +13,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 )
 
-// balanceLabels returns the labels that refine label.Balance.
-func balanceLabels() []string {
-	return []string{label.Affinity, label.Locality, label.Eject, label.EjectFor, label.Weight}
-}
+// balanceLabels refine label.Balance.
+var balanceLabels = label.Below(label.Balance)
 
 // defaultEjection returns the ejection that applies if no label sets one. Five failures in a row are
 // hardly chance, and ten seconds are short enough if the decision was wrong.
@@ -43,14 +41,14 @@ const (
 )
 
 // CheckBalance returns an error if a service's load-balancing labels are invalid or unknown. It ignores
-// all other labels.
+// all other labels, and those that package label checks.
 func CheckBalance(labels map[string]string) error {
 	for _, l := range slices.Sorted(maps.Keys(labels)) {
 		if !strings.HasPrefix(l, label.Balance+".") {
 			continue
 		}
-		if !slices.Contains(balanceLabels(), l) {
-			return fmt.Errorf("unknown label %s: there are %s, %s", l, label.Balance, strings.Join(balanceLabels(), ", "))
+		if !slices.Contains(balanceLabels, l) {
+			return fmt.Errorf("unknown label %s: there are %s, %s", l, label.Balance, strings.Join(balanceLabels, ", "))
 		}
 	}
 	if _, err := weightsOf(labels); err != nil {
@@ -63,7 +61,7 @@ func CheckBalance(labels map[string]string) error {
 // balanceOf parses the labels. It leaves out invalid values, which a manager of another version may have
 // accepted, since the service must work in any case.
 func balanceOf(labels map[string]string) (balance, error) {
-	var b balance
+	b := balance{local: labels[label.Locality] == "node"}
 	var failed error
 	if v, ok := labels[label.Balance]; ok {
 		if a := ipvs.Algorithm(v); slices.Contains(ipvs.Algorithms(), a) {
@@ -80,22 +78,13 @@ func balanceOf(labels map[string]string) (balance, error) {
 			failed = fmt.Errorf("label %s=%s: must be a duration of whole seconds, at most %v", label.Affinity, v, ipvs.MaxAffinity)
 		}
 	}
-	switch v := labels[label.Locality]; v {
-	case "", "none":
-	case "node":
-		b.local = true
-	default:
-		failed = fmt.Errorf("label %s=%s: must be node or none", label.Locality, v)
-	}
 	var err error
 	if b.ejection, err = ejectionOf(labels); err != nil {
 		failed = err
 	}
 	switch v := labels[label.Ingress]; v {
-	case "", ingressMesh, ingressPrefer, ingressLocal, ingressDirect:
+	case ingressMesh, ingressPrefer, ingressLocal, ingressDirect:
 		b.ingress = v
-	default:
-		failed = fmt.Errorf("label %s=%s: must be %s, %s, %s or %s", label.Ingress, v, ingressMesh, ingressPrefer, ingressLocal, ingressDirect)
 	}
 	return b, failed
 }

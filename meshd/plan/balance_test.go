@@ -70,7 +70,6 @@ func TestCheckBalance(t *testing.T) {
 		"too long":       {map[string]string{"mesh.lb.affinity": "25h"}, "at most 24h"},
 		"negative":       {map[string]string{"mesh.lb.affinity": "-1s"}, "mesh.lb.affinity=-1s"},
 		"fraction":       {map[string]string{"mesh.lb.affinity": "10ms"}, "whole seconds"},
-		"locality":       {map[string]string{"mesh.lb.locality": "zone"}, "must be node or none"},
 		"misspelt":       {map[string]string{"mesh.lb.afinity": "1m"}, "unknown label mesh.lb.afinity"},
 	} {
 		err := CheckBalance(c.labels)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/test/fields"
 )
 
@@ -45,7 +46,7 @@ func small() Input {
 		in.Networks = append(in.Networks, protocol.Network{ID: id, Name: id, VNI: uint32(4096 + i), Ingress: i == 0})
 	}
 	for i := range 3 {
-		a := protocol.Assignment{Task: swarm.Task{ID: fmt.Sprint("own", i), Spec: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Labels: map[string]string{LabelStack: fmt.Sprint("stack", i)}}}}}
+		a := protocol.Assignment{Task: swarm.Task{ID: fmt.Sprint("own", i), Spec: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Labels: map[string]string{store.StackLabel: fmt.Sprint("stack", i)}}}}}
 		for _, n := range in.Networks {
 			a.Task.NetworksAttachments = append(a.Task.NetworksAttachments, swarm.NetworkAttachment{
 				Network: swarm.Network{ID: n.ID}, Addresses: []netip.Prefix{netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 9, 0, byte(i)}), 24)},
@@ -79,7 +80,7 @@ func changeInput(rng *rand.Rand, in *Input) {
 		}
 		s.Name, s.Exposed = s.ID, s.Ports
 		if rng.IntN(2) == 0 {
-			s.Labels[LabelStack] = fmt.Sprint("stack", rng.IntN(2))
+			s.Labels[store.StackLabel] = fmt.Sprint("stack", rng.IntN(2))
 		}
 		n.Services = without(n.Services, func(o protocol.Service) bool { return o.ID == s.ID })
 		if rng.IntN(3) > 0 {

@@ -203,10 +203,9 @@ func servicePorts(svc protocol.Service) []servicePort {
 		add(p.Name, string(p.Protocol), p.TargetPort)
 	}
 	for key, value := range svc.Labels {
-		name, ok := strings.CutPrefix(key, label.Port)
-		number, proto, _ := strings.Cut(value, "/")
-		if port, err := strconv.ParseUint(number, 10, 16); ok && err == nil {
-			add(name, proto, uint32(port))
+		if name, ok := strings.CutPrefix(key, label.Port); ok {
+			port, proto := label.ParsePort(value)
+			add(name, proto, port)
 		}
 	}
 	slices.SortFunc(out, func(a, b servicePort) int {
@@ -221,12 +220,9 @@ func labelledTTL(labels map[string]string) time.Duration {
 	if !ok {
 		return 0
 	}
-	ttl, err := time.ParseDuration(value)
-	if seconds, e := strconv.ParseUint(value, 10, 32); e == nil {
-		ttl, err = time.Duration(seconds)*time.Second, nil
-	}
+	ttl, valid := label.ParseTTL(value)
 	switch {
-	case err != nil || ttl < 0:
+	case !valid:
 		return 0
 	case ttl < time.Second:
 		return dns.NotKept

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -71,7 +72,7 @@ func joinWorkloads(in Input, parts map[string]*part) workloads {
 func workloadsOn(n protocol.Network, self string) workloads {
 	all := make(workloads, len(n.Services))
 	for _, s := range n.Services {
-		all[s.ID] = &policy.Workload{ID: s.ID, Kind: policy.Service, Name: s.Name, Stack: s.Labels[LabelStack], Policy: s.Policy}
+		all[s.ID] = &policy.Workload{ID: s.ID, Kind: policy.Service, Name: s.Name, Stack: s.Labels[store.StackLabel], Policy: s.Policy}
 	}
 	taken := make(map[netip.Addr]bool, len(n.Endpoints))
 	add := func(w *policy.Workload, addrs []netip.Addr, task string, local bool) {

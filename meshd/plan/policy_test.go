@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -65,7 +66,7 @@ func TestWorkloads(t *testing.T) {
 		return protocol.Endpoint{TaskID: task, ServiceID: service, NodeID: node, Addrs: []netip.Addr{addr(a)}}
 	}
 	proxy := policy.Rule{Peer: policy.Peer{Kind: policy.Proxy}, Ports: policy.RoutePorts()}
-	labels := map[string]string{LabelStack: "shop", "mesh.http.host": "shop.example.com"}
+	labels := map[string]string{store.StackLabel: "shop", "mesh.http.host": "shop.example.com"}
 	services := []protocol.Service{{ID: "web", Name: "shop_web", Labels: labels, VIPs: []netip.Addr{addr("10.0.0.2")}, Policy: closedTo(proxy)}}
 	byHand := endpoint("hand", "", "b", "10.0.0.5")
 	byHand.Workload = &policy.Workload{ID: "hand", Kind: policy.Container, Name: "shell"}

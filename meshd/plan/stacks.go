@@ -6,14 +6,13 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// LabelStack names the stack of a service and of its containers. Stacks often share a network, and
+// stack returns the stack of the service. Stacks often share a network, and
 // `docker stack deploy` adds each service's short name there as an alias. If two stacks have a service db, the name
 // resolves to the one in the client's own stack.
-const LabelStack = "com.docker.stack.namespace"
-
-func (s *share) stack() string { return s.service.Labels[LabelStack] }
+func (s *share) stack() string { return s.service.Labels[store.StackLabel] }
 
 // ownZones returns the IDs of the zones with the names of a task's own stack. It adds zones that contain only a part of
 // a network to zones.
@@ -21,7 +20,7 @@ func ownZones(zones map[string]dns.Zone, a protocol.Assignment, nodes map[string
 	if a.Task.Spec.ContainerSpec == nil {
 		return nil
 	}
-	stack := a.Task.Spec.ContainerSpec.Labels[LabelStack]
+	stack := a.Task.Spec.ContainerSpec.Labels[store.StackLabel]
 	if stack == "" {
 		return nil
 	}

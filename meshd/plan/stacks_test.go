@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Two stacks and a service without a stack share a network, and each stack has a network of its own. All of them have a
@@ -20,7 +21,7 @@ func TestOwnStackHasPrecedence(t *testing.T) {
 			s.VIPs = []netip.Addr{addr(vip)}
 		}
 		if stack != "" {
-			s.Name, s.Aliases, s.Labels = stack+"_"+name, []string{name}, map[string]string{LabelStack: stack}
+			s.Name, s.Aliases, s.Labels = stack+"_"+name, []string{name}, map[string]string{store.StackLabel: stack}
 		}
 		return s
 	}
@@ -29,7 +30,7 @@ func TestOwnStackHasPrecedence(t *testing.T) {
 	}
 	task := func(stack, from string, networks ...string) protocol.Assignment {
 		a := protocol.Assignment{ServiceName: "any", Task: swarm.Task{ID: from, Slot: 1}}
-		a.Task.Spec.ContainerSpec = &swarm.ContainerSpec{Labels: map[string]string{LabelStack: stack}}
+		a.Task.Spec.ContainerSpec = &swarm.ContainerSpec{Labels: map[string]string{store.StackLabel: stack}}
 		for _, id := range append([]string{"mesh"}, networks...) {
 			a.Task.NetworksAttachments = append(a.Task.NetworksAttachments, swarm.NetworkAttachment{
 				Network: swarm.Network{ID: id}, Addresses: []netip.Prefix{netip.PrefixFrom(addr(from), 24)},

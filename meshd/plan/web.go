@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -94,7 +95,7 @@ func refusesProxy(p policy.Policy, port uint16) bool {
 
 // webService returns a service for the proxy, without its tasks.
 func webService(in local, s protocol.Service) web.Service {
-	out := web.Service{ID: s.ID, Name: s.Name, Stack: s.Labels[LabelStack], Labels: HTTPLabels(s.Labels), Created: s.Created, Held: s.Held}
+	out := web.Service{ID: s.ID, Name: s.Name, Stack: s.Labels[store.StackLabel], Labels: HTTPLabels(s.Labels), Created: s.Created, Held: s.Held}
 	for l, list := range out.Labels {
 		if strings.HasSuffix(l, ".publish") {
 			if out.Addresses == nil {

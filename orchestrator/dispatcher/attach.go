@@ -9,8 +9,8 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -156,5 +156,5 @@ func (d *Dispatcher) canFilter(v *store.View, node string) bool {
 		return !s.cannotFilter.Load()
 	}
 	n := v.Node(node)
-	return n != nil && placement.EnforcesPolicy(n.Description)
+	return n.Supports(feature.NetworkPolicy)
 }

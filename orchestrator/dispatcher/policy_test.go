@@ -14,8 +14,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/dispatcher/attachments"
 	"github.com/meshd/meshd/orchestrator/dispatcher/dispatchertest"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -29,7 +29,7 @@ func (w *testCluster) enablePolicy(nodes ...string) {
 		tx.Update(&c)
 		for _, id := range nodes {
 			n := *tx.Node(id)
-			n.Description.Engine.Plugins = []swarm.PluginDescription{placement.NetworkPolicy}
+			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy)}
 			tx.Update(&n)
 		}
 	})

@@ -37,7 +37,7 @@ type session struct {
 	// hurry gets a value beside wake if the change is more urgent than those that the session was woken for before.
 	hurry  chan struct{}
 	cancel context.CancelCauseFunc
-	// cannotFilter is set if the node cannot enforce network policy, and cannotRoute if it lacks placement.Routing.
+	// cannotFilter is set if the node cannot enforce network policy, and cannotRoute if it lacks feature.Routing.
 	cannotFilter, cannotRoute atomic.Bool
 
 	mu      sync.Mutex

@@ -11,9 +11,8 @@ import (
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission/identity"
 	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
-	"github.com/meshd/meshd/orchestrator/fence"
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -49,9 +48,9 @@ func (d *Dispatcher) handleSession(w http.ResponseWriter, r *http.Request) {
 	sender := rpc.NewSender(w)
 	sender.Limit = min(max(req.MaxMessage, rpc.MinMaxMessage), rpc.MaxMessage)
 	s.maxMessage, s.acceptsParts, s.acceptsFiles, s.nodesDigest = sender.Limit, req.Parts, req.Files, req.NodesDigest
-	s.fences = fence.Supported(req.Description)
-	s.cannotFilter.Store(!placement.EnforcesPolicy(req.Description))
-	s.cannotRoute.Store(!placement.Routes(req.Description))
+	s.fences = store.Supports(&req.Description, feature.Leases)
+	s.cannotFilter.Store(!store.Supports(&req.Description, feature.NetworkPolicy))
+	s.cannotRoute.Store(!store.Supports(&req.Description, feature.Routing))
 	// Without this, a node that reads slowly and keeps opening sessions would fill the manager's
 	// memory with their first messages.
 	context.AfterFunc(ctx, sender.End)

@@ -41,13 +41,9 @@ const Stopped = "fenced: its node could not renew the lease with the managers"
 // Requested reports whether the labels of a service ask for fencing.
 func Requested(labels map[string]string) bool { return labels[label.Fence] == "true" }
 
-// Check returns an error if a service has an invalid label.Fence.
+// Check returns an error if label.Fence is on a job or on containers.
 func Check(s *swarm.ServiceSpec) error {
-	switch value, found := s.Labels[label.Fence]; {
-	case !found, value == "false":
-	case value != "true":
-		return fmt.Errorf("label %s: invalid value %q, must be true or false", label.Fence, value)
-	case s.Mode.ReplicatedJob != nil || s.Mode.GlobalJob != nil:
+	if Requested(s.Labels) && (s.Mode.ReplicatedJob != nil || s.Mode.GlobalJob != nil) {
 		return fmt.Errorf("label %s requires a service in mode replicated or global", label.Fence)
 	}
 	if c := s.TaskTemplate.ContainerSpec; c != nil && c.Labels[label.Fence] != "" {

@@ -27,8 +27,6 @@ func TestCheck(t *testing.T) {
 	}{
 		{swarm.ServiceSpec{Annotations: with("true")}, ""},
 		{swarm.ServiceSpec{Annotations: with("false"), Mode: job}, ""},
-		{swarm.ServiceSpec{Annotations: with("")}, "must be true or false"},
-		{swarm.ServiceSpec{Annotations: with("True")}, "must be true or false"},
 		{swarm.ServiceSpec{Annotations: with("true"), Mode: job}, "replicated or global"},
 		{swarm.ServiceSpec{TaskTemplate: swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Labels: with("true").Labels}}}, "deploy.labels"},
 	} {

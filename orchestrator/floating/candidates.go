@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -34,7 +35,7 @@ func (j Judge) Excluded(n *store.Node) string {
 	switch i := placement.Unsatisfied(j.constraints, n); {
 	case i >= 0:
 		return "it does not satisfy " + j.constraints[i].String()
-	case !placement.Routes(n.Description):
+	case !n.Supports(feature.Routing):
 		return "its meshd is too old"
 	case n.Stopping:
 		return "it was shut down"

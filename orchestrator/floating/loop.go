@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -154,7 +155,7 @@ func (r *round) withClaim(a store.Address) *store.Address {
 func (r *round) surveyed(a *store.Address) bool {
 	waiting := slices.ContainsFunc(r.Nodes(), func(n *store.Node) bool {
 		_, reported := StatusOf(r.View, a, n.ID)
-		return !reported && n.Status.State == swarm.NodeStateReady && placement.Routes(n.Description)
+		return !reported && n.Status.State == swarm.NodeStateReady && n.Supports(feature.Routing)
 	})
 	return InUse(r.View, a) == "" && (!waiting || r.expired("survey "+a.ID, surveyTime))
 }

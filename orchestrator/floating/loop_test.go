@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/overlay/floating"
@@ -37,7 +38,7 @@ func simulate(t *testing.T, nodes int, test func(cluster)) {
 			for i := range nodes {
 				n := &store.Node{}
 				n.ID, n.Status.State = fmt.Sprint("n", i+1), swarm.NodeStateReady
-				n.Description.Hostname, n.Description.Engine.Plugins = n.ID, []swarm.PluginDescription{placement.Routing}
+				n.Description.Hostname, n.Description.Engine.Plugins = n.ID, []swarm.PluginDescription{store.Plugin(feature.Routing)}
 				tx.Create(n)
 			}
 		})

@@ -16,7 +16,7 @@ func TestEarlierNodesGetNoTasksWithGPUs(t *testing.T) {
 	}{{"/dev/fuse", "2", "true", true}, {"gpus=1", "2", "true", false}, {"gpus=1", "3", "true", true}, {"gpus=1", "3", "", false}} {
 		rules, err := RulesOf(&swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Labels: map[string]string{label.Devices: c.device}}})
 		n := &store.Node{}
-		n.Description.Engine.Labels = map[string]string{LabelAllowed: c.consent, label.Capability: c.level}
+		n.Description.Engine.Labels = map[string]string{label.AllowPrivileged: c.consent, label.Capability: c.level}
 		if got := rules.Permitted(n); err != nil || got != c.want {
 			t.Errorf("%+v: got %v, %v", c, got, err)
 		}

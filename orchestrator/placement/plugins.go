@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -19,9 +20,6 @@ const (
 	// LegacyPlugin is one that the engine finds by a file. Its real type is unknown until the engine uses it.
 	LegacyPlugin = "Legacy"
 )
-
-// AllPlugins is listed among the plugins of a node if that list is complete. Earlier versions of meshd leave out managed plugins.
-var AllPlugins = swarm.PluginDescription{Type: "Mesh", Name: "all-plugins"}
 
 // Plugin is a volume or log driver that a task needs.
 type Plugin struct {
@@ -63,8 +61,7 @@ func ManagedName(name string) string {
 
 // MissingOn reports whether a node is known to lack the plugin.
 func (p Plugin) MissingOn(n *store.Node) bool {
-	all := n.Description.Engine.Plugins
-	return slices.Contains(all, AllPlugins) && !slices.ContainsFunc(all, func(d swarm.PluginDescription) bool {
+	return n.Supports(feature.AllPlugins) && !slices.ContainsFunc(n.Description.Engine.Plugins, func(d swarm.PluginDescription) bool {
 		return (d.Type == p.kind || d.Type == LegacyPlugin) && (d.Name == p.name || d.Name == p.managed)
 	})
 }

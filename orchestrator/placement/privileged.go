@@ -12,15 +12,13 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// LabelAllowed is the engine label of nodes that run privileged tasks.
-const LabelAllowed = "mesh.allow-privileged"
-
 // Permitted reports whether the node allows the privileges that the tasks request.
 func (r Rules) Permitted(n *store.Node) bool {
-	return !r.Privileged || n.Description.Engine.Labels[LabelAllowed] == "true" && n.Capability() >= r.Capability
+	return !r.Privileged || n.Description.Engine.Labels[label.AllowPrivileged] == "true" && n.Supports(r.Needs)
 }
 
 // Device is a device of the node that is passed to a container.
@@ -44,14 +42,16 @@ type Power struct {
 }
 
 // Any reports whether the task needs a node that allows privileged tasks.
-func (p Power) Any() bool { return p.Privileged || len(p.Devices) > 0 || p.capability() > 0 }
+func (p Power) Any() bool {
+	return p.Privileged || len(p.Devices)+len(p.Requests)+len(p.Namespaces) > 0
+}
 
-// capability returns the level that a node must support, or zero for any. Earlier nodes reject these values of the labels.
-func (p Power) capability() store.Level {
+// needs returns what a node must support. Earlier nodes reject these values of the labels.
+func (p Power) needs() feature.Feature {
 	if len(p.Requests)+len(p.Namespaces) > 0 {
-		return store.LevelMarks
+		return feature.HostAccess
 	}
-	return 0
+	return feature.Feature{}
 }
 
 // PowerOf parses the labels of a container. Errors name the label.

@@ -47,7 +47,7 @@ func TestPrivilegedTasksNeedPermission(t *testing.T) {
 	if rules.Allow(n) {
 		t.Error("node without the engine label accepts the task")
 	}
-	n.Description.Engine.Labels = map[string]string{LabelAllowed: "true"}
+	n.Description.Engine.Labels = map[string]string{label.AllowPrivileged: "true"}
 	if !rules.Allow(n) {
 		t.Error("node with the engine label rejects the task")
 	}

@@ -16,7 +16,6 @@ func TestRebalances(t *testing.T) {
 		want   string // error, or "" if the label is valid
 	}{
 		{value: "auto"},
-		{value: "on", want: `label mesh.rebalance: invalid value "on"`},
 		{value: "auto", want: "mode replicated", change: func(s *swarm.ServiceSpec) { s.Mode.Global = &swarm.GlobalService{} }},
 		{value: "auto", want: "mode replicated", change: func(s *swarm.ServiceSpec) { s.Mode.ReplicatedJob = &swarm.ReplicatedJob{} }},
 		{value: "auto", want: "restart condition other than none", change: func(s *swarm.ServiceSpec) {

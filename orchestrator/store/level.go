@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
 
 // Level numbers the versions of meshd by what they support. The capability of a node is the level of its meshd. The level of
@@ -48,10 +49,25 @@ func WithVersion(d swarm.NodeDescription, version string) swarm.NodeDescription 
 func (o *Node) MeshdVersion() string { return o.Description.Engine.Labels[label.Version] }
 
 // Capability returns the level of meshd on the node.
-func (o *Node) Capability() Level {
-	n, _ := strconv.Atoi(o.Description.Engine.Labels[label.Capability])
+func (o *Node) Capability() Level { return capabilityOf(&o.Description) }
+
+func capabilityOf(d *swarm.NodeDescription) Level {
+	n, _ := strconv.Atoi(d.Engine.Labels[label.Capability])
 	return max(Level(n), LevelFirst)
 }
+
+// Plugin returns the entry by which a node lists a feature in its description.
+func Plugin(f feature.Feature) swarm.PluginDescription {
+	return swarm.PluginDescription{Type: "Mesh", Name: f.Plugin}
+}
+
+// Supports reports whether the node with this description has a feature.
+func Supports(d *swarm.NodeDescription, f feature.Feature) bool {
+	return (f.Level == 0 || capabilityOf(d) >= Level(f.Level)) && (f.Plugin == "" || slices.Contains(d.Engine.Plugins, Plugin(f)))
+}
+
+// Supports reports whether the node has a feature. A nil node has none.
+func (o *Node) Supports(f feature.Feature) bool { return o != nil && Supports(&o.Description, f) }
 
 // Level returns the level of the cluster.
 func (v *View) Level() Level {
@@ -73,20 +89,20 @@ func (v *View) LevelHolder() string {
 type Need struct {
 	// Level is the lowest level of the cluster.
 	Level Level
-	// Nodes is the lowest capability of all nodes, including those that are down.
-	Nodes Level
+	// Nodes is what all nodes must support, including those that are down.
+	Nodes feature.Feature
 }
 
 // Require returns an errdefs.ErrFailedPrecondition if the cluster lacks what a feature needs. The message begins with the
-// feature, and says what the administrator has to do.
-func (v *View) Require(feature string, need Need) error {
-	if need.Nodes > LevelFirst {
-		if old := namesOf(v.Nodes(), func(n *Node) bool { return n.Capability() < need.Nodes }); old != "" {
-			return refuse("%s needs a newer meshd on all nodes: upgrade %s", feature, old)
+// feature's name, and says what the administrator has to do.
+func (v *View) Require(name string, need Need) error {
+	if need.Nodes != (feature.Feature{}) {
+		if old := namesOf(v.Nodes(), func(n *Node) bool { return !n.Supports(need.Nodes) }); old != "" {
+			return refuse("%s needs a newer meshd on all nodes: upgrade %s", name, old)
 		}
 	}
 	if v.Level() < need.Level {
-		return refuse("%s needs cluster level %d, and the swarm is at level %d: %s", feature, need.Level, v.Level(),
+		return refuse("%s needs cluster level %d, and the swarm is at level %d: %s", name, need.Level, v.Level(),
 			cmp.Or(v.LevelObstacle(need.Level), "it is about to rise, try again"))
 	}
 	return nil

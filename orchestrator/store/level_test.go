@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
 
 // testCluster is a store whose batches pass through the encoding of the log.
@@ -98,7 +99,7 @@ func TestLevelRisesWhenAllManagersSupportIt(t *testing.T) {
 
 func TestRequireNamesOldNodes(t *testing.T) {
 	c := newTestCluster(t, &Cluster{Level: LevelKinds}, newManager("a"))
-	require := func(tx *Tx) error { return tx.Require("the feature", Need{Nodes: LevelKinds}) }
+	require := func(tx *Tx) error { return tx.Require("the feature", Need{Nodes: feature.Leases}) }
 	if err := c.try(require); err != nil {
 		t.Fatal(err)
 	}

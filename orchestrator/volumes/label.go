@@ -6,6 +6,7 @@ import (
 	"github.com/containerd/errdefs"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -43,7 +44,7 @@ func CheckSwarmLabel(v *store.View, labels map[string]string) error {
 	case !found, value == Anywhere, value == Pinned && (v == nil || RequireHome(v.Cluster())):
 		return nil
 	case value == Pinned: // earlier versions do not report their volumes
-		return v.Require("keeping tasks with their volumes", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+		return v.Require("keeping tasks with their volumes", store.Need{Level: store.LevelKinds, Nodes: feature.VolumeReports})
 	default:
 		return invalid(label.Volume, value, Pinned+" or "+Anywhere)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -18,7 +19,7 @@ func Leaving(v *store.View, c *store.Volume) store.VolumeCause {
 		return ""
 	}
 	n := v.Node(c.NodeID)
-	if !placement.HandlesVolumes(n) {
+	if !n.Supports(feature.VolumeOps) {
 		return ""
 	}
 	for _, owner := range c.Services {
@@ -59,7 +60,7 @@ func Unmoved(v *store.View, c *store.Volume) string {
 			return "service " + owner + " may start anywhere without it"
 		}
 	}
-	if why == "" && !placement.HandlesVolumes(v.Node(c.NodeID)) {
+	if why == "" && !v.Node(c.NodeID).Supports(feature.VolumeOps) {
 		return "the meshd version on the node cannot move volumes"
 	}
 	return why

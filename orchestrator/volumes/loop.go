@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -170,7 +171,7 @@ func inherit(tx *store.Tx, gone *store.Volume) bool {
 	i := slices.IndexFunc(copies, func(c *store.Volume) bool {
 		n := tx.Node(c.NodeID)
 		// Without a mark, only the name can tell. That is enough only for nodes that know no marks.
-		same := n != nil && gone.Mark.Matches(c.Mark) && (gone.Mark != "" || min(n.Capability(), tx.Level()) < store.LevelMarks)
+		same := n != nil && gone.Mark.Matches(c.Mark) && (gone.Mark != "" || tx.Level() < store.LevelMarks || !n.Supports(feature.VolumeMarks))
 		return same && n.Hostname() == gone.Hostname && len(c.Services) == 0 && !c.Released && !c.Stale && OpOn(tx.View, c.Name, c.NodeID) == nil
 	})
 	if i < 0 || OpOn(tx.View, gone.Name, gone.NodeID) != nil {

@@ -1,8 +1,6 @@
 package docs
 
 import (
-	"go/constant"
-	"go/types"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -19,12 +17,9 @@ var meshLabel = regexp.MustCompile(`\bmesh\.[a-z][a-z.-]*[a-z]\b`)
 // The reference must explain each label that users can set, and no page may name another one.
 func TestLabelsMatchTheCode(t *testing.T) {
 	// The value is whether the reference contains the label. Guides show the warning about a misspelt one.
-	declared := map[string]bool{"mesh.publsh": true, netopt.Multicast: false}
-	scope := constantsOf(t, "orchestrator/label").Scope()
-	for _, name := range scope.Names() {
-		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Exported() {
-			declared[constant.StringVal(c.Val())] = false
-		}
+	declared := map[string]bool{"mesh.publsh": true, netopt.Multicast: false, label.HTTP: false, label.Translated: false}
+	for _, l := range label.All() {
+		declared[l.Name] = false
 	}
 	pages, err := filepath.Glob(root + "/docs/*.md")
 	if err != nil || len(declared) < 20 {

@@ -19,7 +19,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/admission"
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -156,6 +156,6 @@ func describe(name string, cpus int64) swarm.NodeDescription {
 		Hostname:  name,
 		Platform:  swarm.Platform{OS: "linux", Architecture: "x86_64"},
 		Resources: swarm.Resources{NanoCPUs: cpus * 1e9, MemoryBytes: cpus << 32},
-		Engine:    swarm.EngineDescription{EngineVersion: "28.0.0", Plugins: []swarm.PluginDescription{placement.NetworkPolicy}},
+		Engine:    swarm.EngineDescription{EngineVersion: "28.0.0", Plugins: []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy)}},
 	}, "0.1.0")
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -84,7 +85,7 @@ func setHookTimeout(v *store.View, a *store.Address, timeout *time.Duration) err
 		return fault.Invalid("invalid hook timeout %v: it must be between 1s and %v", *timeout, floating.MaxHookTimeout)
 	}
 	a.HookTimeout = *timeout
-	return v.Require("a hook timeout", store.Need{Level: store.LevelMarks, Nodes: store.LevelMarks})
+	return v.Require("a hook timeout", store.Need{Level: store.LevelMarks, Nodes: feature.HookTimeout})
 }
 
 // taken is the check for await that a new address has a holder.

@@ -21,8 +21,8 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/floating"
 )
@@ -54,7 +54,7 @@ func simulate(t *testing.T, test func(*cluster)) {
 		c.Change(t, func(tx *store.Tx) error {
 			for _, n := range tx.Nodes() {
 				next := *n
-				next.Description.Engine.Plugins = []swarm.PluginDescription{placement.Routing}
+				next.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.Routing)}
 				tx.Update(&next)
 			}
 			return nil

@@ -28,6 +28,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/images/transfer"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -130,7 +131,7 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 
 // Supported returns an error if some nodes could not fetch an image from the others.
 func Supported(v *store.View) error {
-	return v.Require("deploying an image without a registry", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+	return v.Require("deploying an image without a registry", store.Need{Level: store.LevelKinds, Nodes: feature.ImageTransfer})
 }
 
 // CheckPlatform returns an error if no node can run an image.

@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/policy"
 )
@@ -136,7 +137,7 @@ func swarmPolicy(v *store.View) report.Policy {
 
 // unsupportedNodes returns a warning if the scheduler avoids some nodes because of policy.
 func unsupportedNodes(v *store.View) []string {
-	nodes := slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return !placement.Reached(n) || placement.EnforcesPolicy(n.Description) })
+	nodes := slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return !placement.Reached(n) || n.Supports(feature.NetworkPolicy) })
 	if len(nodes) == 0 {
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -49,7 +49,7 @@ func TestPolicyNeedsNodesThatEnforceIt(t *testing.T) {
 	r.Do("POST", "/mesh/policy/stack/audit?name=shop", nil).Want(200, "")
 	r.Change(func(tx *store.Tx) error {
 		n := *tx.Node("node1id")
-		n.Description.Engine.Plugins = []swarm.PluginDescription{placement.NetworkPolicy}
+		n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.NetworkPolicy)}
 		tx.Update(&n)
 		return nil
 	})

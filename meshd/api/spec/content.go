@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -102,5 +103,5 @@ func checkProxySecret(v *store.View, name string, data []byte) error {
 	if !used {
 		return nil
 	}
-	return v.Require("changing a secret of the HTTP proxy", store.Need{Nodes: store.LevelKinds}) // others would not notice
+	return v.Require("changing a secret of the HTTP proxy", store.Need{Nodes: feature.ExtendedHTTP}) // others would not notice
 }

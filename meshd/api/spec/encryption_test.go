@@ -30,7 +30,7 @@ func TestDefaultEncryption(t *testing.T) {
 			t.Errorf("%s: encrypted %v, want %v", name, n.Encrypted(), c.want)
 		}
 	}
-	if err := validateEncrypt(map[string]string{label.Encrypt: "some"}); err == nil {
+	if err := label.OnCluster.Check(map[string]string{label.Encrypt: "some"}); err == nil {
 		t.Error("an invalid label is accepted")
 	}
 }

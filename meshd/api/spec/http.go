@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/traefik"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -73,7 +74,7 @@ func checkRoutes(v *store.View, labels map[string]string) error {
 		}
 	}
 	if l := label.NewerHTTP(labels); l != "" {
-		return v.Require("label "+l, store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+		return v.Require("label "+l, store.Need{Level: store.LevelKinds, Nodes: feature.ExtendedHTTP})
 	}
 	return nil
 }
@@ -105,7 +106,7 @@ func HTTPWarnings(v *store.View, s *swarm.ServiceSpec) []string {
 	return out
 }
 
-// validateHTTP checks the labels of a swarm that say who issues certificates, and whether labels for Traefik count.
+// validateHTTP checks the labels of a swarm that say who issues certificates, and which proxies are trusted.
 func validateHTTP(labels map[string]string) error {
 	switch v := labels[label.ACME]; v {
 	case "", web.Internal, web.Off:
@@ -113,9 +114,6 @@ func validateHTTP(labels map[string]string) error {
 		if u, err := url.Parse(v); err != nil || u.Scheme != "https" || u.Host == "" {
 			return fault.Invalid("label %s=%s: must be the https URL of an ACME directory, %s or %s", label.ACME, v, web.Internal, web.Off)
 		}
-	}
-	if v := labels[label.Traefik]; !slices.Contains([]string{"", traefik.All, traefik.On, traefik.Off}, v) {
-		return fault.Invalid("label %s=%s: must be all, on or off", label.Traefik, v)
 	}
 	if _, err := route.ParseNetworks(labels[label.HTTPProxies]); err != nil {
 		return fault.Invalid("label %s=%s: %v", label.HTTPProxies, labels[label.HTTPProxies], err)

@@ -1,6 +1,8 @@
 package spec
 
 import (
+	"cmp"
+
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -12,40 +14,21 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/leader/reaper"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 )
 
-// validateLabels checks the mesh.* labels of a service, each with the parser of the package that reads it. Those for HTTP are in http.go.
+// validateLabels checks the mesh.* labels of a service, by their declarations and with the parsers that these name. Admit checks those
+// that depend on the cluster.
 func validateLabels(s *swarm.ServiceSpec) error {
-	if err := plan.CheckBalance(s.Labels); err != nil {
+	var ports []swarm.PortConfig
+	if s.EndpointSpec != nil {
+		ports = s.EndpointSpec.Ports
+	}
+	if err := cmp.Or(label.OnService.Check(s.Labels), plan.CheckBalance(s.Labels), allocator.CheckLabels(s), fence.Check(s),
+		schedule.Check(s), order.Check(s), validateReload(s), validateSchedule(s), errorOf(placement.Rebalances(s)),
+		errorOf(reaper.KeepsFor(s)), plan.CheckPublish(s.Labels, ports)); err != nil {
 		return fault.Invalid("%v", err)
-	}
-	if err := allocator.CheckLabels(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := fence.Check(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := schedule.Check(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := order.Check(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := validateReload(s); err != nil {
-		return err
-	}
-	if err := validateSchedule(s); err != nil {
-		return err
-	}
-	if _, err := placement.Rebalances(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if _, err := reaper.KeepsFor(s); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if err := validateAddresses(s); err != nil {
-		return err
 	}
 	for _, l := range []string{label.Privileged, label.Devices} {
 		if _, found := s.Labels[l]; found {
@@ -66,13 +49,18 @@ func validateSchedule(s *swarm.ServiceSpec) error {
 	return nil
 }
 
-func validateAddresses(s *swarm.ServiceSpec) error {
-	var ports []swarm.PortConfig
-	if s.EndpointSpec != nil {
-		ports = s.EndpointSpec.Ports
-	}
-	if err := plan.CheckPublish(s.Labels, ports); err != nil {
-		return fault.Invalid("%v", err)
+func errorOf[T any](_ T, err error) error { return err }
+
+// requireFeatures returns an error that names the nodes to upgrade if a service begins to use a label that they would ignore. old is nil
+// for a new service.
+func requireFeatures(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
+	for _, l := range label.Needing(s.Labels) {
+		if l.Parser != "" || old != nil && l.UsedBy(old.Spec.Labels) {
+			continue
+		}
+		if err := v.Require("label "+l.Name, store.Need{Level: store.Level(l.Needs.Level), Nodes: l.Needs}); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -1,13 +1,14 @@
 package spec
 
 import (
+	"cmp"
+
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/limits"
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -25,13 +26,7 @@ func ValidateNode(s swarm.NodeSpec) error {
 	if err := CheckLabels("Labels", s.Labels); err != nil {
 		return err
 	}
-	if value, found := s.Labels[label.DiskFull]; found && value != placement.IgnoreDisk {
-		return fault.Invalid("label %s: invalid value %q, must be %s", label.DiskFull, value, placement.IgnoreDisk)
-	}
-	if err := plan.CheckNodeWeight(s.Labels); err != nil {
-		return fault.Invalid("%v", err)
-	}
-	if _, err := protocol.AttachmentLimit(s.Labels); err != nil {
+	if err := cmp.Or(label.OnNode.Check(s.Labels), plan.CheckNodeWeight(s.Labels), errorOf(protocol.AttachmentLimit(s.Labels))); err != nil {
 		return fault.Invalid("%v", err)
 	}
 	return nil

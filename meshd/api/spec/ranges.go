@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -24,5 +25,5 @@ func checkRanges(v *store.View, s *swarm.ServiceSpec, old *store.Service) error 
 	if len(added) == 0 {
 		return nil
 	}
-	return v.Require("label "+label.Ranges, store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+	return v.Require("label "+label.Ranges, store.Need{Level: store.LevelKinds, Nodes: feature.RangeRoutes})
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
-	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/label/egress"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
@@ -63,7 +62,7 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	if err := checkReferences(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
-	if err := fence.Admit(v, spec, v.Service(selfID)); err != nil {
+	if err := requireFeatures(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := checkEngineNetwork(v, spec); err != nil {

@@ -15,7 +15,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/leader/allocator/ipam"
 	"github.com/meshd/meshd/orchestrator/limits"
-	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -41,8 +40,8 @@ func ValidateSwarm(s swarm.Spec) error {
 	if err := checkCounts(count{"CAConfig: ExternalCAs", len(s.CAConfig.ExternalCAs), limits.Addresses}); err != nil {
 		return err
 	}
-	if err := validateEncrypt(s.Labels); err != nil {
-		return err
+	if err := label.OnCluster.Check(s.Labels); err != nil {
+		return fault.Invalid("%v", err)
 	}
 	if err := volumes.CheckSwarmLabel(nil, s.Labels); err != nil {
 		return err
@@ -141,14 +140,4 @@ func ValidateJoin(r swarm.JoinRequest) error {
 		}
 	}
 	return validateAvailability(r.Availability)
-}
-
-// validateEncrypt checks the label of a swarm that controls the encryption of networks.
-func validateEncrypt(labels map[string]string) error {
-	switch v := labels[label.Encrypt]; v {
-	case "", store.EncryptAll, store.EncryptOptIn:
-		return nil
-	default:
-		return fault.Invalid("label %s=%s: must be %s or %s", label.Encrypt, v, store.EncryptAll, store.EncryptOptIn)
-	}
 }

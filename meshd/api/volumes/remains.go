@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
@@ -92,7 +93,7 @@ func replacementProblem(v *store.View, t *store.Task) string {
 
 // remainingVolumes also lists those that have left, until their tasks have become healthy.
 func remainingVolumes(v *store.View, n *store.Node) (out []report.Remnant) {
-	if v.Level() < store.LevelKinds || n.Capability() < store.LevelKinds {
+	if v.Level() < store.LevelKinds || !n.Supports(feature.VolumeReports) {
 		return []report.Remnant{{Kind: report.RemnantUnknown, Name: "volumes", Reason: "the cluster or the node is too old to list or move them"}}
 	}
 	var staying map[string]string

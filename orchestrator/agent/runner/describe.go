@@ -17,6 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/transfer"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -45,14 +46,14 @@ func (r *Runner) Describe(ctx context.Context) (swarm.NodeDescription, error) {
 		}
 	}
 	if r.cfg.CanEnforce != nil && r.cfg.CanEnforce() == nil {
-		d.Engine.Plugins = append(d.Engine.Plugins, placement.NetworkPolicy)
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy))
 	}
 	if _, err := os.Stat(filepath.Join(res.Info.DockerRootDir, "volumes")); err == nil { // meshd may run in a container without them
-		d.Engine.Plugins = append(d.Engine.Plugins, placement.VolumeOps)
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.VolumeOps))
 	}
-	delete(d.Engine.Labels, placement.LabelAllowed) // only meshd may set this label
+	delete(d.Engine.Labels, label.AllowPrivileged) // only meshd may set this label
 	if r.cfg.AllowPrivileged {
-		d.Engine.Labels[placement.LabelAllowed] = "true"
+		d.Engine.Labels[label.AllowPrivileged] = "true"
 	}
 	return d, nil
 }
@@ -115,7 +116,12 @@ func describe(i system.Info, plugins []swarm.PluginDescription) swarm.NodeDescri
 	add(placement.VolumePlugin, i.Plugins.Volume)
 	// Overlay networks are provided by meshd, whatever plugins the engine has.
 	add("Network", append(slices.Clone(i.Plugins.Network), "overlay"))
-	d.Engine.Plugins = append(d.Engine.Plugins, placement.LocalNetworks, placement.Routing)
+	d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.LocalNetworks), store.Plugin(feature.Routing))
+	for _, l := range label.All() {
+		if l.Needs.Plugin != "" {
+			d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(l.Needs))
+		}
+	}
 	add("Authorization", i.Plugins.Authorization)
 	add(placement.LogPlugin, i.Plugins.Log)
 	slices.SortFunc(d.Engine.Plugins, func(a, b swarm.PluginDescription) int {

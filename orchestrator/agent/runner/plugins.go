@@ -11,6 +11,8 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // plugins returns the volume and log plugins that the engine's info leaves out.
@@ -23,7 +25,7 @@ func (r *Runner) plugins(ctx context.Context) ([]swarm.PluginDescription, error)
 		r.log.Warn("cannot list plugins, accepting tasks that need any", "error", err)
 		return nil, nil
 	}
-	out := append(r.legacyPlugins(), placement.AllPlugins)
+	out := append(r.legacyPlugins(), store.Plugin(feature.AllPlugins))
 	kinds := map[string]string{"volumedriver": placement.VolumePlugin, "logdriver": placement.LogPlugin}
 	for _, p := range list.Items {
 		for _, t := range p.Config.Interface.Types {

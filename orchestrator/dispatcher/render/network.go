@@ -3,7 +3,6 @@ package render
 import (
 	"fmt"
 	"hash/crc32"
-	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -32,9 +31,9 @@ func publishedPorts(s *store.Service) []swarm.PortConfig {
 }
 
 // Everywhere reports whether all nodes know the tasks of a service, because clients call them at each node: by a published port, or by
-// HTTP and host name. Or because any node may become their gateway to the outside.
+// HTTP and host name. Or because one of its labels concerns all nodes.
 func Everywhere(s *store.Service) bool {
-	return len(publishedPorts(s)) > 0 || label.AsksHTTP(s.Active().Labels) || egress.Requested(s)
+	return len(publishedPorts(s)) > 0 || label.AsksHTTP(s.Active().Labels) || label.ConcernAllNodes(s.Spec.Labels) || label.ConcernAllNodes(s.Active().Labels)
 }
 
 // IngressNetwork returns the network of the routing mesh, or nil until the allocator has set it up.
@@ -99,13 +98,7 @@ func HTTPLabels(c *store.Cluster) map[string]string {
 	if c == nil {
 		return nil
 	}
-	out := map[string]string{}
-	for _, l := range []string{label.ACME, label.ACMEEmail, label.ACMERoots, label.ACMEBinding, label.HTTPProxies} {
-		if v, ok := c.Spec.Labels[l]; ok {
-			out[l] = v
-		}
-	}
-	return out
+	return label.OfClusterForNodes(c.Spec.Labels)
 }
 
 func subnets(n *store.Network) []protocol.Subnet {
@@ -145,11 +138,7 @@ func ListsNetwork(list []swarm.NetworkAttachmentConfig, n *store.Network) bool {
 
 // Service returns a service as the nodes on a network get it.
 func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service {
-	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: s.Active().Labels, Policy: netpolicy.Service(s).Policy(v)}
-	if out.Labels[label.PreStart] != "" { // it may contain a password, and nodes without the service's tasks get these labels
-		out.Labels = maps.Clone(out.Labels)
-		delete(out.Labels, label.PreStart)
-	}
+	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: label.WithoutPrivate(s.Active().Labels), Policy: netpolicy.Service(s).Policy(v)}
 	if n.Spec.Ingress {
 		out.Ports = openPorts(s)
 		if label.AsksHTTP(s.Active().Labels) {
@@ -251,7 +240,7 @@ func containerName(v *store.View, t *store.Task) string {
 
 // SameService compares what networks and assignments show of a service.
 func SameService(a, b *store.Service) bool {
-	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && a.Spec.Labels[label.Egress] == b.Spec.Labels[label.Egress] &&
+	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && label.SameForAllNodes(a.Spec.Labels, b.Spec.Labels) &&
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
 		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) &&
 		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)

@@ -64,7 +64,7 @@ func Of(labels map[string]string) (*Plan, error) {
 	}
 	text, ok := labels[label.Schedule]
 	if !ok {
-		for _, l := range []string{label.ScheduleTimezone, label.ScheduleConcurrency, label.ScheduleMissed, label.ScheduleHistory} {
+		for _, l := range settings {
 			if _, found := labels[l]; found {
 				return nil, fmt.Errorf("label %s needs label %s", l, label.Schedule)
 			}
@@ -98,11 +98,13 @@ func Of(labels map[string]string) (*Plan, error) {
 	return p, nil
 }
 
+// settings are the labels that refine label.Schedule.
+var settings = label.Below(label.Schedule)
+
 func rejectUnknown(labels map[string]string) error {
-	known := []string{label.ScheduleTimezone, label.ScheduleConcurrency, label.ScheduleMissed, label.ScheduleHistory}
 	for l := range labels {
-		if strings.HasPrefix(l, label.Schedule+".") && !slices.Contains(known, l) {
-			return fmt.Errorf("unknown label %s; known labels are %s, %s", l, label.Schedule, strings.Join(known, ", "))
+		if strings.HasPrefix(l, label.Schedule+".") && !slices.Contains(settings, l) {
+			return fmt.Errorf("unknown label %s; known labels are %s, %s", l, label.Schedule, strings.Join(settings, ", "))
 		}
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -85,7 +85,7 @@ func checkTasks(v *store.View, s *store.Service) error {
 }
 
 func checkNode(n *store.Node) error {
-	if placement.Routes(n.Description) {
+	if n.Supports(feature.Routing) {
 		return nil
 	}
 	return errdefs.ErrFailedPrecondition.WithMessage(fmt.Sprintf("label %s needs a newer meshd on node %s", label.Egress, cmp.Or(n.Hostname(), n.ID)))

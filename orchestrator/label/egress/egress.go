@@ -52,11 +52,6 @@ func (o Origin) AddrFor(a netip.Addr) netip.Addr {
 	return netip.Addr{}
 }
 
-// Requested reports whether the replicas or the hooks of a service have the label.
-func Requested(s *store.Service) bool {
-	return s.Spec.Labels[label.Egress] != "" || s.Active().Labels[label.Egress] != ""
-}
-
 // Of returns the value of the label that applies to a task. While a version is held, only its hooks have its labels.
 func Of(v *store.View, t *store.Task) string {
 	switch s := v.Service(t.ServiceID); {

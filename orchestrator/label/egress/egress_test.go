@@ -9,7 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
@@ -33,7 +33,7 @@ func FuzzParse(f *testing.F) {
 
 func TestAdmit(t *testing.T) {
 	current, earlier, address, task := &store.Node{}, &store.Node{}, &store.Address{}, &store.Task{}
-	current.ID, current.Description.Hostname, current.Description.Engine.Plugins = "n1", "edge", []swarm.PluginDescription{placement.Routing}
+	current.ID, current.Description.Hostname, current.Description.Engine.Plugins = "n1", "edge", []swarm.PluginDescription{store.Plugin(feature.Routing)}
 	earlier.ID, earlier.Description.Hostname = "n2", "legacy"
 	address.ID, address.Addr = "a1", netip.MustParseAddr("192.0.2.10")
 	task.ID, task.ServiceID, task.NodeID, task.DesiredState, task.Status.State = "t1", "web", "n2", swarm.TaskStateRunning, swarm.TaskStateRunning

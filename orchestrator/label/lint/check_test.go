@@ -2,8 +2,6 @@ package lint
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,60 +11,42 @@ import (
 
 func TestMistakes(t *testing.T) {
 	for _, c := range []struct {
-		at          place
+		at          label.Place
 		key, advice string
 	}{
-		{onService, "mesh.publish", ""},
-		{onService, "mesh.publish.5432", ""},
-		{onService, "mesh.port.metrics", ""},
-		{onService, "mesh.http.api.header.X-Id", ""},
-		{onService, "meshctl.import.stopped", ""},
-		{onService, "mesh", ""},
-		{onService, "mesh-version", ""},
-		{onCluster, "mesh.volume", ""},
-		{onNode, "mesh.disk-full", ""},
-		{onService, "mesh.publsh", "mean mesh.publish$"},
-		{onService, "mesh.publish ", "mean mesh.publish$"},
-		{onService, "MESH.PUBLISH", "mean mesh.publish$"},
-		{onService, "meshd.publish", "mean mesh.publish$"},
-		{onService, "mesh_publish", "mean mesh.publish$"},
-		{onService, "mesh.pubilsh.5432", "mean mesh.publish.5432$"},
-		{onService, "mesh.bl", "mean mesh.lb$"},
-		{onService, "mesh.https.api.header.X-Id", "mean mesh.http.api.header.X-Id$"},
-		{onService, "mesh.htp.rate", "mean mesh.http.rate$"},
-		{onService, "mesh.http", "mean mesh.http.host$"},
-		{onService, "mesh.host", "mean mesh.http.host$"},
-		{onService, "mesh.zone", "^remove it, or look up"},
-		{onService, "mesh.engine-socket", "--container-label"},
-		{onService, "mesh.weight", "node update"},
-		{onService, "mesh.acme.email", "whole cluster"},
-		{onTask, "mesh.http.host", "^set it on the service"},
-		{onTask, "mesh.publsh", "mean mesh.publish; set it on the service"},
-		{onContainer, "mesh.privileged", "containers of a service"},
-		{onNetwork, "mesh.encrypted", "--opt encrypted"},
-		{onNode, "mesh.allow-privileged", "meshd sets it"},
+		{label.OnService, "mesh.publish", ""},
+		{label.OnService, "mesh.publish.5432", ""},
+		{label.OnService, "mesh.port.metrics", ""},
+		{label.OnService, "mesh.http.api.header.X-Id", ""},
+		{label.OnService, "meshctl.import.stopped", ""},
+		{label.OnService, "mesh", ""},
+		{label.OnService, "mesh-version", ""},
+		{label.OnCluster, "mesh.volume", ""},
+		{label.OnNode, "mesh.disk-full", ""},
+		{label.OnService, "mesh.publsh", "mean mesh.publish$"},
+		{label.OnService, "mesh.publish ", "mean mesh.publish$"},
+		{label.OnService, "MESH.PUBLISH", "mean mesh.publish$"},
+		{label.OnService, "meshd.publish", "mean mesh.publish$"},
+		{label.OnService, "mesh_publish", "mean mesh.publish$"},
+		{label.OnService, "mesh.pubilsh.5432", "mean mesh.publish.5432$"},
+		{label.OnService, "mesh.bl", "mean mesh.lb$"},
+		{label.OnService, "mesh.https.api.header.X-Id", "mean mesh.http.api.header.X-Id$"},
+		{label.OnService, "mesh.htp.rate", "mean mesh.http.rate$"},
+		{label.OnService, "mesh.http", "mean mesh.http.host$"},
+		{label.OnService, "mesh.host", "mean mesh.http.host$"},
+		{label.OnService, "mesh.zone", "^remove it, or look up"},
+		{label.OnService, "mesh.engine-socket", "--container-label"},
+		{label.OnService, "mesh.weight", "node update"},
+		{label.OnService, "mesh.acme.email", "whole cluster"},
+		{label.OnTask, "mesh.http.host", "^set it on the service"},
+		{label.OnTask, "mesh.publsh", "mean mesh.publish; set it on the service"},
+		{label.OnContainer, "mesh.privileged", "containers of a service"},
+		{label.OnNetwork, "mesh.encrypted", "--opt encrypted"},
+		{label.OnNode, "mesh.allow-privileged", "meshd sets it"},
 	} {
 		m, found := mistake(c.at, c.key)
 		if found != (c.advice != "") || !regexp.MustCompile(c.advice).MatchString(m.Advice) {
 			t.Errorf("%q on %s: %+v, %v; want the advice %q", c.key, c.at, m, found, c.advice)
-		}
-	}
-}
-
-func TestEachLabelHasAPlace(t *testing.T) {
-	files, err := filepath.Glob("../*.go")
-	var source []byte
-	for _, file := range files {
-		text, _ := os.ReadFile(file)
-		source = append(source, text...)
-	}
-	declared := regexp.MustCompile(`= "(mesh\..*)"`).FindAllStringSubmatch(string(source), -1)
-	if len(declared) < 50 {
-		t.Fatalf("found only %d labels: %v", len(declared), err)
-	}
-	for _, m := range declared {
-		if m[1] != label.HTTP && placeAdvice(onSecret, m[1]) == "" {
-			t.Errorf("%s is missing from the known labels", m[1])
 		}
 	}
 }
@@ -86,7 +66,7 @@ func FuzzMistake(f *testing.F) {
 		f.Add(key)
 	}
 	f.Fuzz(func(t *testing.T, key string) {
-		m, found := mistake(onSecret, key)
+		m, found := mistake(label.OnSecret, key)
 		if text := m.Says + m.Advice; len(text) > 1200 || strings.ContainsAny(text, "`\n\x1b") || strings.HasPrefix(key, prefix) && !found {
 			t.Errorf("%q: %+v, %v", key, m, found)
 		}

@@ -16,6 +16,18 @@ var plain = regexp.MustCompile(`^[\w.-]+$`)
 // looksOurs reports whether a key begins like a label of meshd, as Mesh.publish, meshd.publish and mesh_publish also do.
 func looksOurs(key string) bool { return len(key) > 4 && strings.EqualFold(key[:4], "mesh") }
 
+// suggestions returns the labels that closest may suggest. Of the many settings of routes, it has only the common ones.
+func suggestions() (out []string) {
+	for _, at := range []label.Place{label.OnService, label.OnTask, label.OnNode, label.OnCluster} {
+		for _, l := range label.All() {
+			if slices.Contains(l.On, at) && !strings.HasSuffix(l.Name, ".") && !strings.HasPrefix(l.Name, label.HTTP+".") {
+				out = append(out, l.Name)
+			}
+		}
+	}
+	return append(out, label.HTTPHost, label.HTTPPath, label.HTTPPort, label.HTTPTLS, label.HTTPAuth, label.HTTPAllow, label.HTTPUsers, label.HTTPForwardAuth)
+}
+
 // closest returns the label that an unknown key most likely stands for, or "" if none is similar.
 func closest(key string) (likely string) {
 	if key == label.HTTP {
@@ -35,7 +47,7 @@ func closest(key string) (likely string) {
 			likely, least = name+rest, d
 		}
 	}
-	names := slices.Concat(known[onService], known[onTask], known[onNode], known[onCluster])
+	names := suggestions()
 	if parts := strings.SplitN(key, ".", 3); len(parts) == 3 && len(parts[2]) <= 80 && plain.MatchString(parts[2]) {
 		for _, family := range families {
 			try(strings.ToLower(parts[0]+"."+parts[1]+"."), family, parts[2])

@@ -73,7 +73,7 @@ func (req *requirements) reasons(n *node) []string {
 			out = append(out, "constraint "+c.String()+" does not hold")
 		}
 	}
-	if n.Capability() < req.rules.Capability {
+	if !n.Supports(req.rules.Needs) {
 		out = append(out, "its meshd is too old for GPUs, CDI devices and namespaces of the host")
 	} else if !req.rules.Permitted(n.Node) {
 		out = append(out, fmt.Sprintf("does not allow %s and %s, because its meshd runs without --allow-privileged", label.Privileged, label.Devices))
@@ -81,23 +81,10 @@ func (req *requirements) reasons(n *node) []string {
 	if p := n.Description.Platform; !placement.OnPlatform(req.rules.Platforms, n.Node) {
 		out = append(out, fmt.Sprintf("the image does not support the platform %s/%s", p.OS, p.Architecture))
 	}
-	if !supportsMulticast(n, req) {
-		out = append(out, "its meshd version does not support multicast")
-	}
-	if !supportsLocalNetworks(n, req) {
-		out = append(out, "its meshd version does not support node-local networks")
-	}
-	if !supportsFence(n, req) {
-		out = append(out, "its meshd version does not support "+label.Fence)
-	}
-	if !supportsRanges(n, req) {
-		out = append(out, "its meshd version does not support "+label.Ranges)
-	}
-	if !supportsEgress(n, req) {
-		out = append(out, "its meshd version does not support "+label.Egress)
-	}
-	if !supportsPolicy(n, req) {
-		out = append(out, "its meshd version or its kernel cannot enforce the network policy of the task or its networks")
+	for _, want := range req.needs {
+		if !n.Supports(want.feature) {
+			out = append(out, want.verdict())
+		}
 	}
 	for _, p := range req.plugins {
 		if p.MissingOn(n.Node) {

@@ -7,8 +7,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/fence"
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
 )
 
@@ -27,21 +25,12 @@ type requirements struct {
 	ingressPorts map[hostPort]bool
 	// services maps service IDs to their published ports and names.
 	services map[string]publishedPorts
-	// nodeLocal is set if a network of the tasks is created by each node itself.
-	nodeLocal bool
-	// multicast is set if a network of the tasks has it.
-	multicast bool
-	// fenced is set if the tasks need leases.
-	fenced bool
-	// underPolicy is set if the tasks need a node that enforces network policy.
-	underPolicy bool
-	plugins     []placement.Plugin
+	needs    []need
+	plugins  []placement.Plugin
 	// barred holds why the volumes of a task keep it from nodes, by their IDs.
 	barred map[string]string
 	// resumes lets a task continue the work of another, whatever the node's availability, labels and free space.
 	resumes bool
-	// egress is set if the tasks have label.Egress, and router if they have label.Ranges.
-	egress, router bool
 }
 
 func (req *requirements) serviceName(service string) string { return req.services[service].name }
@@ -83,12 +72,7 @@ var filters = []filter{
 	}, explainConstraints},
 	{func(n *node, req *requirements) bool { return req.rules.Permitted(n.Node) }, reasonOn("privileges and devices not allowed on ")},
 	{func(n *node, req *requirements) bool { return placement.OnPlatform(req.rules.Platforms, n.Node) }, reasonOn(OtherPlatform)},
-	{supportsMulticast, reasonOn(noMulticast)},
-	{supportsLocalNetworks, reasonOn("node-local networks not supported by the meshd version on ")},
-	{supportsFence, reasonOn(label.Fence + " not supported by the meshd version on ")},
-	{supportsPolicy, reasonOn("network policy not supported by the meshd version or the kernel on ")},
-	{supportsRanges, reasonOn(label.Ranges + " not supported by the meshd version on ")},
-	{supportsEgress, reasonOn(label.Egress + " not supported by the meshd version on ")},
+	{hasFeatures, explainFeatures},
 	{hasPlugins, explainPlugins},
 	{func(n *node, req *requirements) bool { return req.resumes || placement.FullDisk(n.Node) == "" }, reasonOn(DiskFull)},
 	{func(n *node, req *requirements) bool { return req.barred[n.ID] == "" }, explainBarred},
@@ -118,14 +102,6 @@ func nodes(n int) string {
 		return "1 node"
 	}
 	return fmt.Sprintf("%d nodes", n)
-}
-
-func supportsLocalNetworks(n *node, req *requirements) bool {
-	return !req.nodeLocal || placement.MakesNetworks(n.Node)
-}
-
-func supportsFence(n *node, req *requirements) bool {
-	return !req.fenced || fence.Supported(n.Description)
 }
 
 func hasPlugins(n *node, req *requirements) bool {

@@ -9,12 +9,13 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 func withPlugin(kind, name string) func(*store.Node) {
 	return func(n *store.Node) {
-		n.Description.Engine.Plugins = []swarm.PluginDescription{placement.AllPlugins, {Type: kind, Name: name}}
+		n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.AllPlugins), {Type: kind, Name: name}}
 	}
 }
 

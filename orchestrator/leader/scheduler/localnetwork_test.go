@@ -6,7 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -16,7 +16,7 @@ func TestNodeLocalNetworksNeedSupport(t *testing.T) {
 	runCluster(t, func(cl *testCluster) {
 		cl.nodes(1, 3, func(i int, n *store.Node) {
 			if i == 2 {
-				n.Description.Engine.Plugins = []swarm.PluginDescription{placement.LocalNetworks}
+				n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.LocalNetworks)}
 			}
 		})
 		n := &store.Network{Ready: true}
@@ -39,7 +39,9 @@ func TestNodeLocalNetworksNeedSupport(t *testing.T) {
 		})
 		cl.stop()
 		cl.start() // a new leader
-		cl.changeNode("n3", func(n *store.Node) { n.Description.Engine.Plugins = []swarm.PluginDescription{placement.LocalNetworks} })
+		cl.changeNode("n3", func(n *store.Node) {
+			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.LocalNetworks)}
+		})
 		cl.expectSpread("web", map[string]int{"n2": 2, "n3": 1})
 	})
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -33,14 +33,11 @@ type Loop struct {
 	reservations map[version]*reservation
 	// services holds the published ports of all services.
 	services map[string]publishedPorts
-	// localNetworks holds the IDs of networks that each node creates itself, and multicast of those with that option.
-	localNetworks, multicast map[string]bool
-	// fenced holds the IDs of fenced services.
-	fenced map[string]bool
+	// networkNeeds holds what networks need of nodes, and labels the labels of services that need something. Both are by ID.
+	networkNeeds map[string]need
+	labels       map[string][]*label.Label
 	// underPolicy holds the versions that need a node which enforces network policy, as of their last batch.
 	underPolicy map[version]bool
-	// egress holds the IDs of services with label.Egress, and routers of those with label.Ranges.
-	egress, routers map[string]bool
 	// defaultLog is the log driver of tasks that name none, or nil.
 	defaultLog *swarm.Driver
 	// pending holds the tasks to place. queue holds their IDs in order of arrival, and may
@@ -90,11 +87,9 @@ func (l *Loop) Reset(v *store.View) {
 	l.nodes, l.indexes, l.tasks = map[string]*node{}, newIndexes(), make(map[string]assignment, len(tasks))
 	l.specs, l.reservations = make(map[version]*store.Spec, len(services)), make(map[version]*reservation, len(services))
 	l.services = make(map[string]publishedPorts, len(services))
-	l.multicast = map[string]bool{}
 	l.pending, l.unschedulable, l.queue = map[string]*store.Task{}, map[string]*store.Task{}, nil
 	l.rebalanceAt, l.batchSize = map[string]time.Time{}, control.MaxBatch
-	l.localNetworks, l.fenced, l.underPolicy = map[string]bool{}, map[string]bool{}, map[version]bool{}
-	l.egress, l.routers = map[string]bool{}, map[string]bool{}
+	l.networkNeeds, l.labels, l.underPolicy = map[string]need{}, map[string][]*label.Label{}, map[version]bool{}
 	if c := v.Cluster(); c != nil {
 		l.defaultLog = c.Spec.TaskDefaults.LogDriver
 	}
@@ -140,8 +135,7 @@ func (l *Loop) Observe(e store.Event) {
 	case *store.Network:
 		l.retryUnderPolicy()
 		if l.observeNetwork(o); gone {
-			delete(l.localNetworks, o.ID)
-			delete(l.multicast, o.ID)
+			delete(l.networkNeeds, o.ID)
 		}
 	case *store.Spec:
 		v := version{o.ServiceID, o.Number}
@@ -155,9 +149,7 @@ func (l *Loop) Observe(e store.Event) {
 		l.retryUnderPolicy()
 		if l.observeService(o); gone {
 			delete(l.services, o.ID)
-			delete(l.fenced, o.ID)
-			delete(l.egress, o.ID)
-			delete(l.routers, o.ID)
+			delete(l.labels, o.ID)
 			delete(l.rebalanceAt, o.ID)
 		}
 	case *store.Task:
@@ -169,14 +161,6 @@ func (l *Loop) Observe(e store.Event) {
 		}
 		old, _ := e.Old.(*store.Task)
 		l.observeTask(old, o)
-	}
-}
-
-func (l *Loop) observeNetwork(n *store.Network) {
-	if n.NodeLocal() {
-		l.localNetworks[n.ID] = true
-	} else if hasMulticast(n) {
-		l.multicast[n.ID] = true
 	}
 }
 
@@ -201,11 +185,7 @@ func (l *Loop) observeNode(o *store.Node, gone bool) {
 
 func (l *Loop) observeService(s *store.Service) {
 	l.services[s.ID] = publishedPortsOf(s)
-	if fenced := fence.Requested(s.Spec.Labels); fenced != l.fenced[s.ID] {
-		l.fenced[s.ID], l.retryUnschedulable = fenced, true
-	}
-	l.observeEgress(s)
-	l.observeRanges(s)
+	l.observeLabels(s)
 	l.observeRebalance(s)
 	l.retryUnschedulable = l.retryUnschedulable || volumes.HasAny(&s.Spec.TaskTemplate) // its label or its replicas decide where they belong
 }

@@ -5,8 +5,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -19,7 +19,9 @@ func TestMulticastNeedsSupport(t *testing.T) {
 		cl.service("web", func(s *swarm.ServiceSpec) { s.TaskTemplate.Networks = []swarm.NetworkAttachmentConfig{{Target: "lan"}} })
 		cl.tasks("web", 1, 2)
 		cl.expectPending("web.001", "no suitable node (mesh.multicast not supported by the meshd version on 2 nodes)")
-		cl.changeNode("n2", func(n *store.Node) { n.Description.Engine.Plugins = []swarm.PluginDescription{placement.Routing} })
+		cl.changeNode("n2", func(n *store.Node) {
+			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.Routing)}
+		})
 		cl.expectSpread("web", map[string]int{"n2": 2})
 	})
 }

@@ -51,11 +51,8 @@ func (l *Loop) requirements(v version) *requirements {
 		return &requirements{version: v, rulesKey: fmt.Sprint(placement.Rules{})}
 	}
 	req := requirementsOf(v, &s.Template, l.hostPortsOf(v))
-	req.egress, req.router = l.egress[v.service], l.routers[v.service]
-	req.services, req.fenced, req.underPolicy = l.services, l.fenced[v.service], l.underPolicy[v]
+	req.services, req.needs = l.services, l.needsOf(v, &s.Template)
 	req.plugins = placement.PluginsOf(&s.Template, l.defaultLog)
-	req.nodeLocal = slices.ContainsFunc(s.Template.Networks, func(n swarm.NetworkAttachmentConfig) bool { return l.localNetworks[n.Target] })
-	req.multicast = slices.ContainsFunc(s.Template.Networks, func(n swarm.NetworkAttachmentConfig) bool { return l.multicast[n.Target] })
 	if len(req.ports) > 0 {
 		req.ingressPorts = ingressPorts(l.services)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -116,7 +117,7 @@ func (h *handovers) overlaps(s *slot, t *store.Task) bool {
 // prepared reports whether the node of a successor has done all that it can before the incumbent stops. Earlier versions of meshd
 // cannot prepare every task at that time.
 func (h *handovers) prepared(t *store.Task) bool {
-	return !tasklife.Before(t.Status.State, swarm.TaskStateReady) || h.nodes[t.NodeID].Capability() < store.LevelKinds
+	return !tasklife.Before(t.Status.State, swarm.TaskStateReady) || !h.nodes[t.NodeID].Supports(feature.EarlyPrepare)
 }
 
 // needsStopFirst reports whether the node of a task does not start it, because its predecessor writes to the same data.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -18,7 +19,7 @@ func (u *updater) reloaded(s *slot) *store.Task {
 	if signal == "" || t == nil || s.moving || len(s.wanted) != 1 || tasklife.In(t, tasklife.Stranded|tasklife.GivenUp) || !u.sameBase(t.SpecVersion, to) {
 		return nil
 	}
-	if n := u.nodes[t.NodeID]; n == nil || n.Capability() < store.LevelKinds || order.Once(&u.service.Spec) {
+	if !u.nodes[t.NodeID].Supports(feature.Reload) || order.Once(&u.service.Spec) {
 		return nil
 	}
 	next := *t

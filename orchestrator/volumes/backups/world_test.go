@@ -11,7 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
@@ -32,7 +32,7 @@ func inWorld(t *testing.T, test func(world)) {
 		for _, id := range []string{"a", "b", "c"} {
 			n := &store.Node{}
 			n.ID, n.Description.Hostname, n.Status.State, n.Spec.Availability = id, id, swarm.NodeStateReady, swarm.NodeAvailabilityActive
-			n.Description.Engine.Plugins = []swarm.PluginDescription{placement.VolumeOps}
+			n.Description.Engine.Plugins = []swarm.PluginDescription{store.Plugin(feature.VolumeOps)}
 			w.create(n)
 		}
 		go NewLoop(s, p, slog.New(slog.DiscardHandler)).Run(t.Context())

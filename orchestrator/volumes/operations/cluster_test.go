@@ -15,7 +15,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/leader/services"
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -59,7 +59,7 @@ func seed(tx *store.Tx) {
 	tx.Create(mesh)
 	for _, id := range []string{"a", "b", "c"} {
 		n := &store.Node{}
-		n.ID, n.Description.Hostname, n.Description.Engine.Plugins = id, id, []swarm.PluginDescription{placement.VolumeOps}
+		n.ID, n.Description.Hostname, n.Description.Engine.Plugins = id, id, []swarm.PluginDescription{store.Plugin(feature.VolumeOps)}
 		n.Status.State, n.Spec.Availability = swarm.NodeStateReady, swarm.NodeAvailabilityActive
 		tx.Create(n)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
-const adviceToShare = "if both may write at once, give one the label " + label.Volume + "=" + volumes.Shared
+var adviceToShare = "if both may write at once, give one the label " + label.Volume + "=" + volumes.Shared
 
 // Conflict is a pair of services that both want to write to Data, such as "volume pgdata".
 type Conflict struct {

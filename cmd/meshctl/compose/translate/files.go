@@ -21,7 +21,7 @@ import (
 const maxFiles = 500
 
 // runsPrograms excludes nodes of the last level, which cannot execute a config if their /run has the option noexec.
-const runsPrograms = "engine.labels." + label.Capability + "!=2"
+var runsPrograms = "engine.labels." + label.Capability + "!=2"
 
 var program = regexp.MustCompile(`^(#!|\x7fELF)`)
 

@@ -17,12 +17,13 @@ import (
 	"github.com/meshd/meshd/meshd/web/traefik"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // RequireNodes returns an error if a node is too old for some translated routes.
 func RequireNodes(v *store.View) error {
-	return v.Require("restricting a PathPrefix of Traefik", store.Need{Level: store.LevelKinds, Nodes: store.LevelKinds})
+	return v.Require("restricting a PathPrefix of Traefik", store.Need{Level: store.LevelKinds, Nodes: feature.ExtendedHTTP})
 }
 
 func mode(c *store.Cluster) string {

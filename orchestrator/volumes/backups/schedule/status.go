@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
@@ -153,7 +154,7 @@ func unreachable(v *store.View, s *store.Service) (out []Status) {
 			status := Status{Service: s.Spec.Name, Volume: name, Hostname: n.Hostname()}
 			if c := v.Volume(name, n.ID); c != nil && c.Remote {
 				status.Failed = notOnDisk
-			} else if c == nil && min(n.Capability(), v.Level()) < store.LevelKinds {
+			} else if c == nil && (v.Level() < store.LevelKinds || !n.Supports(feature.VolumeReports)) {
 				status.Failed = "the managers or node " + n.Hostname() + " run an earlier version of meshd"
 			}
 			if status.Failed != "" && !seen[name] {

@@ -1,0 +1,48 @@
+package label
+
+import (
+	"maps"
+	"slices"
+)
+
+// Needing returns the labels that need a feature of nodes, and that one of the versions of a service uses.
+func Needing(versions ...map[string]string) (out []*Label) {
+	for _, l := range needing {
+		if slices.ContainsFunc(versions, l.UsedBy) {
+			out = append(out, l)
+		}
+	}
+	return out
+}
+
+// ConcernAllNodes reports whether a service with these labels uses one that all nodes must know.
+func ConcernAllNodes(labels map[string]string) bool {
+	return len(labels) > 0 && slices.ContainsFunc(toAllNodes, func(l *Label) bool { return slices.Contains(l.On, OnService) && l.UsedBy(labels) })
+}
+
+// SameForAllNodes reports whether two versions of a service agree in the labels that all nodes must know.
+func SameForAllNodes(a, b map[string]string) bool {
+	return !slices.ContainsFunc(toAllNodes, func(l *Label) bool { return slices.Contains(l.On, OnService) && a[l.Name] != b[l.Name] })
+}
+
+// WithoutPrivate returns the labels of a service for nodes that may run none of its tasks. It does not modify its argument.
+func WithoutPrivate(labels map[string]string) map[string]string {
+	for _, l := range private {
+		if l.UsedBy(labels) {
+			labels = maps.Clone(labels)
+			delete(labels, l.Name)
+		}
+	}
+	return labels
+}
+
+// OfClusterForNodes returns those labels of the cluster that nodes get.
+func OfClusterForNodes(labels map[string]string) map[string]string {
+	out := map[string]string{}
+	for _, l := range toAllNodes {
+		if value, found := labels[l.Name]; found && slices.Contains(l.On, OnCluster) {
+			out[l.Name] = value
+		}
+	}
+	return out
+}

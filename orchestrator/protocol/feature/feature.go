@@ -1,0 +1,38 @@
+// Package feature lists what some nodes support and others do not, because of their version or their machine. store.Supports finds
+// a feature in the description of a node, and store.View.Require demands it of all nodes.
+//
+// This package is internal to meshd. Other modules should not import it.
+package feature
+
+// Feature says how a node reports that it supports something. All nodes support the zero Feature.
+type Feature struct {
+	// Level is the lowest capability of such a node, as a store.Level.
+	Level int
+	// Plugin is the name that it lists among the plugins of its engine, or "".
+	Plugin string
+}
+
+// Features that nodes list by name.
+var (
+	AllPlugins    = Feature{Plugin: "all-plugins"}       // the list of plugins includes the managed ones
+	LocalNetworks = Feature{Plugin: "local-networks"}    // networks that each node creates itself
+	NetworkPolicy = Feature{Plugin: "network-policy"}    // it also depends on the kernel
+	Routing       = Feature{Plugin: "routing"}           // floating addresses, fixed source addresses, multicast, tasks as routers
+	VolumeOps     = Feature{Plugin: "volume-operations"} // moves, backups and restores, which need access to the engine's files
+)
+
+// Features that follow from the capability of a node.
+var (
+	EarlyPrepare  = Feature{Level: 2} // a task is prepared while the one that it replaces still runs
+	ExtendedHTTP  = Feature{Level: 2} // all that the HTTP proxy has gained since its first release
+	ImageTransfer = Feature{Level: 2} // images pass from node to node
+	Leases        = Feature{Level: 2} // fenced tasks
+	RangeRoutes   = Feature{Level: 2} // containers get routes to the ranges of other tasks
+	Reload        = Feature{Level: 2} // running tasks get new data of secrets and configs
+	VolumeReports = Feature{Level: 2} // the node reports which volumes it has
+
+	HookTimeout = Feature{Level: 3} // a floating address sets the timeout of its hook
+	HostAccess  = Feature{Level: 3} // GPUs, CDI devices and namespaces of the host
+	OneOff      = Feature{Level: 3} // one-off commands
+	VolumeMarks = Feature{Level: 3} // each copy of a volume has a mark
+)
