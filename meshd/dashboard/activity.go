@@ -2,24 +2,22 @@ package dashboard
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
-const (
-	// activityInterval is the time between two collections. The first result is ready after firstInterval, since rates need two
-	// samples.
-	activityInterval, firstInterval = 5 * time.Second, time.Second
-	// parallelNodes is the number of nodes that a manager queries concurrently.
-	parallelNodes = 32
-)
+// activityInterval is the time between two collections. The first result is ready after firstInterval, since rates need two samples.
+const activityInterval, firstInterval = 5 * time.Second, time.Second
+
+var activityLimits = rpc.Fanout{Parallel: 32, Each: 4 * time.Second}
 
 // FetchFunc fetches the activity report of a node.
 type FetchFunc func(context.Context, *store.Node) (observe.Activity, error)
@@ -61,24 +59,8 @@ func (m *Meter) Next(ctx context.Context, from *store.Store, fetch FetchFunc) (A
 func (m *Meter) collect(ctx context.Context, from *store.Store, fetch FetchFunc) {
 	var nodes []*store.Node
 	from.View(func(v *store.View) { nodes = v.Nodes() })
-	reports := make([]sample, len(nodes))
-	var g errgroup.Group
-	g.SetLimit(parallelNodes)
-	for i, n := range nodes {
-		if n.Status.State == swarm.NodeStateDown {
-			continue
-		}
-		g.Go(func() error {
-			a, err := fetch(ctx, n)
-			reports[i] = sample{a, time.Now(), err}
-			return nil
-		})
-	}
-	_ = g.Wait() // the reports contain the errors
-	m.last, m.at = make(map[string]sample, len(nodes)), time.Now()
-	for i, n := range nodes {
-		if n.Status.State != swarm.NodeStateDown {
-			m.last[n.ID] = reports[i]
-		}
-	}
+	nodes = slices.DeleteFunc(nodes, func(n *store.Node) bool { return n.Status.State == swarm.NodeStateDown })
+	m.last = make(map[string]sample, len(nodes))
+	rpc.AskAll(ctx, nodes, activityLimits, fetch, func(i int, a observe.Activity, err error) { m.last[nodes[i].ID] = sample{a, time.Now(), err} })
+	m.at = time.Now()
 }

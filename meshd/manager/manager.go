@@ -144,8 +144,8 @@ func Open(cfg Config) (*Manager, error) {
 		Revokes: revocation.Find, RevocationsFile: filepath.Join(cfg.RaftDir, "revocations.json"),
 	})
 	mgr.dispatcher.Register(mgr.server)
-	leader := func() string { _, addr := raft.Leader(); return addr }
-	mgr.fence = fence.NewServer(fence.Config{Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Log: cfg.Logger})
+	leader := func() (rpc.Caller, string) { _, addr := raft.Leader(); return cfg.Client, addr }
+	mgr.fence = fence.NewServer(fence.Config{Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Log: cfg.Logger})
 	mgr.fence.Register(mgr.server)
 	mgr.hub = tunnel.NewHub(tunnel.HubConfig{
 		Self: func() string { return mgr.memberAddrs()[cfg.NodeID] }, Managers: mgr.addrs,
@@ -154,11 +154,11 @@ func Open(cfg Config) (*Manager, error) {
 	})
 	mgr.hub.Register(mgr.server)
 	mgr.sources = sources.NewServer(sources.Config{
-		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Call: cfg.Client.Call, Nodes: mgr.hub, Log: cfg.Logger,
+		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Nodes: mgr.hub, Log: cfg.Logger,
 	})
 	mgr.sources.Register(mgr.server)
 	mgr.operations = operations.NewServer(operations.Config{
-		Store: mgr.store, Disks: disk.Client{Nodes: mgr.hub}, Leader: leader, Call: cfg.Client.Call, Log: cfg.Logger,
+		Store: mgr.store, Disks: disk.Client{Nodes: mgr.hub}, Leader: leader, Log: cfg.Logger,
 	})
 	mgr.operations.Register(mgr.server)
 	mgr.server.Handle(credentials.Path, cfg.Credentials.Handler(mgr.store), certs.RoleManager, certs.RoleWorker)
@@ -171,8 +171,7 @@ func Open(cfg Config) (*Manager, error) {
 	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)
 	mgr.server.Handle(protocol.PathAddresses, floating.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.web = webstorage.New(webstorage.Config{
-		Store: mgr.store, Proposer: raft, Caller: cfg.Client, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
-		Leader: leader,
+		Store: mgr.store, Proposer: raft, Leader: leader, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
 	})
 	mgr.web.Register(mgr.server)
 	if err := mgr.server.Listen(cfg.ListenAddr); err != nil {

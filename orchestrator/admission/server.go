@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net/http"
 
 	"github.com/containerd/errdefs"
 	"golang.org/x/time/rate"
@@ -76,27 +75,11 @@ var errToken = errors.New("A valid join token is necessary to join this cluster"
 // Register adds the request handlers to a server and makes it reject removed nodes.
 func (s *Server) Register(srv *rpc.Server) {
 	srv.SetBlocked(s.Blocked)
-	handle(srv, pathJoin, s.join)
-	handle(srv, pathRaftJoin, s.raftJoin, certs.RoleManager)
-	handle(srv, pathLeave, rateLimited(s, s.leave), certs.RoleManager, certs.RoleWorker)
-	handle(srv, pathRenew, s.renew) // without a role, because a node with an expired certificate has none
-	handle(srv, pathTrust, rateLimited(s, s.storeTrust), certs.RoleManager, certs.RoleWorker)
-}
-
-func handle[In any](s *rpc.Server, path string, fn func(context.Context, In) (any, error), roles ...certs.Role) {
-	s.Handle(path, func(w http.ResponseWriter, r *http.Request) {
-		var in In
-		err := rpc.Read(r, &in)
-		var out any
-		if err == nil {
-			out, err = fn(r.Context(), in)
-		}
-		if err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		rpc.Reply(w, out)
-	}, roles...)
+	srv.Handle(pathJoin, rpc.Handler(s.join))
+	srv.Handle(pathRaftJoin, rpc.Handler(s.raftJoin), certs.RoleManager)
+	srv.Handle(pathLeave, rpc.Handler(rateLimited(s, s.leave)), certs.RoleManager, certs.RoleWorker)
+	srv.Handle(pathRenew, rpc.Handler(s.renew)) // without a role, because a node with an expired certificate has none
+	srv.Handle(pathTrust, rpc.Handler(rateLimited(s, s.storeTrust)), certs.RoleManager, certs.RoleWorker)
 }
 
 // Blocked reports whether a node was removed from the cluster.

@@ -33,55 +33,37 @@ type reachableReply struct{ Members map[string]bool }
 
 func (n *Node) register() {
 	n.registerProgress()
-	n.handle(pathPropose, func(ctx context.Context, r *http.Request) (any, error) {
-		var in proposeRequest
-		if err := rpc.Read(r, &in); err != nil {
-			return nil, err
-		}
+	n.handle(pathPropose, rpc.Handler(func(ctx context.Context, in proposeRequest) (any, error) {
 		return n.apply(ctx, in.Entry)
-	})
-	n.handle(pathBarrier, func(ctx context.Context, _ *http.Request) (any, error) {
-		index, err := n.readIndex(ctx)
+	}))
+	n.handle(pathBarrier, rpc.RawHandler(func(r *http.Request) (any, error) {
+		index, err := n.readIndex(r.Context())
 		return barrierReply{index}, err
-	})
-	n.handleMember(pathAdd, func(ctx context.Context, m memberRequest) (any, error) {
+	}))
+	n.handle(pathAdd, rpc.Handler(func(ctx context.Context, m memberRequest) (any, error) {
 		return nil, n.addVoter(ctx, m.ID, m.Addr)
-	})
-	n.handleMember(pathRemove, func(_ context.Context, m memberRequest) (any, error) {
+	}))
+	n.handle(pathRemove, rpc.Handler(func(_ context.Context, m memberRequest) (any, error) {
 		return nil, n.remove(m.ID)
-	})
-	n.handleMember(pathTransfer, func(context.Context, memberRequest) (any, error) {
+	}))
+	n.handle(pathTransfer, rpc.Handler(func(context.Context, memberRequest) (any, error) {
 		return nil, n.transfer()
-	})
-	n.handleMember(pathWithout, func(ctx context.Context, m memberRequest) (any, error) {
+	}))
+	n.handle(pathWithout, rpc.Handler(func(ctx context.Context, m memberRequest) (any, error) {
 		return n.without(ctx, m.ID), nil
-	})
-	n.handleMember(pathReachable, func(context.Context, memberRequest) (any, error) {
+	}))
+	n.handle(pathReachable, rpc.Handler(func(context.Context, memberRequest) (any, error) {
 		return reachableReply{n.reachable()}, nil
-	})
+	}))
 }
 
-func (n *Node) handle(path string, fn func(context.Context, *http.Request) (any, error)) {
+// handle registers a route of the leader. Other managers refuse its requests without reading them.
+func (n *Node) handle(path string, h http.HandlerFunc) {
 	n.cfg.Server.Handle(path, func(w http.ResponseWriter, r *http.Request) {
 		if !n.IsLeader() {
 			rpc.Fail(w, errNotLeader())
 			return
 		}
-		out, err := fn(r.Context(), r)
-		if err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		rpc.Reply(w, out)
+		h(w, r)
 	}, certs.RoleManager)
-}
-
-func (n *Node) handleMember(path string, fn func(context.Context, memberRequest) (any, error)) {
-	n.handle(path, func(ctx context.Context, r *http.Request) (any, error) {
-		var m memberRequest
-		if err := rpc.Read(r, &m); err != nil {
-			return nil, err
-		}
-		return fn(ctx, m)
-	})
 }

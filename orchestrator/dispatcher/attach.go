@@ -3,7 +3,6 @@ package dispatcher
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -20,17 +19,8 @@ const attachTimeout = 10 * time.Second
 
 // handleAttach allocates addresses for a container of a node. If that fails, it removes what it
 // stored for the request.
-func (d *Dispatcher) handleAttach(w http.ResponseWriter, r *http.Request) {
-	var req protocol.AttachRequest
-	err := rpc.Read(r, &req)
-	if err == nil {
-		var out protocol.AttachReply
-		if out, err = d.attach(r.Context(), rpc.Peer(r.Context()).NodeID, req); err == nil {
-			rpc.Reply(w, out)
-			return
-		}
-	}
-	rpc.Fail(w, err)
+func (d *Dispatcher) handleAttach(ctx context.Context, req protocol.AttachRequest) (protocol.AttachReply, error) {
+	return d.attach(ctx, rpc.Peer(ctx).NodeID, req)
 }
 
 func (d *Dispatcher) attach(ctx context.Context, node string, req protocol.AttachRequest) (protocol.AttachReply, error) {
@@ -112,17 +102,8 @@ func (d *Dispatcher) revertRequest(ctx context.Context, before, after *store.Tas
 }
 
 // handleAttached makes the stored attachments of a node match the containers that it reports.
-func (d *Dispatcher) handleAttached(w http.ResponseWriter, r *http.Request) {
-	var req protocol.AttachedReport
-	err := rpc.Read(r, &req)
-	if err == nil {
-		var out protocol.AttachedReply
-		if out, err = d.reconcileAttached(r.Context(), rpc.Peer(r.Context()).NodeID, req); err == nil {
-			rpc.Reply(w, out)
-			return
-		}
-	}
-	rpc.Fail(w, err)
+func (d *Dispatcher) handleAttached(ctx context.Context, req protocol.AttachedReport) (protocol.AttachedReply, error) {
+	return d.reconcileAttached(ctx, rpc.Peer(ctx).NodeID, req)
 }
 
 func (d *Dispatcher) reconcileAttached(ctx context.Context, node string, report protocol.AttachedReport) (reply protocol.AttachedReply, err error) {

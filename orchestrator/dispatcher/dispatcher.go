@@ -90,14 +90,14 @@ func New(cfg Config) *Dispatcher {
 }
 
 // Register adds the dispatcher's routes.
-func (d *Dispatcher) Register(r liveness.Router) {
+func (d *Dispatcher) Register(r rpc.Router) {
 	r.Handle(protocol.PathSession, d.handleSession, certs.RoleManager, certs.RoleWorker)
-	r.Handle(protocol.PathStatus, d.handleStatus, certs.RoleManager, certs.RoleWorker)
+	r.Handle(protocol.PathStatus, rpc.Handler(d.handleStatus), certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAcks, d.handleAcks, certs.RoleManager, certs.RoleWorker)
-	r.Handle(protocol.PathDrained, d.handleDrained, certs.RoleManager, certs.RoleWorker)
-	r.Handle(protocol.PathAttach, d.handleAttach, certs.RoleManager, certs.RoleWorker)
-	r.Handle(protocol.PathAttached, d.handleAttached, certs.RoleManager, certs.RoleWorker)
-	r.Handle(pathRelayDrained, d.handleRelayDrained, certs.RoleManager)
+	r.Handle(protocol.PathDrained, rpc.Handler(d.handleDrained), certs.RoleManager, certs.RoleWorker)
+	r.Handle(protocol.PathAttach, rpc.Handler(d.handleAttach), certs.RoleManager, certs.RoleWorker)
+	r.Handle(protocol.PathAttached, rpc.Handler(d.handleAttached), certs.RoleManager, certs.RoleWorker)
+	r.Handle(pathRelayDrained, rpc.Handler(d.handleRelayDrained), certs.RoleManager)
 	r.Handle(pathPolicyAcks, d.handlePolicyAcks, certs.RoleManager)
 	d.liveness.Register(r)
 }

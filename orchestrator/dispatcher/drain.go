@@ -2,9 +2,7 @@ package dispatcher
 
 import (
 	"context"
-	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -213,34 +211,21 @@ func subscribers(v *store.View, n *store.Network) []string {
 }
 
 // handleDrained answers when no node opens new connections to the task any more.
-func (d *Dispatcher) handleDrained(w http.ResponseWriter, r *http.Request) {
-	var req protocol.DrainedRequest
-	if err := rpc.Read(r, &req); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	peer := rpc.Peer(r.Context())
+func (d *Dispatcher) handleDrained(ctx context.Context, req protocol.DrainedRequest) (reply protocol.DrainedReply, _ error) {
+	peer := rpc.Peer(ctx)
 	d.liveness.Heartbeat(peer.NodeID)
 	if !store.IsID(req.TaskID) { // checked here, because the ID of an unknown task is sent to the leader
-		rpc.Fail(w, rpc.Errorf(errdefs.ErrInvalidArgument, "invalid ID of a task: %.100q", req.TaskID))
-		return
+		return reply, rpc.Errorf(errdefs.ErrInvalidArgument, "invalid ID of a task: %.100q", req.TaskID)
 	}
 	if err := d.checkDrain(peer.NodeID, req); err != nil {
-		rpc.Fail(w, err)
-		return
+		return reply, err
 	}
-	unlock, err := d.drainLocks.lock(r.Context(), req.TaskID) // a drain takes up to DrainTimeout
+	unlock, err := d.drainLocks.lock(ctx, req.TaskID) // a drain takes up to DrainTimeout
 	if err != nil {
-		rpc.Fail(w, err)
-		return
+		return reply, err
 	}
 	defer unlock()
-	reply, err := d.askDrained(r.Context(), req)
-	if err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, reply)
+	return d.askDrained(ctx, req)
 }
 
 // checkDrain returns an error if a node may not wait for a task. It may wait for the start of its attachments, too.
@@ -262,33 +247,14 @@ func (d *Dispatcher) askDrained(ctx context.Context, req protocol.DrainedRequest
 	if me {
 		return d.waitDrained(ctx, req)
 	}
-	var reply protocol.DrainedReply
-	if addr == "" {
-		return reply, rpc.Errorf(errdefs.ErrUnavailable, "the swarm has no leader")
-	}
-	ctx, cancel := context.WithTimeout(ctx, d.cfg.DrainTimeout+time.Second)
-	defer cancel()
-	if err := d.cfg.Caller.Call(ctx, addr, pathRelayDrained, req, &reply); err != nil {
-		return reply, fmt.Errorf("ask the leader: %w", err)
-	}
-	return reply, nil
+	leader := func() (rpc.Caller, string) { return d.cfg.Caller, addr }
+	return rpc.OnLeader[protocol.DrainedReply](ctx, leader, pathRelayDrained, req, d.cfg.DrainTimeout+time.Second)
 }
 
 // handleRelayDrained handles a drain request that another manager forwards to the leader.
-func (d *Dispatcher) handleRelayDrained(w http.ResponseWriter, r *http.Request) {
-	var req protocol.DrainedRequest
-	if err := rpc.Read(r, &req); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
+func (d *Dispatcher) handleRelayDrained(ctx context.Context, req protocol.DrainedRequest) (reply protocol.DrainedReply, _ error) {
 	if _, _, me := d.cfg.Leader(); !me {
-		rpc.Fail(w, rpc.Errorf(errdefs.ErrUnavailable, "this manager is not the leader"))
-		return
+		return reply, rpc.Errorf(errdefs.ErrUnavailable, "this manager is not the leader")
 	}
-	reply, err := d.waitDrained(r.Context(), req)
-	if err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, reply)
+	return d.waitDrained(ctx, req)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// policyAcksOf is a liveness.Caller that reaches one manager.
+// policyAcksOf is an rpc.Caller that reaches one manager.
 type policyAcksOf struct{ *Dispatcher }
 
 func (d policyAcksOf) Call(ctx context.Context, _, _ string, _, out any) (err error) {

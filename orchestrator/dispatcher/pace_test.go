@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/long"
 )
@@ -42,7 +43,7 @@ func TestLogLimit(t *testing.T) {
 				text := strings.Repeat(fmt.Sprint(i%10), protocol.MaxStatusText)
 				r.Updates = append(r.Updates, protocol.StatusUpdate{TaskID: fmt.Sprint("t", n), Status: swarm.TaskStatus{State: swarm.TaskStateRunning, Message: text, Err: text}})
 			}
-			switch code, text := call(t, d.handleStatus, "n1", r); code {
+			switch code, text := call(t, rpc.Handler(d.handleStatus), "n1", r); code {
 			case http.StatusOK:
 				stored++
 			case http.StatusTooManyRequests:
@@ -55,7 +56,7 @@ func TestLogLimit(t *testing.T) {
 			t.Errorf("%d reports of 1.6 MB were stored, %d rejected", stored, rejected)
 		}
 		one := protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "other", Status: swarm.TaskStatus{State: swarm.TaskStateRunning}}}}
-		if code, text := call(t, d.handleStatus, "n2", one); code != http.StatusOK {
+		if code, text := call(t, rpc.Handler(d.handleStatus), "n2", one); code != http.StatusOK {
 			t.Errorf("another node: %d %s", code, text)
 		}
 	})
@@ -129,7 +130,7 @@ func TestChangesOfPortsAreLimited(t *testing.T) {
 					TaskID: fmt.Sprint("t", i), Status: swarm.TaskStatus{State: swarm.TaskStateRunning, Message: message}, Exposed: ports,
 				})
 			}
-			status, _ = call(t, d.handleStatus, "n1", r)
+			status, _ = call(t, rpc.Handler(d.handleStatus), "n1", r)
 			return status
 		}
 		const reports = 20
@@ -159,7 +160,7 @@ func TestStatusLimit(t *testing.T) {
 		all := protocol.StatusReport{Updates: make([]protocol.StatusUpdate, protocol.MaxStatusUpdates)}
 		start := time.Now()
 		for range statusesBurst / protocol.MaxStatusUpdates {
-			if code, text := call(t, d.handleStatus, "n1", all); code != http.StatusOK {
+			if code, text := call(t, rpc.Handler(d.handleStatus), "n1", all); code != http.StatusOK {
 				t.Fatalf("%d: %s", code, text)
 			}
 		}
@@ -170,7 +171,7 @@ func TestStatusLimit(t *testing.T) {
 		var calls sync.WaitGroup
 		for range 100 {
 			calls.Go(func() {
-				if code, _ := call(t, d.handleStatus, "n1", all); code == http.StatusTooManyRequests {
+				if code, _ := call(t, rpc.Handler(d.handleStatus), "n1", all); code == http.StatusTooManyRequests {
 					rejected.Add(1)
 				}
 			})
@@ -251,14 +252,14 @@ func TestDrainRequestsAreSerialized(t *testing.T) {
 	d := w.start(Config{Config: liveness.Config{Leader: follower, Caller: &leader}})
 	var calls sync.WaitGroup
 	for range 50 {
-		calls.Go(func() { call(t, d.handleDrained, "n1", protocol.DrainedRequest{TaskID: id}) })
+		calls.Go(func() { call(t, rpc.Handler(d.handleDrained), "n1", protocol.DrainedRequest{TaskID: id}) })
 	}
 	calls.Wait()
 	if leader.most.Load() != 1 || leader.all.Load() != 50 {
 		t.Errorf("%d requests, %d at a time", leader.all.Load(), leader.most.Load())
 	}
 	for _, bad := range []string{"", strings.Repeat("t", 1<<16)} {
-		if code, text := call(t, d.handleDrained, "n1", protocol.DrainedRequest{TaskID: bad}); code != http.StatusBadRequest || len(text) > 1000 {
+		if code, text := call(t, rpc.Handler(d.handleDrained), "n1", protocol.DrainedRequest{TaskID: bad}); code != http.StatusBadRequest || len(text) > 1000 {
 			t.Errorf("an ID of %d bytes: %d, %d bytes", len(bad), code, len(text))
 		}
 	}

@@ -3,7 +3,6 @@ package dispatcher
 import (
 	"context"
 	"errors"
-	"net/http"
 	"net/netip"
 	"time"
 
@@ -37,30 +36,20 @@ type report struct {
 }
 
 // handleStatus stores task statuses, and answers when they are committed.
-func (d *Dispatcher) handleStatus(w http.ResponseWriter, r *http.Request) {
-	var req protocol.StatusReport
-	if err := rpc.Read(r, &req); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	node := rpc.Peer(r.Context()).NodeID
+func (d *Dispatcher) handleStatus(ctx context.Context, req protocol.StatusReport) (reply struct{}, _ error) {
+	node := rpc.Peer(ctx).NodeID
 	d.liveness.Heartbeat(node)
-	err := d.statusLimit.Wait(r.Context(), node, max(len(req.Updates), 1))
+	err := d.statusLimit.Wait(ctx, node, max(len(req.Updates), 1))
 	if err == nil {
 		err = d.checkReport(node, req)
 	}
 	if err == nil {
-		err = d.paceReport(r.Context(), node, req)
+		err = d.paceReport(ctx, node, req)
 	}
 	if err != nil {
-		rpc.Fail(w, err)
-		return
+		return reply, err
 	}
-	if err := d.submit(r.Context(), report{node: node, updates: req.Updates}); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, struct{}{})
+	return reply, d.submit(ctx, report{node: node, updates: req.Updates})
 }
 
 // submit passes a report to recordReports and waits until it is stored.

@@ -93,7 +93,7 @@ func TestOldRevocationsCostLittle(t *testing.T) {
 	})
 }
 
-// olderManager is a liveness.Caller that reaches a manager whose acknowledgements cover only policy.
+// olderManager is an rpc.Caller that reaches a manager whose acknowledgements cover only policy.
 type olderManager struct{}
 
 func (olderManager) Call(_ context.Context, _, _ string, _, out any) error {

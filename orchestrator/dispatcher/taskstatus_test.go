@@ -62,7 +62,7 @@ func TestStatusIsLimited(t *testing.T) {
 		ContainerStatus: &swarm.ContainerStatus{ContainerID: strings.Repeat("c", 1<<19)}, PortStatus: swarm.PortStatus{Ports: all},
 	}
 	for _, id := range []string{"given", "old"} {
-		code, text := call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: status}}})
+		code, text := call(t, rpc.Handler(d.handleStatus), "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: status}}})
 		if code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
@@ -77,7 +77,7 @@ func TestStatusIsLimited(t *testing.T) {
 			t.Errorf("%d reported ports were stored", len(got.PortStatus.Ports))
 		}
 		before := w.Index()
-		call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: status}}})
+		call(t, rpc.Handler(d.handleStatus), "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: status}}})
 		if w.Index() != before {
 			t.Error("the same report changed the store")
 		}
@@ -93,7 +93,7 @@ func TestStatusIsLimited(t *testing.T) {
 	reported := ports[0]
 	reported.Protocol = networktypes.IPProtocol(strings.Repeat("x", 1<<10)) // only the port itself is taken from the node
 	status.PortStatus.Ports = []swarm.PortConfig{reported}
-	call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "earlier", Status: status}}})
+	call(t, rpc.Handler(d.handleStatus), "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "earlier", Status: status}}})
 	if got := w.Task("earlier").Status.PortStatus.Ports; len(got) != 1 || got[0] != ports[0] {
 		t.Errorf("ports of a task that an earlier version scheduled: %v", got)
 	}
@@ -107,7 +107,7 @@ func TestStoredTimestampsCanBeEncoded(t *testing.T) {
 	d := w.start(Config{})
 	for i, at := range []string{"2020-01-02T03:04:05+24:00", "0000-01-01T00:00:00+23:59", "9999-12-31T23:59:59-23:59"} {
 		report := fmt.Sprintf(`{"Updates":[{"TaskID":"t","Status":{"State":"running","Message":"%d","Timestamp":"%s"}}]}`, i, at)
-		if code, text := callText(t, d.handleStatus, "n1", []byte(report)); code != http.StatusOK {
+		if code, text := callText(t, rpc.Handler(d.handleStatus), "n1", []byte(report)); code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
 		if got := w.Task("t").Status.Message; got != fmt.Sprint(i) {
@@ -134,7 +134,7 @@ func TestInvalidContainerIDs(t *testing.T) {
 		containerIDFor("a"): containerIDFor("a"), "github.com": "", containerIDFor("a")[:12]: "", containerIDFor("a") + "0": "", strings.ToUpper(containerIDFor("a")): "", "github.com--" + containerIDFor("a")[12:]: "",
 	} {
 		status := swarm.TaskStatus{State: swarm.TaskStateRunning, ContainerStatus: &swarm.ContainerStatus{ContainerID: id, PID: 42}}
-		if code, text := call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "mine", Status: status}}}); code != http.StatusOK {
+		if code, text := call(t, rpc.Handler(d.handleStatus), "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: "mine", Status: status}}}); code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
 		if got := w.Task("mine").Status.ContainerStatus; *got != (swarm.ContainerStatus{ContainerID: want, PID: 42}) {
@@ -163,7 +163,7 @@ func TestContainerIDOfAnotherNode(t *testing.T) {
 	report := func(node, id, container string, code int) {
 		t.Helper()
 		status := swarm.TaskStatus{State: swarm.TaskStateRunning, ContainerStatus: &swarm.ContainerStatus{ContainerID: container, PID: code}}
-		if code, text := call(t, d.handleStatus, node, protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: status}}}); code != http.StatusOK {
+		if code, text := call(t, rpc.Handler(d.handleStatus), node, protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: status}}}); code != http.StatusOK {
 			t.Fatalf("%d: %s", code, text)
 		}
 	}
@@ -203,7 +203,7 @@ func TestNodesReportOnlyTheirTasks(t *testing.T) {
 		if id == "mine" {
 			state = swarm.TaskStateOrphaned // only managers set this state
 		}
-		code, text := call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: swarm.TaskStatus{State: state}}}})
+		code, text := call(t, rpc.Handler(d.handleStatus), "n1", protocol.StatusReport{Updates: []protocol.StatusUpdate{{TaskID: id, Status: swarm.TaskStatus{State: state}}}})
 		if code != want {
 			t.Errorf("%s: %d %s, want %d", id, code, text, want)
 		}
@@ -211,7 +211,7 @@ func TestNodesReportOnlyTheirTasks(t *testing.T) {
 			t.Errorf("%s went from %s to %s", id, before, now)
 		}
 	}
-	if code, _ := call(t, d.handleStatus, "n1", protocol.StatusReport{Updates: make([]protocol.StatusUpdate, protocol.MaxStatusUpdates+1)}); code != http.StatusBadRequest {
+	if code, _ := call(t, rpc.Handler(d.handleStatus), "n1", protocol.StatusReport{Updates: make([]protocol.StatusUpdate, protocol.MaxStatusUpdates+1)}); code != http.StatusBadRequest {
 		t.Errorf("report with too many tasks: %d", code)
 	}
 }

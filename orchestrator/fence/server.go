@@ -28,11 +28,8 @@ type Config struct {
 	Store *store.Store
 	// Confirm returns nil if this manager was the leader of a quorum at some moment during the call.
 	Confirm func(context.Context) error
-	// Leader returns the control address of the leader, or "" if there is none.
-	Leader func() string
-	// Call sends a request to another manager.
-	Call func(ctx context.Context, addr, path string, in, out any) error
-	Log  *slog.Logger
+	Leader  rpc.Leader
+	Log     *slog.Logger
 }
 
 // Server answers requests for leases on the leader, and forwards them on other managers.
@@ -60,22 +57,12 @@ func (s *Server) Lead(ctx context.Context, p store.Proposer) error {
 }
 
 func (s *Server) handler(fromManager bool) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var req relayed
-		if err := rpc.Read(r, &req); err != nil {
-			rpc.Fail(w, err)
-			return
-		}
+	return rpc.Handler(func(ctx context.Context, req relayed) (protocol.LeaseReply, error) {
 		if !fromManager {
-			req.Node = rpc.Peer(r.Context()).NodeID
+			req.Node = rpc.Peer(ctx).NodeID
 		}
-		reply, err := s.answer(r.Context(), req, !fromManager)
-		if err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		rpc.Reply(w, reply)
-	}
+		return s.answer(ctx, req, !fromManager)
+	})
 }
 
 func (s *Server) answer(ctx context.Context, req relayed, mayForward bool) (reply protocol.LeaseReply, err error) {
@@ -87,10 +74,8 @@ func (s *Server) answer(ctx context.Context, req relayed, mayForward bool) (repl
 	if t := s.term.Load(); t != nil {
 		return t.answer(ctx, req.Node, req.Tasks)
 	}
-	addr := s.cfg.Leader()
-	if addr == "" || !mayForward {
-		return reply, rpc.Errorf(errdefs.ErrUnavailable, "the swarm has no leader")
+	if !mayForward {
+		return reply, rpc.ErrNoLeader
 	}
-	err = s.cfg.Call(ctx, addr, pathRelay, req, &reply)
-	return reply, err
+	return rpc.OnLeader[protocol.LeaseReply](ctx, s.cfg.Leader, pathRelay, req, 0)
 }

@@ -10,7 +10,6 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -29,27 +28,20 @@ const askTimeout = 3 * time.Second
 // Handler returns the handler of protocol.PathAddresses. barrier waits until the store is up to date.
 func Handler(s *store.Store, p store.Proposer, barrier func(context.Context) error) http.HandlerFunc {
 	limit := rpc.NewRateLimiter(reportsPerSecond, reportsBurst)
-	handle := func(r *http.Request) error {
+	return rpc.RawHandler(func(r *http.Request) (any, error) {
 		ctx, node := r.Context(), rpc.Peer(r.Context()).NodeID
 		if err := limit.Wait(ctx, node, 1); err != nil {
-			return err
+			return nil, err
 		}
 		var report protocol.AddressReport
 		if err := rpc.Read(r, &report); err != nil {
-			return err
+			return nil, err
 		}
 		if err := barrier(ctx); err != nil { // a manager that lags would drop new addresses, or see no change
-			return err
+			return nil, err
 		}
-		return store.Transact(ctx, s, p, func(tx *store.Tx) error { Record(tx, node, report); return nil })
-	}
-	return func(w http.ResponseWriter, r *http.Request) {
-		if err := handle(r); err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		rpc.Reply(w, struct{}{})
-	}
+		return nil, store.Transact(ctx, s, p, func(tx *store.Tx) error { Record(tx, node, report); return nil })
+	})
 }
 
 // Record stores what a node says about the addresses that exist.
@@ -99,27 +91,21 @@ func (r Responses) Status(a *store.Address, nodeID string) (floating.Status, boo
 
 // Ask asks the nodes that may hold some addresses for their current statuses. It needs no quorum.
 func Ask(ctx context.Context, nodes http.RoundTripper, all ...*store.Address) Responses {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
 	var ids []string
 	for _, a := range all {
 		ids = append(ids, involved(a)...)
 	}
 	slices.Sort(ids)
-	out := Responses{}
-	var mu sync.Mutex
-	var wg sync.WaitGroup
-	for _, id := range slices.Compact(ids) {
-		wg.Go(func() {
-			var report protocol.AddressReport
-			if tunnel.Get(ctx, nodes, id, protocol.PathAddresses, &report) == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				out[id] = report.Of(id).Statuses
-			}
-		})
+	ids, out := slices.Compact(ids), Responses{}
+	ask := func(ctx context.Context, id string) (report protocol.AddressReport, err error) {
+		err = tunnel.Get(ctx, nodes, id, protocol.PathAddresses, &report)
+		return report, err
 	}
-	wg.Wait()
+	rpc.AskAll(ctx, ids, rpc.Fanout{Total: askTimeout}, ask, func(i int, report protocol.AddressReport, err error) {
+		if err == nil {
+			out[ids[i]] = report.Of(ids[i]).Statuses
+		}
+	})
 	return out
 }
 

@@ -12,7 +12,6 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
-	"net/http"
 	"net/netip"
 	"sync/atomic"
 	"time"
@@ -22,6 +21,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 // Config holds the dependencies and settings of a Monitor. Store, Proposer, Leader and Caller
@@ -35,7 +35,7 @@ type Config struct {
 	// NodeID is the ID of this manager's node.
 	NodeID string
 	// Caller sends requests to other managers.
-	Caller Caller
+	Caller rpc.Caller
 	// Members returns the control addresses of the managers by node ID, from raft's configuration.
 	// If it is nil, the addresses in the node objects stay as they are.
 	Members func() map[string]string
@@ -73,16 +73,6 @@ func (cfg *Config) SetDefaults() {
 	}
 }
 
-// Caller sends a request to a manager. An error that the manager returns keeps its errdefs class.
-type Caller interface {
-	Call(ctx context.Context, addr, path string, in, out any) error
-}
-
-// Router registers HTTP handlers. *rpc.Server implements it.
-type Router interface {
-	Handle(path string, h http.HandlerFunc, roles ...certs.Role)
-}
-
 // Sessions are the sessions of nodes with this manager.
 type Sessions interface {
 	// Nodes returns the IDs of the nodes that have a session.
@@ -112,8 +102,8 @@ func New(cfg Config, sessions Sessions) *Monitor {
 }
 
 // Register adds the routes that other managers call.
-func (m *Monitor) Register(r Router) {
-	r.Handle(pathRelay, m.handleRelay, certs.RoleManager)
+func (m *Monitor) Register(r rpc.Router) {
+	r.Handle(pathRelay, rpc.Handler(m.handleRelay), certs.RoleManager)
 	r.Handle(pathReaches, m.handleReaches, certs.RoleManager)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net/http"
 	"slices"
 
 	"github.com/containerd/errdefs"
@@ -58,15 +57,9 @@ func (m *Monitor) sendRelay(ctx context.Context, state *heartbeatState, leader s
 type relayReply struct{ Ledger string }
 
 // handleRelay records the heartbeats and acknowledgements of another manager's nodes.
-func (m *Monitor) handleRelay(w http.ResponseWriter, r *http.Request) {
-	var req relayRequest
-	if err := rpc.Read(r, &req); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
+func (m *Monitor) handleRelay(_ context.Context, req relayRequest) (reply relayReply, _ error) {
 	if _, _, me := m.cfg.Leader(); !me {
-		rpc.Fail(w, rpc.Errorf(errdefs.ErrUnavailable, "this manager is not the leader"))
-		return
+		return reply, rpc.Errorf(errdefs.ErrUnavailable, "this manager is not the leader")
 	}
 	m.cfg.Store.View(func(v *store.View) { // one view, because there may be thousands of nodes
 		gone := func(node string) bool { return v.Node(node) == nil }
@@ -79,7 +72,7 @@ func (m *Monitor) handleRelay(w http.ResponseWriter, r *http.Request) {
 	for node, acks := range req.Acks {
 		m.ledger.recordRelayed(node, acks)
 	}
-	rpc.Reply(w, relayReply{m.ledger.id})
+	return relayReply{m.ledger.id}, nil
 }
 
 // relayRequest is what a follower sends to the leader.

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"context"
 	"net/http"
 	"reflect"
 	"slices"
@@ -22,12 +23,8 @@ const reportDelay = 3 * time.Second
 // Inventory returns the handler of protocol.PathVolumes. It stores which volumes a node has.
 func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 	limit := rpc.NewRateLimiter(volumesPerSecond, volumesBurst)
-	handle := func(r *http.Request) (reply protocol.VolumeReply, _ error) {
-		var report protocol.VolumeReport
-		if err := rpc.Read(r, &report); err != nil {
-			return reply, err
-		}
-		ctx, node := r.Context(), rpc.Peer(r.Context()).NodeID
+	return rpc.Handler(func(ctx context.Context, report protocol.VolumeReport) (reply protocol.VolumeReply, _ error) {
+		node := rpc.Peer(ctx).NodeID
 		if err := limit.Wait(ctx, node, max(len(report.Volumes), control.MaxBatch/10)); err != nil {
 			return reply, err
 		}
@@ -50,15 +47,7 @@ func Inventory(s *store.Store, p store.Proposer) http.HandlerFunc {
 			reply.Forgotten = slices.DeleteFunc(recorded, func(name string) bool { return v.Volume(name, node) != nil })
 		})
 		return reply, nil
-	}
-	return func(w http.ResponseWriter, r *http.Request) {
-		reply, err := handle(r)
-		if err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		rpc.Reply(w, reply)
-	}
+	})
 }
 
 func byName(report protocol.VolumeReport) map[string]*protocol.Volume {

@@ -18,8 +18,10 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/dashboard"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // Handlers handles the requests of the dashboard's page.
@@ -123,10 +125,7 @@ func (h *Handlers) dashboardActivity(w http.ResponseWriter, r *http.Request, c m
 	}
 	for h.isCurrent(c) {
 		activity, err := h.activity.Do(r.Context(), func(ctx context.Context) (dashboard.Activity, error) {
-			return h.meter.Next(ctx, c.Store(), func(ctx context.Context, n *store.Node) (a observe.Activity, err error) {
-				err = member.GetReport(ctx, c, n, "activity", activityTimeout, &a)
-				return a, err
-			})
+			return h.meter.Next(ctx, c.Store(), tunnel.Ask[observe.Activity](c.Nodes(), report.NetPath+"activity"))
 		})
 		if err != nil || out.send("activity", activity) != nil {
 			return nil // the client has disconnected
@@ -134,9 +133,6 @@ func (h *Handlers) dashboardActivity(w http.ResponseWriter, r *http.Request, c m
 	}
 	return nil
 }
-
-// activityTimeout limits how long a manager waits for what a node is busy with.
-const activityTimeout = 4 * time.Second
 
 // topicOf returns the topic that a client asks for, by the name or ID of a service or a node.
 func topicOf(r *http.Request, from *store.Store) (t dashboard.Topic, err error) {

@@ -7,22 +7,16 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
-const (
-	// checkTimeout limits how long a manager waits for the report of one node.
-	checkTimeout = 10 * time.Second
-	// parallelChecks is the maximum number of nodes that a manager queries at the same time.
-	parallelChecks = 16
-)
+var checkLimits = rpc.Fanout{Parallel: 16, Each: 10 * time.Second}
 
 // netChecks compares the desired state of the data plane with the kernel, on a manager for all nodes. If a node does not
 // respond, its report contains the error. Concurrent requests share the result.
@@ -49,23 +43,12 @@ func checkNodes(ctx context.Context, c member.Control) observe.Reports {
 	c.Store().View(func(v *store.View) { nodes = slices.Clone(v.Nodes()) })
 	slices.SortFunc(nodes, func(a, b *store.Node) int { return strings.Compare(a.Hostname(), b.Hostname()) })
 	reports := make([]observe.Report, len(nodes))
-	var g errgroup.Group
-	g.SetLimit(parallelChecks)
-	for i, n := range nodes {
-		g.Go(func() error {
-			var err error
-			if n.Status.State == swarm.NodeStateDown {
-				err = member.ErrDown
-			} else {
-				err = member.GetReport(ctx, c, n, "check", checkTimeout, &reports[i])
-			}
-			if err != nil {
-				reports[i] = observe.Report{Error: err.Error()}
-			}
-			reports[i].Node, reports[i].Hostname = n.ID, n.Hostname()
-			return nil
-		})
-	}
-	_ = g.Wait() // the reports contain the errors
+	rpc.AskAll(ctx, nodes, checkLimits, tunnel.Ask[observe.Report](c.Nodes(), report.NetPath+"check"), func(i int, r observe.Report, err error) {
+		if err != nil {
+			r.Error = err.Error()
+		}
+		r.Node, r.Hostname = nodes[i].ID, nodes[i].Hostname()
+		reports[i] = r
+	})
 	return observe.Reports{Reports: reports}
 }

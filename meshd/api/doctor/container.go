@@ -2,19 +2,22 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 const (
@@ -23,11 +26,9 @@ const (
 	// defaultTrials is the maximum number of nodes that start a container without paramTryAll. Each container needs an
 	// address and five entries in the raft log.
 	defaultTrials = 10
-	// parallelTrials is the maximum number of nodes that start a container at the same time.
-	parallelTrials = 16
-	// trialTimeout limits how long a manager waits for one node.
-	trialTimeout = 30 * time.Second
 )
+
+var trialLimits = rpc.Fanout{Parallel: 16, Each: 30 * time.Second}
 
 // trySelf tests the network from inside a container on this node.
 func (h *Handlers) trySelf(w http.ResponseWriter, r *http.Request) error {
@@ -74,29 +75,19 @@ func tryNodes(ctx context.Context, c member.Control, nodes []*store.Node, self s
 		}
 		order = order[:defaultTrials]
 	}
-	found := make([][]doctor.Finding, len(order))
-	var g errgroup.Group
-	g.SetLimit(parallelTrials)
-	for i, at := range order {
-		g.Go(func() error {
-			if nodes[at].Status.State == swarm.NodeStateDown {
-				return nil // the node's report already contains this
-			}
-			err := member.GetReport(ctx, c, nodes[at], "try", trialTimeout, &found[i])
-			if err != nil {
-				found[i] = []doctor.Finding{{
-					Check: "containers", Level: doctor.Unseen, Says: fmt.Sprintf("skipped the DNS, egress and published-port checks: %v", err),
-					Advice: "see journalctl -u meshd there; a meshd of an older version cannot try them",
-				}}
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // the findings contain the errors
 	out := trials{map[int][]doctor.Finding{}, len(nodes)}
-	for i, at := range order {
-		out.found[at] = found[i]
+	try := func(ctx context.Context, at int) ([]doctor.Finding, error) {
+		return tunnel.Ask[[]doctor.Finding](c.Nodes(), report.NetPath+"try")(ctx, nodes[at])
 	}
+	rpc.AskAll(ctx, order, trialLimits, try, func(i int, found []doctor.Finding, err error) {
+		if err != nil && !errors.Is(err, tunnel.ErrDown) { // the node's report already says that it is down
+			found = []doctor.Finding{{
+				Check: "containers", Level: doctor.Unseen, Says: fmt.Sprintf("skipped the DNS, egress and published-port checks: %v", err),
+				Advice: "see journalctl -u meshd there; a meshd of an older version cannot try them",
+			}}
+		}
+		out.found[order[i]] = found
+	})
 	return out
 }
 

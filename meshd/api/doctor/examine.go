@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/cluster"
@@ -25,6 +24,8 @@ import (
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // Examiner examines this machine and its connections to other nodes.
@@ -144,25 +145,23 @@ const maxFullReports = 100
 // each node's clock.
 func examineNodes(ctx context.Context, c member.Control, nodes []*store.Node) ([]doctor.Report, []doctor.Finding) {
 	reports, skews := make([]doctor.Report, len(nodes)), make([]doctor.Finding, len(nodes))
-	var g errgroup.Group
-	for i, n := range nodes {
-		g.Go(func() error {
-			// Without a leader the stored state is stale, so nodes that are down are asked too.
-			err := member.GetReport(ctx, c, n, "doctor", examineTimeout, &reports[i])
-			if err != nil && n.Status.State == swarm.NodeStateDown {
-				err = member.ErrDown
-			}
-			if err != nil {
-				reports[i] = doctor.Report{Error: err.Error()}
-			}
-			skews[i] = doctor.Skew(reports[i], time.Now())
-			reports[i].Node, reports[i].Hostname = n.ID, n.Hostname()
-			if len(nodes) > maxFullReports {
-				reports[i].Trim()
-			}
-			return nil
-		})
+	examine := func(ctx context.Context, n *store.Node) (r doctor.Report, err error) {
+		// Without a leader the stored state is stale, so nodes that are down are asked too.
+		if err = tunnel.Get(ctx, c.Nodes(), n.ID, report.NetPath+"doctor", &r); err != nil && n.Status.State == swarm.NodeStateDown {
+			err = tunnel.ErrDown
+		}
+		return r, err
 	}
-	_ = g.Wait() // the reports contain the errors
+	rpc.AskAll(ctx, nodes, rpc.Fanout{Each: examineTimeout}, examine, func(i int, r doctor.Report, err error) {
+		if err != nil {
+			r.Error = err.Error()
+		}
+		skews[i] = doctor.Skew(r, time.Now())
+		r.Node, r.Hostname = nodes[i].ID, nodes[i].Hostname()
+		if len(nodes) > maxFullReports {
+			r.Trim()
+		}
+		reports[i] = r
+	})
 	return reports, skews
 }

@@ -3,11 +3,10 @@ package volumes
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"slices"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -15,13 +14,15 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
-// sizesTimeout limits how long a manager waits for the sizes of a node's volumes. The node's engine reads all their directories.
-const sizesTimeout = 40 * time.Second
+// sizesLimits leaves time for a node's engine to read all directories of its volumes.
+var sizesLimits = rpc.Fanout{Parallel: 16, Each: 40 * time.Second}
 
 // maxOthers limits Volume.Others. The volume of a global service is on every node.
 const maxOthers = 10
@@ -92,28 +93,19 @@ func listVolumes(w http.ResponseWriter, r *http.Request, c member.Control) error
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Hostname, b.Hostname))
 	})
 	if wire.IsSet(r, "size") {
-		addSizes(r.Context(), c, nodes, out)
+		addSizes(r.Context(), c, slices.Collect(maps.Values(nodes)), out)
 	}
 	wire.ReplyList(w, out)
 	return nil
 }
 
 // addSizes sets the sizes of the volumes on those nodes that respond.
-func addSizes(ctx context.Context, c member.Control, nodes map[string]*store.Node, list []report.Volume) {
-	sizes := map[string]*map[string]uint64{}
-	var g errgroup.Group
-	g.SetLimit(16)
-	for id, n := range nodes {
-		of := new(map[string]uint64)
-		sizes[id] = of
-		g.Go(func() error { return member.GetReport(ctx, c, n, "volumes", sizesTimeout, of) })
-	}
-	_ = g.Wait() // the sizes of a node that fails are unknown
+func addSizes(ctx context.Context, c member.Control, nodes []*store.Node, list []report.Volume) {
+	sizes, ask := map[string]map[string]uint64{}, tunnel.Ask[map[string]uint64](c.Nodes(), report.NetPath+"volumes")
+	rpc.AskAll(ctx, nodes, sizesLimits, ask, func(i int, of map[string]uint64, _ error) { sizes[nodes[i].ID] = of })
 	for i, vol := range list {
-		if of := sizes[vol.NodeID]; of != nil {
-			if size, known := (*of)[vol.Name]; known {
-				list[i].Size = &size
-			}
+		if size, known := sizes[vol.NodeID][vol.Name]; known {
+			list[i].Size = &size
 		}
 	}
 }

@@ -11,19 +11,17 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/publish"
-	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
@@ -114,24 +112,14 @@ func askNodes(ctx context.Context, c Cluster, items []string) (left, silent []st
 	defer cancel()
 	var nodes []*store.Node
 	c.Store().View(func(v *store.View) { nodes = slices.Clone(v.Nodes()) })
-	var mu sync.Mutex
-	var g errgroup.Group
-	g.SetLimit(parallelAsks)
-	for _, n := range nodes {
-		g.Go(func() error {
-			var interfaces []plan.Interface
-			responds := placement.Reached(n) && ctx.Err() == nil && tunnel.Get(ctx, c.Nodes(), n.ID, InterfacesPath, &interfaces) == nil
-			mu.Lock()
-			defer mu.Unlock()
-			if !responds {
-				silent = append(silent, n.Hostname())
-			} else if items = missing(items, interfaces); len(items) == 0 {
-				cancel()
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // silent has the failures
+	ask := tunnel.Ask[[]plan.Interface](c.Nodes(), InterfacesPath)
+	rpc.AskAll(ctx, nodes, rpc.Fanout{Parallel: parallelAsks}, ask, func(i int, interfaces []plan.Interface, err error) {
+		if err != nil {
+			silent = append(silent, nodes[i].Hostname())
+		} else if items = missing(items, interfaces); len(items) == 0 {
+			cancel()
+		}
+	})
 	return items, silent
 }
 

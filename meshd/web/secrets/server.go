@@ -1,6 +1,7 @@
 package secrets
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/containerd/errdefs"
@@ -41,29 +42,22 @@ func Register(server *rpc.Server, s *store.Store) {
 
 func handler(s *store.Store) http.HandlerFunc {
 	pace := rpc.NewRateLimiter(callsPerSecond, callsBurst)
-	return func(w http.ResponseWriter, r *http.Request) {
-		var req request
-		err := rpc.Read(r, &req)
-		node := rpc.Peer(r.Context()).NodeID
-		if err == nil {
-			err = pace.Wait(r.Context(), node, 1)
-		}
-		if err == nil && !s.AwaitNode(r.Context(), node) { // a node that leaves before its first session keeps a valid certificate
-			err = rpc.Errorf(errdefs.ErrPermissionDenied, "node %s is not in the swarm", node)
-		}
-		if err == nil && s.Changed() < req.Index {
-			err = rpc.Errorf(errdefs.ErrUnavailable, "this manager does not have the newest secrets yet")
-		}
-		if err != nil {
-			rpc.Fail(w, err)
-			return
+	return rpc.Handler(func(ctx context.Context, req request) (reply, error) {
+		node := rpc.Peer(ctx).NodeID
+		switch err := pace.Wait(ctx, node, 1); {
+		case err != nil:
+			return reply{}, err
+		case !s.AwaitNode(ctx, node): // a node that leaves before its first session keeps a valid certificate
+			return reply{}, rpc.Errorf(errdefs.ErrPermissionDenied, "node %s is not in the swarm", node)
+		case s.Changed() < req.Index:
+			return reply{}, rpc.Errorf(errdefs.ErrUnavailable, "this manager does not have the newest secrets yet")
 		}
 		var services []*store.Service
 		var secrets []*store.Secret
 		var cluster *store.Cluster
 		s.View(func(v *store.View) { cluster, services, secrets = v.Cluster(), v.Services(), v.Secrets() })
-		rpc.Reply(w, reply{find(cluster, services, secrets, req.Names)})
-	}
+		return reply{find(cluster, services, secrets, req.Names)}, nil
+	})
 }
 
 // find returns the requested secrets that the HTTP labels of the swarm or a service refer to. Any node may read those, but no others.

@@ -39,22 +39,16 @@ func Ask(ctx context.Context, call func(ctx context.Context, path string, in, ou
 
 // Handler returns the handler of Path. A node gets credentials only while it has a task with the image that has not ended.
 func (h *Helpers) Handler(s *store.Store) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var req request
-		err := rpc.Read(r, &req)
-		if err == nil {
-			s.View(func(v *store.View) { err = permit(v, rpc.Peer(r.Context()).NodeID, req.Image) })
-		}
+	return rpc.Handler(func(ctx context.Context, req request) (out reply, err error) {
+		s.View(func(v *store.View) { err = permit(v, rpc.Peer(ctx).NodeID, req.Image) })
 		if err != nil {
-			rpc.Fail(w, err)
-			return
+			return out, err
 		}
-		var out reply
-		if out.Auth, err = h.Get(r.Context(), req.Image); err != nil {
+		if out.Auth, err = h.Get(ctx, req.Image); err != nil {
 			out.Failure = err.Error()
 		}
-		rpc.Reply(w, out)
-	}
+		return out, nil
+	})
 }
 
 func permit(v *store.View, node, image string) error {

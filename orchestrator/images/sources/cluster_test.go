@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
 var (
@@ -93,7 +94,7 @@ func (c *cluster) node(id string, fn func(*store.Node)) {
 func (c *cluster) elect() {
 	c.resign()
 	s := NewServer(Config{
-		Store: c.store, Confirm: func(context.Context) error { return nil }, Leader: func() string { return "" }, Nodes: c, Log: slog.New(slog.DiscardHandler),
+		Store: c.store, Confirm: func(context.Context) error { return nil }, Leader: func() (rpc.Caller, string) { return nil, "" }, Nodes: c, Log: slog.New(slog.DiscardHandler),
 	})
 	c.locked(func() { c.server = s })
 	ctx, cancel := context.WithCancel(c.t.Context())

@@ -41,10 +41,7 @@ type Config struct {
 	Store *store.Store
 	// Confirm returns nil if this manager was the leader of a quorum at some moment during the call.
 	Confirm func(context.Context) error
-	// Leader returns the control address of the leader, or "" if there is none.
-	Leader func() string
-	// Call sends a request to another manager.
-	Call func(ctx context.Context, addr, path string, in, out any) error
+	Leader  rpc.Leader
 	// Nodes reaches the KeepHandler of each node.
 	Nodes http.RoundTripper
 	Log   *slog.Logger
@@ -67,10 +64,10 @@ func NewServer(cfg Config) *Server {
 
 // Register adds the server's routes.
 func (s *Server) Register(r *rpc.Server) {
-	r.Handle(protocol.PathImages, handler(func(ctx context.Context, req relayed) (protocol.ImageReply, error) {
+	r.Handle(protocol.PathImages, rpc.Handler(func(ctx context.Context, req relayed) (protocol.ImageReply, error) {
 		return s.route(ctx, relayed{req.ImageRequest, rpc.Peer(ctx).NodeID})
 	}), certs.RoleManager, certs.RoleWorker)
-	r.Handle(pathRelay, handler(s.answer), certs.RoleManager)
+	r.Handle(pathRelay, rpc.Handler(s.answer), certs.RoleManager)
 }
 
 // Lead keeps copies of images until ctx ends. p must be limited to the current term.
@@ -84,22 +81,6 @@ func (s *Server) Lead(ctx context.Context, p store.Proposer) error {
 	return control.Run(ctx, s.cfg.Store, s.cfg.Log.With("loop", "images"), c)
 }
 
-func handler(answer func(context.Context, relayed) (protocol.ImageReply, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var req relayed
-		if err := rpc.Read(r, &req); err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		reply, err := answer(r.Context(), req)
-		if err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		rpc.Reply(w, reply)
-	}
-}
-
 // route passes a node's request to the leader, or answers it if that fails.
 func (s *Server) route(ctx context.Context, req relayed) (reply protocol.ImageReply, err error) {
 	cost := 1
@@ -109,10 +90,9 @@ func (s *Server) route(ctx context.Context, req relayed) (reply protocol.ImageRe
 	if err := s.limit.Wait(ctx, req.Node, cost); err != nil {
 		return reply, err
 	}
-	if addr := s.cfg.Leader(); addr != "" && s.copier.Load() == nil {
-		ctx, cancel := context.WithTimeout(ctx, relayTimeout)
-		defer cancel()
-		if err := s.cfg.Call(ctx, addr, pathRelay, req, &reply); err == nil || errdefs.IsPermissionDenied(err) {
+	if s.copier.Load() == nil {
+		reply, err = rpc.OnLeader[protocol.ImageReply](ctx, s.cfg.Leader, pathRelay, req, relayTimeout)
+		if err == nil || errdefs.IsPermissionDenied(err) {
 			return reply, err
 		}
 	}
@@ -122,7 +102,7 @@ func (s *Server) route(ctx context.Context, req relayed) (reply protocol.ImageRe
 func (s *Server) answer(ctx context.Context, req relayed) (reply protocol.ImageReply, err error) {
 	if req.Step == protocol.ImageNeeded {
 		if s.copier.Load() == nil || s.cfg.Confirm(ctx) != nil { // an outdated answer could remove the last copy
-			return reply, rpc.Errorf(errdefs.ErrUnavailable, "the swarm has no leader")
+			return reply, rpc.ErrNoLeader
 		}
 		s.cfg.Store.View(func(v *store.View) { reply = needed(v, req.Images) })
 		return reply, nil

@@ -27,6 +27,8 @@
 // individually: the server reads a limited number of bytes per second from each worker, and handlers
 // limit what each node stores with a RateLimiter.
 //
+// Handler serves a typed request, OnLeader passes one on to the leader, and AskAll asks many peers (typed.go).
+//
 // Errors are transferred with their text and class (github.com/containerd/errdefs), so functions
 // such as errdefs.IsNotFound work on both sides.
 //

@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
@@ -42,6 +46,28 @@ func Get(ctx context.Context, nodes http.RoundTripper, node, path string, out an
 		return fmt.Errorf("the node's response cannot be encoded: %w", err)
 	}
 	return nil
+}
+
+// Errors of Ask, in words for users.
+var (
+	ErrDown = errors.New("the node is down")
+	errLate = errors.New("the node did not respond in time")
+)
+
+// Ask returns a function for rpc.AskAll that gets a path from a node, unless the node is down.
+func Ask[Out any](nodes http.RoundTripper, path string) func(context.Context, *store.Node) (Out, error) {
+	return func(ctx context.Context, n *store.Node) (out Out, err error) {
+		if n.Status.State == swarm.NodeStateDown {
+			return out, ErrDown
+		}
+		if err = ctx.Err(); err == nil {
+			err = Get(ctx, nodes, n.ID, path, &out)
+		}
+		if err != nil && ctx.Err() != nil {
+			err = errLate
+		}
+		return out, err
+	}
 }
 
 // StatusError returns an error with the status code of a response. It leaves out the node's status

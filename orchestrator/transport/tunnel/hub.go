@@ -44,16 +44,6 @@ type Sessions interface {
 	Invite(node string, t protocol.Tunnel) bool
 }
 
-// Caller sends a request to a manager. An error that the manager returns keeps its errdefs class.
-type Caller interface {
-	Call(ctx context.Context, addr, path string, in, out any) error
-}
-
-// Router registers HTTP handlers. *rpc.Server implements it.
-type Router interface {
-	Handle(path string, h http.HandlerFunc, roles ...certs.Role)
-}
-
 // HubConfig holds the dependencies of a Hub. All fields are required.
 type HubConfig struct {
 	// Self returns the control address of this manager.
@@ -61,7 +51,7 @@ type HubConfig struct {
 	// Managers returns the control addresses of all managers.
 	Managers func() []string
 	Sessions Sessions
-	Caller   Caller
+	Caller   rpc.Caller
 	// Down reports whether a node is marked as down.
 	Down func(node string) bool
 	// Incoming accepts the connections of nodes. It is rpc.Server's Tunnels.
@@ -108,7 +98,9 @@ func NewHub(cfg HubConfig) *Hub {
 }
 
 // Register adds the hub's route for other managers.
-func (h *Hub) Register(r Router) { r.Handle(pathInvite, h.handleInvite, certs.RoleManager) }
+func (h *Hub) Register(r rpc.Router) {
+	r.Handle(pathInvite, rpc.Handler(h.handleInvite), certs.RoleManager)
+}
 
 // RoundTrip implements http.RoundTripper. It returns an errdefs.ErrUnavailable if no manager has a
 // session with the node, or if the node does not connect.
@@ -236,11 +228,6 @@ type inviteRequest struct {
 
 type inviteReply struct{ Connected bool }
 
-func (h *Hub) handleInvite(w http.ResponseWriter, r *http.Request) {
-	var req inviteRequest
-	if err := rpc.Read(r, &req); err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, inviteReply{h.cfg.Sessions.Invite(req.Node, req.Tunnel)})
+func (h *Hub) handleInvite(_ context.Context, req inviteRequest) (inviteReply, error) {
+	return inviteReply{h.cfg.Sessions.Invite(req.Node, req.Tunnel)}, nil
 }

@@ -30,13 +30,10 @@ type Disks interface {
 
 // Config holds the dependencies of a Server. All fields must be set.
 type Config struct {
-	Store *store.Store
-	Disks Disks
-	// Leader returns the control address of the leader, or "" if there is none.
-	Leader func() string
-	// Call sends a request to another manager.
-	Call func(ctx context.Context, addr, path string, in, out any) error
-	Log  *slog.Logger
+	Store  *store.Store
+	Disks  Disks
+	Leader rpc.Leader
+	Log    *slog.Logger
 }
 
 // Server runs the operations while its manager leads, and tells their progress on any manager.
@@ -57,12 +54,8 @@ func (s *Server) Register(r *rpc.Server) {
 // Progress returns the progress of the running operations by ID. It is empty if the leader does not respond.
 func (s *Server) Progress(ctx context.Context) map[string]Progress {
 	out := s.ownProgress()
-	if addr := s.cfg.Leader(); len(out) == 0 && addr != "" {
-		ctx, cancel := context.WithTimeout(ctx, progressTimeout)
-		defer cancel()
-		if s.cfg.Call(ctx, addr, pathProgress, struct{}{}, &out) != nil {
-			return nil
-		}
+	if len(out) == 0 {
+		out, _ = rpc.OnLeader[map[string]Progress](ctx, s.cfg.Leader, pathProgress, nil, progressTimeout)
 	}
 	return out
 }

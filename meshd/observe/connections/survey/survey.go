@@ -12,23 +12,16 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
-
-	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
-const (
-	parallelNodes = 32
-	// nodeTimeout limits the wait for one node, and totalTimeout that for all of them.
-	nodeTimeout, totalTimeout = 20 * time.Second, time.Minute
-)
+var askLimits = rpc.Fanout{Parallel: 32, Each: 20 * time.Second, Total: time.Minute}
 
 // Cluster is the part of a manager that a survey needs.
 type Cluster interface {
@@ -54,26 +47,16 @@ func toAll(c Cluster, path string) (all []question) {
 // ask passes the reports of nodes to use, one at a time. It returns a sentence for each node that has failed, or has missed connections
 // since a time.
 func ask(ctx context.Context, c Cluster, questions []question, since time.Time, use func(*store.Node, connections.Report)) (gaps []string) {
-	ctx, cancel := context.WithTimeout(ctx, totalTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	var g errgroup.Group
-	g.SetLimit(parallelNodes)
-	for _, q := range questions {
-		g.Go(func() error {
-			r, err := fetch(ctx, c, q)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				gaps = append(gaps, fmt.Sprintf("cannot read the record of %s: %s", q.node.Hostname(), protocol.Truncate(err.Error(), protocol.MaxStatusText)))
-				return nil
-			}
-			gaps = append(gaps, missed(q.node.Hostname(), r, since)...)
-			use(q.node, r)
-			return nil
-		})
-	}
-	_ = g.Wait() // the errors are in gaps
+	get := func(ctx context.Context, q question) (connections.Report, error) { return fetch(ctx, c, q) }
+	rpc.AskAll(ctx, questions, askLimits, get, func(i int, r connections.Report, err error) {
+		n := questions[i].node
+		if err != nil {
+			gaps = append(gaps, fmt.Sprintf("cannot read the record of %s: %s", n.Hostname(), protocol.Truncate(err.Error(), protocol.MaxStatusText)))
+			return
+		}
+		gaps = append(gaps, missed(n.Hostname(), r, since)...)
+		use(n, r)
+	})
 	slices.Sort(gaps)
 	return gaps
 }
@@ -87,16 +70,9 @@ func missed(node string, r connections.Report, since time.Time) []string {
 
 // fetch returns the report of a node, or an error for users.
 func fetch(ctx context.Context, c Cluster, q question) (r connections.Report, err error) {
-	if q.node.Status.State == swarm.NodeStateDown {
-		return r, errors.New("the node is down")
-	}
-	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-	defer cancel()
-	switch err = tunnel.Get(ctx, c.Nodes(), q.node.ID, q.path, &r); {
+	switch r, err = tunnel.Ask[connections.Report](c.Nodes(), q.path)(ctx, q.node); {
 	case errors.Is(err, tunnel.Status(http.StatusNotFound)):
 		return r, errors.New("its version of meshd has no network policy")
-	case err != nil && ctx.Err() != nil:
-		return r, errors.New("the node did not respond in time")
 	case err != nil:
 		return r, err
 	}

@@ -11,27 +11,22 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
 
 // maxTaskHistories is the number of tasks that get a history of their own in one report.
 const maxTaskHistories = 50
 
-const (
-	parallelNodes = 64
-	// nodeTimeout limits the wait for one node, and totalTimeout that for all of them.
-	nodeTimeout, totalTimeout = 4 * time.Second, 10 * time.Second
-)
+var askLimits = rpc.Fanout{Parallel: 64, Each: 4 * time.Second, Total: 10 * time.Second}
 
 // source is a node to ask.
 type source struct {
@@ -44,10 +39,9 @@ type source struct {
 
 // collection is a report in progress.
 type collection struct {
-	query   usage.Query
-	sources []source
-
-	mu       sync.Mutex
+	nodes    http.RoundTripper
+	query    usage.Query
+	sources  []source
 	services map[string]*usage.Service // by ID
 	missing  []usage.Missing
 }
@@ -55,20 +49,9 @@ type collection struct {
 // Report returns the usage of services. Nodes that fail are listed in it. If q asks for the history and names no tasks, all tasks get
 // theirs, unless there are more than maxTaskHistories.
 func Report(ctx context.Context, from *store.Store, nodes http.RoundTripper, q usage.Query) usage.Report {
-	ctx, cancel := context.WithTimeout(ctx, totalTimeout)
-	defer cancel()
-	c := &collection{query: q, services: map[string]*usage.Service{}}
+	c := &collection{nodes: nodes, query: q, services: map[string]*usage.Service{}}
 	from.View(c.plan)
-	var g errgroup.Group
-	g.SetLimit(parallelNodes)
-	for _, s := range c.sources {
-		g.Go(func() error {
-			report, err := fetch(ctx, nodes, s.Node, c.query)
-			c.add(s, report, err)
-			return nil
-		})
-	}
-	_ = g.Wait() // the errors are in c.missing
+	rpc.AskAll(ctx, c.sources, askLimits, c.fetch, func(i int, r usage.NodeReport, err error) { c.add(c.sources[i], r, err) })
 	return c.result()
 }
 
@@ -104,32 +87,20 @@ func (c *collection) plan(v *store.View) {
 	}
 }
 
-// fetch returns the report of a node, or an empty one and an error for users.
-func fetch(ctx context.Context, nodes http.RoundTripper, n *store.Node, q usage.Query) (usage.NodeReport, error) {
-	if n.Status.State == swarm.NodeStateDown {
-		return usage.NodeReport{}, errors.New("the node is down")
-	}
-	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
-	defer cancel()
-	var report usage.NodeReport
-	err := tunnel.Get(ctx, nodes, n.ID, usage.NodePath+"?"+q.Encode(), &report)
+// fetch returns the report of a node, or an error for users.
+func (c *collection) fetch(ctx context.Context, s source) (usage.NodeReport, error) {
+	report, err := tunnel.Ask[usage.NodeReport](c.nodes, usage.NodePath+"?"+c.query.Encode())(ctx, s.Node)
 	switch {
-	case err == nil && validReport(report):
-		return report, nil
-	case err == nil:
+	case err == nil && !validReport(report):
 		err = errors.New("the node sent invalid figures")
 	case errors.Is(err, tunnel.Status(http.StatusNotFound)):
 		err = errors.New("its version of meshd does not measure tasks: upgrade the node")
-	case ctx.Err() != nil:
-		err = errors.New("the node did not respond in time")
 	}
-	return usage.NodeReport{}, err
+	return report, err
 }
 
 // add adds the result of fetch. It ignores tasks that are not assigned to the node.
 func (c *collection) add(from source, report usage.NodeReport, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	for _, t := range from.tasks {
 		s := c.services[t.ServiceID]
 		f, measured := report.Tasks[t.ID]

@@ -130,7 +130,7 @@ func TestThousandNodes(t *testing.T) {
 				time.Sleep(300 * time.Millisecond)
 				return fmt.Sprintf(`{"Tasks":{%q:{}}}`, r.URL.Host)
 			}), usage.Query{Service: "webid", History: true})
-			if n := got.Services[0].Measured; n != 1000-hanging || len(got.Missing) != hanging || time.Since(start) > totalTimeout {
+			if n := got.Services[0].Measured; n != 1000-hanging || len(got.Missing) != hanging || time.Since(start) > askLimits.Total {
 				t.Errorf("%d nodes hang: %d measured and %d missing after %v", hanging, n, len(got.Missing), time.Since(start))
 			}
 		})

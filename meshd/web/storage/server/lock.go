@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"time"
 
@@ -53,23 +52,6 @@ func (s *Server) currentLocks() *locks {
 	return s.locks
 }
 
-func (s *Server) handleLock(w http.ResponseWriter, r *http.Request) {
-	var req message.LockRequest
-	err := rpc.Read(r, &req)
-	if err == nil {
-		err = checkLocks(req)
-	}
-	var reply message.LockReply
-	if err == nil {
-		reply, err = s.lock(r.Context(), req)
-	}
-	if err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, reply)
-}
-
 func checkLocks(req message.LockRequest) error {
 	all := slices.Concat(req.Claims, req.Release)
 	if len(all) > 2*message.MaxClaims || len(req.Claims) > message.MaxClaims {
@@ -83,7 +65,10 @@ func checkLocks(req message.LockRequest) error {
 	return nil
 }
 
-func (s *Server) lock(ctx context.Context, req message.LockRequest) (reply message.LockReply, err error) {
+func (s *Server) handleLock(ctx context.Context, req message.LockRequest) (reply message.LockReply, err error) {
+	if err := checkLocks(req); err != nil {
+		return reply, err
+	}
 	peer := rpc.Peer(ctx)
 	forwarded := req.Node != "" && peer.Role == certs.RoleManager
 	if !forwarded {
@@ -97,18 +82,13 @@ func (s *Server) lock(ctx context.Context, req message.LockRequest) (reply messa
 		}
 		defer end()
 	}
-	switch l, leader := s.currentLocks(), s.cfg.Leader(); {
-	case l != nil:
+	if l := s.currentLocks(); l != nil {
 		return s.grant(ctx, l, req)
-	case forwarded || leader == "":
-		return reply, rpc.Errorf(errdefs.ErrUnavailable, "the swarm has no leader at the moment")
-	default:
-		ctx, cancel := context.WithTimeout(ctx, min(req.Wait, message.MaxWait)+responseTimeout)
-		defer cancel()
-		if err := s.cfg.Caller.Call(ctx, leader, message.PathLock, req, &reply); err != nil {
-			return reply, err
-		}
 	}
+	if forwarded {
+		return reply, rpc.ErrNoLeader
+	}
+	reply, err = rpc.OnLeader[message.LockReply](ctx, s.cfg.Leader, message.PathLock, req, min(max(req.Wait, 0), message.MaxWait)+responseTimeout)
 	if len(reply.Held) > 0 {
 		err = s.awaitIndex(ctx, reply.Index, responseTimeout)
 		reply.Index = s.changed() // use this manager's index, since it sends the Updates

@@ -34,7 +34,7 @@ func TestWaitingRequestsAreLimited(t *testing.T) {
 		l.holdLocked("lock", "other", "its token")
 		s.setLocks(l)
 		ask := func(node string) int {
-			status, _ := call(t, s.handleLock, node, message.LockRequest{Claims: []message.Claim{{Name: "lock", Token: "t"}}, Wait: time.Second})
+			status, _ := call(t, rpc.Handler(s.handleLock), node, message.LockRequest{Claims: []message.Claim{{Name: "lock", Token: "t"}}, Wait: time.Second})
 			return status
 		}
 		for range 2 { // requests that have ended do not count
@@ -95,7 +95,7 @@ func TestRequestsForAllFilesAreLimited(t *testing.T) {
 	const first = callsBurst / allFilesCost
 	for name, send := range map[string]func(t *testing.T, s *Server, i int) int{
 		"remove a directory": func(t *testing.T, s *Server, i int) int {
-			status, _ := call(t, s.handleWrite, "worker", message.WriteRequest{Key: fmt.Sprint("missing", i), Delete: true})
+			status, _ := call(t, rpc.Handler(s.handleWrite), "worker", message.WriteRequest{Key: fmt.Sprint("missing", i), Delete: true})
 			return status
 		},
 		"watch": func(t *testing.T, s *Server, _ int) int {

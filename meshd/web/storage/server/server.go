@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -39,10 +38,7 @@ const (
 type Config struct {
 	Store    *store.Store
 	Proposer store.Proposer
-	// Caller sends requests to the leader.
-	Caller *rpc.Client
-	// Leader returns the address of the leader. It is empty if there is none.
-	Leader func() string
+	Leader   rpc.Leader
 	// Confirm returns nil if this manager is still the leader.
 	Confirm func(context.Context) error
 	// First reports whether this manager is the first leader since the cluster was created or restored.
@@ -72,8 +68,8 @@ func New(cfg Config) *Server {
 // Register adds the handlers to the control port. All nodes of the swarm may use them, because each one serves HTTPS for all hosts.
 func (s *Server) Register(to *rpc.Server) {
 	to.Handle(message.PathWatch, s.handleWatch, certs.RoleManager, certs.RoleWorker)
-	to.Handle(message.PathWrite, s.handleWrite, certs.RoleManager, certs.RoleWorker)
-	to.Handle(message.PathLock, s.handleLock, certs.RoleManager, certs.RoleWorker)
+	to.Handle(message.PathWrite, rpc.Handler(s.handleWrite), certs.RoleManager, certs.RoleWorker)
+	to.Handle(message.PathLock, rpc.Handler(s.handleLock), certs.RoleManager, certs.RoleWorker)
 }
 
 // Run sends the changes of files to the streams of handleWatch until ctx ends.
@@ -95,17 +91,9 @@ func (s *Server) isMember(node string) (known bool) {
 	return known
 }
 
-func (s *Server) handleWrite(w http.ResponseWriter, r *http.Request) {
-	var req message.WriteRequest
-	err := rpc.Read(r, &req)
-	if err == nil {
-		err = s.write(r.Context(), req)
-	}
-	if err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, message.WriteReply{Index: s.changed()})
+func (s *Server) handleWrite(ctx context.Context, req message.WriteRequest) (message.WriteReply, error) {
+	err := s.write(ctx, req)
+	return message.WriteReply{Index: s.changed()}, err
 }
 
 func (s *Server) changed() (index uint64) {

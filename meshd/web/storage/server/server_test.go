@@ -27,7 +27,7 @@ func newTestServer(t *testing.T) (*Server, *store.Store, *storetest.Proposer) {
 	storetest.Create(t, s, p, n)
 	return New(Config{
 		Store: s, Proposer: p, Logger: slog.New(slog.DiscardHandler),
-		Leader: func() string { return "" }, Confirm: func(context.Context) error { return nil }, First: func() bool { return true },
+		Leader: func() (rpc.Caller, string) { return nil, "" }, Confirm: func(context.Context) error { return nil }, First: func() bool { return true },
 	}), s, p
 }
 
@@ -59,7 +59,7 @@ func TestWritesAreLimited(t *testing.T) {
 		{"worker", message.WriteRequest{Key: strings.Repeat("a", store.MaxFileKey+1)}, http.StatusBadRequest},
 		{"removed", message.WriteRequest{Key: "a/b"}, http.StatusForbidden},
 	} {
-		if status, body := call(t, s.handleWrite, c.node, c.req); status != c.want {
+		if status, body := call(t, rpc.Handler(s.handleWrite), c.node, c.req); status != c.want {
 			t.Errorf("%s writes %d bytes to %.20s: %d %s", c.node, len(c.req.Value), c.req.Key, status, body)
 		}
 	}
@@ -70,13 +70,13 @@ func TestWritesAreLimited(t *testing.T) {
 			}
 		}
 	})
-	if status, _ := call(t, s.handleWrite, "worker", message.WriteRequest{Key: "new"}); status != http.StatusTooManyRequests {
+	if status, _ := call(t, rpc.Handler(s.handleWrite), "worker", message.WriteRequest{Key: "new"}); status != http.StatusTooManyRequests {
 		t.Errorf("a file beyond the limit: %d", status)
 	}
-	if status, body := call(t, s.handleWrite, "worker", message.WriteRequest{Key: "a/b", Value: []byte("new")}); status != http.StatusOK {
+	if status, body := call(t, rpc.Handler(s.handleWrite), "worker", message.WriteRequest{Key: "a/b", Value: []byte("new")}); status != http.StatusOK {
 		t.Errorf("a file is replaced at the limit: %d %s", status, body)
 	}
-	if status, body := call(t, s.handleWrite, "worker", message.WriteRequest{Key: "many", Delete: true}); status != http.StatusOK {
+	if status, body := call(t, rpc.Handler(s.handleWrite), "worker", message.WriteRequest{Key: "many", Delete: true}); status != http.StatusOK {
 		t.Errorf("remove a directory: %d %s", status, body)
 	}
 	st.View(func(v *store.View) {
@@ -96,7 +96,7 @@ func TestNewTableOfLocksWaits(t *testing.T) {
 		for end := time.Now().Add(time.Minute); s.currentLocks() == nil && time.Now().Before(end); <-time.After(time.Millisecond) {
 		}
 		var reply message.LockReply
-		_, body := call(t, s.handleLock, "worker", message.LockRequest{Claims: []message.Claim{{Name: "lock", Token: fmt.Sprint(i)}}})
+		_, body := call(t, rpc.Handler(s.handleLock), "worker", message.LockRequest{Claims: []message.Claim{{Name: "lock", Token: fmt.Sprint(i)}}})
 		if err := json.Unmarshal([]byte(body), &reply); err != nil || len(reply.Held) != want {
 			t.Errorf("table %d: %s, want %d locks", i+1, body, want)
 		}
@@ -113,24 +113,24 @@ func TestLocksAreLimited(t *testing.T) {
 		}
 		return out
 	}
-	if status, _ := call(t, s.handleLock, "worker", message.LockRequest{Claims: claims(1)}); status != http.StatusServiceUnavailable {
+	if status, _ := call(t, rpc.Handler(s.handleLock), "worker", message.LockRequest{Claims: claims(1)}); status != http.StatusServiceUnavailable {
 		t.Errorf("without a leader: %d", status)
 	}
 	l := newLocks()
 	l.since = time.Now()
 	s.setLocks(l)
 	for n, want := range map[int]int{message.MaxClaims: http.StatusOK, message.MaxClaims + 1: http.StatusBadRequest} {
-		if status, body := call(t, s.handleLock, "worker", message.LockRequest{Claims: claims(n)}); status != want {
+		if status, body := call(t, rpc.Handler(s.handleLock), "worker", message.LockRequest{Claims: claims(n)}); status != want {
 			t.Errorf("%d locks: %d %s", n, status, body)
 		}
 	}
 	var reply message.LockReply
-	_, body := call(t, s.handleLock, "worker", message.LockRequest{Claims: []message.Claim{{Name: "another", Token: "t"}}})
+	_, body := call(t, rpc.Handler(s.handleLock), "worker", message.LockRequest{Claims: []message.Claim{{Name: "another", Token: "t"}}})
 	if err := json.Unmarshal([]byte(body), &reply); err != nil || len(reply.Held) != 0 {
 		t.Errorf("a node got a lock beyond its limit: %s", body)
 	}
 	for _, c := range []message.Claim{{Name: "a"}, {Token: "a"}, {Name: strings.Repeat("a", message.MaxName+1), Token: "a"}} {
-		if status, _ := call(t, s.handleLock, "worker", message.LockRequest{Claims: []message.Claim{c}}); status != http.StatusBadRequest {
+		if status, _ := call(t, rpc.Handler(s.handleLock), "worker", message.LockRequest{Claims: []message.Claim{c}}); status != http.StatusBadRequest {
 			t.Errorf("claim %+v: %d", c, status)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -54,14 +53,8 @@ func (p probeRequest) try(ctx context.Context) error {
 
 // Register adds the route for other managers.
 func Register(s *rpc.Server) {
-	s.Handle(pathProbe, func(w http.ResponseWriter, r *http.Request) {
-		var p probeRequest
-		if err := rpc.Read(r, &p); err != nil {
-			rpc.Fail(w, err)
-			return
-		}
-		rpc.Reply(w, attempt(p.try(r.Context())))
-	}, certs.RoleManager)
+	try := func(ctx context.Context, p probeRequest) (store.Attempt, error) { return attempt(p.try(ctx)), nil }
+	s.Handle(pathProbe, rpc.Handler(try), certs.RoleManager)
 }
 
 // probe tests a target from all managers, since each may become the leader. A recovery must not depend on a dead manager, or on
