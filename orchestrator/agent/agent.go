@@ -293,3 +293,15 @@ func (a *Agent) statusChanged(u protocol.StatusUpdate, gone bool) {
 	a.reports.put(u)
 	a.save()
 }
+
+// TaskStates returns the number of this node's tasks by state. It includes ended tasks that are
+// still assigned.
+func (a *Agent) TaskStates() map[swarm.TaskState]int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	out := map[swarm.TaskState]int{}
+	for _, w := range a.workers {
+		out[w.current().State]++
+	}
+	return out
+}

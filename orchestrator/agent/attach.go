@@ -103,7 +103,7 @@ const sessionTimeout = 10 * time.Second
 func (a *Agent) Attach(ctx context.Context, req protocol.AttachRequest) (plan AttachmentPlan, err error) {
 	wait, stop := context.WithTimeout(ctx, sessionTimeout)
 	defer stop()
-	addr := a.managers.await(wait)
+	addr := a.Manager(wait)
 	if addr == "" {
 		return plan, rpc.Errorf(errdefs.ErrUnavailable, "this node has no connection to a manager of the swarm, which would give the container its address")
 	}

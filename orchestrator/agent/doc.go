@@ -17,27 +17,16 @@
 // continues from there. It removes containers of tasks that are no longer assigned, but
 // only after a manager has sent the assignments.
 //
-// | goroutine | owns                                    | ends
-// |
-// |-----------|-----------------------------------------|---------------------------------------|
-// | Run       | the workers and orphans                 | with its context, after all others
-// |
-// | engine    | Engine.Run: events of the engine        | with Run
-// |
-// | session   | stream from a manager, choice of manager | with Run
-// |
-// | flusher   | delivery of the status queue            | with its session
-// |
-// | acker     | acknowledgements, which are heartbeats  | with its session
-// |
-// | pruner    | unused networks of the engine           | with Run
-// |
-// | renewer   | the leases of fenced tasks              | with Run
-// |
-// | saver     | the file of assignments                 | with Run, after a last write
-// |
-// | worker    | status and container of one task        | when the task is removed, or with Run
-// |
+// Run owns the workers and the orphans, and returns after these goroutines:
+//
+//	engine    follows the events of the engine (Engine.Run)
+//	session   chooses a manager and reads its stream
+//	flusher   delivers the status queue, until its session ends
+//	acker     sends acknowledgements, until its session ends
+//	pruner    removes unused networks of the engine
+//	renewer   renews the leases of fenced tasks
+//	saver     writes the file of assignments, once more at the end
+//	worker    owns the status and the container of one task, until the task is removed
 //
 // Locks: Agent.mu guards the workers, clusterView.mu the cluster view, reports.mu the
 // status queue, and worker.mu the assignment and status of a worker. Agent.mu may be held

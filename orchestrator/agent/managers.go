@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"github.com/containerd/errdefs"
+
 	"context"
 	"math/rand/v2"
 	"slices"
@@ -34,13 +36,6 @@ func (p *managerPool) setConnected(addr string) {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
-
-// await returns the address of the manager with the session. It waits until there is one, and
-// returns "" if ctx ends before.
-func (p *managerPool) await(ctx context.Context) string { return p.awaitSession(ctx, true) }
-
-// awaitLoss returns when the node has no session, or when ctx ends.
-func (p *managerPool) awaitLoss(ctx context.Context) { p.awaitSession(ctx, false) }
 
 // awaitSession waits until there is a session, or until there is none. It returns the manager's address, or "" if there is no session or
 // ctx ends.
@@ -108,4 +103,47 @@ func (p *managerPool) pickLocked(self, failed string) string {
 		return failed
 	}
 	return others[rand.IntN(len(others))]
+}
+
+// Connected reports whether there is a session with a manager.
+func (a *Agent) Connected() bool { return a.managers.current() != "" }
+
+// Manager returns the address of the manager with which there is a session. It waits until there is one, and returns "" if ctx ends
+// before.
+func (a *Agent) Manager(ctx context.Context) string { return a.managers.awaitSession(ctx, true) }
+
+// AwaitLoss returns when there is no session with a manager, or when ctx ends.
+func (a *Agent) AwaitLoss(ctx context.Context) { a.managers.awaitSession(ctx, false) }
+
+// AddManager adds a manager, and uses it for the next session. That replaces the list. It cancels an attempt to connect to another
+// manager, which takes seconds to time out if that machine is down.
+func (a *Agent) AddManager(p swarm.Peer) {
+	if a.managers.add(p) {
+		signal(a.restart)
+	}
+}
+
+// add adds a manager in place of those with the same node ID or address. It reports whether the node is trying to reach another one.
+func (p *managerPool) add(m swarm.Peer) (triesOther bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	known := []swarm.Peer{m}
+	for _, o := range p.known {
+		if o.NodeID != m.NodeID && o.Addr != m.Addr {
+			known = append(known, o)
+		}
+	}
+	p.known, p.next = known, m.Addr
+	return p.connected == "" && p.picked != m.Addr
+}
+
+var errNoManager = errdefs.ErrUnavailable.WithMessage("this node is not connected to a manager")
+
+// Call sends a request to the manager of the current session.
+func (a *Agent) Call(ctx context.Context, path string, in, out any) error {
+	addr := a.managers.current()
+	if addr == "" {
+		return errNoManager
+	}
+	return a.cfg.Client.Call(ctx, addr, path, in, out)
 }

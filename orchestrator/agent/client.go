@@ -6,6 +6,30 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
+// Client connects to managers. The address has the form host:port.
+type Client interface {
+	// Call sends in and decodes the response into out.
+	Call(ctx context.Context, addr, path string, in, out any) error
+	// Open sends in and returns the stream of responses, which ends with ctx.
+	Open(ctx context.Context, addr, path string, in any) (Stream, error)
+	// OpenSink returns a stream to the manager, which ends with ctx.
+	OpenSink(ctx context.Context, addr, path string) (Sink, error)
+}
+
+// Stream receives values from a manager.
+type Stream interface {
+	Next(v any) error
+	// Close ends the stream. A pending Next returns.
+	Close() error
+}
+
+// Sink sends values to a manager.
+type Sink interface {
+	// Send returns an error once the manager no longer accepts values.
+	Send(v any) error
+	Close() error
+}
+
 // Remote returns a Client that connects to real managers.
 func Remote(c *rpc.Client) Client { return remoteClient{c} }
 
