@@ -12,7 +12,7 @@ import (
 // custodian connects the removals of volumes through the API with the agent, which exists only while the node is in a swarm.
 type custodian struct {
 	membership *membership.Membership
-	runner     *runner.Runner
+	runner     *runner.Runtime
 }
 
 // ProtectedVolumes implements engine.Custodian.

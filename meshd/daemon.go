@@ -79,7 +79,7 @@ type Daemon struct {
 	balancer *ipvs.Reconciler // applies the desired state to edge
 	data     *dataplane.Dataplane
 	images   *images.Server
-	runner   *runner.Runner
+	runner   *runner.Runtime
 	disk     *disk.Node
 	archives archive.Streams
 	pauser   *pause.Pauser
@@ -133,7 +133,7 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.recorder.Run(ctx) })
 	g.Go(func() error { return d.record.Run(ctx) })
 	g.Go(func() error { return survey.Copy(ctx, d.record, func() (survey.Cluster, bool) { return d.Manager() }) })
-	g.Go(func() error { return d.runner.CleanImages(ctx) })
+	g.Go(func() error { return d.runner.Puller.CleanImages(ctx) })
 	g.Go(func() error { return d.disk.Run(ctx) })
 	g.Go(func() error { d.resumePaused(ctx); return nil })
 	g.Go(func() error {
@@ -178,15 +178,15 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
 		ImageDir: cfg.imagesDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported,
-		OnRunning:       func(c runner.Running) { d.recorder.Track(recorder.Container(c)) },
+		OnRunning:       d.recorder.Track,
 		AllowPrivileged: cfg.AllowPrivileged, Networks: machine.Networks, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open the engine's client: %w", err)
 	}
 	d.firewall = firewall.New(firewall.Config{File: cfg.nodesFile(), Open: d.overlay.SetNodePorts, Logger: cfg.Logger})
-	d.images = images.NewServer(engine.Images(), clusterLink{d}.permit)
+	d.images = images.NewServer(engine.Puller.Images(), clusterLink{d}.permit)
 	d.runner = engine
-	d.disk = disk.New(disk.Config{Engine: engine, Journal: cfg.volumesFile(), Peers: clusterLink{d}, Protect: d.protectVolumes, Logger: cfg.Logger})
+	d.disk = disk.New(disk.Config{Engine: engine.Store, Journal: cfg.volumesFile(), Peers: clusterLink{d}, Protect: d.protectVolumes, Logger: cfg.Logger})
 	calls, peers := http.NewServeMux(), http.NewServeMux()
 	peers.Handle("/", d.images)
 	peers.HandleFunc("GET "+disk.PeerPath, d.disk.ServePeer)
@@ -271,7 +271,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	return path, nil
 }
 
-func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) {
+func (d *Daemon) newAPI(cfg Config, engine *runner.Runtime) (*api.Server, error) {
 	audit, err := cfg.openAudit()
 	if err != nil {
 		return nil, err
@@ -281,7 +281,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 		trusts = cfg.TLS.Trusts
 	}
 	return api.New(api.Config{
-		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(), View: d.data.View, Images: engine.Images(),
+		Audit: audit, Trusts: trusts, StartHolder: d.holderStarter(), View: d.data.View, Images: engine.Puller.Images(),
 		Credentials: d.credentials, Archives: &d.archives, Custodian: custodian{d.Membership, engine},
 		Node: d, Engine: cfg.Engine, Version: cfg.Version, Logger: cfg.Logger, HostRoutes: machine.Routes,
 		MeshSubnet: func(pools []netip.Prefix) (netip.Prefix, error) {
@@ -293,14 +293,14 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runner) (*api.Server, error) 
 }
 
 // registerHandlers registers the handlers for requests of managers.
-func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runner) {
+func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) {
 	logs.Register(calls, engine)
 	selftest.Register(calls, d.Examiner)
 	forwarding.Register(calls, engine.Dial)
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
 	calls.Handle(disk.OrderPath, d.disk)
-	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.KeepImage))
+	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/orchestrator/agent"
-	"github.com/meshd/meshd/orchestrator/agent/runner"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 )
 
 // HoldCommand is the first argument that makes a program call Hold.
@@ -25,7 +25,7 @@ func Hold([]string) error {
 // holderStarter returns the function that starts such a container for a build.
 func (d *Daemon) holderStarter() containers.HolderFunc {
 	return func(ctx context.Context, plan agent.AttachmentPlan, hosts []string) (string, func(), error) {
-		return d.startHolder(ctx, runner.BuildHelperPrefix, runner.HelperSpec{
+		return d.startHolder(ctx, helper.BuildPrefix, helper.Spec{
 			TaskID: plan.TaskID, Network: plan.Networks[0], Others: plan.Networks[1:], DNS: plan.Resolvers, Hosts: hosts,
 		})
 	}
@@ -35,24 +35,24 @@ func (d *Daemon) holderStarter() containers.HolderFunc {
 func (d *Daemon) protectVolumes(ctx context.Context, volumes []string) (release func(), err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute) // nobody would remove an incomplete container
 	defer cancel()
-	_, release, err = d.startHolder(ctx, runner.MoveHelperPrefix, runner.HelperSpec{Volumes: volumes})
+	_, release, err = d.startHolder(ctx, helper.MovePrefix, helper.Spec{Volumes: volumes})
 	return release, err
 }
 
-func (d *Daemon) startHolder(ctx context.Context, prefix string, spec runner.HelperSpec) (id string, remove func(), err error) {
+func (d *Daemon) startHolder(ctx context.Context, prefix string, spec helper.Spec) (id string, remove func(), err error) {
 	if spec.Program, err = os.Executable(); err != nil {
 		return "", nil, err
 	}
-	if err := d.runner.RemoveHelpers(ctx); err != nil { // left over if the daemon was killed
+	if err := d.runner.Helpers.RemoveStale(ctx); err != nil { // left over if the daemon was killed
 		return "", nil, err
 	}
 	spec.Name, spec.Args = prefix+strings.ToLower(rand.Text()[:12]), []string{HoldCommand}
-	helper, err := d.runner.StartHelper(ctx, spec)
+	container, err := d.runner.Helpers.Start(ctx, spec)
 	if err != nil {
 		return "", nil, err
 	}
-	return helper.ID(), func() {
-		if err := helper.Close(); err != nil {
+	return container.ID(), func() {
+		if err := container.Close(); err != nil {
 			d.log.Warn("cannot remove a container of meshd", "container", spec.Name, "error", err)
 		}
 	}, nil

@@ -15,7 +15,7 @@ type clusterLink struct{ daemon *Daemon }
 
 var errNoCluster = errdefs.ErrUnavailable.WithMessage("this node is not part of a swarm")
 
-// Call implements runner.Cluster.
+// Call implements pull.Cluster.
 func (l clusterLink) Call(ctx context.Context, path string, in, out any) error {
 	if n := l.daemon.Node(); n != nil {
 		return n.Agent.Call(ctx, path, in, out)
@@ -23,7 +23,7 @@ func (l clusterLink) Call(ctx context.Context, path string, in, out any) error {
 	return errNoCluster
 }
 
-// RoundTrip implements runner.Cluster.
+// RoundTrip implements pull.Cluster.
 func (l clusterLink) RoundTrip(r *http.Request) (*http.Response, error) {
 	if n := l.daemon.Node(); n != nil {
 		return n.Bulk.RoundTrip(r)

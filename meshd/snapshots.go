@@ -15,7 +15,7 @@ func (d *Daemon) registerSnapshots(cfg Config) {
 	d.pauser = pause.New(cfg.Engine, filepath.Join(cfg.RunDir, "paused"))
 	snapshots.Register(snapshots.Node{
 		Disk: d.disk, Restic: restic.Program{Dir: node.Dir(cfg.StateDir).Restic()}, Cluster: clusterLink{d},
-		Exec: d.runner.BeforeBackup, Pause: d.pauser.While, Logger: cfg.Logger,
+		Exec: d.runner.Engine.BeforeBackup, Pause: d.pauser.While, Logger: cfg.Logger,
 	})
 }
 

@@ -35,7 +35,7 @@ step_kernels() { CI=1 test/vm/run.sh long; }
 # the whole control plane with the race detector
 step_race() {
 	race_tests ./meshd/... ./orchestrator/... ./certs/... ./dns/...
-	race_tests -short=false ./orchestrator/{agent/runner,volumes/...}
+	race_tests -short=false ./orchestrator/{agent/runner/...,volumes/...}
 }
 # the end-to-end tests with daemons that detect data races
 step_race-e2e() { MESHD_TEST_LONG='' test/e2e/race.sh ${ARGS:-}; }

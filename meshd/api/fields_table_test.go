@@ -11,7 +11,7 @@ func supportedFields() []support {
 	const (
 		task      = "service.TaskTemplate"
 		container = task + ".ContainerSpec"
-		engine    = "runner.TestEveryFieldReachesTheEngine"
+		engine    = "taskfiles.TestEveryFieldReachesTheEngine"
 	)
 	inTask := func(fields string) string { return `{"TaskTemplate":{` + fields + `}}` }
 	inContainer := func(fields string) string { return inTask(`"ContainerSpec":{` + fields + `}`) }

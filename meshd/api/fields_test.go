@@ -107,7 +107,8 @@ func testExists(name string) bool {
 	declared := regexp.MustCompile(`(?m)^func ` + function + `\(t \*testing\.T`)
 	files, _ := filepath.Glob("../../*/" + folder + "/*_test.go")
 	deeper, _ := filepath.Glob("../../orchestrator/*/" + folder + "/*_test.go")
-	return slices.ContainsFunc(append(files, deeper...), func(file string) bool {
+	ofRunner, _ := filepath.Glob("../../orchestrator/agent/runner/" + folder + "/*_test.go")
+	return slices.ContainsFunc(slices.Concat(files, deeper, ofRunner), func(file string) bool {
 		text, _ := os.ReadFile(file)
 		return declared.Match(text)
 	})

@@ -9,7 +9,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/plan"
-	"github.com/meshd/meshd/orchestrator/agent/runner"
+	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/overlay/sockdiag"
 )
 
@@ -32,7 +32,7 @@ func TestListeners(t *testing.T) {
 		{"0.0.0.0:80", "dns", "ok", "does not listen on 53/udp"},
 		{"0.0.0.0:80", "route", "problem", "does not listen on 81/tcp"},
 	} {
-		l := runner.Listening{Devices: map[netip.Addr]int{own: 2}, Names: map[int]string{2: "mesh0", 3: "eth0"}, Age: time.Hour}
+		l := netns.Listening{Devices: map[netip.Addr]int{own: 2}, Names: map[int]string{2: "mesh0", 3: "eth0"}, Age: time.Hour}
 		ports := []plan.Arrival{{Target: ipvs.Target{Addr: own, Port: 80, Protocol: ipvs.TCP}}}
 		switch c.with {
 		case "young":

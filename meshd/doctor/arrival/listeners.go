@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/agent/runner"
+	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 	"github.com/meshd/meshd/overlay/sockdiag"
@@ -40,7 +40,7 @@ func AskTask(ctx context.Context, c Cluster, t *store.Task) (out []report.Findin
 
 // Listeners reports the ports at which visitors arrive, but the task does not listen. An unused published port is no problem if another
 // one works: many programs open ports on demand, as FTP servers do.
-func Listeners(name string, ports []plan.Arrival, l runner.Listening) (out []report.Finding) {
+func Listeners(name string, ports []plan.Arrival, l netns.Listening) (out []report.Finding) {
 	var misplaced, unused, others []string
 	var works, routed bool
 	byPort := map[string][]sockdiag.Socket{}
@@ -88,7 +88,7 @@ func Listeners(name string, ports []plan.Arrival, l runner.Listening) (out []rep
 }
 
 // limit returns what a socket is bound to, or "" if it gets the packets for an IPv4 address.
-func limit(s sockdiag.Socket, to netip.Addr, l runner.Listening) string {
+func limit(s sockdiag.Socket, to netip.Addr, l netns.Listening) string {
 	switch a := s.Local.Addr(); {
 	case !a.IsUnspecified() && a != to:
 		return a.String()

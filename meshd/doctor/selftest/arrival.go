@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -50,7 +51,7 @@ func (e *Examiner) listenersOf(ctx context.Context, t protocol.Assignment, at pr
 	if len(ports) == 0 {
 		return nil
 	}
-	l, err := e.cfg.Runner.Listening(ctx, at.ContainerID)
+	l, err := netns.Inspect(ctx, e.cfg.Runner.Engine, at.ContainerID)
 	if err != nil {
 		return []doctor.Finding{{Check: arrival.ListenCheck, Level: doctor.Unseen, Says: fmt.Sprintf("cannot see where task %s listens: %v", name, err)}}
 	}

@@ -33,7 +33,7 @@ type Config struct {
 	Node      func() *node.Node
 	Dataplane *dataplane.Dataplane
 	Overlay   *overlay.Overlay
-	Runner    *runner.Runner
+	Runner    *runner.Runtime
 	Datapath  dataplane.Datapath
 	// Balancer describes this node's load balancer and why it was chosen.
 	Balancer string

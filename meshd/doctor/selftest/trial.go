@@ -27,7 +27,7 @@ import (
 	"github.com/meshd/meshd/meshd/membership"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/observe"
-	"github.com/meshd/meshd/orchestrator/agent/runner"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 )
@@ -68,7 +68,7 @@ func (e *Examiner) TryContainer(ctx context.Context) ([]doctor.Finding, error) {
 func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
 	ctx, cancel := context.WithTimeout(e.ctx, startTime)
 	defer cancel()
-	if err := e.cfg.Runner.RemoveHelpers(ctx); err != nil { // left over if the daemon was killed
+	if err := e.cfg.Runner.Helpers.RemoveStale(ctx); err != nil { // left over if the daemon was killed
 		t.Engineless = errdefs.IsUnavailable(err)
 		return t, err
 	}
@@ -87,27 +87,27 @@ func (e *Examiner) trial(n *node.Node) (t doctor.Trial, err error) {
 		return t, err
 	}
 	word := strings.ToLower(rand.Text()[:12])
-	spec := runner.HelperSpec{
-		Name: runner.HelperPrefix + word, Program: program, Args: []string{doctor.InsideCommand},
+	spec := helper.Spec{
+		Name: helper.DoctorPrefix + word, Program: program, Args: []string{doctor.InsideCommand},
 		TaskID: given.TaskID, Network: given.Networks[0], Port: doctor.InsidePort, Published: port,
 	}
-	helper, err := e.cfg.Runner.StartHelper(ctx, spec)
+	container, err := e.cfg.Runner.Helpers.Start(ctx, spec)
 	if err != nil {
 		return t, err
 	}
 	defer func() {
-		if cerr := helper.Close(); cerr != nil {
+		if cerr := container.Close(); cerr != nil {
 			e.log.Warn("cannot remove container of meshctl doctor; the next run removes it", "container", spec.Name, "error", cerr)
 		}
 	}()
 	given.Done()
-	t, err = e.runTests(n, helper, spec, word)
+	t, err = e.runTests(n, container, spec, word)
 	t.Resolver = resolverAt(view)
 	return t, err
 }
 
 // runTests runs the tests in a started container, and the same ones on the machine. The container's port sends word.
-func (e *Examiner) runTests(n *node.Node, helper *runner.Helper, spec runner.HelperSpec, word string) (t doctor.Trial, err error) {
+func (e *Examiner) runTests(n *node.Node, container *helper.Container, spec helper.Spec, word string) (t doctor.Trial, err error) {
 	ctx, cancel := context.WithTimeout(e.ctx, testTime)
 	defer cancel()
 	t.Servers = machine.NameServers()
@@ -120,11 +120,11 @@ func (e *Examiner) runTests(n *node.Node, helper *runner.Helper, spec runner.Hel
 	t.Known = e.awaitPort(ctx, spec.TaskID) // also waits for the name, which the resolver would forward if it did not know it
 	var all errgroup.Group
 	all.Go(func() error {
-		stop := context.AfterFunc(ctx, helper.Disconnect)
+		stop := context.AfterFunc(ctx, container.Disconnect)
 		defer stop()
-		err := json.NewEncoder(helper).Encode(what)
+		err := json.NewEncoder(container).Encode(what)
 		if err == nil {
-			err = json.NewDecoder(helper).Decode(&t.Tried)
+			err = json.NewDecoder(container).Decode(&t.Tried)
 		}
 		if err != nil {
 			return fmt.Errorf("container %s: %w", spec.Name, errors.Join(ctx.Err(), err))

@@ -12,6 +12,8 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
+	"github.com/meshd/meshd/orchestrator/agent/runner/containerspec"
+	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/long"
@@ -24,8 +26,8 @@ func (f *fixture) startAgent(t *testing.T, m *agenttest.Managers, dir string) (s
 	t.Helper()
 	ctx, cancel := context.WithCancel(f.ctx)
 	a := agent.New(agent.Config{
-		NodeID: testNode, Managers: []swarm.Peer{{NodeID: "m", Addr: "m:1"}}, Client: m,
-		Runner: f.Runner, Engine: f.Runner, Dataplane: agenttest.NewDataplane(), StateDir: dir,
+		NodeID: runnertest.Node, Managers: []swarm.Peer{{NodeID: "m", Addr: "m:1"}}, Client: m,
+		Runner: f.Runtime, Engine: f.Runtime, Dataplane: agenttest.NewDataplane(), StateDir: dir,
 	})
 	done := make(chan error, 1)
 	go func() { done <- a.Run(ctx) }()
@@ -46,7 +48,7 @@ func (f *fixture) testAgent(t *testing.T) {
 	n := long.Size(4, 20)
 	var tasks []protocol.Assignment
 	for i := range n {
-		a := testTask(fmt.Sprintf("ag%d", i)).Assignment
+		a := runnertest.Task(fmt.Sprintf("ag%d", i)).Assignment
 		a.Task.DesiredState, a.Task.Status.State = swarm.TaskStateRunning, swarm.TaskStateAssigned
 		tasks = append(tasks, a)
 	}
@@ -92,7 +94,7 @@ func (f *fixture) startRaw(t *testing.T, n int) time.Duration {
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
-			p, err := makePlan(testTask(fmt.Sprintf("raw%d", i)))
+			p, err := containerspec.For(runnertest.Task(fmt.Sprintf("raw%d", i)))
 			if err != nil {
 				t.Error(err)
 				return

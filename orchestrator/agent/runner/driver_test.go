@@ -19,7 +19,8 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/networks"
+	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
@@ -81,28 +82,10 @@ func (d *stubDriver) seen(call string) []map[string]any {
 	return d.calls[call]
 }
 
-func stubNetwork(id, name string, vni uint32, prefix string, mesh bool) protocol.Network {
-	p := netip.MustParsePrefix(prefix)
-	return protocol.Network{ID: id, Name: name, VNI: vni, Ingress: mesh,
-		Subnets: []protocol.Subnet{{Prefix: p, Gateway: p.Addr().Next()}}}
-}
-
-func meshTask(id string, addrs map[string]protocol.Network, order ...string) agent.Task {
-	task := testTask(id)
-	task.Task.Spec.Networks = nil
-	for _, a := range order {
-		n := addrs[a]
-		prefix := netip.MustParsePrefix(a)
-		task.Attachments = append(task.Attachments, agent.Attachment{Network: n, Addrs: []netip.Prefix{prefix}})
-		task.Task.NetworksAttachments = append(task.Task.NetworksAttachments, swarm.NetworkAttachment{})
-	}
-	return task
-}
-
 func (f *fixture) testAttach(t *testing.T, d *stubDriver) {
-	ing := stubNetwork("ingressid", "ingress", 4096, "10.255.0.0/16", true)
-	ov := stubNetwork("ovid", "ov", 4097, "10.0.1.0/24", false)
-	task := meshTask("mesh1", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": ov}, "10.255.0.9/16", "10.0.1.9/24")
+	ing := runnertest.Network("ingressid", "ingress", 4096, "10.255.0.0/16", true)
+	ov := runnertest.Network("ovid", "ov", 4097, "10.0.1.0/24", false)
+	task := runnertest.MeshTask("mesh1", map[string]protocol.Network{"10.255.0.9/16": ing, "10.0.1.9/24": ov}, "10.255.0.9/16", "10.0.1.9/24")
 	task.Task.Spec.ContainerSpec.DNSConfig = &swarm.DNSConfig{Search: []string{"a.example"}}
 	id := f.run(t, task)
 	res, err := f.engine.api.ContainerInspect(f.ctx, id, client.ContainerInspectOptions{})
@@ -138,10 +121,9 @@ func (f *fixture) testAttach(t *testing.T, d *stubDriver) {
 // testBesideSwarm checks that beside a Docker swarm, the engine can have a network of the cluster
 // and another one with the same name, whichever comes first.
 func (f *fixture) testBesideSwarm(t *testing.T) {
-	f.cfg.BesideSwarm = true
-	defer func() { f.cfg.BesideSwarm = false }()
-	first := stubNetwork("shopid", "shop", 4201, "10.0.11.0/24", false)
-	if err := f.ensureNetwork(f.ctx, first); err != nil {
+	beside := networks.New(f.Engine, f.Describer, networks.Config{Driver: stubName(), BesideSwarm: true}, nil, f.log)
+	first := runnertest.Network("shopid", "shop", 4201, "10.0.11.0/24", false)
+	if err := beside.EnsureNetwork(f.ctx, first); err != nil {
 		t.Fatal(err)
 	}
 	_, err := f.engine.api.NetworkCreate(f.ctx, "shop", client.NetworkCreateOptions{
@@ -150,10 +132,10 @@ func (f *fixture) testBesideSwarm(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	delete(f.networks, first.ID) // as after a restart
-	second := stubNetwork("shop2id", "shop", 4202, "10.0.11.0/25", false)
+	beside.ForgetNetworks() // as after a restart
+	second := runnertest.Network("shop2id", "shop", 4202, "10.0.11.0/25", false)
 	for _, n := range []protocol.Network{first, second} {
-		if err := f.ensureNetwork(f.ctx, n); err != nil {
+		if err := beside.EnsureNetwork(f.ctx, n); err != nil {
 			t.Error(err)
 		}
 	}
@@ -174,10 +156,10 @@ func (f *fixture) testBesideSwarm(t *testing.T) {
 	}
 }
 
-// testTakenName uses a cluster network with the name of one of the engine's own networks.
+// testNameConflict uses a cluster network with the name of one of the engine's own networks.
 func (f *fixture) testNameConflict(t *testing.T) {
-	n := stubNetwork("takenid", "none", 4200, "10.0.9.0/24", false)
-	task := meshTask("taken1", map[string]protocol.Network{"10.0.9.9/24": n}, "10.0.9.9/24")
+	n := runnertest.Network("takenid", "none", 4200, "10.0.9.0/24", false)
+	task := runnertest.MeshTask("taken1", map[string]protocol.Network{"10.0.9.9/24": n}, "10.0.9.9/24")
 	id := f.run(t, task)
 	res, err := f.engine.api.ContainerInspect(f.ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
@@ -195,7 +177,7 @@ func (f *fixture) testNameConflict(t *testing.T) {
 	}
 }
 
-// testNetworkLife checks that networks remain while they are in use, and that a network of a
+// testPruneNetworks checks that networks remain while they are in use, and that a network of a
 // removed cluster network with the same name is replaced.
 func (f *fixture) testPruneNetworks(t *testing.T, user string, ov protocol.Network) {
 	if err := f.PruneNetworks(f.ctx, []string{"ingressid"}); !errdefs.IsUnavailable(err) {
@@ -217,12 +199,12 @@ func (f *fixture) testPruneNetworks(t *testing.T, user string, ov protocol.Netwo
 	}
 	again := ov
 	again.ID, again.VNI = "ovid2", 4098
-	if err := f.ensureNetwork(f.ctx, again); !errdefs.IsUnavailable(err) || !strings.Contains(err.Error(), "conflicts with") {
+	if err := f.networks.EnsureNetwork(f.ctx, again); !errdefs.IsUnavailable(err) || !strings.Contains(err.Error(), "conflicts with") {
 		t.Errorf("old network in use: %v", err)
 	}
 	heir := again
 	heir.ID, heir.Name, heir.VNI = "heirid", "heir", 4099
-	if err := f.ensureNetwork(f.ctx, heir); !errdefs.IsUnavailable(err) || !strings.Contains(err.Error(), "conflicts with") {
+	if err := f.networks.EnsureNetwork(f.ctx, heir); !errdefs.IsUnavailable(err) || !strings.Contains(err.Error(), "conflicts with") {
 		t.Errorf("another network has the subnet of the old one, which is in use: %v", err)
 	}
 	if err := f.Remove(f.ctx, user); err != nil {
@@ -234,7 +216,7 @@ func (f *fixture) testPruneNetworks(t *testing.T, user string, ov protocol.Netwo
 	var wg sync.WaitGroup
 	for range 8 { // engines with API 1.41 would create eight networks
 		wg.Go(func() {
-			if err := f.ensureNetwork(f.ctx, again); err != nil {
+			if err := f.networks.EnsureNetwork(f.ctx, again); err != nil {
 				t.Error(err)
 			}
 		})
@@ -243,7 +225,7 @@ func (f *fixture) testPruneNetworks(t *testing.T, user string, ov protocol.Netwo
 	if got := names(); got != "map[ingress:ingressid ov:ovid2]" {
 		t.Errorf("networks %s", got)
 	}
-	if err := f.ensureNetwork(f.ctx, again); err != nil { // creating the network may have taken longer than requestGrace
+	if err := f.networks.EnsureNetwork(f.ctx, again); err != nil { // creating the network may have taken longer than networks.RequestGrace
 		t.Fatal(err)
 	}
 	if err := f.PruneNetworks(f.ctx, nil); !errdefs.IsUnavailable(err) {

@@ -16,6 +16,8 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/containerspec"
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/volumes"
 )
 
@@ -27,24 +29,24 @@ const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
 //
 // The engine mounts volumes to fill them from the image, and a plugin might take a disk from the predecessor for that. A container with
 // such volumes is only created for a trial, without filling them. Volumes whose data is yet to arrive are not filled either.
-func (r *Runner) createEarly(ctx context.Context, p plan, t agent.Task) (string, error) {
+func (cr creator) createEarly(ctx context.Context, p containerspec.Plan, t agent.Task) (string, error) {
 	h, trial := p.Create.HostConfig, false
 	h.Mounts = slices.Clone(h.Mounts)
 	for i, m := range h.Mounts {
-		if plugin := r.ofPlugin(ctx, m); plugin || m.Type == mount.TypeVolume && slices.Contains(incoming(t), m.Source) {
+		if plugin := cr.ofPlugin(ctx, m); plugin || m.Type == mount.TypeVolume && slices.Contains(incoming(t), m.Source) {
 			options := *cmp.Or(m.VolumeOptions, &mount.VolumeOptions{})
 			options.NoCopy, trial = true, trial || plugin
 			h.Mounts[i].VolumeOptions = &options
 		}
 	}
-	id, err := r.createWithImage(ctx, p, t)
+	id, err := cr.createWithImage(ctx, p, t)
 	switch {
 	case err != nil:
 		return id, err
 	case trial:
-		_, err := r.engine().ContainerRemove(context.WithoutCancel(ctx), id, client.ContainerRemoveOptions{RemoveVolumes: true})
+		_, err := cr.engine.API().ContainerRemove(context.WithoutCancel(ctx), id, client.ContainerRemoveOptions{RemoveVolumes: true})
 		if err != nil {
-			return id, convertError(err)
+			return id, engine.Classify(err)
 		}
 		return "", nil
 	case len(incoming(t)) > 0:
@@ -52,7 +54,7 @@ func (r *Runner) createEarly(ctx context.Context, p plan, t agent.Task) (string,
 	case slices.ContainsFunc(t.Task.Spec.ContainerSpec.Mounts, func(m mount.Mount) bool { return m.Type == mount.TypeBind }):
 		return id, nil // to read a file, the engine mounts these, and older ones then leak mounts of directories such as /
 	}
-	return id, r.checkProcess(ctx, id)
+	return id, cr.checkProcess(ctx, id)
 }
 
 // incoming returns the volumes of a task whose data is yet to arrive.
@@ -66,11 +68,11 @@ func incoming(t agent.Task) (names []string) {
 }
 
 // ofPlugin reports whether a mount may be a named volume of a plugin.
-func (r *Runner) ofPlugin(ctx context.Context, m mount.Mount) bool {
+func (cr creator) ofPlugin(ctx context.Context, m mount.Mount) bool {
 	if m.Type != mount.TypeVolume || m.Source == "" {
 		return false
 	}
-	v, err := r.engine().VolumeInspect(ctx, m.Source, client.VolumeInspectOptions{})
+	v, err := cr.engine.API().VolumeInspect(ctx, m.Source, client.VolumeInspectOptions{})
 	if errdefs.IsNotFound(err) {
 		return !volumes.LocalDriver(m)
 	}
@@ -78,19 +80,19 @@ func (r *Runner) ofPlugin(ctx context.Context, m mount.Mount) bool {
 }
 
 // checkProcess returns an error if a container certainly lacks its program or its user. The texts are those of a failed start.
-func (r *Runner) checkProcess(ctx context.Context, id string) error {
-	res, err := r.engine().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+func (cr creator) checkProcess(ctx context.Context, id string) error {
+	res, err := cr.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
 	if err != nil {
-		return convertError(err)
+		return engine.Classify(err)
 	}
 	c := res.Container
 	if !strings.Contains(c.HostConfig.Runtime, "runc") {
 		return nil // other runtimes add files, such as nvidia-smi
 	}
-	if !slices.ContainsFunc(programFiles(c), func(file string) bool { return r.mayExist(ctx, id, file) }) {
+	if !slices.ContainsFunc(programFiles(c), func(file string) bool { return cr.mayExist(ctx, id, file) }) {
 		return fmt.Errorf("%s: exec: %q: executable file not found", agent.StartFailed, c.Path)
 	}
-	if user, _, _ := strings.Cut(c.Config.User, ":"); strings.Trim(user, "0123456789") != "" && r.lacksUser(ctx, id, user) {
+	if user, _, _ := strings.Cut(c.Config.User, ":"); strings.Trim(user, "0123456789") != "" && cr.lacksUser(ctx, id, user) {
 		return fmt.Errorf("%s: unable to find user %s: no matching entries in passwd file", agent.StartFailed, user)
 	}
 	return nil
@@ -118,14 +120,14 @@ func programFiles(c container.InspectResponse) (files []string) {
 }
 
 // mayExist reports whether a container may have a file when it starts. The engine adds its init only then.
-func (r *Runner) mayExist(ctx context.Context, id, file string) bool {
-	_, err := r.engine().ContainerStatPath(ctx, id, client.ContainerStatPathOptions{Path: file})
+func (cr creator) mayExist(ctx context.Context, id, file string) bool {
+	_, err := cr.engine.API().ContainerStatPath(ctx, id, client.ContainerStatPathOptions{Path: file})
 	return !errdefs.IsNotFound(err) || path.Base(file) == "docker-init"
 }
 
 // lacksUser reports whether a container's /etc/passwd is known not to have a user.
-func (r *Runner) lacksUser(ctx context.Context, id, user string) bool {
-	res, err := r.engine().CopyFromContainer(ctx, id, client.CopyFromContainerOptions{SourcePath: "/etc/passwd"})
+func (cr creator) lacksUser(ctx context.Context, id, user string) bool {
+	res, err := cr.engine.API().CopyFromContainer(ctx, id, client.CopyFromContainerOptions{SourcePath: "/etc/passwd"})
 	if err != nil {
 		return errdefs.IsNotFound(err)
 	}

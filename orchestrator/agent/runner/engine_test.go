@@ -17,13 +17,10 @@ import (
 
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/long"
 )
-
-// testImage belongs to a registry that rejects connections at once, so that tests never access
-// the internet.
-const testImage = "127.0.0.1:1/task:1"
 
 // testEngine is a Docker Engine for the tests, without networking.
 type testEngine struct {
@@ -187,7 +184,7 @@ func (e *testEngine) importImage(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	res, err := e.api.ImageImport(context.Background(), client.ImageImportSource{Source: &b, SourceName: "-"}, testImage,
+	res, err := e.api.ImageImport(context.Background(), client.ImageImportSource{Source: &b, SourceName: "-"}, runnertest.Image,
 		client.ImageImportOptions{Changes: []string{`ENTRYPOINT ["/task"]`, `CMD ["serve"]`}})
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 )
 
 // event is a change of a container's state.
@@ -26,7 +27,7 @@ const (
 
 // watch collects the events of one container until someone asks for them.
 type watch struct {
-	wake chan struct{}
+	wake engine.Signal
 
 	mu       sync.Mutex
 	inspect  bool
@@ -93,10 +94,7 @@ func (w *watch) set(change func(*watch)) {
 	w.mu.Lock()
 	change(w)
 	w.mu.Unlock()
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	w.wake.Notify()
 }
 
 // hub passes the engine's events to the watches, by container ID.
@@ -104,8 +102,6 @@ type hub struct {
 	mu      sync.Mutex
 	watches map[string]*watch
 }
-
-func newHub() *hub { return &hub{watches: map[string]*watch{}} }
 
 // watch returns the watch of a container. If inspect is true, a new watch starts with
 // eventInspect, because the container's state is not known.
@@ -167,12 +163,12 @@ func (r *Runner) followEvents(ctx context.Context) error {
 		// The engine sends its response before it subscribes to events. Starting a moment
 		// earlier closes that gap, and duplicate events do no harm.
 		since := time.Now().Add(-time.Second)
-		if err := r.negotiate(ctx); err != nil { // the stream will fail, too
+		if err := r.engine.Negotiate(ctx); err != nil { // the stream will fail, too
 			r.log.Debug("cannot negotiate the API version", "error", err)
 		}
-		stream := r.engine().Events(ctx, client.EventsListOptions{
+		stream := r.engine.API().Events(ctx, client.EventsListOptions{
 			Since: strconv.FormatInt(since.Unix(), 10),
-			Filters: ownContainers().Add("type", string(events.ContainerEventType)).
+			Filters: engine.TaskFilter().Add("type", string(events.ContainerEventType)).
 				Add("event", string(events.ActionDie), string(events.ActionDestroy), string(events.ActionUnPause), string(events.ActionHealthStatus)),
 		})
 		err := r.dispatchEvents(stream, backoff.Reset)
@@ -180,7 +176,7 @@ func (r *Runner) followEvents(ctx context.Context) error {
 			return ctx.Err()
 		}
 		delay := backoff.Next()
-		r.log.Warn("engine event stream interrupted", "error", convertError(err), "retry", delay)
+		r.log.Warn("engine event stream interrupted", "error", engine.Classify(err), "retry", delay)
 		if !tick.Sleep(ctx, delay) {
 			return ctx.Err()
 		}

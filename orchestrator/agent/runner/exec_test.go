@@ -14,6 +14,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -21,7 +22,7 @@ import (
 func (f *fixture) testPause(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ok")
 	os.WriteFile(file, nil, 0o644)
-	task := testTask("pause1")
+	task := runnertest.Task("pause1")
 	task.Task.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: filepath.Dir(file), Target: "/data"}}
 	task.Task.Spec.ContainerSpec.Healthcheck = &container.HealthConfig{Test: []string{"CMD", "/task", "check", "/data/ok"}, Interval: 100 * time.Millisecond}
 	id := f.run(t, task)
@@ -43,16 +44,16 @@ func (f *fixture) testPause(t *testing.T) {
 }
 
 func (f *fixture) testBeforeBackup(t *testing.T) {
-	task := testTask("before1")
+	task := runnertest.Task("before1")
 	task.Task.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: filepath.Join(f.engine.dir, "task"), Target: "/bin/sh"}}
 	id := f.run(t, task)
 	defer f.Remove(f.ctx, id)
-	if err := f.BeforeBackup(f.ctx, id, "read /missing x"); err == nil || !strings.Contains(err.Error(), "exit code 1: stat /missing") {
+	if err := f.Engine.BeforeBackup(f.ctx, id, "read /missing x"); err == nil || !strings.Contains(err.Error(), "exit code 1: stat /missing") {
 		t.Errorf("want the exit code and the output, got %v", err)
 	}
 	first := make(chan error, 1)
-	go func() { first <- f.BeforeBackup(f.ctx, id, "stubborn") }()
-	eventually.True(t, "a new command ends the earlier one", func() bool { return f.BeforeBackup(f.ctx, id, "exit 0") == nil && len(first) > 0 })
+	go func() { first <- f.Engine.BeforeBackup(f.ctx, id, "stubborn") }()
+	eventually.True(t, "a new command ends the earlier one", func() bool { return f.Engine.BeforeBackup(f.ctx, id, "exit 0") == nil && len(first) > 0 })
 	if err := <-first; err == nil || !strings.Contains(err.Error(), "exit code 137") {
 		t.Errorf("the earlier command: %v", err)
 	}

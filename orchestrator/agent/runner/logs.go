@@ -12,12 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/logs"
-	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
 // maxFrame limits the size of a message in the engine's log stream. The engine splits lines at
@@ -26,7 +25,7 @@ const maxFrame = 1 << 20
 
 // Logs implements logs.Source.
 func (r *Runner) Logs(ctx context.Context, task string, o logs.Options, line func(logs.Line) error) error {
-	id, err := r.findContainer(ctx, task)
+	id, err := r.engine.FindContainer(ctx, task)
 	if err != nil {
 		return err
 	}
@@ -43,9 +42,9 @@ func (r *Runner) Logs(ctx context.Context, task string, o logs.Options, line fun
 	if !o.Since.IsZero() {
 		opts.Since = fmt.Sprintf("%d.%09d", o.Since.Unix(), o.Since.Nanosecond())
 	}
-	stream, err := r.engine().ContainerLogs(ctx, id, opts)
+	stream, err := r.engine.API().ContainerLogs(ctx, id, opts)
 	if err != nil {
-		return convertError(err)
+		return engine.Classify(err)
 	}
 	defer stream.Close()
 	frames := readFrames
@@ -64,24 +63,6 @@ func (r *Runner) Logs(ctx context.Context, task string, o logs.Options, line fun
 		return nil
 	}
 	return err
-}
-
-// findContainer returns the ID of the container of a task.
-func (r *Runner) findContainer(ctx context.Context, task string) (string, error) {
-	list, err := r.engine().ContainerList(ctx, client.ContainerListOptions{
-		All: true, Filters: client.Filters{}.Add("label", netopt.Task+"="+task),
-	})
-	if err != nil {
-		return "", convertError(err)
-	}
-	own, err := r.tasksOf(ctx, list.Items)
-	if err != nil {
-		return "", err
-	}
-	if len(own) == 0 {
-		return "", fmt.Errorf("the container of task %s no longer exists: %w", task, errdefs.ErrNotFound)
-	}
-	return own[0].ID, nil
 }
 
 // readFrames reads the engine's multiplexed stream. A header of eight bytes precedes each

@@ -1,12 +1,10 @@
 package runner
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -20,9 +18,10 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/protocol"
-	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/long"
 )
 
@@ -57,7 +56,7 @@ func TestEngine(t *testing.T) {
 }
 
 func (f *fixture) testLifecycle(t *testing.T) {
-	task := testTask("life1")
+	task := runnertest.Task("life1")
 	task.Task.Spec.ContainerSpec.Env = []string{"WHO={{.Task.Name}}"}
 	id := f.run(t, task)
 	got := make(chan agent.Exit, 1)
@@ -100,7 +99,7 @@ func (f *fixture) checkLogs(t *testing.T, task, want string) {
 }
 
 func (f *fixture) testExitCodes(t *testing.T) {
-	id := f.prepare(t, testTask("exit3", "exit", "3"))
+	id := f.prepare(t, runnertest.Task("exit3", "exit", "3"))
 	_, err := f.Start(f.ctx, id)
 	if err == nil { // it ended after Start had inspected it
 		var e agent.Exit
@@ -114,7 +113,7 @@ func (f *fixture) testExitCodes(t *testing.T) {
 }
 
 func (f *fixture) testStartFails(t *testing.T) {
-	task := testTask("badcmd")
+	task := runnertest.Task("badcmd")
 	task.Task.Spec.ContainerSpec.Command = []string{"/nope"}
 	id := f.prepare(t, task)
 	if _, err := f.Start(f.ctx, id); err == nil || !strings.Contains(err.Error(), "/nope") || errdefs.IsUnavailable(err) {
@@ -123,7 +122,7 @@ func (f *fixture) testStartFails(t *testing.T) {
 }
 
 func (f *fixture) testNoImage(t *testing.T) {
-	task := testTask("noimage")
+	task := runnertest.Task("noimage")
 	task.Task.Spec.ContainerSpec.Image = "127.0.0.1:1/none:1"
 	_, err := f.Prepare(f.ctx, task)
 	if !errors.Is(err, agent.ErrImage) || !strings.HasPrefix(err.Error(), "cannot pull image 127.0.0.1:1/none:1: ") || !strings.Contains(err.Error(), "connection refused") {
@@ -131,74 +130,8 @@ func (f *fixture) testNoImage(t *testing.T) {
 	}
 }
 
-func (f *fixture) testHealth(t *testing.T) {
-	dir := t.TempDir()
-	task := testTask("health1")
-	task.Task.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: "/data"}}
-	task.Task.Spec.ContainerSpec.Healthcheck = &container.HealthConfig{
-		Test: []string{"CMD", "/task", "check", "/data/ok"}, Interval: 200 * time.Millisecond, Timeout: 5 * time.Second, Retries: 2,
-		StartPeriod: time.Minute,
-	}
-	id := f.prepare(t, task)
-	started := make(chan error, 1)
-	go func() { _, err := f.Start(f.ctx, id); started <- err }()
-	eventually.True(t, "the container runs", func() bool {
-		s, err := f.containerState(f.ctx, id)
-		return err == nil && s.Running
-	})
-	select {
-	case err := <-started:
-		t.Fatalf("started before it is healthy: %v", err)
-	default:
-	}
-	file := filepath.Join(dir, "ok")
-	if err := os.WriteFile(file, nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := <-started; err != nil {
-		t.Fatalf("start: %v", err)
-	}
-	if err := os.Remove(file); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.Wait(f.ctx, id); !errors.Is(err, agent.ErrUnhealthy) {
-		t.Fatalf("wait: %v", err)
-	}
-	if err := f.Stop(f.ctx, id); err != nil {
-		t.Fatal(err)
-	}
-	if e, err := f.Wait(f.ctx, id); err != nil || e.Code != 0 {
-		t.Fatalf("wait after stop: %+v %v", e, err)
-	}
-}
-
-// testEarlyHealth checks that a container becomes healthy long before the engine's first check.
-func (f *fixture) testEarlyHealth(t *testing.T) {
-	dir := t.TempDir()
-	task := testTask("health2")
-	task.Task.Spec.ContainerSpec.Mounts = []mount.Mount{{Type: mount.TypeBind, Source: dir, Target: "/data"}}
-	task.Task.Spec.ContainerSpec.Healthcheck = &container.HealthConfig{
-		Test: []string{"CMD", "/task", "check", "/data/ok"}, Interval: time.Hour, StartInterval: 200 * time.Millisecond,
-	}
-	id := f.prepare(t, task)
-	soon, cancel := context.WithTimeout(f.ctx, 3*time.Second)
-	defer cancel()
-	if _, err := f.Start(soon, id); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("start of a container that is not healthy: %v", err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, "ok"), nil, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if p, err := f.Start(f.ctx, id); err != nil || p.PID == 0 {
-		t.Fatalf("start: pid %d, %v", p.PID, err)
-	}
-	if err := f.Stop(f.ctx, id); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (f *fixture) testAdoptExisting(t *testing.T) {
-	task := testTask("again1")
+	task := runnertest.Task("again1")
 	first := f.prepare(t, task)
 	second := f.prepare(t, task)
 	if first == second {
@@ -214,7 +147,7 @@ func (f *fixture) testAdoptExisting(t *testing.T) {
 	if p, err := f.Start(f.ctx, second); err != nil || p.PID == 0 {
 		t.Fatalf("pid %d, %v", p.PID, err)
 	}
-	if err := f.Kill(f.ctx, second); err != nil {
+	if _, err := f.engine.api.ContainerKill(f.ctx, second, client.ContainerKillOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if e, err := f.Wait(f.ctx, second); err != nil || e.Err().Error() != "task: non-zero exit (137)" {
@@ -225,10 +158,10 @@ func (f *fixture) testAdoptExisting(t *testing.T) {
 func (f *fixture) testList(t *testing.T) {
 	// Containers of the engine's own swarm mode have the labels of Swarm, too.
 	if _, err := f.engine.api.ContainerCreate(f.ctx, client.ContainerCreateOptions{Config: &container.Config{
-		Image: testImage, Labels: map[string]string{labelTaskID: "other1"}}}); err != nil {
+		Image: runnertest.Image, Labels: map[string]string{engine.LabelTaskID: "other1"}}}); err != nil {
 		t.Fatal(err)
 	}
-	id := f.run(t, testTask("list1"))
+	id := f.run(t, runnertest.Task("list1"))
 	list, err := f.List(f.ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -246,7 +179,7 @@ func (f *fixture) testList(t *testing.T) {
 }
 
 func (f *fixture) testSpec(t *testing.T) {
-	task := testTask("spec1", "serve")
+	task := runnertest.Task("spec1", "serve")
 	yes, grace := true, 1500*time.Millisecond
 	s := task.Task.Spec.ContainerSpec
 	s.Hostname, s.Labels, s.Dir, s.User, s.Groups = "{{.Node.Hostname}}-{{.Task.Slot}}", map[string]string{"a": "b"}, "/tmp", "7:8", []string{"9"}
@@ -276,7 +209,7 @@ func (f *fixture) testSpec(t *testing.T) {
 	got := fmt.Sprintln(res.Container.Name, c.Hostname, c.WorkingDir, c.User, h.GroupAdd, c.StopSignal, *c.StopTimeout,
 		h.ReadonlyRootfs, c.Tty, c.OpenStdin, h.ExtraHosts, h.CapAdd, h.CapDrop, *h.Ulimits[0], h.Sysctls, h.SecurityOpt,
 		h.NanoCPUs, h.Memory, h.MemoryReservation, *h.PidsLimit, h.LogConfig, h.RestartPolicy.Name, c.Labels["a"],
-		c.Labels[labelServiceName], c.Labels[labelTaskName])
+		c.Labels[engine.LabelServiceName], c.Labels[engine.LabelTaskName])
 	want := fmt.Sprintln("/web.1.spec1", "host7-1", "/tmp", "7:8", "[9]", "SIGUSR1", 2,
 		true, true, true, "[db:10.1.1.1 db.local:10.1.1.1]", "[CAP_NET_ADMIN]", "[CAP_MKNOD]", container.Ulimit{Name: "nofile", Soft: 100, Hard: 200},
 		"map[net.ipv4.ip_unprivileged_port_start:5]", "[no-new-privileges=true seccomp=unconfined]",
@@ -293,7 +226,7 @@ func (f *fixture) testSpec(t *testing.T) {
 }
 
 func (f *fixture) testGrace(t *testing.T) {
-	task := testTask("grace1", "stubborn")
+	task := runnertest.Task("grace1", "stubborn")
 	grace := time.Second
 	task.Task.Spec.ContainerSpec.StopGracePeriod = &grace
 	id := f.run(t, task)
@@ -315,7 +248,7 @@ func (f *fixture) testParallel(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range n {
 		wg.Go(func() {
-			id, err := f.Prepare(f.ctx, testTask(fmt.Sprintf("par%d", i)))
+			id, err := f.Prepare(f.ctx, runnertest.Task(fmt.Sprintf("par%d", i)))
 			if err == nil {
 				_, err = f.Start(f.ctx, id)
 			}
@@ -336,7 +269,7 @@ func (f *fixture) testNetworks(t *testing.T) {
 	d := newStubDriver(t)
 	f.testAttach(t, d)
 	n.Name, n.Subnets = "ov", []protocol.Subnet{{Prefix: netip.MustParsePrefix("10.1.0.0/24"), Gateway: netip.MustParseAddr("10.2.0.1")}}
-	if err := f.ensureNetwork(f.ctx, n); err == nil || !strings.Contains(err.Error(), "cannot create network ov on the engine") {
+	if err := f.networks.EnsureNetwork(f.ctx, n); err == nil || !strings.Contains(err.Error(), "cannot create network ov on the engine") {
 		t.Fatalf("a gateway outside of the subnet: %v", err)
 	}
 }
@@ -353,8 +286,8 @@ func (f *fixture) testDescribe(t *testing.T) {
 }
 
 func (f *fixture) testEngineRestart(t *testing.T) {
-	lives, dies := f.run(t, testTask("restart1")), f.run(t, testTask("restart2"))
-	state, err := f.containerState(f.ctx, dies)
+	lives, dies := f.run(t, runnertest.Task("restart1")), f.run(t, runnertest.Task("restart2"))
+	_, state, err := f.inspectContainer(f.ctx, dies)
 	if err != nil {
 		t.Fatal(err)
 	}

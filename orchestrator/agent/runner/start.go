@@ -12,13 +12,15 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 )
 
 // Start implements agent.Runner.
 func (r *Runner) Start(ctx context.Context, id string) (agent.Process, error) {
 	process, err := r.start(ctx, id)
 	if err != nil && ctx.Err() == nil && !errdefs.IsUnavailable(err) && !errors.Is(err, agent.ErrUnhealthy) {
-		r.taskEnded(r.taskOf(id))
+		r.files.RemoveSecrets(r.taskOf(id))
 	}
 	return process, err
 }
@@ -61,7 +63,7 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 	case !state.Running:
 		return process, true, exitOf(state).Err()
 	}
-	process = agent.Process{PID: state.Pid, Exposed: slices.Sorted(maps.Keys(tcpPorts(config)))}
+	process = agent.Process{PID: state.Pid, Exposed: slices.Sorted(maps.Keys(netns.TCPPorts(config)))}
 	if config != nil {
 		process.Volumes = config.Volumes
 	}
@@ -75,7 +77,7 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 	case container.Starting:
 		return process, ev == eventHealthy, nil
 	case container.NoHealthcheck:
-		awaitListen(ctx, "/proc", state.Pid, config)
+		netns.AwaitListen(ctx, "/proc", state.Pid, config)
 		return process, true, ctx.Err()
 	case container.Healthy:
 	}
@@ -85,18 +87,15 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 // launch starts the container. It is not canceled with ctx, because then it would be unknown
 // whether the process runs.
 func (r *Runner) launch(ctx context.Context, id string) error {
-	release, err := r.acquireSlot(ctx)
-	if err != nil {
+	if err := r.slots.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer release()
-	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), engineTimeout)
+	defer r.slots.Release(1)
+	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), engine.Timeout)
 	defer cancel()
-	_, err = r.engine().ContainerStart(long, id, client.ContainerStartOptions{})
+	_, err := r.engine.API().ContainerStart(long, id, client.ContainerStartOptions{})
 	if errdefs.IsNotFound(err) { // a network may have been removed
-		r.mu.Lock()
-		clear(r.networks)
-		r.mu.Unlock()
+		r.networks.ForgetNetworks()
 	}
-	return convertError(err)
+	return engine.Classify(err)
 }

@@ -4,15 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
-	"time"
 
 	"github.com/moby/moby/api/types/mount"
 	"github.com/moby/moby/client"
 
-	"github.com/meshd/meshd/orchestrator/volumes/disk"
-	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
+	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
 )
 
 func (f *fixture) testUnmounted(t *testing.T) {
@@ -23,12 +20,12 @@ func (f *fixture) testUnmounted(t *testing.T) {
 		}
 	}
 	exists := func(name string) bool { _, err := f.InspectVolume(f.ctx, name); return err == nil }
-	base := f.prepare(t, testTask("base"))
+	base := f.prepare(t, runnertest.Task("base"))
 	image, err := f.engine.api.ContainerCommit(f.ctx, base, client.ContainerCommitOptions{Changes: []string{"VOLUME /data /tmp"}})
 	must(err)
 	must(f.Remove(f.ctx, base))
 	for i, mounts := range [][]mount.Mount{nil, {{Type: mount.TypeVolume, Source: "mistyped", Target: "/dta"}}} {
-		task := testTask(fmt.Sprint("unmounted", i), "serve")
+		task := runnertest.Task(fmt.Sprint("unmounted", i), "serve")
 		task.Task.Spec.ContainerSpec.Image, task.Task.Spec.ContainerSpec.Mounts = image.ID, mounts
 		id := f.run(t, task)
 		res, err := f.engine.api.ContainerInspect(f.ctx, id, client.ContainerInspectOptions{})
@@ -48,13 +45,7 @@ func (f *fixture) testUnmounted(t *testing.T) {
 			}
 		}
 	}
-	for i := range maxSpared { // a restart loop
-		name := fmt.Sprint("crashed", i)
-		must(f.CreateVolume(f.ctx, name, disk.Spec{}))
-		f.spare(f.ctx, spared{unmounted.Data{Volume: name, Path: "/data", Ran: time.Duration(i)}, "web.1"})
-	}
-	found, err := f.UnmountedData(f.ctx)
-	if len(found) != maxSpared || exists("crashed0") || !slices.ContainsFunc(found, func(d unmounted.Data) bool { return d.Service == "web" }) {
-		t.Errorf("got %+v, %v; want the volumes of the tasks that ran longest", found, err)
+	if found, err := f.UnmountedData(f.ctx); len(found) != 1 || found[0].Service != "web" {
+		t.Errorf("got %+v, %v; want the spared volume", found, err)
 	}
 }

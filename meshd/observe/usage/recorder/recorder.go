@@ -24,18 +24,8 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/observe/usage"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
-
-// Container is the running container of a task.
-type Container struct {
-	ID                             string
-	PID                            int
-	Started                        time.Time
-	TaskID, ServiceID, ServiceName string
-	// The limits are in processors and bytes, or zero if there is none.
-	CPULimit    float64
-	MemoryLimit uint64
-}
 
 // Recorder measures the tasks of one node.
 type Recorder struct {
@@ -56,7 +46,7 @@ type Recorder struct {
 }
 
 type task struct {
-	Container
+	tasklife.Container
 	cgroup cgroup
 	// The readings of the last two samples. Both begin as the reading of Track.
 	previous, last reading
@@ -74,7 +64,7 @@ func New(proc string, log *slog.Logger) *Recorder {
 }
 
 // Track measures a container until it exits. For a known task, it only updates the limits.
-func (r *Recorder) Track(c Container) {
+func (r *Recorder) Track(c tasklife.Container) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if t := r.tasks[c.TaskID]; t != nil && t.ID == c.ID {
@@ -101,7 +91,7 @@ func (r *Recorder) Track(c Container) {
 	}
 }
 
-func (r *Recorder) cgroupOf(c Container) (cgroup, error) {
+func (r *Recorder) cgroupOf(c tasklife.Container) (cgroup, error) {
 	text, err := os.ReadFile(filepath.Join(r.proc, strconv.Itoa(c.PID), "cgroup"))
 	if err == nil && r.mounts == nil {
 		r.mounts, err = cgroupMounts(r.proc)
@@ -113,7 +103,7 @@ func (r *Recorder) cgroupOf(c Container) (cgroup, error) {
 }
 
 // failed forgets a task that has exited, and logs other errors.
-func (r *Recorder) failed(c Container, err error) {
+func (r *Recorder) failed(c tasklife.Container, err error) {
 	if isGone(err) {
 		r.log.Debug("task has no cgroup", "task", c.TaskID, "error", err)
 		delete(r.tasks, c.TaskID)
@@ -185,7 +175,7 @@ func (r *Recorder) readTasks(service string, f func(*task, reading)) {
 
 // Counters has the processor time of a container since its start, and its memory in bytes.
 type Counters struct {
-	Container
+	tasklife.Container
 	CPU    time.Duration
 	Memory uint64
 }

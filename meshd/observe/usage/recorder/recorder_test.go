@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/meshd/meshd/meshd/observe/usage"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
 const (
@@ -54,7 +55,7 @@ func (m machine) set(cgroup string, cpu time.Duration, memory int) {
 func (m machine) start(id string, at time.Time) {
 	m.write("7/cgroup", "0::/"+id+"\n")
 	m.set(id, 0, 100)
-	m.Track(Container{ID: id, PID: 7, Started: at, TaskID: id, ServiceID: "web"})
+	m.Track(tasklife.Container{ID: id, PID: 7, Started: at, TaskID: id, ServiceID: "web"})
 }
 
 func (m machine) exit(id string) { os.RemoveAll(filepath.Join(m.proc, "v2", id)) }
@@ -95,7 +96,7 @@ func TestCgroupLayouts(t *testing.T) {
 		m.write("memory/docker/abc/memory.usage_in_bytes", "340\n")
 		m.write("memory/docker/abc/memory.stat", "inactive_file 1\ntotal_inactive_file 40\n")
 		m.write("v2/bare/abc/cpu.stat", "usage_usec 4000000\n")
-		m.Track(Container{ID: "abc", PID: 7})
+		m.Track(tasklife.Container{ID: "abc", PID: 7})
 		got := ""
 		for _, n := range m.Counters() {
 			got = fmt.Sprint(n.CPU, n.Memory)
@@ -198,7 +199,7 @@ func FuzzCgroupPaths(f *testing.F) {
 // It takes 0.10 ms on a 2.0 GHz Xeon with cgroup v1.
 func BenchmarkSample(b *testing.B) {
 	r := New("/proc", slog.New(slog.DiscardHandler))
-	r.Track(Container{ID: "/", PID: os.Getpid()}) // matches the first level of any path
+	r.Track(tasklife.Container{ID: "/", PID: os.Getpid()}) // matches the first level of any path
 	all := r.Counters()
 	if len(all) != 1 || all[0].CPU == 0 || all[0].Memory == 0 {
 		b.Skipf("this process has no cgroup with both counters: %+v", all)

@@ -1,0 +1,76 @@
+package netns
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/overlay/sockdiag"
+)
+
+// Listening says where a container accepts connections and datagrams.
+type Listening struct {
+	Sockets []sockdiag.Socket
+	// Devices has the index of the interface for each address, and Names the name for each index.
+	Devices map[netip.Addr]int
+	Names   map[int]string
+	// MayForward says that the container can redirect packets, and so serve a port without a socket.
+	MayForward bool
+	Age        time.Duration
+}
+
+// sharesKernel matches the runtimes whose sockets the node's kernel has, unlike those of gVisor and Kata.
+var sharesKernel = regexp.MustCompile(`^$|runc|crun|nvidia|youki`)
+
+// Inspect returns the sockets and interfaces of a running container.
+func Inspect(ctx context.Context, e *engine.Client, id string) (Listening, error) {
+	l := Listening{Devices: map[netip.Addr]int{}, Names: map[int]string{}}
+	found, err := e.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	state, host := found.Container.State, found.Container.HostConfig
+	switch {
+	case err != nil:
+		return l, engine.Classify(err)
+	case state == nil || host == nil || !state.Running:
+		return l, fmt.Errorf("container %.12s is not running", id)
+	case !sharesKernel.MatchString(host.Runtime):
+		return l, fmt.Errorf("the runtime %s may hide its sockets", host.Runtime)
+	}
+	started, _ := time.Parse(time.RFC3339Nano, state.StartedAt) // otherwise it counts as old
+	l.Age = time.Since(started)
+	l.MayForward = host.Privileged || slices.ContainsFunc(host.CapAdd, func(c string) bool { return c == "ALL" || strings.HasSuffix(c, "NET_ADMIN") })
+	err = inNetworkOf(fmt.Sprintf("/proc/%d", state.Pid), l.read)
+	return l, err
+}
+
+// read adds the sockets and interfaces of the thread's network namespace.
+func (l *Listening) read() error {
+	conn, err := sockdiag.Open()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if l.Sockets, err = conn.Receivers(); err != nil {
+		return err
+	}
+	all, err := net.Interfaces()
+	for _, i := range all {
+		addrs, err := i.Addrs()
+		if err != nil {
+			return err
+		}
+		l.Names[i.Index] = i.Name
+		for _, a := range addrs {
+			p, _ := netip.ParsePrefix(a.String())
+			l.Devices[p.Addr()] = i.Index
+		}
+	}
+	return err
+}

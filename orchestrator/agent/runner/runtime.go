@@ -1,0 +1,216 @@
+// Package runner runs tasks as containers of the node's Docker Engine.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// Each task becomes one container. This package creates, starts, watches and stops it. Runtime connects the packages that do the rest:
+//
+//   - engine: the connection, and the classes of its errors
+//   - containerspec: the options of a task's container
+//   - pull: images
+//   - networks: the engine's networks, and other containers on them
+//   - taskfiles: secrets and configs
+//   - storage: volumes
+//   - nodeinfo: the node's description, its disks and its user IDs
+//   - netns: the sockets in a container
+//   - helper: short-lived containers that are not tasks
+//
+// The state of containers comes from one event stream (events.go), without polling. Each container that someone waits for has a watch.
+// After an interruption of the stream, all watches inspect their containers, so that no change is lost when the engine restarts.
+// watch.mu may be taken under hub.mu.
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/events"
+	"github.com/moby/moby/client"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
+	"github.com/meshd/meshd/orchestrator/agent/runner/networks"
+	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
+	"github.com/meshd/meshd/orchestrator/agent/runner/pull"
+	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
+	"github.com/meshd/meshd/orchestrator/agent/runner/taskfiles"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/overlay/attach/netopt"
+)
+
+// Config configures a Runtime. Fields without a default must be set.
+type Config struct {
+	// Socket is the address of the engine's API, such as unix:///var/run/docker.sock, or a
+	// path.
+	Socket string
+	// API is the path of meshd's own socket, which tasks get instead of the engine's. If it is
+	// empty, they get the engine's.
+	API string
+	// TaskDir is the directory for files of individual tasks. The engine must have access to
+	// it.
+	TaskDir string
+	// MemoryDir is the directory for secrets and configs. The engine must have access to it. If
+	// it is not in memory, a tmpfs is mounted there. The default is TaskDir with the suffix
+	// "-memory".
+	MemoryDir string
+	// ImageDir is the directory for what the exchange of images with other nodes needs.
+	ImageDir string
+	// Cluster is optional. Without it, all images come from registries.
+	Cluster pull.Cluster
+	// Driver is the driver of the engine's networks. Default "meshd".
+	Driver string
+	// SubIDDir has the files subuid and subgid. Default /etc.
+	SubIDDir string
+	// Version is the version of meshd, for the description of the node.
+	Version string
+	// AllowPrivileged allows tasks to request devices and all capabilities.
+	AllowPrivileged bool
+	// Networks returns the value of label.Networks. It is optional.
+	Networks func() string
+	// CanEnforce returns nil if the node can enforce network policy. Without it, the node cannot.
+	CanEnforce func() error
+	// PreferOffline uses the engine's image for a tag without asking the registry for a newer
+	// one.
+	PreferOffline bool
+	// BesideSwarm allows a Docker swarm to create its networks on the engine at any time. The
+	// cluster's networks there leave their names and subnets to it.
+	BesideSwarm bool
+	// OnRunning is called when the container of a task has started or was adopted, before its health is known. It may be called
+	// again for the same container. It is optional.
+	OnRunning func(tasklife.Container)
+	Logger    *slog.Logger
+}
+
+// parallel limits how many containers are created, started or removed at the same time.
+const parallel = 8
+
+// Runtime connects the parts. The embedded ones together implement agent.Runner and agent.Engine.
+type Runtime struct {
+	*Runner
+	*nodeinfo.Describer
+	*networks.Manager
+	*storage.Store
+	Engine  *engine.Client
+	Puller  *pull.Puller
+	Helpers *helper.Launcher
+
+	// These get a value when the result of Describe, Attached or Volumes may have changed.
+	description, attachments, volumes engine.Signal
+}
+
+// New returns a Runtime. The engine does not have to be available yet.
+func New(cfg Config) (*Runtime, error) {
+	log, driver := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), cmp.Or(cfg.Driver, "meshd")
+	if !strings.Contains(cfg.Socket, "://") {
+		cfg.Socket = "unix://" + cfg.Socket
+	}
+	r := &Runtime{description: make(engine.Signal, 1), attachments: make(engine.Signal, 1), volumes: make(engine.Signal, 1)}
+	e, err := engine.New(cfg.Socket, func() { r.Describer.Invalidate(); r.Puller.Images().Reset() }, log)
+	if err != nil {
+		return nil, err
+	}
+	info := nodeinfo.New(e, nodeinfo.Config{
+		Version: cfg.Version, Driver: driver, SubIDDir: cmp.Or(cfg.SubIDDir, "/etc"),
+		AllowPrivileged: cfg.AllowPrivileged, Networks: cfg.Networks, CanEnforce: cfg.CanEnforce,
+	}, r.description, log)
+	r.Engine, r.Describer = e, info
+	r.Puller = pull.New(e, info, pull.Config{ImageDir: cfg.ImageDir, Cluster: cfg.Cluster, PreferOffline: cfg.PreferOffline}, log)
+	r.Manager = networks.New(e, info, networks.Config{Driver: driver, BesideSwarm: cfg.BesideSwarm}, r.attachments, log)
+	r.Helpers = &helper.Launcher{Engine: e, Networks: r.Manager}
+	r.Runner = &Runner{log: log, hub: &hub{watches: map[string]*watch{}}, tasks: map[string]string{}}
+	r.Store = &storage.Store{Engine: e, Info: info, SparedDir: cfg.TaskDir + "-spared", TaskOf: r.taskOf, Changed: r.volumes, Log: log}
+	r.parts = parts{
+		cfg: cfg, engine: e, puller: r.Puller, networks: r.Manager, storage: r.Store, slots: semaphore.NewWeighted(parallel),
+		files: &taskfiles.Store{TaskDir: cfg.TaskDir, MemoryDir: cmp.Or(cfg.MemoryDir, cfg.TaskDir+"-memory"), Engine: e, Info: info, Log: log},
+	}
+	return r, nil
+}
+
+// Run implements agent.Engine. It follows the engine's events, and can be called again after it
+// has returned.
+func (r *Runtime) Run(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return r.followEvents(ctx) })
+	g.Go(func() error { return r.followChanges(ctx) })
+	g.Go(func() error { return r.FollowMachine(ctx) })
+	g.Go(func() error {
+		if err := r.Helpers.RemoveStale(ctx); err != nil {
+			r.log.Debug("cannot remove helpers of an earlier process", "error", err)
+		}
+		return nil
+	})
+	return g.Wait()
+}
+
+// Close stops probing registries, and closes idle connections to the engine.
+func (r *Runtime) Close() error {
+	r.Puller.Close()
+	return r.engine.API().Close()
+}
+
+// RemoveAll removes the containers of all tasks, disconnects other containers from the
+// cluster's networks and removes these networks, because the node leaves its cluster.
+func (r *Runtime) RemoveAll(ctx context.Context) error {
+	list, err := r.List(ctx)
+	if err != nil {
+		return err
+	}
+	var g errgroup.Group
+	g.SetLimit(parallel)
+	for _, c := range list {
+		g.Go(func() error { return r.Remove(ctx, c.ID) })
+	}
+	return errors.Join(g.Wait(), r.networks.RemoveNetworks(ctx))
+}
+
+// followChanges signals when the result of Attached, Volumes or Describe may have changed.
+func (r *Runtime) followChanges(ctx context.Context) error {
+	for ctx.Err() == nil {
+		stream := r.engine.API().Events(ctx, client.EventsListOptions{
+			Since: strconv.FormatInt(time.Now().Add(-time.Second).Unix(), 10),
+			Filters: client.Filters{}.Add("type", string(events.ContainerEventType), string(events.NetworkEventType), string(events.VolumeEventType)).
+				Add("type", string(events.PluginEventType)).Add("event", string(events.ActionEnable), string(events.ActionDisable), string(events.ActionRemove)).
+				Add("event", string(events.ActionCreate), string(events.ActionStart), string(events.ActionDie), string(events.ActionDestroy), string(events.ActionRename),
+					string(events.ActionConnect), string(events.ActionDisconnect)),
+		})
+		r.attachments.Notify()
+		r.volumes.Notify()
+		r.description.Notify()
+		for open := true; open; {
+			select {
+			case m := <-stream.Messages:
+				switch {
+				case m.Type == events.PluginEventType:
+					r.description.Notify()
+				case m.Type == events.VolumeEventType:
+					if !volumes.Anonymous(m.Actor.ID) {
+						r.volumes.Notify()
+					}
+				case m.Action != events.ActionCreate && !r.isTaskEvent(m):
+					r.attachments.Notify()
+				}
+			case <-stream.Err: //nolint:errcheck // the stream is reopened in any case
+				open = false
+			}
+		}
+		tick.Sleep(ctx, time.Second)
+	}
+	return ctx.Err()
+}
+
+// isTaskEvent reports whether an event is about the container of a task. An event of a network
+// has the container's ID, but not its labels.
+func (r *Runtime) isTaskEvent(m events.Message) bool {
+	if m.Type == events.NetworkEventType {
+		return r.taskOf(m.Actor.Attributes["container"]) != ""
+	}
+	return m.Actor.Attributes[netopt.Task] != ""
+}

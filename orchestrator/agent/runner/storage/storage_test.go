@@ -1,0 +1,72 @@
+package storage
+
+import (
+	"fmt"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/runnertest"
+	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
+)
+
+func TestSharedData(t *testing.T) {
+	dir := t.TempDir()
+	file, below := filepath.Join(dir, "app.conf"), filepath.Join(dir, "pg")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	bind := func(source string, writable bool) container.MountPoint {
+		return container.MountPoint{Type: mount.TypeBind, Source: source, RW: writable}
+	}
+	volume := func(name string) container.MountPoint {
+		return container.MountPoint{Type: mount.TypeVolume, Name: name, RW: true} // plugins give no path before the start
+	}
+	for _, tc := range []struct {
+		a, b container.MountPoint
+		want string
+	}{
+		{volume("data"), volume("data"), "volume data"},
+		{volume("data-1"), volume("data-2"), ""},
+		{volume("data"), bind("/", true), ""},
+		{bind(dir, true), bind(dir, true), "directory " + dir},
+		{bind(dir, true), bind(below, true), "directory " + below},
+		{bind(below, true), bind(below+"2", true), ""},
+		{bind(dir, true), bind(dir, false), ""},
+		{bind(file, true), bind(file, true), ""},
+	} {
+		for _, pair := range [][]container.MountPoint{{tc.a, tc.b}, {tc.b, tc.a}} {
+			if got := sharedData(pair[:1], pair[1:]); got != tc.want {
+				t.Errorf("%+v: got %q, want %q", pair, got, tc.want)
+			}
+		}
+	}
+}
+
+func TestRestartLoopSparesTheLongestRuns(t *testing.T) {
+	var removed sync.Map
+	s := &Store{SparedDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)}
+	s.Engine, _ = engine.New(runnertest.Serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if _, gone := removed.Load(r.URL.Path); gone {
+			w.WriteHeader(http.StatusNotFound)
+		} else if r.Method == http.MethodDelete {
+			removed.Store(r.URL.Path, true)
+		}
+		fmt.Fprint(w, "{}")
+	}), nil, s.Log)
+	for _, ran := range []time.Duration{9, 1, 2, 3} {
+		s.spare(t.Context(), spared{unmounted.Data{Volume: ran.String(), Path: "/data", Ran: ran}, "web.1"})
+	}
+	if got, want := s.SparedVolumes(t.Context()), []string{"2ns", "3ns", "9ns"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,167 @@
+// Package storage works with the engine's volumes. It lists, creates and removes them, finds the containers that use them, and keeps
+// anonymous volumes whose data was meant for another mount.
+//
+// This package is internal to meshd. Other modules should not import it.
+package storage
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/volume"
+	"github.com/moby/moby/client"
+	"github.com/moby/sys/mountinfo"
+
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
+	"github.com/meshd/meshd/orchestrator/agent/runner/nodeinfo"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/disk"
+)
+
+// Store is the engine's volumes. It implements disk.Engine.
+type Store struct {
+	Engine *engine.Client
+	Info   *nodeinfo.Describer
+	// SparedDir has the records of the anonymous volumes that were kept.
+	SparedDir string
+	// TaskOf returns the task ID of a container, or "" if it has none.
+	TaskOf func(container string) string
+	// Changed gets a value when the result of Volumes may have changed.
+	Changed engine.Signal
+	Log     *slog.Logger
+}
+
+// Volumes implements agent.Engine.
+func (st *Store) Volumes(ctx context.Context) ([]protocol.Volume, <-chan struct{}, error) {
+	list, err := st.Engine.API().VolumeList(ctx, client.VolumeListOptions{})
+	if err != nil {
+		return nil, st.Changed, engine.Classify(err)
+	}
+	var out []protocol.Volume
+	for _, v := range list.Items {
+		if named := (protocol.Volume{Name: v.Name}); named.Valid() && !volumes.Anonymous(v.Name) {
+			named.Remote = !onOwnDisk(v)
+			if v.Driver == "local" || len(v.Options) > 0 { // the engine lacks the options of a plugin's volume that another node created
+				named.Options = volumes.Checksum(v.Driver, v.Options)
+			}
+			out = append(out, named)
+		}
+	}
+	return out, st.Changed, nil
+}
+
+// onOwnDisk reports whether the data of a volume is on this node's own disk. A volume may be bound to a directory on a network file system.
+// Its type comes from the table of mounts, because statfs hangs if the server is down.
+func onOwnDisk(v volume.Volume) bool {
+	if !volumes.OnOwnDisk(v.Driver, v.Options) {
+		return false
+	}
+	dir := v.Options["device"]
+	if !strings.Contains(v.Options["o"], "bind") {
+		return true
+	}
+	mounts, _ := mountinfo.GetMounts(mountinfo.ParentsFilter(dir)) // without the table, the volume counts as local
+	var nearest mountinfo.Info
+	for _, m := range mounts {
+		if below(dir, m.Mountpoint) && len(m.Mountpoint) >= len(nearest.Mountpoint) {
+			nearest = *m
+		}
+	}
+	return volumes.OnOwnDisk(v.Driver, map[string]string{"type": nearest.FSType})
+}
+
+// DataRoot implements disk.Engine.
+func (st *Store) DataRoot(ctx context.Context) (dir string, uid, gid int, err error) {
+	dir, _, err = st.Info.EngineRoot(ctx)
+	if err != nil {
+		return dir, 0, 0, err
+	}
+	o, err := st.Info.Owners(ctx)
+	if err == nil {
+		uid, gid, err = o.OnHost(0, 0)
+	}
+	return dir, uid, gid, err
+}
+
+// InspectVolume implements disk.Engine.
+func (st *Store) InspectVolume(ctx context.Context, name string) (volume.Volume, error) {
+	ctx, cancel := context.WithTimeout(ctx, engine.Timeout)
+	defer cancel()
+	res, err := st.Engine.API().VolumeInspect(ctx, name, client.VolumeInspectOptions{})
+	return res.Volume, engine.Classify(err)
+}
+
+// CreateVolume implements disk.Engine.
+func (st *Store) CreateVolume(ctx context.Context, name string, spec disk.Spec) error {
+	ctx, cancel := context.WithTimeout(ctx, engine.Timeout)
+	defer cancel()
+	_, err := st.Engine.API().VolumeCreate(ctx, client.VolumeCreateOptions{Name: name, Driver: "local", DriverOpts: spec.Options, Labels: spec.Labels})
+	return engine.Classify(err)
+}
+
+// RemoveVolume implements disk.Engine. It is not canceled with ctx, because the name may stand for new data right after it has returned.
+func (st *Store) RemoveVolume(ctx context.Context, name string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), engine.Timeout)
+	defer cancel()
+	users, err := st.VolumeUsers(ctx, name, "")
+	if err != nil {
+		return err
+	}
+	for _, u := range users {
+		if u.TaskID == "" || u.Running {
+			continue
+		}
+		if err := st.RemoveContainer(ctx, u.ID, false); err != nil && !errdefs.IsNotFound(err) {
+			return engine.Classify(err)
+		}
+	}
+	_, err = st.Engine.API().VolumeRemove(ctx, name, client.VolumeRemoveOptions{})
+	st.Changed.Notify()
+	return engine.Classify(err)
+}
+
+// VolumeUsers implements disk.Engine. Containers that mount a parent of the directory do not count, since monitors mount the whole machine.
+func (st *Store) VolumeUsers(ctx context.Context, name, dir string) (out []disk.User, err error) {
+	ctx, cancel := context.WithTimeout(ctx, engine.Timeout)
+	defer cancel()
+	list, err := st.Engine.Containers(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range list {
+		u, uses := userOf(c, name, dir)
+		if !uses || strings.HasPrefix(u.Name, helper.MovePrefix) && c.Labels[helper.Label] == u.Name {
+			continue
+		}
+		if is, err := st.Engine.IsTask(ctx, c); err != nil {
+			return nil, err
+		} else if is {
+			u.TaskID = c.Labels[engine.LabelTaskID]
+		}
+		state := st.Engine.ConfirmState(ctx, c.ID, c.State) // it is running also during "docker rm --force", until its process has ended
+		u.Running, u.Paused = engine.StateOf(state) == agent.ContainerRunning, state == container.StatePaused
+		out = append(out, u)
+	}
+	return out, nil
+}
+
+// userOf describes how a container uses a volume or its directory.
+func userOf(c container.Summary, name, dir string) (u disk.User, uses bool) {
+	u = disk.User{ID: c.ID, Name: c.ID, Bound: true}
+	if len(c.Names) > 0 {
+		u.Name = strings.TrimPrefix(c.Names[0], "/")
+	}
+	for _, m := range c.Mounts {
+		if named := m.Type == mount.TypeVolume && m.Name == name; named || m.Type == mount.TypeBind && below(m.Source, dir) {
+			uses, u.Writes, u.Bound = true, u.Writes || m.RW, u.Bound && !named
+		}
+	}
+	return u, uses
+}
