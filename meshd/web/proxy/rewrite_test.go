@@ -34,7 +34,7 @@ func (n *node) expect(url, want string, headers ...string) {
 func TestPathsAndRedirects(t *testing.T) {
 	n, app := newNode(t), task(t, "app", mirror)
 	a := service("a", "host=a.example tls=off wp.path=/wp-login wp.match=prefix wp.block=true dir.path=/dir/ dir.match=prefix dir.block=true "+
-		"root.match=exact root.redirect=/start old.Path=/old old.redirect=/ api.path=/api api.match=prefix api.strip=true api.add-prefix=/v2 re.path=/user", app)
+		"root.match=exact root.redirect=/start old.path=/old old.redirect=/ api.path=/api api.match=prefix api.strip=true api.add-prefix=/v2 re.path=/user", app)
 	a.Labels["mesh.http.re.rewrite"] = "^/user/([^/]+)$ /people/$1/profile\nprofile$ about"
 	a.Labels["mesh.http.redirect-regex"] = `^http://([^/]+)/\.well-known/ca(rd|l)dav https://$1/dav 301`
 	gone := service("gone", "host=gone.example tls=off")
