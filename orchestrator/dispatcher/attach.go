@@ -80,7 +80,7 @@ func (d *Dispatcher) storeRequest(ctx context.Context, node string, req protocol
 		return nil, nil, err
 	}
 	defer unlock()
-	err = store.Transact(ctx, d.cfg.Store, d.limitedProposer(node), func(tx *store.Tx) (err error) {
+	err = store.Transact(ctx, d.cfg.Store, limitedProposer{d, node}, func(tx *store.Tx) (err error) {
 		before, after, err = attachments.Request(tx, node, req, d.canFilter(tx.View, node))
 		return err
 	})
@@ -124,7 +124,7 @@ func (d *Dispatcher) reconcileAttached(ctx context.Context, node string, report 
 		return reply, err
 	}
 	defer unlock()
-	err = store.Transact(ctx, d.cfg.Store, d.limitedProposer(node), func(tx *store.Tx) (err error) {
+	err = store.Transact(ctx, d.cfg.Store, limitedProposer{d, node}, func(tx *store.Tx) (err error) {
 		reply, err = attachments.ApplyReport(tx, node, report, d.canFilter(tx.View, node), d.warn)
 		return err
 	})

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
@@ -260,17 +259,13 @@ func TestReportedAttachments(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	deadline := time.Now().Add(time.Minute)
-	for {
-		reply := report("n1", false, container(one, "c", true))
-		if len(reply.Refused) == 0 && time.Now().Before(deadline) {
-			time.Sleep(time.Millisecond)
-			continue
-		}
-		if len(reply.Refused) == 0 || !strings.Contains(reply.Refused[0].Reason, "in use by") {
-			t.Errorf("address in use by another node: %+v", reply)
-		}
-		break
+	var refused []protocol.Refused
+	eventually.True(t, "a refusal", func() bool {
+		refused = report("n1", false, container(one, "c", true)).Refused
+		return len(refused) > 0
+	})
+	if !strings.Contains(refused[0].Reason, "in use by") {
+		t.Errorf("address in use by another node: %+v", refused)
 	}
 	w.Change(func(tx *store.Tx) { tx.Remove(tx.Network("att")) })
 	if reply := report("n2", false, container(other, "o", true)); len(reply.Refused) != 1 || reply.Refused[0].Reason != "the network was removed" {
@@ -284,12 +279,7 @@ func TestReportedAttachments(t *testing.T) {
 // waitSettled repeats a report until the allocator has decided about it.
 func (w *testCluster) waitSettled(report func(string, bool, ...protocol.Attached) protocol.AttachedReply, c protocol.Attached) {
 	w.T.Helper()
-	for deadline := time.Now().Add(time.Minute); report("n1", false, c).Again; {
-		if time.Now().After(deadline) {
-			w.T.Fatal("timed out waiting for the allocator")
-		}
-		time.Sleep(time.Millisecond)
-	}
+	eventually.True(w.T, "the decision of the allocator", func() bool { return !report("n1", false, c).Again })
 	report("n1", false, c) // the state changes only once there are addresses
 	for _, k := range w.attachments("n1") {
 		if k.Status.State != swarm.TaskStateRunning {

@@ -60,25 +60,19 @@ func newChangeSet() *changeSet {
 func (c *changeSet) add(e store.Event) {
 	switch e.Object().Kind() {
 	case store.KindTask:
-		oldTask, _ := e.Old.(*store.Task)
-		newTask, _ := e.New.(*store.Task)
-		c.addTask(oldTask, newTask)
+		c.addTask(versions[*store.Task](e))
 	case store.KindService:
-		oldService, _ := e.Old.(*store.Service)
-		newService, _ := e.New.(*store.Service)
-		c.addService(oldService, newService)
+		c.addService(versions[*store.Service](e))
 	case store.KindNetwork:
 		id := e.Object().Key()
 		c.networks[id], c.networkObjects[id] = true, e.New != nil
 	case store.KindNode:
-		oldNode, _ := e.Old.(*store.Node)
-		newNode, _ := e.New.(*store.Node)
+		oldNode, newNode := versions[*store.Node](e)
 		if newNode == nil || oldNode == nil || !render.SameNode(oldNode, newNode) {
 			c.nodes[e.Object().Key()] = true
 		}
 	case store.KindCluster:
-		oldCluster, _ := e.Old.(*store.Cluster)
-		newCluster, _ := e.New.(*store.Cluster)
+		oldCluster, newCluster := versions[*store.Cluster](e)
 		c.clusterKeys = c.clusterKeys || !roster.SameSettings(oldCluster, newCluster)
 		c.http = c.http || !maps.Equal(render.HTTPLabels(oldCluster), render.HTTPLabels(newCluster))
 	case store.KindSecret:
@@ -90,7 +84,7 @@ func (c *changeSet) add(e store.Event) {
 }
 
 func (c *changeSet) addTask(old, next *store.Task) {
-	was, is := endpointStateOf(old), endpointStateOf(next)
+	was, is := render.EndpointState(old), render.EndpointState(next)
 	if (was == protocol.EndpointStarting || was == protocol.EndpointServing) &&
 		is != protocol.EndpointStarting && is != protocol.EndpointServing && next != nil {
 		c.withdrawn = append(c.withdrawn, next.ID)
@@ -176,13 +170,6 @@ func (c *changeSet) markFeed(f *feed, index uint64, now time.Time, onMesh func(s
 		c.staleFeeds[f.id] = true
 		f.mark(index, now, tasks, services)
 	}
-}
-
-func endpointStateOf(t *store.Task) protocol.EndpointState {
-	if t == nil {
-		return ""
-	}
-	return render.EndpointState(t)
 }
 
 // sameAttachments compares what networks show of a task's addresses and ports.

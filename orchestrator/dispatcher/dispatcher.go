@@ -106,7 +106,12 @@ func (d *Dispatcher) Register(r rpc.Router) {
 // only once.
 func (d *Dispatcher) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return d.watchStore(ctx) })
+	g.Go(func() error {
+		for ctx.Err() == nil { // the store closes a watch that falls behind
+			d.watchStore(ctx)
+		}
+		return nil
+	})
 	g.Go(func() error { return d.recordReports(ctx) })
 	g.Go(func() error { return d.liveness.Run(ctx) })
 	err := g.Wait()

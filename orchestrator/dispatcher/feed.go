@@ -81,7 +81,7 @@ func newFeed(v *store.View, n *store.Network, revision uint64) *feed {
 	for _, t := range v.TasksOnNetwork(n.ID) {
 		f.tasks[t.ID] = true
 	}
-	f.build(v, n)
+	f.refresh(v, n)
 	f.changed = changelog.Log[key]{} // no session has an older state
 	return f
 }
@@ -108,12 +108,6 @@ func (f *feed) relatesTo(service string) bool {
 
 // refresh rebuilds what was marked.
 func (f *feed) refresh(v *store.View, n *store.Network) {
-	if f.target != f.revision {
-		f.build(v, n)
-	}
-}
-
-func (f *feed) build(v *store.View, n *store.Network) {
 	for id := range f.services {
 		for _, t := range v.TasksOfService(id) {
 			f.tasks[t.ID] = true
@@ -158,10 +152,7 @@ func (f *feed) refreshTask(v *store.View, n *store.Network, id string) {
 	if has {
 		f.services[e.ServiceID] = true
 		f.current.endpoints[id] = e
-		if f.current.tasksOf[e.ServiceID] == nil {
-			f.current.tasksOf[e.ServiceID] = map[string]bool{}
-		}
-		f.current.tasksOf[e.ServiceID][id] = true
+		f.current.tasksOf[e.ServiceID] = addTo(f.current.tasksOf[e.ServiceID], id)
 	}
 	f.recordChange(key{endpoint: true, id: id}, had != has)
 }

@@ -9,16 +9,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
 
-// watchStore applies commits to the cache and wakes the sessions that they affect. If the store
-// closes the watch, it starts again from a new view.
-func (d *Dispatcher) watchStore(ctx context.Context) error {
-	for ctx.Err() == nil {
-		d.applyCommits(ctx)
-	}
-	return nil
-}
-
-func (d *Dispatcher) applyCommits(ctx context.Context) {
+// watchStore starts from a new view. It then applies commits to the cache, and wakes the sessions that they affect.
+func (d *Dispatcher) watchStore(ctx context.Context) {
 	var index uint64
 	var services []*store.Service
 	var policies *policyTracker

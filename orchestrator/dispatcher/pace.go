@@ -78,10 +78,7 @@ func (d *Dispatcher) reportSize(req protocol.StatusReport) (logged, told int) {
 	return logged, told
 }
 
-// limitedProposer returns a proposer for attachments of a node. It applies the node's limits for the raft log and for changes that others
-// are told of.
-func (d *Dispatcher) limitedProposer(node string) store.Proposer { return limitedProposer{d, node} }
-
+// limitedProposer proposes the attachments of a node, within its limits for the raft log and for changes that other nodes are sent.
 type limitedProposer struct {
 	dispatcher *Dispatcher
 	node       string

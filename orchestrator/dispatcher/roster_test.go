@@ -20,9 +20,7 @@ import (
 // Nodes change at random. Readers that skip some changes must end up with the same state as a
 // new reader.
 func TestRoster(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := newRand(t)
 	s, prop := storetest.New()
 	c := newCache(time.Now)
 	w := s.Watch(nil)

@@ -290,7 +290,7 @@ func (s *session) nextNetworks(v *store.View, c *cache, p pending) (set []protoc
 		if known && !p.all && !p.networks[n.ID] && !(n.Spec.Ingress && len(p.tasks) > 0) {
 			continue
 		}
-		change, next, changed := c.update(v, n, s.node, sessionState{openedAt: s.openedAt, pending: p}, old)
+		change, next, changed := c.update(v, n, s, p, old)
 		s.networks[n.ID] = next
 		if changed {
 			set = append(set, change.NetworkChange)

@@ -100,13 +100,6 @@ func has[V any](m map[string]V, k string) bool {
 	return ok
 }
 
-// sessionState is the part of a session's state that determines the revision of its networks. The
-// session has all commits up to openedAt, and with its next message those of pending.
-type sessionState struct {
-	openedAt uint64
-	pending  pending
-}
-
 // networkChange is a change of a network for one session. Its lists start with those of common.
 type networkChange struct {
 	protocol.NetworkChange
@@ -116,7 +109,7 @@ type networkChange struct {
 // update returns the change that brings a node's copy of a network up to date, and the subscription
 // after it. old is the former subscription, or the zero value if there was none. If nothing
 // changed, update reports false.
-func (c *cache) update(v *store.View, n *store.Network, nodeID string, state sessionState, old subscription) (change networkChange, next subscription, changed bool) {
+func (c *cache) update(v *store.View, n *store.Network, s *session, p pending, old subscription) (change networkChange, next subscription, changed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := c.feeds[n.ID]
@@ -125,8 +118,10 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 		f.revisionTimes = []revisionTime{{f.revision, c.clock()}}
 		c.feeds[n.ID] = f
 	}
-	f.refresh(v, n)
-	next = subscription{feed: f, position: f.changed.Position(), revision: max(f.revision, state.openedAt), own: old.own}
+	if f.target != f.revision {
+		f.refresh(v, n)
+	}
+	next = subscription{feed: f, position: f.changed.Position(), revision: max(f.revision, s.openedAt), own: old.own}
 	// A change from revision 0 would be one from nothing.
 	incremental := old.feed == f && old.revision > 0 && f.changed.Reaches(old.position)
 	if incremental {
@@ -138,15 +133,15 @@ func (c *cache) update(v *store.View, n *store.Network, nodeID string, state ses
 		change.From = old.revision
 	}
 	if n.Spec.Ingress {
-		next.refreshOwn(v, n, nodeID, state.pending.tasks, &change.NetworkChange)
-		next.revision = max(next.revision, state.pending.ownPolicy) // the node has to acknowledge it, even if nothing differs
+		next.refreshOwn(v, n, s.node, p.tasks, &change.NetworkChange)
+		next.revision = max(next.revision, p.ownPolicy) // the node has to acknowledge it, even if nothing differs
 	}
 	if incremental && old.revision >= next.revision && empty(change.NetworkChange) {
 		next.revision = old.revision
 		return change, next, false
 	}
 	if n.Spec.Ingress {
-		next.revision = max(next.revision, state.pending.index)
+		next.revision = max(next.revision, p.index)
 	}
 	next.revision = max(next.revision, old.revision)
 	head := render.Network(v, n)

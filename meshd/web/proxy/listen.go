@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -138,8 +139,5 @@ func setUserTimeout(_, _ string, c syscall.RawConn) error {
 	cerr := c.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(stallTime/time.Millisecond))
 	})
-	if cerr != nil {
-		return cerr
-	}
-	return err
+	return cmp.Or(cerr, err)
 }

@@ -278,7 +278,6 @@ func probeBody(r *http.Request) {
 // errorPage writes the error response for a request that could not be forwarded.
 func (x *exchange) errorPage(err error) {
 	var size *http.MaxBytesError
-	var late net.Error
 	switch {
 	case x.request.Context().Err() != nil:
 		const clientClosed = 499 // as nginx logs it; the client never sees it
@@ -288,7 +287,7 @@ func (x *exchange) errorPage(err error) {
 	case errors.Is(err, errNoTask):
 		x.Header().Set("Retry-After", "5")
 		x.page(http.StatusServiceUnavailable, "The service has no running task at the moment. Try again soon.")
-	case errors.As(err, &late) && late.Timeout() && !errors.Is(err, errDial):
+	case timedOut(err):
 		x.page(http.StatusGatewayTimeout, "The service did not respond in time.")
 	default:
 		x.page(http.StatusBadGateway, "The service did not respond.")

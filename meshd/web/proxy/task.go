@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -113,13 +114,7 @@ func (b *backend) enter() bool {
 // connections. A request that was only written may still be in the task's socket queue, and would be lost when the task is
 // stopped.
 func (b *backend) settle(ctx context.Context) {
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for b.awaitingHeader.Load() > 0 && ctx.Err() == nil {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-		}
+	for b.awaitingHeader.Load() > 0 && tick.Sleep(ctx, time.Millisecond) {
 	}
 	b.transport.CloseIdleConnections()
 	b.upgrades.CloseIdleConnections()

@@ -1,6 +1,7 @@
 package attachments
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/containerd/errdefs"
@@ -59,13 +60,9 @@ func (q *quota) checkCount() error {
 	if q.count < q.limit {
 		return nil
 	}
-	name := q.node.Hostname()
-	if name == "" {
-		name = q.node.ID
-	}
 	return rpc.Errorf(errdefs.ErrPermissionDenied,
 		"node %s has %d containers on networks of the swarm besides its tasks, and may have no more than %d: remove some, or raise the limit with docker node update --label-add %s=NUMBER",
-		name, q.count, q.limit, label.MaxAttachments)
+		cmp.Or(q.node.Hostname(), q.node.ID), q.count, q.limit, label.MaxAttachments)
 }
 
 // setPorts changes the number of ports of an attachment, or reports false if that exceeds the

@@ -4,7 +4,6 @@
 package dispatchertest
 
 import (
-	"context"
 	"net/netip"
 	"strings"
 	"testing"
@@ -24,7 +23,7 @@ type Cluster struct {
 	Proposer *storetest.Proposer
 }
 
-// IDs of the networks of a Cluster.
+// MeshNet and UserNet are the IDs of the networks of a Cluster.
 const MeshNet, UserNet = "mesh000000000000000000000", "user000000000000000000000"
 
 // New returns a Cluster.
@@ -103,13 +102,7 @@ func Task(id, service, node string, number byte, state swarm.TaskState) *store.T
 // Change commits a transaction.
 func (w *Cluster) Change(fn func(*store.Tx)) {
 	w.T.Helper()
-	err := store.Transact(context.Background(), w.Store, w.Proposer, func(tx *store.Tx) error {
-		fn(tx)
-		return nil
-	})
-	if err != nil {
-		w.T.Fatal(err)
-	}
+	storetest.Do(w.T, w.Store, w.Proposer, fn)
 }
 
 // Add stores a task.
@@ -134,12 +127,14 @@ func (w *Cluster) Index() (i uint64) {
 	return i
 }
 
+// Node returns a stored node, or nil.
 func (w *Cluster) Node(id string) *store.Node {
 	var out *store.Node
 	w.Store.View(func(v *store.View) { out = v.Node(id) })
 	return out
 }
 
+// Task returns a stored task, or nil.
 func (w *Cluster) Task(id string) (t *store.Task) {
 	w.Store.View(func(v *store.View) { t = v.Task(id) })
 	return t

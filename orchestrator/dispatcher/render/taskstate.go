@@ -20,12 +20,13 @@ func Assigned(t *store.Task) bool {
 	return tasklife.Placed(t) && (t.DesiredState != swarm.TaskStateRemove || !tasklife.Ended(t))
 }
 
-// EndpointState returns the state of a task as an endpoint, or "" if it is none.
+// EndpointState returns the state of a task as an endpoint, or "" if it is none. t may be nil.
 func EndpointState(t *store.Task) protocol.EndpointState {
+	if t == nil || !Live(t) {
+		return ""
+	}
 	running := t.Status.State == swarm.TaskStateRunning && !t.Hook() // a hook never gets connections
 	switch {
-	case !Live(t):
-		return ""
 	case !tasklife.Wanted(t):
 		if running {
 			return protocol.EndpointDraining
