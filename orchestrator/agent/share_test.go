@@ -84,14 +84,14 @@ func TestDifferentTasksDoNotShare(t *testing.T) {
 		mustApply(t, c, protocol.Message{Tasks: &protocol.Tasks{Set: []protocol.Assignment{webTask(t, id, change)}}})
 	}
 	// A message whose assignments refer to each other.
-	first, second := webTask(t, "u1", nil), webTask(t, "u2", changes[7])
+	first, second := webTask(t, "u1", nil), webTask(t, "u2", changes[6])
 	want = append(want, first, second)
 	mustApply(t, c, protocol.Message{Tasks: &protocol.Tasks{Set: []protocol.Assignment{webTask(t, "u1", nil), second.Refer("u1", false)}}})
 	got, index := c.assignments()
 	if !reflect.DeepEqual(got, want) {
 		t.Error("an assignment has changed")
 	}
-	if got[10].Task.Spec.ContainerSpec != got[0].Task.Spec.ContainerSpec || got[11].Task.Spec.ContainerSpec != got[0].Task.Spec.ContainerSpec {
+	if got[9].Task.Spec.ContainerSpec != got[0].Task.Spec.ContainerSpec || got[10].Task.Spec.ContainerSpec != got[0].Task.Spec.ContainerSpec {
 		t.Error("assignments that refer to each other do not share with known ones")
 	}
 	dir := t.TempDir()
