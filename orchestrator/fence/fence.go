@@ -11,6 +11,9 @@
 // The store records which task has a lease, so that the next leader knows it. Renewals are not stored.
 //
 // A node's heartbeat cannot serve as the lease. Any manager accepts it without a quorum, and it expires sooner than meshd restarts.
+//
+// If the engine hangs in a start until the lease has expired, the container can run for a moment before it is killed. A node that is cut
+// off when the label is added does not learn of it, so no new task of the replica starts until that node returns or is removed.
 package fence
 
 import (

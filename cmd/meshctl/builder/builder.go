@@ -1,6 +1,9 @@
 // Package builder builds images with the BuildKit in a manager's engine. The machine of meshctl needs no engine, and may have another
 // architecture. BuildKit asks it for the files that have changed, and for secrets and credentials when a step needs them.
 //
+// Each manager has its own build cache, so the first build on another manager usually gives a new image. Engine 20.10 lacks additional
+// contexts.
+//
 // This package is internal to meshd. Other modules should not import it.
 package builder
 

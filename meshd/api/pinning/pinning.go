@@ -4,6 +4,9 @@
 //
 // Clients look up the digest of a tag, and write it into the service. The lookup changes nothing (lookup.go). If it has answered with
 // an image of this manager's engine, that is recorded when the service arrives (Pinner.Prepare), and package sources takes over.
+//
+// If the registry is down or denies access, a local image could be a downgrade. It is then not chosen if a service runs that tag from the
+// registry, or if the manager has pulled it from there. "meshctl image push --cluster" overrides that.
 package pinning
 
 import (

@@ -1,6 +1,9 @@
 // Package runs serves one-off commands. Each is a task that lasts as long as the request that has created it. The client attaches to the
 // container through the route to its node's engine, and then asks for the start.
 //
+// The task reserves no resources, and gets no volumes with the slot in their name. It outlasts updates and drains, and a move of its
+// volumes waits for it.
+//
 // This package is internal to meshd. Other modules should not import it.
 package runs
 

@@ -4,4 +4,7 @@
 // This package is internal to meshd. Other modules should not import it.
 //
 // All functions are pure. They get a spec and, if necessary, a view of the store.
+//
+// No field of Docker's API is ignored in silence: each has its effect, is refused by name, or causes a warning.
+// meshd/api/fields_table_test.go lists them.
 package spec

@@ -4,6 +4,9 @@
 //
 // A deploy is open while a client sends the stack. When it closes, it records what the stack is at that moment. The specs are objects
 // of their own, which deploys share, so a stack may be larger than an entry of the log.
+//
+// A docker client that is killed between two services looks as if it had finished, so the others get the new secrets and configs with their
+// old images. Changes of single objects, such as scaling, add no deploy.
 package history
 
 import (

@@ -10,6 +10,8 @@
 // | mesh.schedule.concurrency | forbid (default), allow or replace                     |
 // | mesh.schedule.missed      | run (default) or skip                                  |
 // | mesh.schedule.history     | number of past runs that keep their tasks              |
+//
+// When clocks change for daylight saving time, a local time that does not exist is skipped, and one that occurs twice runs twice.
 package cron
 
 import (

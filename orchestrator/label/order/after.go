@@ -4,6 +4,9 @@
 // A version that waits is stored at once, because clients expect to read back what they sent. The leader reconciles the earlier version meanwhile.
 // A hook is a task with a template of its own, so nodes run it like any other.
 //
+// The earlier version keeps its ports during the wait, so moving a port to a dependency takes two deploys. Nothing waits for a service with
+// zero replicas or for a scheduled job. A hook reserves no resources, and gets no volumes with the slot in their name.
+//
 // This package is internal to meshd. Other modules should not import it.
 package order
 

@@ -29,4 +29,7 @@
 //
 // decide runs three parts, which read the same facts (cycle). The gate lets a new version wait for other services and for its hooks. The
 // reconciler applies the rules above. The updater then replaces outdated tasks. tasklife.Phase shows what one task goes through.
+//
+// Two services cannot swap their ports in host mode on one node in one deploy, because each waits for the other. A replica without a node
+// does not keep an update from completing.
 package services

@@ -12,4 +12,7 @@
 //
 // So no peer can ask a node for a tar file. The manager writes the end of an export only after the node has reported success, and an import
 // requires that end.
+//
+// Archives have no sockets and no ACLs of NFSv4. An import ignores the names of owners. To unpack an export exactly, GNU tar needs root and
+// --xattrs --xattrs-include='*'. BusyBox cannot unpack its sparse files.
 package archive

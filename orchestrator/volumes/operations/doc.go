@@ -13,6 +13,9 @@
 // One transaction enters the last of these phases and changes the owners. What an operation leaves on a node that is down is cleaned up
 // when the node returns (cleanup.go).
 //
+// A task that a paused update has not reached does not move, because it would get the version that has failed. A restore or an import does
+// start that version. A move removes the exited tasks on the old node, with their logs.
+//
 // | goroutine             | owns                | ends                                  |
 // |-----------------------|---------------------|---------------------------------------|
 // | Server.Lead           | the queue           | with the term                         |

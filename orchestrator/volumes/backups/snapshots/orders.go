@@ -5,6 +5,9 @@
 // A backup has all its volumes as they were at one moment. restic first reads them while the containers run. If nothing has changed
 // meanwhile, that is the backup. Otherwise the containers are paused or stopped for a last pass. That pass goes into a local copy if the
 // disk has room and the copy is worth its cost, so the pause does not depend on the speed of restic or of the target.
+//
+// A backup fails if a file cannot be read, if a path has more than about 4,000 bytes, or if anything writes during the last pass. restic
+// holds the listing of a directory in memory, which takes about 1.2 GB for a million files.
 package snapshots
 
 import (

@@ -13,6 +13,9 @@
 // Several clusters may share a target, such as one and its restored copy. Each expires only its own backups, and locks in restic's
 // format keep one from pruning while another writes.
 //
+// The password of a target cannot change. Each running backup needs about 3 Mbit/s, because restic repeats an upload that waits for five
+// minutes. A lock of the user's own restic can make backups fail, and expires 30 minutes after that process was killed.
+//
 // | goroutine            | started by | ends with           |
 // |----------------------|------------|---------------------|
 // | renewal of a lock    | Grant      | Close               |
