@@ -38,7 +38,7 @@ in_scratch() {
 	HOME=$home nsenter --net="/run/netns/$MESHD_LAB-client" --wd="$home" bash -o pipefail -c "$(declare -f; declare -p repo work); failed=0; \"\$@\"" bash "$@"
 }
 
-# run_guide runs the script of a page. A command in it that fails outside of a check fails the guide, too.
+# run_guide runs a script, which follows the page of its name unless it sets page. A command in it that fails outside of a check fails the guide, too.
 run_guide() {
 	page=docs/$1.md
 	set -e
@@ -81,7 +81,7 @@ if [ "${1:-}" = -- ]; then
 else
 	# Refused connections outlive their stack, and "policy suggest" would add those of earlier guides.
 	for guide in ${*:-policy $(basename -s .sh test/docs/guides/*.sh | grep -vx policy)}; do
-		in_scratch run_guide "$guide" || { echo "FAIL  docs/$guide.md"; failed=1; within clear_cluster; }
+		in_scratch run_guide "$guide" || { echo "FAIL  test/docs/guides/$guide.sh"; failed=1; within clear_cluster; }
 	done
 fi
 follow remove-the-lab
