@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -181,25 +180,15 @@ func (n *Node) Without(ctx context.Context, id string) (Rest, error) {
 func (n *Node) Probe(ctx context.Context) Rest { return n.without(ctx, "") }
 
 func (n *Node) without(ctx context.Context, id string) Rest {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	voters := n.voters(id)
 	out := Rest{Voters: len(voters)}
-	var mu sync.Mutex
-	var probes sync.WaitGroup
-	for _, m := range voters {
-		if m.ID == n.cfg.NodeID {
-			continue
+	others := slices.DeleteFunc(voters, func(m Member) bool { return m.ID == n.cfg.NodeID })
+	probe := func(ctx context.Context, m Member) (any, error) { return nil, n.probe(ctx, m.ID, m.Addr) }
+	rpc.AskAll(ctx, others, rpc.Fanout{Total: probeTimeout}, probe, func(i int, _ any, err error) {
+		if err != nil {
+			out.Silent = append(out.Silent, others[i].ID)
 		}
-		probes.Go(func() {
-			if n.probe(ctx, m.ID, m.Addr) != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				out.Silent = append(out.Silent, m.ID)
-			}
-		})
-	}
-	probes.Wait()
+	})
 	slices.Sort(out.Silent)
 	return out
 }

@@ -98,7 +98,7 @@ func (d *Dispatcher) Register(r rpc.Router) {
 	r.Handle(protocol.PathAttach, rpc.Handler(d.handleAttach), certs.RoleManager, certs.RoleWorker)
 	r.Handle(protocol.PathAttached, rpc.Handler(d.handleAttached), certs.RoleManager, certs.RoleWorker)
 	r.Handle(pathRelayDrained, rpc.Handler(d.handleRelayDrained), certs.RoleManager)
-	r.Handle(pathPolicyAcks, d.handlePolicyAcks, certs.RoleManager)
+	r.Handle(pathPolicyAcks, rpc.RawHandler(d.handlePolicyAcks), certs.RoleManager)
 	d.liveness.Register(r)
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/dispatcher/render"
@@ -82,13 +81,8 @@ func (d *Dispatcher) ownPolicyAcks(ctx context.Context) (policyAcks, error) {
 	return out, nil
 }
 
-func (d *Dispatcher) handlePolicyAcks(w http.ResponseWriter, r *http.Request) {
-	acks, err := d.ownPolicyAcks(r.Context())
-	if err != nil {
-		rpc.Fail(w, err)
-		return
-	}
-	rpc.Reply(w, acks)
+func (d *Dispatcher) handlePolicyAcks(r *http.Request) (policyAcks, error) {
+	return d.ownPolicyAcks(r.Context())
 }
 
 // allPolicyAcks returns the policyAcks of all managers that respond.
@@ -101,33 +95,26 @@ func (d *Dispatcher) allPolicyAcks(ctx context.Context) (policyAcks, error) {
 	d.cfg.Store.View(func(v *store.View) {
 		others = slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return n.ID == d.cfg.NodeID || render.ManagerAddr(n) == "" })
 	})
-	replies := make([]policyAcks, len(others))
-	var calls sync.WaitGroup
-	for i, n := range others {
-		calls.Go(func() { replies[i] = d.askPolicyAcks(ctx, n) })
-	}
-	calls.Wait()
-	for _, reply := range replies {
+	rpc.AskAll(ctx, others, rpc.Fanout{}, d.askPolicyAcks, func(_ int, reply policyAcks, _ error) {
 		for id, a := range reply {
 			if other, twice := out[id]; !twice || a.Age < other.Age { // the node has just changed its manager
 				out[id] = a
 			}
 		}
-	}
+	})
 	return out, ctx.Err()
 }
 
-// askPolicyAcks returns the policyAcks of another manager, or nil if it does not respond.
-func (d *Dispatcher) askPolicyAcks(ctx context.Context, manager *store.Node) (out policyAcks) {
+// askPolicyAcks returns the policyAcks of another manager.
+func (d *Dispatcher) askPolicyAcks(ctx context.Context, manager *store.Node) (out policyAcks, err error) {
 	timeout := policyAcksTimeout
 	if !placement.Reached(manager) {
 		timeout = downManagerTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := d.cfg.Caller.Call(ctx, render.ManagerAddr(manager), pathPolicyAcks, struct{}{}, &out); err != nil {
+	if err = d.cfg.Caller.Call(ctx, render.ManagerAddr(manager), pathPolicyAcks, struct{}{}, &out); err != nil {
 		d.cfg.Logger.Debug("cannot get acknowledgements of policy", "manager", manager.ID, "error", err)
-		return nil
 	}
-	return out
+	return out, err
 }

@@ -4,8 +4,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
-	"sync"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -72,24 +71,16 @@ func (m *Monitor) othersReachLeader(ctx context.Context) bool {
 	}
 	others := maps.Clone(m.cfg.Members())
 	delete(others, m.cfg.NodeID)
-	ctx, cancel := context.WithTimeout(ctx, m.cfg.Lease/2)
-	defer cancel()
-	var answers, reaching atomic.Int64
-	var calls sync.WaitGroup
-	for _, addr := range others {
-		calls.Go(func() {
-			var reply reachesReply
-			err := m.cfg.Caller.Call(ctx, addr, pathReaches, struct{}{}, &reply)
-			if err == nil {
-				answers.Add(1)
-			}
-			if reply.Reaches {
-				reaching.Add(1)
-			}
-		})
+	ask := func(ctx context.Context, addr string) (reply reachesReply, err error) {
+		err = m.cfg.Caller.Call(ctx, addr, pathReaches, struct{}{}, &reply)
+		return reply, err
 	}
-	calls.Wait()
-	return reaching.Load() > 0 || answers.Load() == 0 && len(others) > 0
+	var answered, reaching bool
+	rpc.AskAll(ctx, slices.Collect(maps.Values(others)), rpc.Fanout{Total: m.cfg.Lease / 2}, ask, func(_ int, reply reachesReply, err error) {
+		answered = answered || err == nil
+		reaching = reaching || reply.Reaches
+	})
+	return reaching || !answered && len(others) > 0
 }
 
 // handleReaches answers whether this manager reaches the leader.
