@@ -1,6 +1,7 @@
 package revocation
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -9,8 +10,10 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/test/fields"
 )
 
 // service returns a service with ports and labels, as in "80 publish=lo", or nil for "-".
@@ -125,4 +128,12 @@ func TestSecretsAndSwarm(t *testing.T) {
 			t.Errorf("after missed commits: %v, want a doubt about all services, and the port that is still open", got)
 		}
 	})
+}
+
+// A new field of a route is either a guard, or listed here.
+func TestEveryGuardNarrows(t *testing.T) {
+	fields.Compared(t, func(a, b route.Route) bool { return maps.Equal(a.Guards(), b.Guards()) || !stricter(a, b) }, strings.Fields(`
+		Name Hosts Redirects Path Match Strip Port Protocol Plain Certificate DNS MaxBody Timeout Rate Headers Compress Sticky Weighted
+		Weight Health OptionalTLS TaskTLS RedirectRules Redirect Rewrites AddPrefix RequestHeaders RemoveRequestHeaders RemoveHeaders
+		ForwardAuthHeaders AuthServer`)...)
 }

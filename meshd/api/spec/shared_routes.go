@@ -109,26 +109,14 @@ func weighted(labels map[string]string) bool {
 	})
 }
 
-// guards returns the settings that decide who may use a route, by label.
+// guards returns the guards of a route, with the full name of its authentication server.
 func guards(t route.Target, services map[string]map[string]string) map[string]string {
-	r, server := t.Route, t.Route.ForwardAuth
-	if parts := strings.FieldsFunc(server, func(c rune) bool { return c == ':' || c == '/' }); len(parts) > 0 {
+	r := *t.Route
+	if parts := strings.FieldsFunc(r.ForwardAuth, func(c rune) bool { return c == ':' || c == '/' }); len(parts) > 0 {
 		name := strings.TrimPrefix(parts[min(1, len(parts)-1)], "tasks.") // all of it, or the host of a URL
 		if own := t.Service.Stack + "_" + name; services[own] != nil {    // the proxy prefers the server of the same stack
-			server = strings.Replace(server, name, own, 1)
+			r.ForwardAuth = strings.Replace(r.ForwardAuth, name, own, 1)
 		}
 	}
-	return map[string]string{
-		label.HTTPAuth: r.Auth, label.HTTPUsers: unordered(r.Users), label.HTTPForwardAuth: server, label.HTTPClientCA: r.ClientCA,
-		label.HTTPAllow: unordered(r.Allow), label.HTTPBlock: fmt.Sprint(r.Block),
-		label.HTTPPublish + " or " + label.Publish: unordered(strings.Split(r.Publish, ",")),
-	}
-}
-
-func unordered[T any](list []T) string {
-	set := map[string]bool{}
-	for _, item := range list {
-		set[strings.TrimSpace(fmt.Sprint(item))] = true
-	}
-	return fmt.Sprint(set) // sorts the keys
+	return r.Guards()
 }

@@ -3,7 +3,8 @@
 // This package is internal to meshd. Other modules should not import it.
 //
 // meshctl sends the usual requests of a deploy to a draft, and then has it compared or stored (draft.go, drafts.go). Other clients
-// change the cluster request by request, and their deploys are recognized by the order of these (sessions.go).
+// change the cluster request by request, and their deploys are recognized by the order of these (sessions.go). They cannot use a draft,
+// because they send no commit, and expect each response to mean that the change is stored. Both ways record deploys with history.Book.
 //
 // A draft is a copy of the store that records the transactions of the ordinary handlers. A deploy repeats them on the real store, as one batch. So
 // handlers change things only with store.Transact and member.Effect.

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // This file parses the settings that decide who may use a route.
@@ -66,4 +68,22 @@ func ParseUsers(name string, text []byte) (map[string][]byte, error) {
 		hashes[user] = []byte(hash)
 	}
 	return hashes, nil
+}
+
+// Guards returns the settings that decide who may use a route, by label. For each one, package revocation tells whether a change is
+// stricter, and proxy/streams.go whether an open connection may stay.
+func (r *Route) Guards() map[string]string {
+	return map[string]string{
+		label.HTTPAuth: r.Auth, label.HTTPUsers: unordered(r.Users), label.HTTPForwardAuth: r.ForwardAuth, label.HTTPClientCA: r.ClientCA,
+		label.HTTPAllow: unordered(r.Allow), label.HTTPBlock: fmt.Sprint(r.Block),
+		label.HTTPPublish + " or " + label.Publish: unordered(strings.Split(r.Publish, ",")),
+	}
+}
+
+func unordered[T any](list []T) string {
+	set := map[string]bool{}
+	for _, item := range list {
+		set[strings.TrimSpace(fmt.Sprint(item))] = true
+	}
+	return fmt.Sprint(set) // sorts the keys
 }
