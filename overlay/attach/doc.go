@@ -16,4 +16,8 @@
 //
 // This package must not call the engine's API. While the engine starts it waits for the driver, which would
 // wait for the engine.
+//
+// The engine sets up every network of a task. Adding mesh0 without it would start tasks 2 to 15 % faster, but "docker stats" and "docker
+// inspect" would omit that interface, and "docker network connect" to a bridge would fail. Namespaces are not prepared in advance either:
+// the engine would treat their containers as those of the network "host", without addresses, statistics or net.* sysctls.
 package attach

@@ -1,5 +1,8 @@
 // Package forwarding serves "meshctl forward" on managers, and on the nodes of tasks. Package forward describes the protocol.
 //
+// A connection starts in the task's network namespace, so runtimes with their own network stack, such as gVisor, are not supported. On the
+// network "host", it reaches whatever has the port on that node.
+//
 // This package is internal to meshd. Other modules should not import it.
 package forwarding
 

@@ -8,6 +8,9 @@
 //
 // A draft is a copy of the store that records the transactions of the ordinary handlers. A deploy repeats them on the real store, as one batch. So
 // handlers change things only with store.Transact and member.Effect.
+//
+// Changes of more than 2.5 MiB are stored in several steps, which a failure of the manager can interrupt. meshctl works like the other
+// clients below level 2, and behind a proxy that passes only Docker's API.
 package stacks
 
 import (

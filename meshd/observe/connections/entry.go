@@ -4,6 +4,8 @@
 //
 // Entries have names instead of the addresses of tasks, so they outlive tasks and stay few. Managers add the entries of other nodes to
 // their own record (package survey).
+//
+// Backups of the cluster do not contain the record.
 package connections
 
 import (

@@ -4,6 +4,8 @@
 // One loop per host name decides when to order, and certmagic only carries out single orders. Its own renewals keep their backoff in one process,
 // and know a certificate only by its first name.
 //
+// An external account binding is used only to register the account, so another key does not change an account that exists.
+//
 // This package is internal to meshd. Other modules should not import it.
 package certificates
 

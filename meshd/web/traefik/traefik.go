@@ -5,6 +5,8 @@
 // Traefik tries its routers in the order of their priority, while the proxy takes the longest path. So the translation divides each
 // host into the areas that rules can distinguish, and gives each area to the router that Traefik would choose. A router with a label
 // that is not known to mean the same here is closed: it keeps its areas, and blocks their requests.
+//
+// After the translation is turned off, a service keeps its translated routes until its next stack deploy.
 package traefik
 
 import (

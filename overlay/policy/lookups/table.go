@@ -6,6 +6,9 @@
 // lookups of tasks without a policy, so that their first rule cuts no connection that it allows.
 //
 // The lookups of a task without a policy do not survive a crash of meshd. Its first rule then ends the connections to those names.
+//
+// The resolver rewrites the queries of a task with rules, so that task cannot validate DNSSEC. A container that uses the engine's resolver
+// needs a rule for its DNS server, and one with "docker run --add-host" needs a rule for that address.
 package lookups
 
 import (
