@@ -108,10 +108,7 @@ func New(cfg Config) *Server {
 // It may be called at any time, also before Run.
 func (s *Server) Set(state State) {
 	s.replace(compileFrom(s.tables.Load(), state, s.cfg.TTL))
-	select {
-	case s.changed <- struct{}{}:
-	default: // Run has not handled the last change yet and will see this state
-	}
+	tick.Wake(s.changed) // if Run has not handled the last change yet, it will see this state
 }
 
 // Run listens on the addresses of the State and answers queries until ctx ends. It retries

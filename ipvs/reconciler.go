@@ -90,10 +90,7 @@ func (r *Reconciler) applyLocked() error {
 }
 
 func (r *Reconciler) wakeRun() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(r.wake)
 }
 
 // Close closes the balancer.

@@ -42,10 +42,7 @@ func (c *containerRoutes) await(s State, a Attachment) {
 		return
 	}
 	c.awaited[a.ID] = time.Now().Add(routeWait)
-	select {
-	case c.attached <- struct{}{}:
-	default:
-	}
+	tick.Wake(c.attached)
 }
 
 // wanted returns the routes by namespace, with an empty entry for each one that may have routes to remove.

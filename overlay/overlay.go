@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
@@ -167,10 +168,7 @@ func (o *Overlay) reconcile(reread bool) error {
 }
 
 func (o *Overlay) requestReconcile() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(o.wake)
 }
 
 func (o *Overlay) reconcileOnce(reread, fresh bool) error {

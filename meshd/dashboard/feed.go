@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
@@ -193,10 +194,7 @@ func (f *feed) update(some map[string]json.RawMessage) {
 }
 
 func (s *Stream) notify() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(s.wake)
 }
 
 func (f *feed) join(s *Stream) {

@@ -26,6 +26,7 @@ import (
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/plan"
@@ -153,10 +154,7 @@ func (d *Dataplane) Refresh() {
 }
 
 func (d *Dataplane) applySoon() {
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(d.wake)
 }
 
 // Mask removes unreachable nodes from names and load balancers, and restores the others. The caller must not modify the maps afterwards.

@@ -28,6 +28,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/orchestrator/agent"
@@ -154,10 +155,7 @@ func (m *Membership) state() (*node.Node, error) {
 
 // AddressesChanged makes the node check whether its address has changed.
 func (m *Membership) AddressesChanged() {
-	select {
-	case m.addrs <- struct{}{}:
-	default:
-	}
+	tick.Wake(m.addrs)
 }
 
 // ErrNotInSwarm is returned for requests that need a swarm. Its text is Docker's.

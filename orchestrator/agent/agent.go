@@ -64,7 +64,7 @@ func New(cfg Config) *Agent {
 }
 
 // Announce sends the managers a new description of this node. It restarts the session.
-func (a *Agent) Announce() { signal(a.restart) }
+func (a *Agent) Announce() { tick.Wake(a.restart) }
 
 // Run adopts the containers of an earlier agent and runs tasks until ctx ends. It does not stop
 // the containers.
@@ -150,18 +150,9 @@ func (a *Agent) apply(ctx context.Context, m protocol.Message) error {
 		a.save()
 	}
 	if d.NetworksGone || d.Full {
-		signal(a.prunes)
+		tick.Wake(a.prunes)
 	}
 	return nil
-}
-
-// signal wakes the receiver of c. If nobody receives at the moment, the next receive returns at
-// once.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // assign passes a task to its worker and starts one if there is none. Attachments have no

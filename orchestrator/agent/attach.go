@@ -61,7 +61,7 @@ func (a *attachCalls) begin() (done func()) {
 		a.mu.Lock()
 		a.count--
 		a.mu.Unlock()
-		signal(a.due)
+		tick.Wake(a.due)
 	})
 }
 

@@ -121,7 +121,7 @@ func recordsNoVolumes(err error) bool {
 
 // reportNow sends a report for a user who waits.
 func (a *Agent) reportNow(ctx context.Context, timeout time.Duration) (protocol.VolumeReply, error) {
-	defer signal(a.inventory.due) // the reporter retries, and does what the reply asks for
+	defer tick.Wake(a.inventory.due) // the reporter retries, and does what the reply asks for
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	addr := a.managers.current()

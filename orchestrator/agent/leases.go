@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/fence"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -59,7 +60,7 @@ func (ls *leases) load() error {
 	saved, err := ls.guard.Leases()
 	for _, l := range saved {
 		ls.byTask[l.Task] = &lease{Lease: l}
-		signal(ls.wake)
+		tick.Wake(ls.wake)
 	}
 	return err
 }
@@ -76,7 +77,7 @@ func (ls *leases) request(task, container string, mayRun bool) {
 	}
 	if l.Container != container { // a task that has not started may get another container
 		l.Container, l.enforced = container, false
-		signal(ls.wake)
+		tick.Wake(ls.wake)
 	}
 	if mayRun && l.Stop == 0 {
 		l.extend(ls.guard.Now())
@@ -106,7 +107,7 @@ func (ls *leases) release(task string) (lapsed bool) {
 		return false
 	}
 	ls.guard.Kill(l.Container)
-	signal(ls.wake)
+	tick.Wake(ls.wake)
 	return l.lapsed(ls.guard.Now())
 }
 

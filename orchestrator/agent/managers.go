@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // managerPool holds the known managers and the one that the node has a session with.
@@ -119,7 +121,7 @@ func (a *Agent) AwaitLoss(ctx context.Context) { a.managers.awaitSession(ctx, fa
 // manager, which takes seconds to time out if that machine is down.
 func (a *Agent) AddManager(p swarm.Peer) {
 	if a.managers.add(p) {
-		signal(a.restart)
+		tick.Wake(a.restart)
 	}
 }
 

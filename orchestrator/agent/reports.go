@@ -46,7 +46,7 @@ func (r *reports) put(u protocol.StatusUpdate) {
 	r.notify()
 }
 
-func (r *reports) notify() { signal(r.wake) }
+func (r *reports) notify() { tick.Wake(r.wake) }
 
 // drop removes the status of a task that is no longer assigned.
 func (r *reports) drop(taskID string) {

@@ -91,7 +91,7 @@ func withoutData(secrets []swarm.Secret) []swarm.Secret {
 }
 
 // save schedules a write of the assignments.
-func (a *Agent) save() { signal(a.saves) }
+func (a *Agent) save() { tick.Wake(a.saves) }
 
 func (a *Agent) runSaver(ctx context.Context) error {
 	if a.cfg.StateDir == "" {

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -155,7 +156,7 @@ func (a *Agent) session(ctx context.Context, addr string, factor time.Duration) 
 			}
 			if !received.Swap(true) {
 				a.managers.setConnected(addr)
-				signal(a.attaching.due)
+				tick.Wake(a.attaching.due)
 				a.log.Info("session established", "manager", addr)
 			}
 		})

@@ -6,6 +6,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/volumes/mark"
 )
@@ -28,7 +29,7 @@ func (w *worker) admit(ctx context.Context, starting bool) error {
 	err := w.agent.cfg.Volumes.Admit(ctx, w.assignment().Volumes, starting)
 	if errdefs.IsUnavailable(err) && w.status.Err != err.Error() {
 		w.publish(func(s *swarm.TaskStatus) { s.Err = err.Error() })
-		signal(w.agent.inventory.due) // the engine has no event for a disk that is gone
+		tick.Wake(w.agent.inventory.due) // the engine has no event for a disk that is gone
 	}
 	if err == nil && starting {
 		w.markVolumes(ctx)
@@ -42,7 +43,7 @@ func (w *worker) markVolumes(ctx context.Context) {
 	for _, v := range w.assignment().Volumes {
 		if v.Writes && v.Mark == "" && w.agent.cfg.Volumes != nil {
 			marks[v.Name] = w.agent.cfg.Volumes.Mark(ctx, v.Name)
-			signal(w.agent.inventory.due)
+			tick.Wake(w.agent.inventory.due)
 		}
 	}
 	if len(marks) > 0 {

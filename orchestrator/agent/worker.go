@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label/redact"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -74,7 +75,7 @@ func (w *worker) assign(task protocol.Assignment) {
 	}
 	w.task, w.gone = task, false
 	w.mu.Unlock()
-	signal(w.assigned)
+	tick.Wake(w.assigned)
 	w.notify()
 }
 
@@ -96,7 +97,7 @@ func (w *worker) release() {
 	w.notify()
 }
 
-func (w *worker) notify() { signal(w.wake) }
+func (w *worker) notify() { tick.Wake(w.wake) }
 
 func (w *worker) target() target {
 	w.mu.Lock()
@@ -248,7 +249,7 @@ func (w *worker) publish(change func(*swarm.TaskStatus)) {
 	})
 	w.agent.statusChanged(w.update(), w.target().Gone)
 	if tasklife.Rank(w.status.State) >= tasklife.Rank(swarm.TaskStateComplete) && len(w.assignment().Local) > 0 {
-		signal(w.agent.prunes) // managers do not report unused node-local networks
+		tick.Wake(w.agent.prunes) // managers do not report unused node-local networks
 	}
 }
 

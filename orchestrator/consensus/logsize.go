@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // Raft limits its log by the number of entries. Some entries, such as those of configs, may have
@@ -29,10 +31,7 @@ func (d *disk) countBytes(logs []*raft.Log) {
 	}
 	if d.bytesSinceSnapshot >= d.snapshotBytes {
 		d.bytesSinceSnapshot = 0
-		select {
-		case d.snapshotNeeded <- struct{}{}:
-		default: // already requested
-		}
+		tick.Wake(d.snapshotNeeded)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/dispatcher/changelog"
 	"github.com/meshd/meshd/orchestrator/dispatcher/render"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -96,10 +97,10 @@ func newSession(node string, openedAt uint64, cancel context.CancelCauseFunc) *s
 
 // wakeUpLocked wakes the session for a change. The caller holds s.mu.
 func (s *session) wakeUpLocked(u urgency) {
-	signal(s.wake)
+	tick.Wake(s.wake)
 	if u > s.pending.urgency {
 		s.pending.urgency = u
-		signal(s.hurry)
+		tick.Wake(s.hurry)
 	}
 }
 
@@ -107,13 +108,6 @@ func (s *session) urgency() urgency {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pending.urgency
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // markAll records that a commit may have changed every task of the node.

@@ -1,6 +1,10 @@
 package dispatcher
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/meshd/meshd/meshd/base/tick"
+)
 
 // taskWaiters are requests that wait for changes of a task.
 type taskWaiters struct {
@@ -31,7 +35,7 @@ func (w *taskWaiters) wake(changed func(task string) bool) {
 	defer w.mu.Unlock()
 	for c, task := range w.waiting {
 		if changed(task) {
-			signal(c)
+			tick.Wake(c)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -112,10 +113,7 @@ func (t *term) decide(v *store.View, task *store.Task) protocol.LeaseAnswer {
 		return protocol.LeaseAnswer{Reason: reason}
 	}
 	if _, known := t.leases[replica]; !known {
-		select {
-		case t.added <- struct{}{}:
-		default:
-		}
+		tick.Wake(t.added)
 	}
 	t.leases[replica] = lease{task.ID, time.Now()}
 	task.Fenced, task.Lease = true, replica

@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -156,8 +157,5 @@ func (m *Monitor) recordKnownHeartbeat(node string) {
 }
 
 func (m *Monitor) wakeHeartbeats() {
-	select {
-	case m.heartbeatWake <- struct{}{}:
-	default:
-	}
+	tick.Wake(m.heartbeatWake)
 }

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/time/rate"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // Gossip is this node's part of the cluster's failure detection.
@@ -86,7 +88,7 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 		return nil
 	}
 	g.keys = slices.Clone(keys)
-	signal(g.wake)
+	tick.Wake(g.wake)
 	return nil
 }
 
@@ -99,8 +101,8 @@ func (g *Gossip) SetSeeds(members []Member) {
 	}
 	g.members = slices.Clone(members)
 	g.gate.list(members)
-	signal(g.wake)
-	signal(g.joinNow)
+	tick.Wake(g.wake)
+	tick.Wake(g.joinNow)
 }
 
 // Down returns the members that cannot serve right now.
@@ -184,7 +186,7 @@ func (g *Gossip) publish(down, doubted, left map[string]bool) bool {
 		}
 	}
 	g.down, g.doubted = down, doubted
-	signal(g.changes)
+	tick.Wake(g.changes)
 	return true
 }
 
@@ -195,12 +197,4 @@ func (g *Gossip) logEvent(level slog.Level, event, id string) {
 		level = slog.LevelDebug
 	}
 	g.log.Log(context.Background(), level, event, "node", id)
-}
-
-// signal wakes the receiver of c, now or when it next receives.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -278,6 +278,6 @@ func (g *Gossip) start(s *view, keys [][]byte) *roster {
 	if s.ring = ring; g.leaving.Load() {
 		port.refuseStreams()
 	}
-	signal(g.joinNow)
+	tick.Wake(g.joinNow)
 	return list
 }

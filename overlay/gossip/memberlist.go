@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 func (g *Gossip) config(ring *memberlist.Keyring) *memberlist.Config {
@@ -51,15 +53,15 @@ func (b eventDelegate) NotifyJoin(n *memberlist.Node) {
 
 func (b eventDelegate) NotifyUpdate(n *memberlist.Node) {
 	b.roster.put(*n)
-	signal(b.c)
-	signal(b.updates)
+	tick.Wake(b.c)
+	tick.Wake(b.updates)
 }
 
 func (b eventDelegate) NotifyLeave(n *memberlist.Node) {
 	b.gate.left(n.Name)
 	b.roster.remove(n.Name)
-	signal(b.c)
-	signal(b.updates)
+	tick.Wake(b.c)
+	tick.Wake(b.updates)
 }
 
 // delegate publishes this node's metadata, and receives reports of nodes that missed a probe.
@@ -151,7 +153,7 @@ func (g *Gossip) create(ring *memberlist.Keyring) (*roster, *transport, error) {
 		return nil, nil, fmt.Errorf("listen on port %s: %w", strconv.Itoa(int(g.cfg.Addr.Port())), err)
 	}
 	c := g.config(ring)
-	t.onUpdatesSent = func() { signal(g.updates) }
+	t.onUpdatesSent = func() { tick.Wake(g.updates) }
 	c.Transport = t
 	list := &roster{live: map[string]*memberlist.Node{}}
 	c.Events = eventDelegate{g.wake, g.updates, g.gate, list}

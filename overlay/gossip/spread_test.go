@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -19,7 +20,7 @@ func TestUpdatesDoNotWaitForTicks(t *testing.T) {
 	n := c.nodes[0]
 	n.leaving.Store(true)
 	_ = n.memberlist().UpdateNode(time.Millisecond) // times out, unless spread has sent the update by then
-	signal(n.updates)
+	tick.Wake(n.updates)
 	eventually.Within(10*time.Second).NoError(c.t, "others have heard the news", func() error {
 		for _, other := range c.nodes[1:] {
 			if !announcing(other.memberlist(), leavingMeta)[n.cfg.NodeID] {

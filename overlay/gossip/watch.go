@@ -114,7 +114,7 @@ func (g *Gossip) addUnanswered(id string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.unanswered[id] = true
-	signal(g.wake)
+	tick.Wake(g.wake)
 }
 
 func (g *Gossip) takeUnanswered() map[string]bool {

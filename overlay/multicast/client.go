@@ -39,10 +39,7 @@ func NewClient(runDir string, log *slog.Logger) *Client {
 }
 
 func (c *Client) noteEnd() {
-	select {
-	case c.ended <- struct{}{}:
-	default:
-	}
+	tick.Wake(c.ended)
 }
 
 // Set implements overlay.Relay.

@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -108,10 +109,7 @@ func (w Waiter) follow(ctx context.Context, watches []*watch) {
 				s.err = w.report(ctx, s, s.text)
 			}
 		}
-		select {
-		case <-limited.Done():
-		case <-time.After(pause):
-		}
+		tick.Sleep(limited, pause)
 	}
 }
 

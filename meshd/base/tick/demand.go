@@ -13,10 +13,7 @@ func NewDemand() Demand { return make(Demand, 1) }
 
 // Start tells Run that there is work. It does not block.
 func (d Demand) Start() {
-	select {
-	case d <- struct{}{}:
-	default:
-	}
+	Wake(d)
 }
 
 // Run calls f at each multiple of interval, from a call of Start until f reports that no work is left. It returns when ctx ends.

@@ -1,6 +1,6 @@
 // Package tick aligns the daemon's periodic work to reduce wakeups. An idle node spends more CPU time on waking up than on the work
 // itself. All components therefore run at multiples of their interval, so that one wakeup serves them all.
-// The package also has the pauses between retries: Sleep and Backoff.
+// The package also has the pauses between retries: Sleep and Backoff. Wake tells a waiting loop that there is work.
 //
 // This package is internal to meshd. Other modules should not import it.
 package tick
@@ -25,4 +25,12 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 	}
 	return ctx.Err() == nil
+}
+
+// Wake wakes the receiver of c, now or when it next receives. It does not block. Give c a buffer of one, so that calls are merged but not lost.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/conntrack"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/floating"
 	"github.com/meshd/meshd/overlay/nft"
 )
@@ -162,7 +163,7 @@ func (d *drainer) round(ctx context.Context, now drain, at Place) (pause time.Du
 	err := d.stay(ctx, now.To, at.Holder, stay)
 	d.transfers.Go(func() {
 		ended.Wait()
-		signal(now.offered)
+		tick.Wake(now.offered)
 	})
 	lost := time.Since(d.heard) > leaseTime || d.refusals >= deadAfter || now.aborted
 	switch {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/nft"
 )
 
@@ -138,7 +139,7 @@ func (c *Carrier) Release(a netip.Addr, to string) {
 			m.endDrain()
 		} else if d.Released.IsZero() {
 			d.To, d.Released = to, time.Now()
-			signal(d.wake)
+			tick.Wake(d.wake)
 		}
 	})
 }
@@ -153,7 +154,7 @@ func (m *move) draining() bool { return m.Drain != nil && !m.Drain.Released.IsZe
 
 func (m *move) endDrain() {
 	if m.Drain != nil {
-		signal(m.Drain.wake)
+		tick.Wake(m.Drain.wake)
 		m.Drain = nil
 	}
 }
@@ -175,14 +176,7 @@ func (c *Carrier) change(a netip.Addr, do func(*move)) {
 		c.moves[a] = &move{}
 	}
 	do(c.moves[a])
-	signal(c.wake)
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	tick.Wake(c.wake)
 }
 
 // Run carries out the moves until ctx ends. Their rules stay for the next daemon.

@@ -24,7 +24,7 @@ func (c *Carrier) Abort(a netip.Addr) {
 	c.look(a, func(m *move) {
 		if m.draining() {
 			m.Drain.aborted = true
-			signal(m.Drain.wake)
+			tick.Wake(m.Drain.wake)
 		}
 	})
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/ports"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
@@ -146,10 +147,7 @@ func (f *Firewall) Allow(addrs []netip.Addr) error {
 }
 
 func (f *Firewall) updateSoon() {
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(f.wake)
 }
 
 // Run applies changes until ctx ends.

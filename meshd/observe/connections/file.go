@@ -54,10 +54,7 @@ func (r *Recorder) restore(s saved) {
 func (r *Recorder) touch(urgent bool) {
 	r.changed = true
 	if urgent {
-		select {
-		case r.wake <- struct{}{}:
-		default:
-		}
+		tick.Wake(r.wake)
 	}
 }
 

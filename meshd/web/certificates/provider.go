@@ -28,6 +28,7 @@ import (
 	"github.com/mholt/acmez/v3"
 	"go.uber.org/zap"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -137,7 +138,7 @@ func (p *Provider) Set(w Want) {
 			orders = append(orders, func() { p.maintain(ctx, n) })
 		} else if before.names[covering(text)] != nil {
 			if _, still := next.Order[covering(text)]; !still {
-				orders = append(orders, func() { signal(n.changed) })
+				orders = append(orders, func() { tick.Wake(n.changed) })
 			}
 		}
 		next.names[text] = n

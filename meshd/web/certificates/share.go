@@ -81,7 +81,7 @@ func (p *Provider) compete(ctx context.Context, lock string, t *turn) {
 // place orders whose challenges arrive there.
 func (p *Provider) SetPortHolder(holder string) {
 	if before := p.portHolder.Swap(&holder); before == nil || (*before == "") != (holder == "") {
-		signal(p.portsChanged)
+		tick.Wake(p.portsChanged)
 	}
 }
 
@@ -147,21 +147,14 @@ func (p *Provider) stored(keys []string) {
 	}
 	for text, n := range p.state.Load().names {
 		if changed[text] || changed[covering(text)] || changed[rootFile] || changed[freedFile] && n.failure.Load() != nil {
-			signal(n.changed)
+			tick.Wake(n.changed)
 		}
 	}
 }
 
 func (p *Provider) wakeAll() {
 	for _, n := range p.state.Load().names {
-		signal(n.changed)
-	}
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		tick.Wake(n.changed)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 )
 
@@ -41,10 +42,7 @@ type claim struct {
 func newLocks() *locks { return &locks{changed: make(chan struct{}, 1)} }
 
 func (l *locks) signal() {
-	select {
-	case l.changed <- struct{}{}:
-	default:
-	}
+	tick.Wake(l.changed)
 }
 
 func (l *locks) add(name string, once bool) *claim {

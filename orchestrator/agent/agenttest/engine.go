@@ -15,6 +15,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -92,14 +93,7 @@ func (e *Engine) Attach(attached ...protocol.Attached) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.attached = attached
-	signal(e.attachments)
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	tick.Wake(e.attachments)
 }
 
 // Attached implements agent.Engine.
@@ -173,7 +167,7 @@ func (e *Engine) Prepare(ctx context.Context, t agent.Task) (string, error) {
 	for _, name := range mounted {
 		if !e.volumes[name] {
 			e.volumes[name] = true
-			signal(e.newVolume)
+			tick.Wake(e.newVolume)
 		}
 	}
 	return c.ID, nil

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // Config holds the dependencies of a Node.
@@ -125,8 +127,5 @@ func (n *Node) release(j *job) {
 	defer n.mu.Unlock()
 	close(j.free)
 	j.interrupt, j.free, j.used = nil, nil, time.Now()
-	select {
-	case n.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(n.wake)
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/floating"
 )
 
@@ -81,10 +82,7 @@ func (e *Elector) Leave(ctx context.Context) {
 }
 
 func (e *Elector) signal() {
-	select {
-	case e.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(e.wake)
 }
 
 func (e *Elector) deliver(from string, message []byte) {

@@ -19,6 +19,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/policy"
 )
 
@@ -136,7 +137,7 @@ func (e *Enforcer) apply() error {
 		e.failure.Store(&err)
 	}
 	if e.Active() {
-		signal(e.started)
+		tick.Wake(e.started)
 	}
 	return err
 }
@@ -209,11 +210,4 @@ func wrap(action string, err error) error {
 		return fmt.Errorf("%s: %w", action, err)
 	}
 	return nil
-}
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

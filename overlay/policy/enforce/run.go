@@ -36,7 +36,7 @@ func (e *Enforcer) runWhileActive(ctx context.Context) {
 	defer cancel()
 	damaged := make(chan struct{}, 1)
 	if e.cfg.Watch != nil {
-		watcher.Go(func() { e.watch(ctx, func() { signal(damaged) }) })
+		watcher.Go(func() { e.watch(ctx, func() { tick.Wake(damaged) }) })
 	}
 	for period := 0; e.Active(); {
 		select {

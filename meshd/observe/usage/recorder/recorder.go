@@ -85,10 +85,7 @@ func (r *Recorder) Track(c tasklife.Container) {
 	if c.Started.Before(r.started) {
 		r.adopted[c.ServiceID] = true
 	}
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	tick.Wake(r.wake)
 }
 
 func (r *Recorder) cgroupOf(c tasklife.Container) (cgroup, error) {

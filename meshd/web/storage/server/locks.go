@@ -157,10 +157,7 @@ func (l *locks) grantLocked(name string) {
 	w := l.waiting[name][i]
 	l.holdLocked(name, w.node, w.token)
 	l.removeLocked(name, func(other *waiter) bool { return other == w })
-	select {
-	case w.granted <- struct{}{}:
-	default:
-	}
+	tick.Wake(w.granted)
 }
 
 func (l *locks) removeLocked(name string, drop func(*waiter) bool) {

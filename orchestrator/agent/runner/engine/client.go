@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // Timeout limits calls that are not canceled with their context, because nobody would
@@ -89,8 +91,5 @@ type Signal chan struct{}
 
 // Notify wakes the receiver. It does not block.
 func (s Signal) Notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	tick.Wake(s)
 }

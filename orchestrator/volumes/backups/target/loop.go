@@ -59,10 +59,7 @@ type upkeep struct {
 // Reset implements control.Loop.
 func (u *upkeep) Reset(*store.View) {
 	for _, wake := range u.wake {
-		select {
-		case wake <- struct{}{}:
-		default:
-		}
+		tick.Wake(wake)
 	}
 }
 
