@@ -84,13 +84,9 @@ func (r *Reconciler) applyLocked() error {
 	err := r.balancer.Set(r.ejector.apply(r.want))
 	if r.inSync = err == nil; !r.inSync {
 		r.failed = true
-		r.wakeRun()
+		tick.Wake(r.wake)
 	}
 	return err
-}
-
-func (r *Reconciler) wakeRun() {
-	tick.Wake(r.wake)
 }
 
 // Close closes the balancer.
@@ -278,7 +274,7 @@ func (r *Reconciler) eject(s Suspect) {
 	r.config.Logger.Warn("backend ejected", "service", out.Service, "of", s.Key.String(), "backend", backendText(s),
 		"reason", fmt.Sprintf("%s %d times in a row", s.Failure, s.Count), "for", time.Until(out.Until).Round(time.Second), "times", out.Times)
 	_ = r.applyLocked() // Run retries
-	r.wakeRun()
+	tick.Wake(r.wake)
 }
 
 func backendText(s Suspect) string {

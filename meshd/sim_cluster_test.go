@@ -84,7 +84,7 @@ func newSimulation(t testing.TB, seed uint64, managers, workers int) *simulation
 		log: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: level})),
 	}
 	first := s.node(0, seed)
-	found, err := admission.NewCluster(admission.InitConfig{
+	found, err := admission.InitCluster(context.Background(), admission.InitConfig{
 		Request: swarm.InitRequest{DefaultAddrPool: []netip.Prefix{netip.MustParsePrefix("10.32.0.0/16")}, SubnetSize: 26},
 		Addr:    first.addr.String(), DataAddr: first.addr.Addr(),
 	})

@@ -167,9 +167,7 @@ func (o *Overlay) reconcile(reread bool) error {
 	return err
 }
 
-func (o *Overlay) requestReconcile() {
-	tick.Wake(o.wake)
-}
+func (o *Overlay) requestReconcile() { tick.Wake(o.wake) }
 
 func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	s := o.desired()

@@ -54,7 +54,6 @@ type Balancer struct {
 
 	mu    sync.Mutex // guards all below; held while a namespace is changed
 	state ipvs.State
-	isSet bool
 	// synced records what the namespaces of containers hold, by the container's first address. Containers without an entry have no namespace
 	// yet, or setting them up failed.
 	synced map[ipvs.ClientAddr]syncState
@@ -98,7 +97,7 @@ func (b *Balancer) Set(s ipvs.State) error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.state, b.isSet = s, true
+	b.state = s
 	var errs []error
 	present := map[ipvs.ClientAddr]bool{}
 	for _, c := range s.Clients {

@@ -165,7 +165,7 @@ func (f *feed) replace(all map[string]json.RawMessage) {
 	f.objects = all
 	for s := range f.streams {
 		s.all = true
-		s.notify()
+		tick.Wake(s.wake)
 	}
 }
 
@@ -189,12 +189,8 @@ func (f *feed) update(some map[string]json.RawMessage) {
 		for k := range some {
 			s.changed.add(k)
 		}
-		s.notify()
+		tick.Wake(s.wake)
 	}
-}
-
-func (s *Stream) notify() {
-	tick.Wake(s.wake)
 }
 
 func (f *feed) join(s *Stream) {

@@ -153,9 +153,7 @@ func (d *Dataplane) Refresh() {
 	d.applySoon()
 }
 
-func (d *Dataplane) applySoon() {
-	tick.Wake(d.wake)
-}
+func (d *Dataplane) applySoon() { tick.Wake(d.wake) }
 
 // Mask removes unreachable nodes from names and load balancers, and restores the others. The caller must not modify the maps afterwards.
 func (d *Dataplane) Mask(dead, doubted map[string]bool) {

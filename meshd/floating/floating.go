@@ -136,9 +136,7 @@ func (k *Keeper) Learn(v agent.View) {
 }
 
 // Wake has Run look at everything again, for example because the Carrier has finished draining.
-func (k *Keeper) Wake() {
-	tick.Wake(k.wake)
-}
+func (k *Keeper) Wake() { tick.Wake(k.wake) }
 
 // elected passes new holders on at once, since Run may be waiting for the kernel.
 func (k *Keeper) elected(states []elect.State) {

@@ -127,7 +127,7 @@ func Open(cfg Config) (*Manager, error) {
 		return nil, fmt.Errorf("open the raft log: %w", err)
 	}
 	mgr.Node = raft
-	mgr.admission = admission.New(admission.Config{Store: mgr.store, Raft: raft, Client: cfg.Client, Keeper: cfg.Keeper, Logger: cfg.Logger})
+	mgr.admission = admission.New(admission.Config{Store: mgr.store, Raft: raft, Keeper: cfg.Keeper, Logger: cfg.Logger})
 	mgr.admission.Register(mgr.server)
 	mgr.authorizer = admission.NewAuthorizer(admission.AuthorizerConfig{Store: mgr.store, Raft: raft, Self: cfg.NodeID, Managers: cfg.Managers})
 	mgr.server.Authorize(mgr.authorizer)

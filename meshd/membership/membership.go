@@ -154,9 +154,7 @@ func (m *Membership) state() (*node.Node, error) {
 }
 
 // AddressesChanged makes the node check whether its address has changed.
-func (m *Membership) AddressesChanged() {
-	tick.Wake(m.addrs)
-}
+func (m *Membership) AddressesChanged() { tick.Wake(m.addrs) }
 
 // ErrNotInSwarm is returned for requests that need a swarm. Its text is Docker's.
 var ErrNotInSwarm = rpc.Errorf(errdefs.ErrUnavailable, "This node is not part of a swarm")

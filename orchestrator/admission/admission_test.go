@@ -65,7 +65,7 @@ func start(t *testing.T, k *certs.Keeper, dir, addr string) *host {
 		Store: h.store, Server: srv, Client: h.client, Fatal: func(err error) { t.Error(err) }, Logger: log,
 	})
 	noError(t, err)
-	h.server = New(Config{Store: h.store, Raft: h.raft, Client: h.client, Keeper: k, Logger: log})
+	h.server = New(Config{Store: h.store, Raft: h.raft, Keeper: k, Logger: log})
 	h.server.Register(srv)
 	srv.Authorize(NewAuthorizer(AuthorizerConfig{Store: h.store, Raft: h.raft, Self: h.id}))
 	noError(t, srv.Listen(addr))
@@ -88,7 +88,7 @@ func start(t *testing.T, k *certs.Keeper, dir, addr string) *host {
 func newCluster(t *testing.T) *host {
 	t.Helper()
 	addr, dir := rpctest.FreeAddr(t), t.TempDir()
-	f, err := NewCluster(InitConfig{
+	f, err := InitCluster(t.Context(), InitConfig{
 		Description: swarm.NodeDescription{Hostname: "first"}, Addr: addr, DataAddr: netip.MustParseAddrPort(addr).Addr(),
 	})
 	noError(t, err)
@@ -194,14 +194,14 @@ func TestNewCluster(t *testing.T) {
 	if in == nil || in.Spec.IPv6Enabled || len(in.IPAMOptions.Configs) != 1 {
 		t.Errorf("ingress %+v on a machine without IPv6", in)
 	}
-	six, err := NewCluster(InitConfig{IPv6: true})
+	six, err := InitCluster(t.Context(), InitConfig{IPv6: true})
 	noError(t, err)
 	mesh := six.Batch.Changes[2].Object.(*store.Network)
 	if c := mesh.IPAMOptions.Configs; !mesh.Spec.IPv6Enabled || len(c) != 2 || c[1].Subnet != ipam.UniqueLocalMesh(six.ClusterID) ||
 		c[1].Gateway != c[1].Subnet.Addr().Next() || c[0].Subnet.String() != "10.255.0.0/16" {
 		t.Errorf("ingress %+v on a machine with IPv6", mesh.IPAMOptions)
 	}
-	locked, err := NewCluster(InitConfig{Request: swarm.InitRequest{AutoLockManagers: true}})
+	locked, err := InitCluster(t.Context(), InitConfig{Request: swarm.InitRequest{AutoLockManagers: true}})
 	noError(t, err)
 	if c := locked.Batch.Changes[0].Object.(*store.Cluster); c.UnlockKey == "" || !c.Spec.EncryptionConfig.AutoLockManagers {
 		t.Error("a cluster with autolock has no unlock key")
@@ -209,7 +209,7 @@ func TestNewCluster(t *testing.T) {
 	for _, f := range []InitConfig{
 		{Request: swarm.InitRequest{Spec: swarm.Spec{CAConfig: swarm.CAConfig{NodeCertExpiry: time.Minute}}}},
 	} {
-		if _, err := NewCluster(f); err == nil {
+		if _, err := InitCluster(t.Context(), f); err == nil {
 			t.Errorf("changed request: %+v", f.Request)
 		}
 	}

@@ -68,7 +68,7 @@ func TestEncryptedIngress(t *testing.T) {
 	for value, want := range map[string]bool{"": false, store.EncryptOptIn: false, store.EncryptAll: true} {
 		f := InitConfig{}
 		f.Request.Spec.Labels = map[string]string{label.Encrypt: value}
-		found, err := NewCluster(f)
+		found, err := InitCluster(t.Context(), f)
 		noError(t, err)
 		for _, c := range found.Batch.Changes {
 			if n, ok := c.Object.(*store.Network); ok && n.Encrypted() != want {

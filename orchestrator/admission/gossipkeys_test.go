@@ -128,7 +128,7 @@ func TestRemovingNodeRotatesKey(t *testing.T) {
 }
 
 func TestNewClusterHasGossipKey(t *testing.T) {
-	f, err := NewCluster(InitConfig{})
+	f, err := InitCluster(t.Context(), InitConfig{})
 	noError(t, err)
 	for _, c := range f.Batch.Changes {
 		if c, ok := c.Object.(*store.Cluster); ok && len(used(t, c.GossipKeys)) != gossipKeySize {

@@ -73,9 +73,6 @@ type InitResult struct {
 	Batch     store.Batch
 }
 
-// NewCluster is InitCluster without a context.
-func NewCluster(f InitConfig) (InitResult, error) { return InitCluster(context.Background(), f) }
-
 // InitCluster creates the CA, the certificate of the first node and the first objects. It stores
 // nothing, but may send requests to external CAs.
 func InitCluster(ctx context.Context, f InitConfig) (InitResult, error) {

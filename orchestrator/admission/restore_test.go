@@ -15,7 +15,7 @@ import (
 // backedUp returns the state of a new swarm of the managers old1 and old2 and the worker old3, and the first one's key.
 func backedUp(t *testing.T) (*store.Store, InitResult) {
 	t.Helper()
-	found, err := NewCluster(InitConfig{
+	found, err := InitCluster(t.Context(), InitConfig{
 		Request:     swarm.InitRequest{AutoLockManagers: true},
 		Description: swarm.NodeDescription{Hostname: "old1"}, Addr: "192.0.2.1:2377", DataAddr: netip.MustParseAddr("192.0.2.1"),
 	})

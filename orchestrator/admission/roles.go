@@ -28,9 +28,6 @@ func NewRoles(s *store.Store, r Raft, log *slog.Logger) *Roles {
 	return &Roles{store: s, raft: r, log: log}
 }
 
-// Name returns the name of the loop.
-func (r *Roles) Name() string { return "roles" }
-
 // Run runs the loop until ctx ends.
 func (r *Roles) Run(ctx context.Context) error { return control.Run(ctx, r.store, r.log, r) }
 

@@ -30,9 +30,8 @@ type Raft interface {
 
 // Config configures a Server.
 type Config struct {
-	Store  *store.Store
-	Raft   Raft
-	Client *rpc.Client // not used yet
+	Store *store.Store
+	Raft  Raft
 	// Keeper holds the client certificate for external CAs. If it is nil, none is sent.
 	Keeper *certs.Keeper
 	Logger *slog.Logger

@@ -73,6 +73,9 @@ func run(ctx context.Context, c Component) (err error) {
 	return c.Run(ctx)
 }
 
+// restartPause is the time between a failed term and the next attempt.
+const restartPause = time.Second
+
 // Config configures Run.
 type Config struct {
 	// Changes receives whether this node is the leader, after each change. Only the last
@@ -83,17 +86,11 @@ type Config struct {
 	Ready func(ctx context.Context) error
 	// Components returns the components of a new term.
 	Components func() []Component
-	// Pause is the time between a failed term and the next attempt. The default is one
-	// second.
-	Pause time.Duration
-	Log   *slog.Logger
+	Log        *slog.Logger
 }
 
 // Run runs terms while this node leads, until ctx is done or Changes is closed.
 func Run(ctx context.Context, cfg Config) error {
-	if cfg.Pause == 0 {
-		cfg.Pause = time.Second
-	}
 	stop := func() {}
 	defer func() { stop() }()
 	leading := false
@@ -129,8 +126,8 @@ func startTerms(ctx context.Context, cfg Config) (stop func()) {
 			if ctx.Err() != nil {
 				return
 			}
-			cfg.Log.Error("leader components failed, will restart", "error", err, "in", cfg.Pause)
-			tick.Sleep(ctx, cfg.Pause)
+			cfg.Log.Error("leader components failed, will restart", "error", err, "in", restartPause)
+			tick.Sleep(ctx, restartPause)
 		}
 	}()
 	return func() {

@@ -130,7 +130,7 @@ func (m *Monitor) Ack(node string, a protocol.Ack) {
 	m.recordKnownHeartbeat(node)
 	if m.ledger.recordAck(node, a, m.cfg.Clock()) {
 		if _, _, me := m.cfg.Leader(); !me {
-			m.wakeHeartbeats() // a drain on the leader may wait for it
+			tick.Wake(m.heartbeatWake) // a drain on the leader may wait for it
 		}
 	}
 }
@@ -152,10 +152,6 @@ func (m *Monitor) Heartbeat(node string) {
 // recordKnownHeartbeat records a heartbeat, and updates the node's state at once if it was down.
 func (m *Monitor) recordKnownHeartbeat(node string) {
 	if m.ledger.recordHeartbeat(node, m.cfg.Clock(), m.lease()) {
-		m.wakeHeartbeats()
+		tick.Wake(m.heartbeatWake)
 	}
-}
-
-func (m *Monitor) wakeHeartbeats() {
-	tick.Wake(m.heartbeatWake)
 }

@@ -38,9 +38,7 @@ func NewClient(runDir string, log *slog.Logger) *Client {
 	return c
 }
 
-func (c *Client) noteEnd() {
-	tick.Wake(c.ended)
-}
+func (c *Client) noteEnd() { tick.Wake(c.ended) }
 
 // Set implements overlay.Relay.
 func (c *Client) Set(interfaces []overlay.RelayInterface, cluster *overlay.RelayCluster) error {

@@ -132,7 +132,7 @@ func identity(ctx context.Context, dir string, addr netip.AddrPort, join, token 
 		return k, nil, nil
 	}
 	if join == "" {
-		found, err := admission.NewCluster(admission.InitConfig{
+		found, err := admission.InitCluster(context.Background(), admission.InitConfig{
 			Request:     swarm.InitRequest{Availability: swarm.NodeAvailabilityDrain},
 			Description: describe(addr.String(), 0), Addr: addr.String(), DataAddr: addr.Addr(), MeshSubnet: netip.MustParsePrefix(meshSubnet),
 		})

@@ -12,9 +12,7 @@ type Demand chan struct{}
 func NewDemand() Demand { return make(Demand, 1) }
 
 // Start tells Run that there is work. It does not block.
-func (d Demand) Start() {
-	Wake(d)
-}
+func (d Demand) Start() { Wake(d) }
 
 // Run calls f at each multiple of interval, from a call of Start until f reports that no work is left. It returns when ctx ends.
 func (d Demand) Run(ctx context.Context, interval time.Duration, f func() (left bool)) {

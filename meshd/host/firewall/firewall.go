@@ -146,9 +146,7 @@ func (f *Firewall) Allow(addrs []netip.Addr) error {
 	return f.apply()
 }
 
-func (f *Firewall) updateSoon() {
-	tick.Wake(f.wake)
-}
+func (f *Firewall) updateSoon() { tick.Wake(f.wake) }
 
 // Run applies changes until ctx ends.
 func (f *Firewall) Run(ctx context.Context) error {

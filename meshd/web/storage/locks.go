@@ -41,10 +41,6 @@ type claim struct {
 
 func newLocks() *locks { return &locks{changed: make(chan struct{}, 1)} }
 
-func (l *locks) signal() {
-	tick.Wake(l.changed)
-}
-
 func (l *locks) add(name string, once bool) *claim {
 	c := &claim{
 		name: name, token: rand.Text(), once: once,
@@ -53,7 +49,7 @@ func (l *locks) add(name string, once bool) *claim {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.claims = append(l.claims, c)
-	l.signal()
+	tick.Wake(l.changed)
 	return c
 }
 
@@ -72,7 +68,7 @@ func (l *locks) releaseLocked(c *claim) {
 	l.claims = slices.Delete(l.claims, i, i+1)
 	l.released = append(l.released, c)
 	close(c.ended)
-	l.signal()
+	tick.Wake(l.changed)
 }
 
 // holder returns the claim that holds the named lock, or nil.

@@ -67,22 +67,18 @@ func New(cfg Config) *Elector {
 // Set replaces the addresses. Those that are missing are released. The caller must not modify them afterwards.
 func (e *Elector) Set(addresses []floating.Address) {
 	e.want.Store(&addresses)
-	e.signal()
+	tick.Wake(e.wake)
 }
 
 // Leave hands all addresses over, and takes none from then on. It returns when only those are left that no other node can take, or when
 // ctx ends.
 func (e *Elector) Leave(ctx context.Context) {
 	e.leaving.Store(true)
-	e.signal()
+	tick.Wake(e.wake)
 	select {
 	case <-e.left:
 	case <-ctx.Done():
 	}
-}
-
-func (e *Elector) signal() {
-	tick.Wake(e.wake)
 }
 
 func (e *Elector) deliver(from string, message []byte) {

@@ -90,6 +90,4 @@ func (e *Client) Version(ctx context.Context) (string, error) {
 type Signal chan struct{}
 
 // Notify wakes the receiver. It does not block.
-func (s Signal) Notify() {
-	tick.Wake(s)
-}
+func (s Signal) Notify() { tick.Wake(s) }
