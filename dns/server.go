@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -71,9 +72,7 @@ type Server struct {
 
 // New returns a server that does not listen until Set is called.
 func New(cfg Config) *Server {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Clock == nil {
 		cfg.Clock = time.Now
 	}
@@ -86,9 +85,7 @@ func New(cfg Config) *Server {
 	if cfg.Forwards <= 0 {
 		cfg.Forwards = 256
 	}
-	if cfg.CacheSize == 0 {
-		cfg.CacheSize = 4096
-	}
+	cfg.CacheSize = cmp.Or(cfg.CacheSize, 4096)
 	if cfg.Sockets <= 0 {
 		cfg.Sockets = min(runtime.GOMAXPROCS(0), 4)
 	}

@@ -1,6 +1,7 @@
 package ipvs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -55,18 +56,10 @@ type EjectionCount struct {
 
 // NewReconciler returns a Reconciler of b. Run must be called for it to retry, repair and eject.
 func NewReconciler(b Balancer, c ReconcilerConfig) *Reconciler {
-	if c.Retry == 0 {
-		c.Retry = 500 * time.Millisecond
-	}
-	if c.Look == 0 {
-		c.Look = 10 * time.Second
-	}
-	if c.Resync == 0 {
-		c.Resync = 30 * time.Second
-	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Retry = cmp.Or(c.Retry, 500*time.Millisecond)
+	c.Look = cmp.Or(c.Look, 10*time.Second)
+	c.Resync = cmp.Or(c.Resync, 30*time.Second)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return &Reconciler{balancer: b, config: c, wake: make(chan struct{}, 1)}
 }
 

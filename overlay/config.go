@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"cmp"
 	"log/slog"
 	"path/filepath"
 	"time"
@@ -55,35 +56,21 @@ const (
 )
 
 func (c Config) withDefaults() Config {
-	if c.VXLANPort == 0 {
-		c.VXLANPort = defaultVXLANPort
-	}
-	if c.Resync == 0 {
-		c.Resync = defaultResync
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.VXLANPort = cmp.Or(c.VXLANPort, defaultVXLANPort)
+	c.Resync = cmp.Or(c.Resync, defaultResync)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Driver == DriverBridge {
 		c.Direct, c.Admit = false, false
 	}
-	if c.WireGuardPort == 0 {
-		c.WireGuardPort = defaultWireGuardPort
-	}
-	if c.KeyOverlap == 0 {
-		c.KeyOverlap = defaultKeyOverlap
-	}
+	c.WireGuardPort = cmp.Or(c.WireGuardPort, defaultWireGuardPort)
+	c.KeyOverlap = cmp.Or(c.KeyOverlap, defaultKeyOverlap)
 	return c
 }
 
 // complete fills in what s leaves to the configuration.
 func (c Config) complete(s State) State {
-	if s.VXLANPort == 0 {
-		s.VXLANPort = c.VXLANPort
-	}
-	if s.WireGuardPort == 0 {
-		s.WireGuardPort = c.WireGuardPort
-	}
+	s.VXLANPort = cmp.Or(s.VXLANPort, c.VXLANPort)
+	s.WireGuardPort = cmp.Or(s.WireGuardPort, c.WireGuardPort)
 	return s.withSecondAddrs()
 }
 

@@ -1,6 +1,7 @@
 package ebpf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -41,12 +42,8 @@ var _ ipvs.Balancer = (*Balancer)(nil)
 // first Set. New must be called on a thread in the node's network namespace: processes in it reach
 // published ports on 127.0.0.1.
 func New(c Config) (*Balancer, error) {
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	if c.Connections == 0 {
-		c.Connections = defaultConnections
-	}
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	c.Connections = cmp.Or(c.Connections, defaultConnections)
 	c.HooksPath = filepath.Join(filepath.Dir(c.HooksPath), balanceMapMeshStages) // callers may still name the copy, see hooksCopy
 	switch c.Mode {
 	case "":

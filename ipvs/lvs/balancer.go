@@ -1,6 +1,7 @@
 package lvs
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,9 +76,7 @@ func New(c Config) (*Balancer, error) {
 	if err := Supported(); err != nil {
 		return nil, err
 	}
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 	return newBalancer(c), nil
 }
 

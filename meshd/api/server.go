@@ -128,9 +128,7 @@ type Server struct {
 
 // New returns a server. It does not listen or connect to anything yet.
 func New(c Config) *Server {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.HostRoutes == nil {
 		c.HostRoutes = func() ([]overlay.HostRoute, error) { return nil, nil }
 	}

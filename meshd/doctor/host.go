@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -33,9 +34,7 @@ const minFreeSpace = 1 << 30
 // disk reports whether there is space for the state of a manager.
 func disk(dir string) Finding {
 	const check = "disk"
-	if dir == "" {
-		dir = "/var/lib/meshd"
-	}
+	dir = cmp.Or(dir, "/var/lib/meshd")
 	var fs unix.Statfs_t
 	err := unix.Statfs(dir, &fs)
 	for errors.Is(err, os.ErrNotExist) && dir != "/" { // meshd makes it

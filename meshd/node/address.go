@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -29,9 +30,7 @@ func Addresses(control uint16, listen, advertise, data string) (Record, error) {
 	if err != nil {
 		return rec, err
 	}
-	if listen == "" {
-		listen = "0.0.0.0"
-	}
+	listen = cmp.Or(listen, "0.0.0.0")
 	resolve := func(given string, port uint16, rule string) (netip.AddrPort, error) {
 		a, err := machine.ResolveAddress(given, port, ifs)
 		if errors.Is(err, machine.ErrNoInterface) {

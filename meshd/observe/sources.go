@@ -1,6 +1,7 @@
 package observe
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -169,12 +170,7 @@ func (v View) node(id string) protocol.Node {
 }
 
 // nodeName returns a node's hostname, or its ID if it has none.
-func nodeName(n protocol.Node) string {
-	if n.Hostname != "" {
-		return n.Hostname
-	}
-	return n.ID
-}
+func nodeName(n protocol.Node) string { return cmp.Or(n.Hostname, n.ID) }
 
 // endpoint returns the endpoint with an address on a network.
 func (v View) endpoint(vni uint32, addr netip.Addr) (protocol.Endpoint, bool) {

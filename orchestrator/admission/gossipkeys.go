@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"log/slog"
@@ -67,12 +68,8 @@ type GossipKeys struct {
 
 // NewGossipKeys returns a GossipKeys. Zero fields of r mean the defaults.
 func NewGossipKeys(s *store.Store, p store.Proposer, r Rotation, log *slog.Logger) *GossipKeys {
-	if r.Life == 0 {
-		r.Life = 12 * time.Hour
-	}
-	if r.Overlap == 0 {
-		r.Overlap = 10 * time.Minute
-	}
+	r.Life = cmp.Or(r.Life, 12*time.Hour)
+	r.Overlap = cmp.Or(r.Overlap, 10*time.Minute)
 	return &GossipKeys{store: s, proposer: p, rotation: r, log: log}
 }
 

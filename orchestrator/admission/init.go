@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net"
@@ -168,9 +169,7 @@ func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, er
 	c.TLSInfo = tlsInfo(ca)
 	c.DefaultAddrPool, c.SubnetSize = addrPool(f.Request)
 	c.DataPathPort, c.GossipPort, c.WireGuardPort = uint32(f.DataPathPort), f.GossipPort, f.WireGuardPort
-	if c.DataPathPort == 0 {
-		c.DataPathPort = wellknown.VXLANPort
-	}
+	c.DataPathPort = cmp.Or(c.DataPathPort, wellknown.VXLANPort)
 	var err error
 	if c.JoinTokens.Worker, err = certs.NewToken(c.RootCert); err == nil {
 		c.JoinTokens.Manager, err = certs.NewToken(c.RootCert)
@@ -181,7 +180,7 @@ func newClusterObject(f InitConfig, ca *certs.CA, id string) (*store.Cluster, er
 // addrPool returns the requested address pools and subnet size, or nothing if the user did not
 // set them. Docker's client always sends its default size, so that alone does not count.
 func addrPool(r swarm.InitRequest) ([]netip.Prefix, uint32) {
-	pools, size := r.DefaultAddrPool, orDefault(r.SubnetSize, defaultSubnetSize)
+	pools, size := r.DefaultAddrPool, cmp.Or(r.SubnetSize, defaultSubnetSize)
 	if len(pools) > 0 {
 		return pools, size
 	}
@@ -207,21 +206,13 @@ func withDefaults(s swarm.Spec) swarm.Spec {
 	if s.Raft.KeepOldSnapshots == nil {
 		s.Raft.KeepOldSnapshots = new(uint64(defaultKeptSnapshots))
 	}
-	s.Raft.SnapshotInterval = orDefault(s.Raft.SnapshotInterval, defaultSnapshotEvery)
-	s.Raft.LogEntriesForSlowFollowers = orDefault(s.Raft.LogEntriesForSlowFollowers, defaultSlowFollowers)
-	s.Raft.ElectionTick = orDefault(s.Raft.ElectionTick, defaultElectionTick)
-	s.Raft.HeartbeatTick = orDefault(s.Raft.HeartbeatTick, defaultHeartbeatTick)
-	s.Dispatcher.HeartbeatPeriod = orDefault(s.Dispatcher.HeartbeatPeriod, store.DockerHeartbeat)
-	s.CAConfig.NodeCertExpiry = orDefault(s.CAConfig.NodeCertExpiry, certs.DefaultLife)
+	s.Raft.SnapshotInterval = cmp.Or(s.Raft.SnapshotInterval, defaultSnapshotEvery)
+	s.Raft.LogEntriesForSlowFollowers = cmp.Or(s.Raft.LogEntriesForSlowFollowers, defaultSlowFollowers)
+	s.Raft.ElectionTick = cmp.Or(s.Raft.ElectionTick, defaultElectionTick)
+	s.Raft.HeartbeatTick = cmp.Or(s.Raft.HeartbeatTick, defaultHeartbeatTick)
+	s.Dispatcher.HeartbeatPeriod = cmp.Or(s.Dispatcher.HeartbeatPeriod, store.DockerHeartbeat)
+	s.CAConfig.NodeCertExpiry = cmp.Or(s.CAConfig.NodeCertExpiry, certs.DefaultLife)
 	return s
-}
-
-func orDefault[T comparable](v, def T) T {
-	var zero T
-	if v == zero {
-		return def
-	}
-	return v
 }
 
 // newNode returns the object of a node that joins. The dispatcher updates its state.
@@ -231,9 +222,7 @@ func newNode(id string, role swarm.NodeRole, c Candidate, tls swarm.TLSInfo) *st
 	n.Spec.Role = role
 	n.Spec.Labels = map[string]string{}
 	n.Spec.Availability = c.Availability
-	if n.Spec.Availability == "" {
-		n.Spec.Availability = swarm.NodeAvailabilityActive
-	}
+	n.Spec.Availability = cmp.Or(n.Spec.Availability, swarm.NodeAvailabilityActive)
 	n.Description = protocol.PrintableDescription(c.Description)
 	n.Description.TLSInfo = tls
 	n.Status = swarm.NodeStatus{State: swarm.NodeStateUnknown, Addr: hostOf(c.Addr)}
@@ -250,7 +239,7 @@ func hostOf(addr string) string {
 
 // meshSubnets returns the subnets of the routing mesh.
 func meshSubnets(f InitConfig, clusterID string) []netip.Prefix {
-	out := []netip.Prefix{orDefault(f.MeshSubnet, netip.MustParsePrefix(defaultMeshSubnet))}
+	out := []netip.Prefix{cmp.Or(f.MeshSubnet, netip.MustParsePrefix(defaultMeshSubnet))}
 	if f.IPv6 {
 		out = append(out, ipam.UniqueLocalMesh(clusterID))
 	}

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -51,9 +52,7 @@ type Server struct {
 
 // New returns a Server.
 func New(cfg Config) *Server {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Server{
 		cfg: cfg, unknownLimit: newLookupLimit(), knownLimit: rpc.NewRateLimiter(callsPerSecond, callsBurst),
 		joinLimit: rate.NewLimiter(joinBytesPerSecond, joinBytesBurst), longLists: make(chan struct{}, maxLongLists),

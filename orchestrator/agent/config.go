@@ -89,26 +89,18 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Backoff = cmp.Or(c.Backoff, DefaultBackoff())
 	c.PullBackoff = cmp.Or(c.PullBackoff, tick.Backoff{Min: time.Second, Max: 16 * time.Second, Jitter: true})
-	setDefault(&c.PullTimeout, 15*time.Second)
-	setDefault(&c.DrainTimeout, 2500*time.Millisecond)
-	setDefault(&c.ReadyTimeout, 30*time.Second)
-	setDefault(&c.StaleTimeout, 30*time.Second)
-	setDefault(&c.ManagerTimeout, 5*time.Second)
-	setDefault(&c.MoveTimeout, 30*time.Second)
-	setDefault(&c.CallTimeout, 5*time.Second)
+	c.PullTimeout = cmp.Or(c.PullTimeout, 15*time.Second)
+	c.DrainTimeout = cmp.Or(c.DrainTimeout, 2500*time.Millisecond)
+	c.ReadyTimeout = cmp.Or(c.ReadyTimeout, 30*time.Second)
+	c.StaleTimeout = cmp.Or(c.StaleTimeout, 30*time.Second)
+	c.ManagerTimeout = cmp.Or(c.ManagerTimeout, 5*time.Second)
+	c.MoveTimeout = cmp.Or(c.MoveTimeout, 30*time.Second)
+	c.CallTimeout = cmp.Or(c.CallTimeout, 5*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
-}
-
-func setDefault(d *time.Duration, to time.Duration) {
-	if *d == 0 {
-		*d = to
-	}
 }
 
 // DefaultBackoff returns the default of Config.Backoff.

@@ -104,9 +104,7 @@ type Node struct {
 
 // Open starts raft from the data on disk and handles calls of other managers.
 func Open(cfg Config) (*Node, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	stop := make(chan struct{})
 	d, err := openDisk(cfg, newRaftLogger(cfg.Logger), stop)
 	if err != nil {
@@ -264,9 +262,7 @@ func (n *Node) Snapshot() error {
 // manager. Raft must not be running. Entries on disk that may not have been committed become
 // committed.
 func ForceNewCluster(cfg Config) error {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if _, err := os.Stat(filepath.Join(cfg.Dir, logFile)); err != nil {
 		return rpc.Errorf(errdefs.ErrFailedPrecondition, "no swarm state to recover in %s", cfg.Dir)
 	}

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,9 +22,7 @@ const seedTerm = 1
 // Seed stores the state of Config.Store as the first snapshot of a new cluster with this node as the only manager. Its log continues
 // after the store's index. Dir must not contain a log.
 func Seed(cfg Config) error {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if _, err := os.Stat(filepath.Join(cfg.Dir, logFile)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("consensus: %s already contains the state of a swarm", cfg.Dir)
 	}

@@ -1,6 +1,7 @@
 package attach
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -80,9 +81,7 @@ type Driver struct {
 // New opens the socket. It should be called early, since the engine waits 15 s per call for a missing driver.
 // The socket of an earlier process is replaced.
 func New(cfg Config) (*Driver, error) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s, err := openStore(cfg.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("network driver: %w", err)

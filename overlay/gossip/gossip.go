@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -61,9 +62,7 @@ func New(cfg Config) *Gossip {
 			return &reachProber{reach: func(ctx context.Context) bool { return cfg.Reach(ctx, addr) }}, nil
 		}
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Gossip{
 		cfg: cfg, log: cfg.Logger,
 		wake: make(chan struct{}, 1), joinNow: make(chan struct{}, 1), changes: make(chan struct{}, 1),

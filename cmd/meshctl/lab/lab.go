@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,12 +108,8 @@ func (l *Lab) AddMeshd(ctx context.Context) error {
 }
 
 func (o Options) withDefaults() (Options, error) {
-	if o.Name == "" {
-		o.Name = DefaultName
-	}
-	if o.Nodes == 0 {
-		o.Nodes = 3
-	}
+	o.Name = cmp.Or(o.Name, DefaultName)
+	o.Nodes = cmp.Or(o.Nodes, 3)
 	if o.Managers == 0 {
 		o.Managers = min(o.Nodes, 3)
 	}

@@ -198,18 +198,10 @@ func rotateToken(token string) string {
 // zero means "unchanged".
 func mergeSwarmSpec(old, spec swarm.Spec) swarm.Spec {
 	spec.Name = old.Name
-	if spec.Raft.ElectionTick == 0 {
-		spec.Raft.ElectionTick = old.Raft.ElectionTick
-	}
-	if spec.Raft.HeartbeatTick == 0 {
-		spec.Raft.HeartbeatTick = old.Raft.HeartbeatTick
-	}
-	if spec.CAConfig.NodeCertExpiry == 0 {
-		spec.CAConfig.NodeCertExpiry = old.CAConfig.NodeCertExpiry
-	}
-	if spec.Dispatcher.HeartbeatPeriod == 0 {
-		spec.Dispatcher.HeartbeatPeriod = old.Dispatcher.HeartbeatPeriod
-	}
+	spec.Raft.ElectionTick = cmp.Or(spec.Raft.ElectionTick, old.Raft.ElectionTick)
+	spec.Raft.HeartbeatTick = cmp.Or(spec.Raft.HeartbeatTick, old.Raft.HeartbeatTick)
+	spec.CAConfig.NodeCertExpiry = cmp.Or(spec.CAConfig.NodeCertExpiry, old.CAConfig.NodeCertExpiry)
+	spec.Dispatcher.HeartbeatPeriod = cmp.Or(spec.Dispatcher.HeartbeatPeriod, old.Dispatcher.HeartbeatPeriod)
 	if spec.Orchestration.TaskHistoryRetentionLimit == nil {
 		spec.Orchestration.TaskHistoryRetentionLimit = old.Orchestration.TaskHistoryRetentionLimit
 	}

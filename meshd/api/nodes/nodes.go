@@ -4,6 +4,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -159,9 +160,7 @@ func (h *Handlers) nodeUpdate(w http.ResponseWriter, r *http.Request, c member.C
 		next := *n
 		next.Spec = want
 		next.Spec.Labels = wire.OrEmpty(want.Labels)
-		if next.Spec.Availability == "" {
-			next.Spec.Availability = n.Spec.Availability
-		}
+		next.Spec.Availability = cmp.Or(next.Spec.Availability, n.Spec.Availability)
 		if isDemotion(n.Spec, next.Spec) && otherManagers(tx.View, n.ID) == 0 {
 			return fault.Invalid("attempting to demote the last manager of the swarm")
 		}

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/moby/moby/api/types/container"
@@ -117,9 +118,7 @@ func restartDefaults(p *swarm.RestartPolicy) *swarm.RestartPolicy {
 	if p != nil {
 		out = *p
 	}
-	if out.Condition == "" {
-		out.Condition = swarm.RestartPolicyConditionAny
-	}
+	out.Condition = cmp.Or(out.Condition, swarm.RestartPolicyConditionAny)
 	if out.Delay == nil {
 		out.Delay = new(defaultRestart)
 	}
@@ -134,14 +133,8 @@ func updateDefaults(u *swarm.UpdateConfig) *swarm.UpdateConfig {
 	if u != nil {
 		out = *u
 	}
-	if out.FailureAction == "" {
-		out.FailureAction = swarm.UpdateFailureActionPause
-	}
-	if out.Monitor == 0 {
-		out.Monitor = defaultMonitor
-	}
-	if out.Order == "" {
-		out.Order = swarm.UpdateOrderStopFirst
-	}
+	out.FailureAction = cmp.Or(out.FailureAction, swarm.UpdateFailureActionPause)
+	out.Monitor = cmp.Or(out.Monitor, defaultMonitor)
+	out.Order = cmp.Or(out.Order, swarm.UpdateOrderStopFirst)
 	return &out
 }

@@ -2,6 +2,7 @@ package sockets
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -72,9 +73,7 @@ func apiAddress(host string) (netip.AddrPort, error) {
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("--host %s: %w", host, err)
 	}
-	if name == "" {
-		name = "0.0.0.0"
-	}
+	name = cmp.Or(name, "0.0.0.0")
 	addr, err := netip.ParseAddr(strings.Trim(name, "[]"))
 	if err != nil {
 		return netip.AddrPort{}, fmt.Errorf("--host %s: %w", host, err)

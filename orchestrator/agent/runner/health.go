@@ -43,9 +43,7 @@ func unhealthy(state *container.State) error {
 			continue
 		}
 		output := strings.Join(strings.Fields(protocol.Printable(check.Output)), " ")
-		if output == "" {
-			output = "no output"
-		}
+		output = cmp.Or(output, "no output")
 		return fmt.Errorf("%w: exit code %d, %s", agent.ErrUnhealthy, check.ExitCode, protocol.Truncate(output, engine.MaxOutput))
 	}
 	return agent.ErrUnhealthy

@@ -15,6 +15,7 @@
 package cron
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -138,9 +139,7 @@ func parse(key, text, zone string) (cron.Schedule, error) {
 		zone, spec = name, strings.TrimSpace(fields)
 		break
 	}
-	if zone == "" {
-		zone = "UTC"
-	}
+	zone = cmp.Or(zone, "UTC")
 	if _, err := time.LoadLocation(zone); err != nil || zone == "Local" || strings.ContainsAny(zone, " \t") {
 		return nil, fmt.Errorf("label %s: unknown time zone %q", key, zone)
 	}

@@ -1,6 +1,7 @@
 package allocator
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"reflect"
@@ -69,9 +70,7 @@ func (al *allocations) allocateService(v clusterState, s *store.Service) (*store
 	if s.Active().EndpointSpec != nil {
 		spec = *s.Active().EndpointSpec
 	}
-	if spec.Mode == "" {
-		spec.Mode = swarm.ResolutionModeVIP
-	}
+	spec.Mode = cmp.Or(spec.Mode, swarm.ResolutionModeVIP)
 	addrsBefore, portsBefore := slices.Clone(al.claims[s.ID]), al.portsOf[s.ID]
 	ports, err := al.allocatePorts(v, s, spec)
 	var vips []swarm.EndpointVirtualIP
@@ -105,12 +104,8 @@ func (al *allocations) allocatePorts(v clusterState, s *store.Service, spec swar
 	al.portsOf[s.ID] = slices.Clone(before)
 	previous := slices.Clone(s.Endpoint.Ports)
 	for _, p := range spec.Ports {
-		if p.Protocol == "" {
-			p.Protocol = network.TCP
-		}
-		if p.PublishMode == "" {
-			p.PublishMode = swarm.PortConfigPublishModeIngress
-		}
+		p.Protocol = cmp.Or(p.Protocol, network.TCP)
+		p.PublishMode = cmp.Or(p.PublishMode, swarm.PortConfigPublishModeIngress)
 		if !isIngressPort(p) {
 			out = append(out, p)
 			continue

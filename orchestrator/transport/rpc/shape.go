@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"encoding"
 	"encoding/json"
 	"reflect"
@@ -71,9 +72,7 @@ func addFields(t reflect.Type, fields map[string]reflect.Type, seen map[string]b
 		case f.Anonymous && name == "" && embedded.Kind() == reflect.Struct:
 			addFields(embedded, fields, seen)
 		case f.IsExported():
-			if name == "" {
-				name = f.Name
-			}
+			name = cmp.Or(name, f.Name)
 			if fields[name] = f.Type; seen[name] {
 				delete(fields, name)
 			}

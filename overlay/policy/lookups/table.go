@@ -12,6 +12,7 @@
 package lookups
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -75,9 +76,7 @@ type Table struct {
 
 // Open returns a table with the lookups that an earlier daemon has saved. complete is false if some of them cannot be read.
 func Open(cfg Config) (_ *Table, complete bool) {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	t := &Table{cfg: cfg, ready: make(chan struct{}), tasks: map[string]*task{}, clients: map[netip.Addr]*task{}, granted: map[policy.Grant]bool{}}
 	err := t.load()
 	t.indexClients()
