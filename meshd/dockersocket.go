@@ -22,6 +22,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/base/connqueue"
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
@@ -82,7 +83,7 @@ func ServeDockerSocket(args []string) error {
 // Serve answers clients until ctx ends, or until there has been none for d.Idle. It closes l.
 func (d *DockerSocket) Serve(ctx context.Context, l *net.UnixListener) error {
 	d.lost.Store(time.Now().UnixNano()) // it may be about to start
-	alone := &connListener{addr: l.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
+	alone := &connListener{Queue: connqueue.New()}
 	srv := http.Server{
 		Handler:           api.New(api.Config{Node: noDaemon{fixedNode{errNoDaemon}}, Engine: d.Engine, Logger: d.Logger}),
 		ReadHeaderTimeout: time.Minute,
@@ -145,44 +146,19 @@ func (d *DockerSocket) handOff(ctx context.Context, client *net.UnixConn) bool {
 
 func handoffSocket(runDir string) string { return filepath.Join(runDir, "handoff.sock") }
 
-// connListener is a listener for connections that are open already.
+// connListener counts the open connections of a queue.
 type connListener struct {
-	addr  net.Addr
-	conns chan net.Conn
-	open  atomic.Int64
-
-	once   sync.Once
-	closed chan struct{}
+	*connqueue.Queue
+	open atomic.Int64
 }
 
 func (p *connListener) add(c *net.UnixConn) {
 	p.open.Add(1)
 	counted := &countedConn{UnixConn: c, close: sync.OnceFunc(func() { p.open.Add(-1) })}
-	select {
-	case p.conns <- counted:
-	case <-p.closed:
+	if !p.Put(counted) {
 		counted.Close()
 	}
 }
-
-// Accept implements net.Listener.
-func (p *connListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.conns:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close implements net.Listener.
-func (p *connListener) Close() error {
-	p.once.Do(func() { close(p.closed) })
-	return nil
-}
-
-// Addr implements net.Listener.
-func (p *connListener) Addr() net.Addr { return p.addr }
 
 // countedConn calls close when the connection ends.
 type countedConn struct {

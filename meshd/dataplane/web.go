@@ -1,7 +1,6 @@
 package dataplane
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -68,9 +67,7 @@ func (w *Web) known() map[string]uint16 {
 	defer w.mu.Unlock()
 	if w.forwards == nil {
 		w.forwards = map[string]uint16{}
-		if text, err := os.ReadFile(w.ForwardsFile); err == nil {
-			_ = json.Unmarshal(text, &w.forwards) // a corrupt file is treated as missing
-		}
+		_ = durable.ReadJSON(w.ForwardsFile, &w.forwards) // a corrupt file is treated as missing
 	}
 	return w.forwards
 }
@@ -146,9 +143,5 @@ func (w *Web) remember(forwards map[string]uint16) error {
 		}
 		return nil
 	}
-	text, err := json.Marshal(forwards)
-	if err != nil {
-		return err
-	}
-	return durable.WriteFile(w.ForwardsFile, text)
+	return durable.WriteJSON(w.ForwardsFile, forwards)
 }

@@ -12,9 +12,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/overlay"
 )
@@ -56,11 +56,7 @@ func unseen(check string, why error) Finding {
 // some returns the first few of many names.
 func some(names []string) string {
 	const named = 5
-	out := strings.Join(names[:min(len(names), named)], ", ")
-	if more := len(names) - named; more > 0 {
-		out += fmt.Sprintf(" and %d more", more)
-	}
-	return out
+	return phrase.Some(names, named)
 }
 
 // Report contains the findings of one node.

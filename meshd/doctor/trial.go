@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/meshd/meshd/meshd/base/phrase"
 )
 
 // Trial contains what a node tested from inside of a container, and the same tests from the node itself, to find the cause of a
@@ -78,13 +80,13 @@ func (t Trial) names() Finding {
 	case len(t.Servers) == 0:
 		return passed(check, "a container resolves the cluster's names; others were not tested, since /etc/resolv.conf has no name server")
 	case t.Tried.Outside == "":
-		return passed(check, "a container resolves the cluster's names, and others through %s", list(t.Servers))
+		return passed(check, "a container resolves the cluster's names, and others through %s", phrase.List(t.Servers))
 	case len(t.Silent) == len(t.Servers):
 		return problem(check, "correct /etc/resolv.conf, or allow this machine to reach UDP and TCP port 53 of the name servers",
-			"a container resolves only the cluster's names: this machine's name servers do not respond to it: %s", list(t.Silent))
+			"a container resolves only the cluster's names: this machine's name servers do not respond to it: %s", phrase.List(t.Silent))
 	}
 	return problem(check, "see journalctl -u meshd",
-		"a container resolves only the cluster's names, though the name servers %s respond to this machine: %s", list(t.Servers), t.Tried.Outside)
+		"a container resolves only the cluster's names, though the name servers %s respond to this machine: %s", phrase.List(t.Servers), t.Tried.Outside)
 }
 
 func (t Trial) egress() Finding {
@@ -98,15 +100,15 @@ func (t Trial) egress() Finding {
 		return passed(check, "a container reaches %s", t.Tried.Reached)
 	case slices.ContainsFunc(t.Own, func(p netip.Prefix) bool { return p.Contains(t.Reached) }):
 		return problem(check, "create the network ingress anew, with a --subnet that none of your networks has",
-			"a container does not reach %s, which responds to this machine: it lies in the subnet of the container's own address (%s)", t.Reached, list(t.Own))
+			"a container does not reach %s, which responds to this machine: it lies in the subnet of the container's own address (%s)", t.Reached, phrase.List(t.Own))
 	case t.Reached.IsValid():
 		return problem(check, ruleAdvice(t.Forward, "forwarding from and to containers (interfaces mv*)", "see meshctl net check"),
 			"a container does not reach %s, which responds to this machine: %s", t.Reached, t.Tried.Beyond)
 	case t.NoWay:
-		return problem(check, "correct this machine's routes: ip route; ip neigh", "neither this machine nor a container reaches %s: no route to host", list(t.Beyond))
+		return problem(check, "correct this machine's routes: ip route; ip neigh", "neither this machine nor a container reaches %s: no route to host", phrase.List(t.Beyond))
 	}
 	return Finding{
-		Check: check, Level: Unseen, Says: fmt.Sprintf("%s responds to neither a container nor this machine", list(t.Beyond)),
+		Check: check, Level: Unseen, Says: fmt.Sprintf("%s responds to neither a container nor this machine", phrase.List(t.Beyond)),
 		Advice: "no problem if this machine reaches other outside addresses: these may just not respond",
 	}
 }
@@ -176,12 +178,4 @@ func ruleAdvice(chains []string, allow, otherwise string) string {
 		return "no rule that refuses packets was found in this machine's firewall: " + otherwise
 	}
 	return fmt.Sprintf("allow %s: rules that refuse packets are in %s. If no rule is the cause, %s", allow, strings.Join(chains, ", "), otherwise)
-}
-
-func list[T fmt.Stringer](all []T) string {
-	texts := make([]string, len(all))
-	for i, a := range all {
-		texts[i] = a.String()
-	}
-	return strings.Join(texts, ", ")
 }

@@ -68,10 +68,7 @@ func (k *Keeper) restore() (earlier []floating.Status) {
 
 // load returns the zero value if the file is missing or belongs to another node.
 func load(path, nodeID string) (s saved, err error) {
-	data, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(data, &s)
-	}
+	err = durable.ReadJSON(path, &s)
 	if err != nil || s.NodeID != nodeID {
 		return saved{}, unlessMissing(err)
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+
+	"github.com/meshd/meshd/meshd/base/phrase"
 )
 
 // maxTraced is the maximum number of addresses that a trace follows.
@@ -29,7 +31,7 @@ func (t *tracer) resolve(host string) []netip.Addr {
 	case answer.Known && len(answer.Addrs) == 0:
 		t.broken("name", "docker service ps "+host+" shows why no task is running", "%s is known, but has no running task", host)
 	case answer.Known:
-		t.ok("name", "%s is %s for %s", host, joined(answer.Addrs), client)
+		t.ok("name", "%s is %s for %s", host, phrase.List(answer.Addrs), client)
 		if len(answer.Addrs) > maxTraced {
 			t.ok("name", "only the first %d addresses are followed", maxTraced)
 		}
@@ -76,12 +78,4 @@ func (t *tracer) resolverClient() (netip.Addr, bool) {
 		}
 	}
 	return netip.Addr{}, false
-}
-
-func joined(addrs []netip.Addr) string {
-	texts := make([]string, len(addrs))
-	for i, a := range addrs {
-		texts[i] = a.String()
-	}
-	return strings.Join(texts, ", ")
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -55,7 +56,7 @@ func (t *tracer) resolveByPolicy(host string) (addrs []netip.Addr, handled bool)
 		return nil, true
 	}
 	if addrs = t.o.Lookups.Addrs(client, name); len(addrs) > 0 {
-		t.ok("name", "%s was %s when the container asked", host, joined(addrs))
+		t.ok("name", "%s was %s when the container asked", host, phrase.List(addrs))
 		return addrs[:min(len(addrs), maxTraced)], true
 	}
 	if !slices.ContainsFunc(w.Policy.To.Rules, func(r policy.Rule) bool { return r.Peer.MatchesName(name) }) {

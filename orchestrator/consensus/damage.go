@@ -3,7 +3,6 @@ package consensus
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -17,6 +16,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
+
+	"github.com/meshd/meshd/meshd/base/durable"
 )
 
 // Damaged data must be detected before raft uses it. Raft falls back to an older snapshot if it
@@ -179,10 +180,7 @@ func snapshotIndex(name string) (index uint64) {
 func checkSnapshotMeta(snapshot string) error {
 	path := filepath.Join(snapshot, "meta.json")
 	var m raft.SnapshotMeta
-	raw, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(raw, &m)
-	}
+	err := durable.ReadJSON(path, &m)
 	if err == nil && snapshotIndex(filepath.Base(snapshot)) != m.Index {
 		err = fmt.Errorf("it belongs to log index %d", m.Index)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 )
@@ -193,10 +194,7 @@ func namesOf(nodes []*Node, match func(*Node) bool) string {
 		}
 	}
 	slices.Sort(names)
-	if len(names) > maxNames {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
-	}
-	return strings.Join(names, ", ")
+	return phrase.Some(names, maxNames)
 }
 
 func nameOf(n *Node) string { return cmp.Or(n.Hostname(), n.ID) }

@@ -42,10 +42,7 @@ func openStore(dir string) (*store, error) {
 	}
 	path := filepath.Join(dir, "engine-networks.json")
 	s := &store{write: func(text []byte) error { return durable.Replace(path, text, 0o600) }}
-	b, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(b, &s.saved)
-	}
+	err := durable.ReadJSON(path, &s.saved)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("networks of the engine in %s: %w", path, err)
 	}

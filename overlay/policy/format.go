@@ -3,6 +3,8 @@ package policy
 import (
 	"strconv"
 	"strings"
+
+	"github.com/meshd/meshd/meshd/base/phrase"
 )
 
 // Format returns rules as the value of a label.
@@ -10,11 +12,7 @@ func Format(rules []Rule) string {
 	if len(rules) == 0 {
 		return None
 	}
-	texts := make([]string, len(rules))
-	for i, r := range rules {
-		texts[i] = r.String()
-	}
-	return strings.Join(texts, ", ")
+	return phrase.List(rules)
 }
 
 // String returns the rule as it is written in a label.

@@ -9,6 +9,8 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/meshd/base/phrase"
 )
 
 // createObjects creates what the services need, and sets the nodes' labels.
@@ -31,7 +33,7 @@ func (m Mover) createObjects(ctx context.Context, p Plan) error {
 	if len(p.secrets) == 0 {
 		return nil
 	}
-	m.Logf("reading %s", count(len(p.secrets), "secret"))
+	m.Logf("reading %s", phrase.Count(len(p.secrets), "secret"))
 	values, err := m.readSecrets(ctx, p.secrets)
 	if err != nil {
 		return fmt.Errorf("read the secrets of the Docker swarm: %w", err)

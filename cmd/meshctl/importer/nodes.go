@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/meshd/base/phrase"
 )
 
 // node is a machine as seen by the Docker swarm (old) and by the new cluster (target). target is nil if the machine has not joined the
@@ -85,7 +87,7 @@ func (n node) object() Object {
 	}
 	if labels := n.missingLabels(); len(labels) > 0 {
 		o.Changes = true
-		o.Notes = append(o.Notes, "gets "+count(len(labels), "label"))
+		o.Notes = append(o.Notes, "gets "+phrase.Count(len(labels), "label"))
 	}
 	for name, value := range n.old.Spec.Labels {
 		if current, has := n.target.Spec.Labels[name]; has && current != value {
@@ -100,11 +102,4 @@ func (n node) object() Object {
 		o.Notes = append(o.Notes, fmt.Sprintf("%s here, %s there: matters for constraints on node.role", n.target.Spec.Role, n.old.Spec.Role))
 	}
 	return o
-}
-
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

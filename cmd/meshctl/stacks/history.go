@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/rollout"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -46,7 +47,7 @@ func History(ctx context.Context, dockerCLI command.Cli, stack, format string) e
 		for i, name := range d.Changed {
 			d.Changed[i] = strings.TrimPrefix(name, stack+"_")
 		}
-		r := &row{Number: d.Number, Time: d.Time.Local().Format(time.DateTime), Author: d.Author, Changed: some(d.Changed, 5), Note: note(d), Images: d.Images}
+		r := &row{Number: d.Number, Time: d.Time.Local().Format(time.DateTime), Author: d.Author, Changed: phrase.Some(d.Changed, 5), Note: note(d), Images: d.Images}
 		if terminal.ExactFormat(format) {
 			r.Time, r.Changed = d.Time.Format(time.RFC3339), strings.Join(d.Changed, ", ")
 		}

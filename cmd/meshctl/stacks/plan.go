@@ -5,12 +5,12 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -58,32 +58,17 @@ func details(o report.ObjectPlan) (lines []string) {
 	lines = append(lines, o.Notes...)
 	list := func(verb string, names []string) {
 		if len(names) > 0 {
-			lines = append(lines, verb+" "+tasks(len(names))+": "+some(names, 10))
+			lines = append(lines, verb+" "+phrase.Count(len(names), "task")+": "+phrase.Some(names, 10))
 		}
 	}
 	list("replaces", o.Replaced)
 	list("reloads", o.Reloaded)
 	list("stops", o.Stopped)
 	if o.Started > 0 {
-		lines = append(lines, "starts "+tasks(o.Started))
+		lines = append(lines, "starts "+phrase.Count(o.Started, "task"))
 	}
 	for _, reason := range slices.Sorted(maps.Keys(o.Unplaced)) {
-		lines = append(lines, "cannot place "+tasks(o.Unplaced[reason])+": "+reason)
+		lines = append(lines, "cannot place "+phrase.Count(o.Unplaced[reason], "task")+": "+reason)
 	}
 	return lines
-}
-
-func tasks(n int) string {
-	if n == 1 {
-		return "1 task"
-	}
-	return fmt.Sprint(n, " tasks")
-}
-
-// some lists the first names, and counts the others.
-func some(names []string, most int) string {
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
 }

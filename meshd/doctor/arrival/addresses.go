@@ -15,6 +15,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/route"
@@ -126,8 +127,5 @@ func askNodes(ctx context.Context, c Cluster, items []string) (left, silent []st
 // some returns the first few different words.
 func some(words []string) string {
 	const named = 5
-	if words = slices.Compact(slices.Sorted(slices.Values(words))); len(words) > named {
-		return fmt.Sprintf("%s and %d more", strings.Join(words[:named], ", "), len(words)-named)
-	}
-	return strings.Join(words, ", ")
+	return phrase.Some(slices.Compact(slices.Sorted(slices.Values(words))), named)
 }

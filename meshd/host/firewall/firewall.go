@@ -8,14 +8,12 @@ package firewall
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
 	"maps"
 	"net/netip"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -61,10 +59,7 @@ type Firewall struct {
 // New returns a Firewall with the nodes that an earlier process knew. It opens nothing before Join.
 func New(cfg Config) *Firewall {
 	f := &Firewall{cfg: cfg, wake: make(chan struct{}, 1), allowed: map[netip.Addr]time.Time{}}
-	text, err := os.ReadFile(cfg.File)
-	if err == nil {
-		err = json.Unmarshal(text, &f.saved)
-	}
+	err := durable.ReadJSON(cfg.File, &f.saved)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		cfg.Logger.Warn("cannot read the addresses of other nodes, firewall opens only for managers until one responds", "error", err)
 	}
@@ -181,11 +176,7 @@ func (f *Firewall) save(nodes []netip.Addr) error {
 	if slices.Equal(nodes, f.saved) {
 		return nil
 	}
-	text, err := json.Marshal(nodes)
-	if err == nil {
-		err = durable.WriteFile(f.cfg.File, text)
-	}
-	if err != nil {
+	if err := durable.WriteJSON(f.cfg.File, nodes); err != nil {
 		return fmt.Errorf("save the addresses of nodes: %w", err)
 	}
 	f.saved = nodes

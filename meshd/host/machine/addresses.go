@@ -13,6 +13,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 	"github.com/meshd/meshd/overlay"
 	"github.com/meshd/meshd/overlay/link"
@@ -175,18 +176,10 @@ func single(addrs []netip.Addr, port uint16, many string) (netip.AddrPort, error
 		case len(family) == 1:
 			return netip.AddrPortFrom(family[0], port), nil
 		case len(family) > 1:
-			return netip.AddrPort{}, invalid("%s (%s) - specify one with --advertise-addr", many, joinAddrs(family))
+			return netip.AddrPort{}, invalid("%s (%s) - specify one with --advertise-addr", many, phrase.List(family))
 		}
 	}
 	return netip.AddrPort{}, invalid("%s - specify one with --advertise-addr", errNoAddress)
-}
-
-func joinAddrs(addrs []netip.Addr) string {
-	s := make([]string, len(addrs))
-	for i, a := range addrs {
-		s[i] = a.String()
-	}
-	return strings.Join(s, ", ")
 }
 
 // SplitPort splits an address into host and port. The port is optional.

@@ -2,7 +2,6 @@ package connections
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"os"
@@ -27,10 +26,7 @@ type saved struct {
 func Open(path string, log *slog.Logger) *Recorder {
 	r := &Recorder{path: path, log: log, wake: make(chan struct{}, 1), counters: Counters{Denied: map[Series]uint64{}}}
 	var s saved
-	data, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(data, &s)
-	}
+	err := durable.ReadJSON(path, &s)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Warn("cannot read the record of connections, starting a new one", "file", path, "error", err)
 		s = saved{Lost: wallClock()}
@@ -112,10 +108,7 @@ func (r *Recorder) Save() error {
 	s := saved{r.learned.since(time.Time{}), r.denied.since(time.Time{}), r.lost}
 	r.changed = false
 	r.mu.Unlock()
-	data, err := json.Marshal(s)
-	if err == nil {
-		err = durable.WriteFile(r.path, data)
-	}
+	err := durable.WriteJSON(r.path, s)
 	if err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -55,7 +55,7 @@ func (c *conn) serve(encryption *tls.Config) {
 			c.close()
 		}
 	}()
-	if rest := c.run(encryption); rest == nil || !c.server.rest.put(rest) {
+	if rest := c.run(encryption); rest == nil || !c.server.rest.Put(rest) {
 		c.close()
 	}
 }

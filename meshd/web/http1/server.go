@@ -21,12 +21,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshd/meshd/meshd/base/connqueue"
 )
 
 // Server serves connections with the settings of an http.Server.
 type Server struct {
 	std        *http.Server
-	rest       *queue // connections for std
+	rest       *connqueue.Queue // connections for std
 	report     func(net.Conn, http.ConnState)
 	encryption *tls.Config
 
@@ -39,7 +41,7 @@ type Server struct {
 // New returns a server with the settings of std, which must not be modified afterwards. Both ReadHeaderTimeout and IdleTimeout
 // must be set. ConnState is called only for new, hijacked and closed connections.
 func New(std *http.Server) *Server {
-	s := &Server{std: std, rest: newQueue(), report: std.ConnState, encryption: std.TLSConfig.Clone(), conns: map[*conn]struct{}{}}
+	s := &Server{std: std, rest: connqueue.New(), report: std.ConnState, encryption: std.TLSConfig.Clone(), conns: map[*conn]struct{}{}}
 	s.idle = map[net.Conn]time.Time{}
 	if s.report == nil {
 		s.report = func(net.Conn, http.ConnState) {}

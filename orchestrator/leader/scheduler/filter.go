@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/base/phrase"
 	"github.com/meshd/meshd/orchestrator/placement"
 )
 
@@ -97,12 +98,7 @@ func reasonOn(what string) func([]*node, *requirements) string {
 	return func(failed []*node, _ *requirements) string { return what + nodes(len(failed)) }
 }
 
-func nodes(n int) string {
-	if n == 1 {
-		return "1 node"
-	}
-	return fmt.Sprintf("%d nodes", n)
-}
+func nodes(n int) string { return phrase.Count(n, "node") }
 
 func hasPlugins(n *node, req *requirements) bool {
 	return !slices.ContainsFunc(req.plugins, func(p placement.Plugin) bool { return p.MissingOn(n.Node) })

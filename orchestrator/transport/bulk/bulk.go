@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/base/connqueue"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -47,12 +48,12 @@ type Node struct {
 	mux       *http.ServeMux
 	transport *http.Transport
 	peers     *peers
-	accepted  *queue
+	accepted  *connqueue.Queue
 }
 
 // New returns a Node. It serves requests while Run runs, and knows no other nodes before SetNodes.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, mux: http.NewServeMux(), peers: newPeers(), accepted: newQueue()}
+	n := &Node{cfg: cfg, mux: http.NewServeMux(), peers: newPeers(), accepted: connqueue.New()}
 	n.transport = &http.Transport{
 		DialContext: n.dial, DisableCompression: true, MaxResponseHeaderBytes: maxHeader,
 		MaxConnsPerHost: maxConns, MaxIdleConns: maxIdle, MaxIdleConnsPerHost: maxIdle, IdleConnTimeout: idleTimeout,
@@ -117,7 +118,9 @@ func (n *Node) serve(caller string, raw net.Conn) {
 		n.cfg.Logger.Debug("bulk connection refused", "error", err)
 		return
 	}
-	n.accepted.put(c)
+	if !n.accepted.Put(c) {
+		c.Close()
+	}
 }
 
 type (

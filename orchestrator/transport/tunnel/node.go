@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/meshd/meshd/meshd/base/connqueue"
 	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
@@ -59,7 +60,7 @@ func (n *Node) Accept(invitations []protocol.Tunnel) {
 // Run handles requests of managers until ctx ends. Then it closes all connections.
 func (n *Node) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	l := &dialListener{conns: make(chan net.Conn), done: ctx.Done()}
+	l := connqueue.New()
 	server := &http.Server{
 		Handler: n.cfg.Handler, ReadHeaderTimeout: handshakeTimeout, IdleTimeout: 2 * idleTimeout,
 		BaseContext: func(net.Listener) context.Context { return ctx },
@@ -92,7 +93,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 // connect connects to the manager that invited this node, and passes the connection to the HTTP
 // server.
-func (n *Node) connect(ctx context.Context, t protocol.Tunnel, l *dialListener) {
+func (n *Node) connect(ctx context.Context, t protocol.Tunnel, l *connqueue.Queue) {
 	c, err := n.cfg.Dial(ctx, t.Manager)
 	if err == nil {
 		c.SetWriteDeadline(time.Now().Add(handshakeTimeout)) // fails only on a closed connection, as the write will
@@ -110,9 +111,7 @@ func (n *Node) connect(ctx context.Context, t protocol.Tunnel, l *dialListener) 
 	n.mu.Lock()
 	n.open[a] = struct{}{}
 	n.mu.Unlock()
-	select {
-	case l.conns <- a:
-	case <-ctx.Done():
+	if !l.Put(a) {
 		a.Close()
 	}
 }
@@ -164,25 +163,3 @@ func (p plainConn) CloseWrite() error {
 	}
 	return errors.ErrUnsupported
 }
-
-// dialListener is a net.Listener that returns connections that this side dialed.
-type dialListener struct {
-	conns chan net.Conn
-	done  <-chan struct{}
-}
-
-// Accept implements net.Listener.
-func (l *dialListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.done:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close implements net.Listener. The listener ends with the context of Run.
-func (l *dialListener) Close() error { return nil }
-
-// Addr implements net.Listener.
-func (l *dialListener) Addr() net.Addr { return &net.TCPAddr{} }

@@ -1,12 +1,10 @@
 package disk
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -72,10 +70,7 @@ type journal struct {
 
 func openJournal(file string) *journal {
 	j := &journal{file: file}
-	data, err := os.ReadFile(file)
-	if err == nil {
-		err = json.Unmarshal(data, &j.state)
-	}
+	err := durable.ReadJSON(file, &j.state)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		j.damage = unavailable("cannot read the journal of volumes (%v): check the volumes of this node, remove %s, and restart meshd", err, file)
 	}
@@ -94,11 +89,7 @@ func (j *journal) update(change func(*state)) error {
 	defer j.writing.Unlock()
 	next := j.read()
 	change(&next)
-	data, err := json.Marshal(next)
-	if err == nil {
-		err = durable.WriteFile(j.file, data)
-	}
-	if err != nil {
+	if err := durable.WriteJSON(j.file, next); err != nil {
 		return fmt.Errorf("write the journal of volumes: %w", err)
 	}
 	j.mu.Lock()

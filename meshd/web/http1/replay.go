@@ -3,50 +3,7 @@ package http1
 import (
 	"crypto/tls"
 	"net"
-	"sync"
 )
-
-// queue is a net.Listener that hands connections over to net/http's server.
-type queue struct {
-	conns chan net.Conn
-	ended chan struct{}
-	end   func()
-}
-
-func newQueue() *queue {
-	q := &queue{conns: make(chan net.Conn), ended: make(chan struct{})}
-	q.end = sync.OnceFunc(func() { close(q.ended) })
-	return q
-}
-
-// put hands c over to the server. It returns false if the queue is closed.
-func (q *queue) put(c net.Conn) bool {
-	select {
-	case q.conns <- c:
-		return true
-	case <-q.ended:
-		return false
-	}
-}
-
-// Accept implements net.Listener.
-func (q *queue) Accept() (net.Conn, error) {
-	select {
-	case c := <-q.conns:
-		return c, nil
-	case <-q.ended:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close implements net.Listener.
-func (q *queue) Close() error {
-	q.end()
-	return nil
-}
-
-// Addr implements net.Listener.
-func (q *queue) Addr() net.Addr { return &net.TCPAddr{} }
 
 // replayed is a connection that first returns the bytes that were already read from it.
 type replayed struct {
