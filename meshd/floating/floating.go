@@ -135,7 +135,7 @@ func (k *Keeper) Learn(v agent.View) {
 	}
 }
 
-// Wake has Run look at everything again, for example because the Carrier has finished draining.
+// Wake makes Run reconcile all addresses, for example because the Carrier has finished draining.
 func (k *Keeper) Wake() { tick.Wake(k.wake) }
 
 // elected passes new holders on at once, since Run may be waiting for the kernel.

@@ -35,7 +35,7 @@ func validateTexts(s *swarm.ServiceSpec, c *swarm.ContainerSpec) violations {
 	t.checkWords("ContainerSpec: Groups", c.Groups...)
 	t.checkWords("ContainerSpec: StopSignal", c.StopSignal)
 	t.checkWords("ContainerSpec: Sysctls", keysOf(c.Sysctls)...)
-	t.checkLines("ContainerSpec: Sysctls", valuesOf(c.Sysctls)...)
+	t.checkLines("ContainerSpec: Sysctls", slices.Sorted(maps.Values(c.Sysctls))...)
 	t.checkLines("ContainerSpec: Hosts", c.Hosts...)
 	if d := c.DNSConfig; d != nil {
 		t.checkWords("ContainerSpec: DNSConfig.Search", d.Search...)
@@ -109,5 +109,4 @@ func (t *textChecker) check(field string, all []string, forbidden func(rune) boo
 	}
 }
 
-func keysOf(m map[string]string) []string   { return slices.Sorted(maps.Keys(m)) }
-func valuesOf(m map[string]string) []string { return slices.Sorted(maps.Values(m)) }
+func keysOf(m map[string]string) []string { return slices.Sorted(maps.Keys(m)) }
