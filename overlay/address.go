@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"github.com/meshd/meshd/overlay/datapath"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 func is6(a netip.Addr) bool { return a.Is6() && !a.Is4In6() }
@@ -56,13 +57,9 @@ func shortID(node netip.Addr) [4]byte {
 	return [4]byte(digest.Sum(nil))
 }
 
-// insidePrefix returns the range of the addresses that nodes have inside WireGuard while the mesh
-// network or one with multicast is encrypted: a unique local range (RFC 4193).
-func insidePrefix() netip.Prefix { return netip.MustParsePrefix("fd6d:6573:6877::/48") }
-
 // insideAddr returns a node's address inside WireGuard. It contains 80 bits of a hash of the node's ID.
 func insideAddr(id string) netip.Addr {
-	a, sum := insidePrefix().Addr().As16(), sha256.Sum256([]byte(id))
+	a, sum := object.InsidePrefix().Addr().As16(), sha256.Sum256([]byte(id))
 	copy(a[6:], sum[:])
 	return netip.AddrFrom16(a)
 }

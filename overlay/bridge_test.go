@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/bridge"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -152,29 +153,29 @@ func TestWantBridge(t *testing.T) {
 	f := hostInfo{active: true, tunnel: 3, ports: []port{testPort(false)}, marks: marks}
 	w := wantBridge(s, f)
 	for what, ok := range map[string]bool{
-		"the peer":                      w[nodeObject{peer}] == uint32(0x6d000207),
-		"the route to its container":    w[hopTo(netip.MustParseAddr("10.0.1.9"))] == link.Hop{Ifindex: 3, Node: peer, VNI: 4097},
-		"the route to our container":    w[hopTo(netip.MustParseAddr("10.0.1.2"))] == link.Hop{Ifindex: 7},
-		"unused addresses":              w[hopObject{link.HopKey{Table: link.Table, To: netip.MustParsePrefix("10.0.1.0/24")}}] == link.Hop{},
-		"the return route":              w[hopObject{link.HopKey{Table: 0x6d000207, To: netip.MustParsePrefix("0.0.0.0/0")}}] == link.Hop{Ifindex: 3, Node: peer, VNI: 4096},
-		"it is up":                      w[upObject{0x6d000207}] != nil,
-		"the rule for the return route": w[ruleObject{link.Rule{Mark: 0x6d000207}}] != nil,
-		"no direct frames":              w[onLinkObject{}] == nil,
-		"no tunnel, no ingress rule":    wantBridge(s, hostInfo{active: true})[arriveObject{}] == nil,
+		"the peer":                      w[object.Node{Addr: peer}] == uint32(0x6d000207),
+		"the route to its container":    w[object.HopTo(netip.MustParseAddr("10.0.1.9"))] == link.Hop{Ifindex: 3, Node: peer, VNI: 4097},
+		"the route to our container":    w[object.HopTo(netip.MustParseAddr("10.0.1.2"))] == link.Hop{Ifindex: 7},
+		"unused addresses":              w[object.Hop{Key: link.HopKey{Table: link.Table, To: netip.MustParsePrefix("10.0.1.0/24")}}] == link.Hop{},
+		"the return route":              w[object.Hop{Key: link.HopKey{Table: 0x6d000207, To: netip.MustParsePrefix("0.0.0.0/0")}}] == link.Hop{Ifindex: 3, Node: peer, VNI: 4096},
+		"it is up":                      w[object.Up{Mark: 0x6d000207}] != nil,
+		"the rule for the return route": w[object.Rule{Rule: link.MarkRule(false, 0x6d000207)}] != nil,
+		"no direct frames":              w[object.OnLink{}] == nil,
+		"no tunnel, no ingress rule":    wantBridge(s, hostInfo{active: true})[object.Arrive{}] == nil,
 	} {
 		if !ok {
 			t.Errorf("%s is missing: %v", what, w)
 		}
 	}
 	s.Peers[0].Down = true
-	if wantBridge(s, f)[upObject{0x6d000207}] != nil {
+	if wantBridge(s, f)[object.Up{Mark: 0x6d000207}] != nil {
 		t.Error("a down node still counts as up")
 	}
 }
 
 // A node can state an address with any zone. The kernel does not keep it, so the objects must not have it.
 func TestWantBridgeWithoutZones(t *testing.T) {
-	want := func(node string) objects {
+	want := func(node string) object.Set {
 		peer := Peer{ID: "p", Addr: netip.MustParseAddr(node)}
 		s := State{
 			Local: netip.MustParseAddr("fe80::1"), Peers: []Peer{peer}, Networks: []Network{meshNetwork(), userNetwork(1)},

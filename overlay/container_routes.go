@@ -72,7 +72,7 @@ func (o *Overlay) putContainerRoutes(ports []port, reread bool) {
 	for nsid, want := range o.routes.wanted(*o.state, ports) {
 		if want != nil && !reread && reflect.DeepEqual(want, o.routes.applied[nsid]) {
 			applied[nsid] = want
-		} else if err := k.netlink.PutRouted(nsid, want, o.state.mesh().Subnets); err != nil {
+		} else if err := k.Netlink.PutRouted(nsid, want, o.state.mesh().Subnets); err != nil {
 			applied[nsid] = nil
 			if reread && len(o.routes.awaited) == 0 && !errors.Is(err, link.ErrNoProcess) {
 				o.cfg.Logger.Warn("cannot set the routes of a container", "routes", want, "error", err)

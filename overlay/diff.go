@@ -2,10 +2,13 @@ package overlay
 
 import (
 	"fmt"
+	"maps"
+	"net/netip"
 	"slices"
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // Difference is an object in the kernel that differs from the desired state.
@@ -38,64 +41,20 @@ func (e *NetworkError) Error() string { return e.Err.Error() }
 // Unwrap returns the error without the network.
 func (e *NetworkError) Unwrap() error { return e.Err }
 
-// diff returns the changes after which the current objects of ranks first to last are
-// the wanted ones: all additions and changes in rank order, then the removals in reverse order.
-func diff(want, current objects, first, last rank) []op {
-	var puts, removals []op
-	for o, v := range want {
-		if r := o.rank(); r < first || r > last {
-			continue
-		}
-		if have, ok := current[o]; !ok || have != v {
-			puts = append(puts, op{object: o, value: v})
-		}
-	}
-	for o, v := range current {
-		if r := o.rank(); r < first || r > last {
-			continue
-		}
-		if _, ok := want[o]; !ok && !permanent(o) {
-			removals = append(removals, op{object: o, value: v, remove: true})
-		}
-	}
-	slices.SortStableFunc(puts, func(a, b op) int { return int(a.object.rank() - b.object.rank()) })
-	slices.SortStableFunc(removals, func(a, b op) int { return int(b.object.rank() - a.object.rank()) })
-	return append(puts, removals...)
-}
-
-// permanent reports whether an object is never removed: sysctls, since other programs may rely on them
-// by now, and the slots of the program array, which no packet reaches without the other objects.
-func permanent(o object) bool {
-	switch o.(type) {
-	case sysctlObject, slotObject:
-		return true
-	}
-	return false
-}
-
-// splitRemovals separates the removals of a diff from what comes before them.
-func splitRemovals(ops []op) (puts, removals []op) {
-	i := slices.IndexFunc(ops, func(o op) bool { return o.remove })
-	if i < 0 {
-		return ops, nil
-	}
-	return ops[:i], ops[i:]
-}
-
 // withoutState keeps the changes that are safe after a restart, before the desired state is
 // known: additions for containers of this node, and removals for those that are gone. Everything
 // else stays as the previous process left it.
-func withoutState(ops []op, current objects) []op {
-	return slices.DeleteFunc(ops, func(o op) bool {
-		if o.remove {
-			return !followsFromPorts(o.object, o.value)
+func withoutState(ops []object.Op, current object.Set) []object.Op {
+	return slices.DeleteFunc(ops, func(o object.Op) bool {
+		if o.Remove {
+			return !followsFromPorts(o.Object, o.Value)
 		}
-		switch object := o.object.(type) {
-		case ifaceObject, routeObject, hopObject, edgeObject, vxlanObject: // part of their values comes from the state, and would be lost
-			return current[o.object] != nil
-		case isolateObject: // a container that was there before stays as it was
-			return current[hopTo(object.addr)] != nil
-		case mtuObject, tunnelMTUObject: // depend on the peers
+		switch obj := o.Object.(type) {
+		case object.Iface, object.Route, object.Hop, object.Edge, object.VXLAN: // part of their values comes from the state, and would be lost
+			return current[o.Object] != nil
+		case object.Isolate: // a container that was there before stays as it was
+			return current[object.HopTo(obj.Addr)] != nil
+		case object.MTU, object.TunnelMTU: // depend on the peers
 			return true
 		default:
 			return false
@@ -105,84 +64,54 @@ func withoutState(ops []op, current objects) []op {
 
 // followsFromPorts reports whether an object exists for a container of this node,
 // so that its removal does not depend on the desired state.
-func followsFromPorts(o object, value any) bool {
+func followsFromPorts(o object.Key, value any) bool {
 	switch o := o.(type) {
-	case portObject, ifaceObject, neighbourObject, routeObject, mtuObject, sourceObject, noARPObject:
+	case object.Port, object.Iface, object.Neighbour, object.Route, object.MTU, object.Source, object.NoARP:
 		return true
-	case hopObject:
+	case object.Hop:
 		h, ok := value.(link.Hop)
 		return ok && h.Ifindex != 0 && !h.Node.IsValid() && !h.Sealed
-	case endpointObject:
+	case object.Endpoint:
 		e, ok := value.(datapath.Endpoint)
 		return ok && e.Local()
-	case hookObject:
-		return o.hook.Program == datapath.Container || o.hook.Program == datapath.Stack
+	case object.Hook:
+		return o.Hook.Program == datapath.Container || o.Hook.Program == datapath.Stack
 	default:
 		return false
 	}
 }
 
-// drifted returns the objects that are not as we left them. Without an earlier
-// reading nothing has drifted: what a previous process left is adopted.
-func drifted(before, after objects) map[object]bool {
-	out := map[object]bool{}
-	if before == nil {
-		return out
-	}
-	for o, v := range before {
-		if after[o] != v {
-			out[o] = true
-		}
-	}
-	for o := range after {
-		if _, known := before[o]; !known {
-			out[o] = true
-		}
-	}
-	return out
-}
-
-// containsAll reports whether current has all objects of want, with the same values.
-func containsAll(current, want objects) bool {
-	for o, v := range want {
-		if current[o] != v {
-			return false
-		}
-	}
-	return true
-}
-
-// failed returns the error for a change that failed with err.
-func (o op) failed(current objects, err error) error {
-	err = &ObjectError{o.difference(current), err}
-	switch object := o.object.(type) {
-	case subnetObject:
-		return &NetworkError{o.value.(uint32), err}
-	case endpointObject:
-		return &NetworkError{object.key.VNI, err}
-	case ifaceObject:
-		return &NetworkError{o.value.(datapath.Iface).VNI, err}
+// failure returns the error for a change that failed with err.
+func failure(o object.Op, current object.Set, err error) error {
+	err = &ObjectError{differenceOf(o, current), err}
+	switch obj := o.Object.(type) {
+	case object.Subnet:
+		return &NetworkError{o.Value.(uint32), err}
+	case object.Endpoint:
+		return &NetworkError{obj.Key.VNI, err}
+	case object.Iface:
+		return &NetworkError{o.Value.(datapath.Iface).VNI, err}
 	}
 	return err
 }
 
-// difference describes what a change is for.
-func (o op) difference(current objects) Difference {
+// differenceOf describes what a change is for.
+func differenceOf(o object.Op, current object.Set) Difference {
 	const nothing = "nothing"
 	d := Difference{Want: nothing, Have: nothing}
-	d.Kind, d.What = o.object.describe()
-	if have, ok := current[o.object]; ok {
+	d.Kind, d.What = object.Describe(o.Object)
+	if have, ok := current[o.Object]; ok {
 		d.Have = describeValue(have)
 	}
-	if !o.remove {
-		d.Want = describeValue(o.value)
+	if !o.Remove {
+		d.Want = describeValue(o.Value)
 	}
 	return d
 }
 
 func describeValue(v any) string {
 	switch v := v.(type) {
-	case present:
+	case object.Present:
 		return "there"
 	case datapath.Endpoint:
 		switch {
@@ -214,4 +143,22 @@ func describeValue(v any) string {
 
 func formatMAC(m datapath.MAC) string {
 	return fmt.Sprintf("%02x:%02x:%02x:%02x:%02x:%02x", m[0], m[1], m[2], m[3], m[4], m[5])
+}
+
+// undoesRange reports whether a change is due only to a state without ranges, as there is after a restart.
+func undoesRange(o object.Op, current object.Set, running map[string]port) bool {
+	second := func(a netip.Addr, is func(port) bool) bool {
+		return o.Remove && slices.ContainsFunc(slices.Collect(maps.Values(running)), func(p port) bool { return is(p) && !p.hasAddr(a) })
+	}
+	switch obj := o.Object.(type) {
+	case object.Endpoint:
+		e, _ := o.Value.(datapath.Endpoint)
+		return !o.Remove && current[obj] == e.BesideRouter() || second(obj.Key.Addr.Netip(), func(p port) bool { return p.ifindex == int(e.Ifindex) })
+	case object.Hop:
+		h, _ := o.Value.(link.Hop)
+		return link.IsRangeTable(obj.Key.Table) || second(obj.Key.To.Addr(), func(p port) bool { return p.ifindex == h.Ifindex })
+	case object.Source:
+		return second(obj.Source.Addr, func(p port) bool { return link.HostName(p.ID) == obj.Source.Device })
+	}
+	return false
 }

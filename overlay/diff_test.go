@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 func testPort(mesh bool) port {
@@ -21,33 +22,33 @@ func testPort(mesh bool) port {
 func TestDiffOrder(t *testing.T) {
 	s := State{Peers: []Peer{{Addr: netip.MustParseAddr("192.0.2.1")}}, Networks: []Network{meshNetwork()}}
 	all := wantEBPF(s, hostInfo{active: true, tunnel: 3, loopback: 1, underlay: []int{2}, ports: []port{testPort(false)}})
-	ops := diff(all, objects{}, 0, lastRank)
+	ops := object.Diff(all, object.Set{}, 0, object.LastRank)
 	if len(ops) != len(all) {
 		t.Fatalf("%d operations for %d objects", len(ops), len(all))
 	}
 	for i := 1; i < len(ops); i++ {
-		if ops[i-1].object.rank() > ops[i].object.rank() {
-			t.Errorf("%T before %T", ops[i-1].object, ops[i].object)
+		if ops[i-1].Rank() > ops[i].Rank() {
+			t.Errorf("%T before %T", ops[i-1].Object, ops[i].Object)
 		}
 	}
-	ops = diff(objects{}, all, 0, lastRank)
+	ops = object.Diff(object.Set{}, all, 0, object.LastRank)
 	for i := 1; i < len(ops); i++ {
-		if !ops[i].remove || ops[i-1].object.rank() < ops[i].object.rank() {
-			t.Errorf("removing %T before %T", ops[i-1].object, ops[i].object)
+		if !ops[i].Remove || ops[i-1].Rank() < ops[i].Rank() {
+			t.Errorf("removing %T before %T", ops[i-1].Object, ops[i].Object)
 		}
 	}
 }
 
 func TestDiffAddsBeforeItRemoves(t *testing.T) {
-	key := func(i byte) object {
-		return endpointObject{datapath.EndpointKey{VNI: 1, Addr: datapath.AddrOf(netip.AddrFrom4([4]byte{10, 0, 0, i}))}}
+	key := func(i byte) object.Key {
+		return object.Endpoint{Key: datapath.EndpointKey{VNI: 1, Addr: datapath.AddrOf(netip.AddrFrom4([4]byte{10, 0, 0, i}))}}
 	}
-	held := objects{key(1): 1, key(2): 2}
-	ops := diff(objects{key(2): 3, key(3): 4}, held, 0, lastRank)
-	if len(ops) != 3 || ops[0].remove || ops[1].remove || !ops[2].remove || ops[2].object != key(1) {
+	held := object.Set{key(1): 1, key(2): 2}
+	ops := object.Diff(object.Set{key(2): 3, key(3): 4}, held, 0, object.LastRank)
+	if len(ops) != 3 || ops[0].Remove || ops[1].Remove || !ops[2].Remove || ops[2].Object != key(1) {
 		t.Errorf("operations: %+v", ops)
 	}
-	if ops := diff(held, held, 0, lastRank); len(ops) != 0 {
+	if ops := object.Diff(held, held, 0, object.LastRank); len(ops) != 0 {
 		t.Errorf("operations without a difference: %+v", ops)
 	}
 }
@@ -55,46 +56,46 @@ func TestDiffAddsBeforeItRemoves(t *testing.T) {
 // For any two states, the operations transform one into the other.
 func TestDiffReachesAnyState(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	some := func() objects {
-		w := objects{}
+	some := func() object.Set {
+		w := object.Set{}
 		for range random.IntN(40) {
-			w[ifaceObject{random.Uint32N(30)}] = random.IntN(3)
-			w[peerObject{datapath.Addr{byte(random.IntN(30))}}] = present{}
+			w[object.Iface{Ifindex: random.Uint32N(30)}] = random.IntN(3)
+			w[object.Peer{Addr: datapath.Addr{byte(random.IntN(30))}}] = object.Present{}
 		}
 		return w
 	}
 	for range 500 {
 		held, wanted := some(), some()
-		for _, op := range diff(wanted, held, 0, lastRank) {
-			if op.remove {
-				delete(held, op.object)
+		for _, op := range object.Diff(wanted, held, 0, object.LastRank) {
+			if op.Remove {
+				delete(held, op.Object)
 			} else {
-				held[op.object] = op.value
+				held[op.Object] = op.Value
 			}
 		}
-		if len(diff(wanted, held, 0, lastRank)) != 0 || len(held) != len(wanted) {
+		if len(object.Diff(wanted, held, 0, object.LastRank)) != 0 || len(held) != len(wanted) {
 			t.Fatalf("want %v, got %v", wanted, held)
 		}
 	}
 }
 
 func TestWithoutState(t *testing.T) {
-	remote := endpointObject{datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.9"))}}
-	gone := endpointObject{datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.8"))}}
-	peer := peerObject{datapath.AddrOf(netip.MustParseAddr("192.0.2.1"))}
-	route := routeObject{netip.MustParseAddr("10.0.1.2")}
+	remote := object.Endpoint{Key: datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.9"))}}
+	gone := object.Endpoint{Key: datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.8"))}}
+	peer := object.Peer{Addr: datapath.AddrOf(netip.MustParseAddr("192.0.2.1"))}
+	route := object.Route{To: netip.MustParseAddr("10.0.1.2")}
 	withSource := link.Route{Ifindex: 7, Source: netip.MustParseAddr("10.0.1.1")}
-	held := objects{
+	held := object.Set{
 		remote: datapath.RemoteEndpoint(netip.MustParseAddr("192.0.2.1")),
-		gone:   datapath.LocalEndpoint(6, datapath.MAC{}), ifaceObject{6}: datapath.Iface{},
-		peer: present{}, masqueradeObject{}: "10.0.1.0/24", route: withSource,
+		gone:   datapath.LocalEndpoint(6, datapath.MAC{}), object.Iface{Ifindex: 6}: datapath.Iface{},
+		peer: object.Present{}, object.Masquerade{}: "10.0.1.0/24", route: withSource,
 	}
-	ops := withoutState(diff(wantEBPF(State{}, hostInfo{ports: []port{testPort(true)}}), held, 0, lastRank), held)
+	ops := withoutState(object.Diff(wantEBPF(State{}, hostInfo{ports: []port{testPort(true)}}), held, 0, object.LastRank), held)
 	for _, op := range ops {
-		if op.remove && op.object != gone && op.object != (ifaceObject{6}) {
-			t.Errorf("%T would be removed", op.object)
+		if op.Remove && op.Object != gone && op.Object != (object.Iface{Ifindex: 6}) {
+			t.Errorf("%T would be removed", op.Object)
 		}
-		if op.object == route {
+		if op.Object == route {
 			t.Errorf("the route would lose its source: %+v", op)
 		}
 	}
@@ -107,7 +108,7 @@ func TestLocalContainerReplacesRemoteEndpoint(t *testing.T) {
 	p := testPort(false)
 	s := State{Endpoints: []Endpoint{{VNI: 4097, Addr: p.Addrs[0].Addr(), Node: netip.MustParseAddr("192.0.2.9")}}}
 	w := wantEBPF(s, hostInfo{ports: []port{p}})
-	e := w[endpointObject{datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(p.Addrs[0].Addr())}}].(datapath.Endpoint)
+	e := w[object.Endpoint{Key: datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(p.Addrs[0].Addr())}}].(datapath.Endpoint)
 	if !e.Local() {
 		t.Errorf("endpoint: %+v", e)
 	}
@@ -117,7 +118,7 @@ func TestRoutesForMeshNetworkOnly(t *testing.T) {
 	for mesh, routes := range map[bool]int{false: 0, true: 1} {
 		n := 0
 		for o := range wantEBPF(State{}, hostInfo{ports: []port{testPort(mesh)}}) {
-			if _, ok := o.(routeObject); ok {
+			if _, ok := o.(object.Route); ok {
 				n++
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/overlay/datapath"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 func TestDirectRoutingFollowsProbes(t *testing.T) {
@@ -33,7 +34,7 @@ func TestDirectRoutingFollowsProbes(t *testing.T) {
 		t.Error("probed a peer without direct routing")
 	}
 	set(TransportDirect)
-	direct := directObject{datapath.AddrOf(peer)}
+	direct := object.Direct{Addr: datapath.AddrOf(peer)}
 	for at := range time.Duration(answers) {
 		if k.holds(direct) {
 			t.Fatal("direct before enough answers")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/test/eventually"
 )
@@ -38,15 +39,15 @@ func TestWantDirect(t *testing.T) {
 		near: {datapath.OnLink{Ifindex: 5}, uint32(5)}, far: {}, tunnelled: {}, unknown: {},
 		silent: {taken: datapath.OnLink{Ifindex: 5}}, six: {datapath.OnLink{Ifindex: 5, MAC: datapath.MAC{4}, Own: datapath.MAC{2}}, uint32(5)},
 	} {
-		if taken, sent := w[onLinkObject{datapath.AddrOf(a)}], w[directObject{datapath.AddrOf(a)}]; taken != c.taken || sent != c.sent {
+		if taken, sent := w[object.OnLink{Addr: datapath.AddrOf(a)}], w[object.Direct{Addr: datapath.AddrOf(a)}]; taken != c.taken || sent != c.sent {
 			t.Errorf("%s: accepted %v, sent %v", a, taken, sent)
 		}
 	}
-	if w[switchesObject{}] != datapath.SwitchDirect|datapath.SwitchAnswer {
-		t.Errorf("switches %v", w[switchesObject{}])
+	if w[object.Switches{}] != datapath.SwitchDirect|datapath.SwitchAnswer {
+		t.Errorf("switches %v", w[object.Switches{}])
 	}
-	key := func(vni uint32, addr string) object {
-		return endpointObject{datapath.EndpointKey{VNI: vni, Addr: datapath.AddrOf(netip.MustParseAddr(addr))}}
+	key := func(vni uint32, addr string) object.Key {
+		return object.Endpoint{Key: datapath.EndpointKey{VNI: vni, Addr: datapath.AddrOf(netip.MustParseAddr(addr))}}
 	}
 	if w[key(4096, "10.255.0.9")] != datapath.TunnelEndpoint(near) || w[key(4097, "10.0.1.9")] != datapath.RemoteEndpoint(near) ||
 		w[key(4098, "10.0.2.9")] != datapath.TunnelEndpoint(near) {
@@ -55,7 +56,7 @@ func TestWantDirect(t *testing.T) {
 	// A node that sends no direct frames still accepts them, but does not answer probes.
 	f.sendsDirect = false
 	w = wantEBPF(s, f)
-	if w[switchesObject{}] != datapath.SwitchDirect || w[onLinkObject{datapath.AddrOf(near)}] == nil || w[directObject{datapath.AddrOf(near)}] != nil {
+	if w[object.Switches{}] != datapath.SwitchDirect || w[object.OnLink{Addr: datapath.AddrOf(near)}] == nil || w[object.Direct{Addr: datapath.AddrOf(near)}] != nil {
 		t.Errorf("without direct routing: %v", w)
 	}
 	// A node whose frames have several source addresses does not send any.
@@ -63,7 +64,7 @@ func TestWantDirect(t *testing.T) {
 	many := onLink
 	many.ManyMACs = true
 	f.paths[near] = many
-	if w = wantEBPF(s, f); w[onLinkObject{datapath.AddrOf(near)}] == nil || w[directObject{datapath.AddrOf(near)}] != nil {
+	if w = wantEBPF(s, f); w[object.OnLink{Addr: datapath.AddrOf(near)}] == nil || w[object.Direct{Addr: datapath.AddrOf(near)}] != nil {
 		t.Errorf("over a balancing bond: %v", w)
 	}
 	f.paths[near], s.Peers = onLink, s.Peers[:1]
@@ -76,7 +77,7 @@ func TestWantDirect(t *testing.T) {
 		}
 	}
 	s.Peers = []Peer{{Addr: near}}
-	if w := wantEBPF(s, f); w[switchesObject{}] != nil {
+	if w := wantEBPF(s, f); w[object.Switches{}] != nil {
 		t.Error("enabled without direct peers")
 	}
 }

@@ -14,7 +14,7 @@
 // routes to the same tunnel device and with nftables; see DESIGN.md.
 //
 // The desired state is in state.go. want.go says which objects in the kernel it
-// requires, and diff.go how they differ from the current ones; both are pure.
+// requires, and package object reads, compares and changes them.
 // overlay.go applies the difference, and run.go retries and repairs. Each kernel
 // interface has one package: link (netlink), datapath (eBPF), nft (nftables) and
 // wireguard. Package attach lets Docker Engine attach containers.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/bridge"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // WhyEBPF is the reason for which DriverAuto chooses DriverEBPF.
@@ -57,14 +58,14 @@ func CanForward() error {
 			return err
 		}
 		defer netlink.Close()
-		return tryBridge(&linuxKernel{netlink: netlink})
+		return tryBridge(&linuxKernel{Kernel: object.NewKernel(netlink, nil, false)})
 	})
 }
 
 func tryBridge(k *linuxKernel) error {
 	s := trialState()
-	for _, o := range diff(bridgeDevices(s, hostInfo{active: true}), nil, 0, lastDeviceRank) {
-		if err := k.do(o); err != nil {
+	for _, o := range object.Diff(bridgeDevices(s, hostInfo{active: true}), nil, 0, object.LastDeviceRank) {
+		if err := k.Do(o); err != nil {
 			return err
 		}
 	}
@@ -73,8 +74,8 @@ func tryBridge(k *linuxKernel) error {
 		return err
 	}
 	host.active, host.marks = true, nodeMarks(nil).assign(nil, s.Peers)
-	for _, o := range diff(wantBridge(s, host), nil, lastDeviceRank+1, lastRank) {
-		if err := k.do(o); err != nil {
+	for _, o := range object.Diff(wantBridge(s, host), nil, object.LastDeviceRank+1, object.LastRank) {
+		if err := k.Do(o); err != nil {
 			return err
 		}
 	}
@@ -95,7 +96,7 @@ func trialState() State {
 }
 
 // devices returns the objects that must exist before anything can refer to them.
-func (d Driver) devices(s State, host hostInfo) objects {
+func (d Driver) devices(s State, host hostInfo) object.Set {
 	if d == DriverBridge {
 		return bridgeDevices(s, host)
 	}
@@ -103,16 +104,16 @@ func (d Driver) devices(s State, host hostInfo) objects {
 }
 
 // rest returns all other objects that the state requires on this host.
-func (d Driver) rest(s State, host hostInfo) objects {
+func (d Driver) rest(s State, host hostInfo) object.Set {
 	if d == DriverBridge {
-		return wantExits(wantBridge(s, host), s, host, d)
+		return wantEgress(wantBridge(s, host), s, host, d)
 	}
-	return wantExits(wantEBPF(s, host), s, host, d)
+	return wantEgress(wantEBPF(s, host), s, host, d)
 }
 
 // port returns the objects that one container needs for its packets to be forwarded.
-func (d Driver) port(s State, p port) objects {
-	w := objects{}
+func (d Driver) port(s State, p port) object.Set {
+	w := object.Set{}
 	if d == DriverBridge {
 		wantBridgePort(w, s, p)
 	} else {

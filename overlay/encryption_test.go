@@ -15,6 +15,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/wireguard"
 	"github.com/meshd/meshd/test/eventually"
 )
@@ -110,8 +111,8 @@ func TestWireGuardDevices(t *testing.T) {
 	if len(d) != 1 || len(d[0].Peers) != 1 || len(d[0].Peers[a.Keys[0].Key].Allowed) != 1 {
 		t.Errorf("devices: %+v", d)
 	}
-	if k.held[endpointObject{datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.9"))}}] != datapath.EncryptedEndpoint(a.Addr) ||
-		k.held[encryptedObject{4097}] != datapath.EncryptedBare || k.held[encryptedObject{4098}] != nil || k.held[cipherObject{datapath.AddrOf(b.Addr)}] != nil {
+	if k.held[object.Endpoint{Key: datapath.EndpointKey{VNI: 4097, Addr: datapath.AddrOf(netip.MustParseAddr("10.0.1.9"))}}] != datapath.EncryptedEndpoint(a.Addr) ||
+		k.held[object.Encrypted{VNI: 4097}] != datapath.EncryptedBare || k.held[object.Encrypted{VNI: 4098}] != nil || k.held[object.Cipher{Addr: datapath.AddrOf(b.Addr)}] != nil {
 		t.Errorf("held: %v", k.held)
 	}
 	if keys, _ := o.Keys(); len(keys) != 1 || keys[0].Epoch != 1 {
@@ -145,22 +146,22 @@ func TestEncryptedMeshNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := insideAddr("b")
-	if at == insideAddr("a") || !insidePrefix().Contains(at) {
+	if at == insideAddr("a") || !object.InsidePrefix().Contains(at) {
 		t.Errorf("addresses inside: %s, %s", at, insideAddr("a"))
 	}
 	d := o.encryption.wantDevices(s)
 	if len(d) != 1 || d[0].Addr != insideAddr("a") || !slices.Equal(d[0].Peers[peer.Keys[0].Key].Allowed, []netip.Addr{at}) {
 		t.Errorf("devices: %+v", d)
 	}
-	for object, want := range map[object]any{
-		cipherObject{datapath.AddrOf(peer.Addr)}: datapath.Cipher{Ifindex: 101, Inside: datapath.AddrOf(at)},
-		insideObject{datapath.AddrOf(at)}:        datapath.AddrOf(peer.Addr),
-		insideRoute{at}:                          link.Route{Ifindex: 101, Source: insideAddr("a")},
-		encryptedObject{mesh.VNI}:                datapath.EncryptedTunnel,
-		endpointObject{datapath.EndpointKey{VNI: mesh.VNI, Addr: datapath.AddrOf(task)}}: datapath.TunnelEndpoint(peer.Addr),
+	for obj, want := range map[object.Key]any{
+		object.Cipher{Addr: datapath.AddrOf(peer.Addr)}:                                        datapath.Cipher{Ifindex: 101, Inside: datapath.AddrOf(at)},
+		object.Inside{Addr: datapath.AddrOf(at)}:                                               datapath.AddrOf(peer.Addr),
+		object.InsideRoute{To: at}:                                                             link.Route{Ifindex: 101, Source: insideAddr("a")},
+		object.Encrypted{VNI: mesh.VNI}:                                                        datapath.EncryptedTunnel,
+		object.Endpoint{Key: datapath.EndpointKey{VNI: mesh.VNI, Addr: datapath.AddrOf(task)}}: datapath.TunnelEndpoint(peer.Addr),
 	} {
-		if k.held[object] != want {
-			t.Errorf("%T: %v, want %v", object, k.held[object], want)
+		if k.held[obj] != want {
+			t.Errorf("%T: %v, want %v", obj, k.held[obj], want)
 		}
 	}
 	f := hostInfo{mtu: 1500, paths: map[netip.Addr]link.Path{peer.Addr: {MTU: 1500}}}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 func TestKeepFirewall(t *testing.T) {
@@ -19,8 +20,8 @@ func TestKeepFirewall(t *testing.T) {
 			if err := exec.Command("nft", "add table inet own; add chain inet own input { type filter hook input priority 0; policy drop; }").Run(); err != nil {
 				return err
 			}
-			k := &linuxKernel{cfg: Config{KeepFirewall: keep, Logger: slog.New(slog.DiscardHandler)}}
-			if _, err := k.readFirewall(); err != nil {
+			k := &linuxKernel{cfg: Config{KeepFirewall: keep}, Kernel: object.NewKernel(nil, slog.New(slog.DiscardHandler), false)}
+			if _, err := k.ReadFirewall(); err != nil {
 				return err
 			}
 			return k.firewall(&f, true)
@@ -28,9 +29,9 @@ func TestKeepFirewall(t *testing.T) {
 		if err != nil || (len(f.closed) == 0) != keep {
 			t.Errorf("keep %t: closed chains are %v, %v", keep, f.closed, err)
 		}
-		w := objects{}
+		w := object.Set{}
 		wantOpen(w, trialState(), f)
-		if _, marks := w[openObject{}]; !marks || len(w) != 1+len(f.closed) {
+		if _, marks := w[object.Open{}]; !marks || len(w) != 1+len(f.closed) {
 			t.Errorf("keep %t: wanted are %v", keep, w)
 		}
 	}

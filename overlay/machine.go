@@ -144,3 +144,15 @@ func OwnedChains() ([]string, error) {
 // DenyingChains lists the packet filter's chains in which rules of others reject some packets: those
 // for packets to this machine, and those for forwarded packets.
 func DenyingChains() (input, forwarded []string, err error) { return firewall.Denials() }
+
+// OpensNodePorts reports whether some process has opened ports for other nodes on this machine.
+func OpensNodePorts() bool {
+	ports, _, _, _ := firewall.NodesOf() // there are none after an error
+	return ports != ""
+}
+
+// OpenToAll estimates whether the host's firewall lets any sender reach a UDP port by one IP version.
+func OpenToAll(v6 bool, port uint16) (bool, error) { return firewall.OpenToAll(v6, port) }
+
+// DefaultGateways lists the gateways of the machine's IPv4 default routes.
+func DefaultGateways() ([]netip.Addr, error) { return link.DefaultGateways() }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // nodeMarks maps the addresses of other nodes to the packet and connection marks that identify them on this node. A mark is also
@@ -24,7 +25,7 @@ const (
 
 // assign gives a free mark to each peer without one, and returns the result. m is unchanged. If m is nil, the
 // marks of an earlier process are first read from the current objects.
-func (m nodeMarks) assign(current objects, peers []Peer) nodeMarks {
+func (m nodeMarks) assign(current object.Set, peers []Peer) nodeMarks {
 	if m == nil {
 		m = currentMarks(current)
 	}
@@ -68,7 +69,7 @@ func (m nodeMarks) only(peers []Peer) nodeMarks {
 }
 
 // currentMarks reads the marks from the packet filter's rules, or else from the routes back to nodes.
-func currentMarks(current objects) nodeMarks {
+func currentMarks(current object.Set) nodeMarks {
 	out, taken := nodeMarks{}, map[uint32]bool{}
 	add := func(a netip.Addr, mark uint32) {
 		if _, known := out[a]; !known && !taken[mark] && mark&^markBits == rule.MarkPrefix {
@@ -76,20 +77,20 @@ func currentMarks(current objects) nodeMarks {
 		}
 	}
 	for o, v := range current {
-		if o, ok := o.(nodeObject); ok {
-			add(o.addr, v.(uint32))
+		if o, ok := o.(object.Node); ok {
+			add(o.Addr, v.(uint32))
 		}
 	}
-	var back []hopObject
+	var back []object.Hop
 	for o := range current {
-		if o, ok := o.(hopObject); ok && o.key.To.Bits() == 0 {
+		if o, ok := o.(object.Hop); ok && o.Key.To.Bits() == 0 {
 			back = append(back, o)
 		}
 	}
-	slices.SortFunc(back, func(a, b hopObject) int { return cmp.Compare(a.key.Table, b.key.Table) })
+	slices.SortFunc(back, func(a, b object.Hop) int { return cmp.Compare(a.Key.Table, b.Key.Table) })
 	for _, o := range back {
 		if h := current[o].(link.Hop); h.Node.IsValid() {
-			add(h.Node, o.key.Table)
+			add(h.Node, o.Key.Table)
 		}
 	}
 	return out

@@ -7,6 +7,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/test/long"
 )
 
@@ -32,7 +33,7 @@ func TestMarksAreUnique(t *testing.T) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	s := State{Local: netip.MustParseAddr("192.0.2.1"), Networks: []Network{meshNetwork()}}
 	var m nodeMarks
-	var held objects
+	var held object.Set
 	var here []netip.Addr
 	had := map[uint32]netip.Addr{} // marks assigned since the last restart, and those in use at that restart
 	for step := range long.Size(500, 2000) {
@@ -46,11 +47,11 @@ func TestMarksAreUnique(t *testing.T) {
 			m = nil
 			clear(had)
 			for _, a := range here {
-				had[held[nodeObject{a}].(uint32)] = a
+				had[held[object.Node{Addr: a}].(uint32)] = a
 			}
 			if r.IntN(2) == 0 {
 				for _, a := range here {
-					delete(held, nodeObject{a})
+					delete(held, object.Node{Addr: a})
 				}
 			}
 		}
@@ -76,9 +77,9 @@ func TestMarksAreUnique(t *testing.T) {
 // Marks of earlier versions stay, since connections carry them.
 func TestMarksOfEarlierVersions(t *testing.T) {
 	victim, intruder := netip.MustParseAddr("192.0.2.7"), netip.MustParseAddr("10.0.2.7")
-	held := objects{
-		nodeObject{victim}: uint32(0), nodeObject{intruder}: uint32(0),
-		hopObject{link.HopKey{Table: 0x6d000207, To: netip.MustParsePrefix("0.0.0.0/0")}}: link.Hop{Ifindex: 3, Node: victim, VNI: 4096},
+	held := object.Set{
+		object.Node{Addr: victim}: uint32(0), object.Node{Addr: intruder}: uint32(0),
+		object.Hop{Key: link.HopKey{Table: 0x6d000207, To: netip.MustParsePrefix("0.0.0.0/0")}}: link.Hop{Ifindex: 3, Node: victim, VNI: 4096},
 	}
 	m := nodeMarks(nil).assign(held, peersOf([]netip.Addr{intruder, victim}))
 	if m[victim] != 0x6d000207 || m[intruder] != 0x6d000208 {

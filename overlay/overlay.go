@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/datapath"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
@@ -24,14 +25,14 @@ type Overlay struct {
 	// nodePorts is the argument of the last SetNodePorts.
 	nodePorts NodePorts
 	// current are the objects in the kernel as far as we know, or nil before the first reading. stale says that the last one failed.
-	current     objects
-	stale       bool
-	marks       nodeMarks
-	ports       portMonitor
-	routes      containerRoutes
-	direct      directRouting
-	encryption  encryption
-	formerExits formerExits
+	current      object.Set
+	stale        bool
+	marks        nodeMarks
+	ports        portMonitor
+	routes       containerRoutes
+	direct       directRouting
+	encryption   encryption
+	formerEgress formerEgress
 	// tunnelLimit is that of the last reconcile.
 	tunnelLimit int
 	// listed are the containers' interfaces as of listedAt, for Namespace.
@@ -40,7 +41,7 @@ type Overlay struct {
 
 	// wake makes Run compare with the kernel soon.
 	wake    chan struct{}
-	repairs repairs
+	repairs object.Repairs
 }
 
 // New adopts what an earlier process left in the network namespace of this
@@ -78,7 +79,7 @@ func NewPrepared(cfg Config, prepare func(*Overlay) error) (*Overlay, error) {
 func newOverlay(cfg Config, k kernel, ring *wireguard.Keyring) *Overlay {
 	routes := containerRoutes{awaited: map[string]time.Time{}, attached: make(chan struct{}, 1)}
 	return &Overlay{
-		cfg: cfg, kernel: k, routes: routes, formerExits: formerExits{},
+		cfg: cfg, kernel: k, routes: routes, formerEgress: formerEgress{},
 		encryption: encryption{ring: ring, changed: make(chan struct{})}, wake: make(chan struct{}, 1),
 	}
 }
@@ -124,8 +125,17 @@ func (o *Overlay) AnswerQueries(program int) error {
 func (o *Overlay) Set(s State) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.formerExits.add(o.desired().Exits, time.Now())
+	o.formerEgress.add(o.desired().Exits, time.Now())
 	o.state = &s
+	return o.reconcile(false)
+}
+
+// SetNodePorts opens ports for other nodes, if the host's firewall drops packets by default. It does not depend on Set, since nodes must
+// reach each other before they get a state. Run retries what failed.
+func (o *Overlay) SetNodePorts(p NodePorts) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.nodePorts = p
 	return o.reconcile(false)
 }
 
@@ -181,16 +191,16 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 		if o.stale = err != nil; o.stale {
 			return err
 		}
-		o.repairs.expect(drifted(o.current, found))
+		o.repairs.Expect(o.current, found)
 		o.current = found
 	}
 	if o.cfg.Driver == DriverBridge {
 		o.marks = o.marks.assign(o.current, s.Peers)
 		host.marks = o.marks
 	}
-	devices, removals := splitRemovals(o.allowed(diff(o.cfg.Driver.devices(s, host), o.current, 0, lastDeviceRank)))
+	devices, removals := object.SplitRemovals(o.allowed(object.Diff(o.cfg.Driver.devices(s, host), o.current, 0, object.LastDeviceRank)))
 	err = o.apply(devices)
-	o.repairs.note(o.cfg.Logger, devices, o.current)
+	o.repairs.Note(o.cfg.Logger, devices, o.current)
 	if len(devices) > 0 { // the other objects refer to the new devices' indexes
 		var herr error
 		if host, herr = o.host(s, false); herr != nil {
@@ -200,41 +210,41 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.putDevices(o.kernel, s, &host, o.cfg.KeyOverlap))
 	}
-	s.Exits.bind(host.ports, o.current, o.formerExits)
+	s.Exits.bind(host.ports, o.current, o.formerEgress)
 	o.direct.probes, o.tunnelLimit = host.probes(s), tunnelLimit(s, host)
-	rest := o.allowed(diff(o.cfg.Driver.rest(s, host), o.current, lastDeviceRank+1, lastRank))
-	exits, _ := o.current[exitTableObject{}].(encodedExits)
+	rest := o.allowed(object.Diff(o.cfg.Driver.rest(s, host), o.current, object.LastDeviceRank+1, object.LastRank))
+	egress, _ := o.current[object.EgressTable{}].(object.EncodedEgress)
 	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))
 	if o.state != nil {
 		err = errors.Join(err, o.encryption.removeDevices(o.kernel, s, host))
 	}
 	o.putContainerRoutes(host.ports, reread)
-	o.tickleRerouted(host.ports, exits)
-	o.repairs.note(o.cfg.Logger, rest, o.current)
-	o.repairs.retain(devices, rest)
+	o.tickleRerouted(host.ports, egress)
+	o.repairs.Note(o.cfg.Logger, rest, o.current)
+	o.repairs.Retain(devices, rest)
 	return err
 }
 
 // allowed returns those of ops that may be done now.
-func (o *Overlay) allowed(ops []op) []op {
+func (o *Overlay) allowed(ops []object.Op) []object.Op {
 	if o.state == nil {
-		return slices.DeleteFunc(withoutState(ops, o.current), func(op op) bool { return op.undoesRange(o.current, o.ports.attached) })
+		return slices.DeleteFunc(withoutState(ops, o.current), func(op object.Op) bool { return undoesRange(op, o.current, o.ports.attached) })
 	}
 	return ops
 }
 
 // apply makes all changes that it can: the failure of one does not prevent the others.
-func (o *Overlay) apply(ops []op) error {
+func (o *Overlay) apply(ops []object.Op) error {
 	var errs []error
 	for _, op := range ops {
-		if err := o.kernel.do(op); err != nil {
-			errs = append(errs, op.failed(o.current, err))
+		if err := o.kernel.Do(op); err != nil {
+			errs = append(errs, failure(op, o.current, err))
 			continue
 		}
-		if op.remove {
-			delete(o.current, op.object)
+		if op.Remove {
+			delete(o.current, op.Object)
 		} else {
-			o.current[op.object] = op.value
+			o.current[op.Object] = op.Value
 		}
 	}
 	return errors.Join(errs...)

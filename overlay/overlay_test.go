@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/probe"
 	"github.com/meshd/meshd/overlay/wireguard"
 	"github.com/meshd/meshd/test/eventually"
@@ -24,12 +25,12 @@ import (
 // fakeKernel has objects in memory, and can reject changes.
 type fakeKernel struct {
 	mu   sync.Mutex
-	held objects
+	held object.Set
 	// existing are the containers' interfaces.
 	existing []port
 	// created counts interfaces, since the kernel never reuses an index.
 	created int
-	refuse  func(op) error
+	refuse  func(object.Op) error
 	// last are the times of the peers' answers, and asked counts probes.
 	last  map[netip.Addr]time.Duration
 	asked int
@@ -42,7 +43,7 @@ type fakeKernel struct {
 	unreadable error
 }
 
-func newFake() *fakeKernel { return &fakeKernel{held: objects{}} }
+func newFake() *fakeKernel { return &fakeKernel{held: object.Set{}} }
 
 func (k *fakeKernel) host(s State, _ bool) (hostInfo, error) {
 	k.mu.Lock()
@@ -51,7 +52,7 @@ func (k *fakeKernel) host(s State, _ bool) (hostInfo, error) {
 	for _, p := range s.Peers {
 		f.paths[p.Addr] = link.Path{Ifindex: 2, MTU: 1500, OnLink: true}
 	}
-	if _, ok := k.held[vxlanObject{}]; ok {
+	if _, ok := k.held[object.VXLAN{}]; ok {
 		f.tunnel = 3
 	}
 	return f, nil
@@ -63,15 +64,15 @@ func (k *fakeKernel) ports() ([]port, error) {
 	return slices.Clone(k.existing), nil
 }
 
-func (k *fakeKernel) read(*hostInfo) (objects, error) {
+func (k *fakeKernel) read(*hostInfo) (object.Set, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	out := objects{}
+	out := object.Set{}
 	maps.Copy(out, k.held)
 	return out, k.unreadable
 }
 
-func (k *fakeKernel) do(o op) error {
+func (k *fakeKernel) Do(o object.Op) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.refuse != nil {
@@ -79,11 +80,11 @@ func (k *fakeKernel) do(o op) error {
 			return err
 		}
 	}
-	if o.remove {
-		delete(k.held, o.object)
+	if o.Remove {
+		delete(k.held, o.Object)
 		return nil
 	}
-	k.held[o.object] = o.value
+	k.held[o.Object] = o.Value
 	k.puts++
 	return nil
 }
@@ -118,7 +119,7 @@ func (k *fakeKernel) enterPort(a Attachment, _ *os.File, gateways []netip.Addr) 
 		return k.enter
 	}
 	i := slices.IndexFunc(k.existing, func(p port) bool { return p.ID == a.ID })
-	guard := hookObject{datapath.Hook{Program: datapath.Container, Ifindex: k.existing[i].ifindex}}
+	guard := object.Hook{Hook: datapath.Hook{Program: datapath.Container, Ifindex: k.existing[i].ifindex}}
 	if _, ok := k.held[guard]; !ok {
 		return errors.New("the container got its interface before the program was attached")
 	}
@@ -126,7 +127,7 @@ func (k *fakeKernel) enterPort(a Attachment, _ *os.File, gateways []netip.Addr) 
 	return nil
 }
 
-func (k *fakeKernel) drops() (map[string]uint64, error) { return nil, nil }
+func (k *fakeKernel) Drops() (map[string]uint64, error) { return nil, nil }
 func (k *fakeKernel) close() error                      { return nil }
 
 func (k *fakeKernel) sendProbes(p []probe.Direct, _ bool) (bool, error) {
@@ -136,7 +137,7 @@ func (k *fakeKernel) sendProbes(p []probe.Direct, _ bool) (bool, error) {
 
 func (k *fakeKernel) probeAnswer(peer netip.Addr) (time.Duration, error) { return k.last[peer], nil }
 
-func (k *fakeKernel) holds(o object) bool {
+func (k *fakeKernel) holds(o object.Key) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_, ok := k.held[o]
@@ -152,7 +153,9 @@ func onePeer(addr string) State {
 	return State{Peers: []Peer{{Addr: netip.MustParseAddr(addr)}}, Networks: []Network{meshNetwork()}}
 }
 
-func peerAt(addr string) object { return peerObject{datapath.AddrOf(netip.MustParseAddr(addr))} }
+func peerAt(addr string) object.Key {
+	return object.Peer{Addr: datapath.AddrOf(netip.MustParseAddr(addr))}
+}
 
 func TestSetIsIdempotent(t *testing.T) {
 	k := newFake()
@@ -177,8 +180,8 @@ func TestSetIsIdempotent(t *testing.T) {
 func TestFailuresAreIndependentAndRetried(t *testing.T) {
 	k := newFake()
 	sick := errors.New("no nftables here")
-	k.refuse = func(o op) error {
-		if _, ok := o.object.(masqueradeObject); ok {
+	k.refuse = func(o object.Op) error {
+		if _, ok := o.Object.(object.Masquerade); ok {
 			return sick
 		}
 		return nil
@@ -199,7 +202,7 @@ func TestFailuresAreIndependentAndRetried(t *testing.T) {
 	k.mu.Lock()
 	k.refuse = nil
 	k.mu.Unlock()
-	eventually.True(t, "masquerading is retried", func() bool { return k.holds(masqueradeObject{}) })
+	eventually.True(t, "masquerading is retried", func() bool { return k.holds(object.Masquerade{}) })
 	k.mu.Lock()
 	delete(k.held, peerAt("192.0.2.1"))
 	k.mu.Unlock()
@@ -210,8 +213,8 @@ func TestFailuresAreIndependentAndRetried(t *testing.T) {
 
 func TestNetworkError(t *testing.T) {
 	k := newFake()
-	k.refuse = func(o op) error {
-		if e, ok := o.object.(endpointObject); ok && e.key.VNI == 4098 {
+	k.refuse = func(o object.Op) error {
+		if e, ok := o.Object.(object.Endpoint); ok && e.Key.VNI == 4098 {
 			return errors.New("no room")
 		}
 		return nil
@@ -228,9 +231,9 @@ func TestNetworkError(t *testing.T) {
 
 func TestFailedAttach(t *testing.T) {
 	k := newFake()
-	k.refuse = func(o op) error {
-		if h, ok := o.object.(hookObject); ok && h.hook.Program == datapath.Container {
-			return fmt.Errorf("device %d refuses", h.hook.Ifindex)
+	k.refuse = func(o object.Op) error {
+		if h, ok := o.Object.(object.Hook); ok && h.Hook.Program == datapath.Container {
+			return fmt.Errorf("device %d refuses", h.Hook.Ifindex)
 		}
 		return nil
 	}
@@ -275,7 +278,7 @@ func TestEmptyStateIsNoRepair(t *testing.T) {
 	if err := errors.Join(o.Set(onePeer("192.0.2.1")), o.Set(State{})); err != nil {
 		t.Fatal(err)
 	}
-	if k.holds(vxlanObject{}) || k.holds(gatewayDevObject{}) || k.holds(forwardingObject{}) {
+	if k.holds(object.VXLAN{}) || k.holds(object.GatewayDevice{}) || k.holds(object.Forwarding{}) {
 		t.Errorf("held: %v", k.held)
 	}
 	for range 3 {
@@ -295,12 +298,12 @@ func TestRepairCountsAfterFailedAttempts(t *testing.T) {
 	if err := o.Set(onePeer("192.0.2.1")); err != nil {
 		t.Fatal(err)
 	}
-	delete(k.held, forwardingObject{})
+	delete(k.held, object.Forwarding{})
 	busy := errors.New("busy")
 	if k.unreadable = busy; !errors.Is(o.reconcile(true), busy) {
 		t.Fatal("no error without a reading")
 	}
-	if k.unreadable, k.refuse = nil, func(op) error { return busy }; !errors.Is(o.reconcile(false), busy) {
+	if k.unreadable, k.refuse = nil, func(object.Op) error { return busy }; !errors.Is(o.reconcile(false), busy) {
 		t.Fatal("the kernel is not read again after a failed reading")
 	}
 	k.refuse = nil
@@ -373,8 +376,8 @@ func TestRestoredInterfaceNeedsItsProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.existing = nil
-	k.refuse = func(o op) error {
-		if h, ok := o.object.(hookObject); ok && h.hook.Program == datapath.Container {
+	k.refuse = func(o object.Op) error {
+		if h, ok := o.Object.(object.Hook); ok && h.Hook.Program == datapath.Container {
 			return errors.New("no program")
 		}
 		return nil

@@ -6,6 +6,8 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/bridge"
+	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // Place says where an address is.
@@ -94,7 +96,7 @@ func (o *Overlay) Paths() (func(vni uint32, to netip.Addr) Path, error) {
 		if routed {
 			to = via
 		}
-		p.Exit = hasExit(current, to)
+		p.Exit = hasEgress(current, to)
 		if o.cfg.Driver == DriverBridge {
 			p.readBridge(s, host, current, vni, to)
 		} else {
@@ -140,25 +142,25 @@ func (p *Path) findRoute(k kernel) {
 }
 
 // readEBPF reads the path from the objects of DriverEBPF.
-func (p *Path) readEBPF(s State, host hostInfo, current objects, vni uint32, to netip.Addr) {
+func (p *Path) readEBPF(s State, host hostInfo, current object.Set, vni uint32, to netip.Addr) {
 	for bits := range to.BitLen() + 1 {
 		subnet := datapath.SubnetKeyOf(netip.PrefixFrom(to, bits))
-		p.Network = p.Network || current[subnetObject{subnet}] == any(vni)
+		p.Network = p.Network || current[object.Subnet{Key: subnet}] == any(vni)
 	}
-	e, ok := current[endpointObject{datapath.EndpointKey{VNI: vni, Addr: datapath.AddrOf(to)}}].(datapath.Endpoint)
+	e, ok := current[object.Endpoint{Key: datapath.EndpointKey{VNI: vni, Addr: datapath.AddrOf(to)}}].(datapath.Endpoint)
 	switch {
 	case !ok:
 	case e.Local():
 		p.Place = PlaceHere
 		p.setPort(host, int(e.Ifindex))
-		_, p.Guarded = current[hookObject{datapath.Hook{Program: datapath.Container, Ifindex: int(e.Ifindex)}}]
-		iface, _ := current[ifaceObject{e.Ifindex}].(datapath.Iface)
+		_, p.Guarded = current[object.Hook{Hook: datapath.Hook{Program: datapath.Container, Ifindex: int(e.Ifindex)}}]
+		iface, _ := current[object.Iface{Ifindex: e.Ifindex}].(datapath.Iface)
 		p.Isolated = iface.IsInternal()
 	case e.Node != datapath.Addr{}:
 		p.Place, p.Node = PlaceNode, e.Node.Netip()
-		_, p.Peer = current[peerObject{e.Node}]
-		_, p.Returns = current[directObject{e.Node}]
-		_, p.Sealed = current[cipherObject{e.Node}]
+		_, p.Peer = current[object.Peer{Addr: e.Node}]
+		_, p.Returns = current[object.Direct{Addr: e.Node}]
+		_, p.Sealed = current[object.Cipher{Addr: e.Node}]
 		switch {
 		case e.Encrypted():
 			n := Network{Transport: TransportWireGuard}
@@ -172,15 +174,15 @@ func (p *Path) readEBPF(s State, host hostInfo, current objects, vni uint32, to 
 }
 
 // readBridge reads the path from the objects of DriverBridge.
-func (p *Path) readBridge(s State, host hostInfo, current objects, vni uint32, to netip.Addr) {
+func (p *Path) readBridge(s State, host hostInfo, current object.Set, vni uint32, to netip.Addr) {
 	for _, n := range s.Networks {
 		for _, subnet := range n.Subnets {
-			_, known := current[hopObject{link.HopKey{Table: link.Table, To: subnet.Masked()}}]
+			_, known := current[object.Hop{Key: link.HopKey{Table: link.Table, To: subnet.Masked()}}]
 			p.Network = p.Network || (known || n.Mesh) && n.VNI == vni && subnet.Contains(to)
 		}
 	}
-	h, _ := current[hopTo(to)].(link.Hop)
-	_, self := current[gatewayObject{to}]
+	h, _ := current[object.HopTo(to)].(link.Hop)
+	_, self := current[object.Gateway{Addr: to}]
 	switch {
 	case self:
 		p.Place = PlaceSelf
@@ -192,15 +194,15 @@ func (p *Path) readBridge(s State, host hostInfo, current objects, vni uint32, t
 				p.Node = e.Node
 			}
 		}
-		_, p.Peer = current[nodeObject{tunnelAddr(p.Node)}]
+		_, p.Peer = current[object.Node{Addr: tunnelAddr(p.Node)}]
 	default:
 		p.Place = PlaceHere
 		p.setPort(host, h.Ifindex)
 		mac, _ := parseMAC(p.Attachment.MAC)
-		_, allowed := current[sourceObject{bridge.Source{Device: p.Device, MAC: mac, Addr: to}}]
-		_, rules := current[edgeObject{}]
+		_, allowed := current[object.Source{Source: bridge.Source{Device: p.Device, MAC: mac, Addr: to}}]
+		_, rules := current[object.Edge{}]
 		p.Guarded = allowed && rules
-		_, p.Isolated = current[isolateObject{to}]
+		_, p.Isolated = current[object.Isolate{Addr: to}]
 	}
 }
 
@@ -210,4 +212,11 @@ func (p *Path) setPort(host hostInfo, ifindex int) {
 			p.Attachment, p.Device = port.Attachment, link.HostName(port.ID)
 		}
 	}
+}
+
+// hasEgress reports whether the kernel has a route to the gateway of a container.
+func hasEgress(current object.Set, container netip.Addr) bool {
+	rules, _ := current[object.EgressTable{}].(object.EncodedEgress)
+	mark := rules.Decode().Local[container]
+	return mark == rule.MarkGateway || current[object.DefaultEgressRoute(mark, container.Is6())] != nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/overlay/datapath"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // SetPolicyStages passes all packets from and to containers through the eBPF programs with these file descriptors, also after this
@@ -14,16 +15,16 @@ func (o *Overlay) SetPolicyStages(out, in int) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	k, ok := o.kernel.(*linuxKernel)
-	if !ok || k.ebpf == nil {
+	if !ok || k.EBPF == nil {
 		return errors.ErrUnsupported
 	}
-	if err := k.ebpf.PutPolicy(out, in); err != nil {
+	if err := k.EBPF.PutPolicy(out, in); err != nil {
 		return err
 	}
 	// The hooks come first, so that the stages see both directions of each connection. If one fails, the rest is enforced nevertheless.
 	k.filtered = true
 	err := o.hookStack()
-	return errors.Join(err, k.ebpf.RequirePolicy(true))
+	return errors.Join(err, k.EBPF.RequirePolicy(true))
 }
 
 // ClearPolicyStages undoes SetPolicyStages, also that of an earlier process.
@@ -31,10 +32,10 @@ func (o *Overlay) ClearPolicyStages() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	k, ok := o.kernel.(*linuxKernel)
-	if !ok || k.ebpf == nil {
+	if !ok || k.EBPF == nil {
 		return nil
 	}
-	if err := k.ebpf.RequirePolicy(false); err != nil {
+	if err := k.EBPF.RequirePolicy(false); err != nil {
 		return err
 	}
 	hooked := k.filtered && o.current != nil
@@ -42,7 +43,7 @@ func (o *Overlay) ClearPolicyStages() error {
 	if hooked {
 		_ = o.reconcile(false) // Run retries and reports. A hook that is left passes all packets.
 	}
-	return k.ebpf.DeletePolicy()
+	return k.EBPF.DeletePolicy()
 }
 
 // hookStack attaches datapath.Stack to all containers. Failures of other objects do not count. o.mu is held.
@@ -61,6 +62,6 @@ func (o *Overlay) stackHooked() bool {
 	return err == nil && !slices.ContainsFunc(ports, func(p port) bool { return o.current[stackHook(p)] == nil })
 }
 
-func stackHook(p port) hookObject {
-	return hookObject{datapath.Hook{Program: datapath.Stack, Ifindex: p.ifindex}}
+func stackHook(p port) object.Hook {
+	return object.Hook{Hook: datapath.Hook{Program: datapath.Stack, Ifindex: p.ifindex}}
 }

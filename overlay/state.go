@@ -129,6 +129,15 @@ type Attachment struct {
 	NoGateway bool `json:",omitempty"`
 }
 
+// NodePorts says which ports of this node the host's firewall must accept packets for, and from whom. The ports of WireGuard are
+// added. The zero value opens nothing.
+type NodePorts struct {
+	// Ports are written as firewalls do, such as 2377/tcp.
+	Ports []string
+	// From are the addresses of the other nodes.
+	From []netip.Addr
+}
+
 // empty reports whether s asks for nothing, because the node is in no cluster.
 func (s State) empty() bool {
 	return !s.Local.IsValid() && len(s.Peers) == 0 && len(s.Networks) == 0 && len(s.Endpoints) == 0

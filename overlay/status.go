@@ -6,17 +6,18 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
 // Repairs counts what was repaired in the kernel after another program had
 // changed it, by kind of object, since this process started.
-func (o *Overlay) Repairs() map[string]uint64 { return o.repairs.counts() }
+func (o *Overlay) Repairs() map[string]uint64 { return o.repairs.Counts() }
 
 // Drops counts the packets that the data path dropped, by reason, since its
 // maps were created; see datapath/drops.go for the reasons.
 func (o *Overlay) Drops() (map[string]uint64, error) {
-	drops, err := o.kernel.drops()
+	drops, err := o.kernel.Drops()
 	if err == nil && o.cfg.Relay != nil {
 		for reason, n := range o.cfg.Relay.Drops() {
 			drops[reason] += n
@@ -40,12 +41,12 @@ func (o *Overlay) Differences(s State) ([]Difference, error) {
 		return nil, err
 	}
 	host.marks = o.marks.assign(current, s.Peers)
-	s.Exits.bind(host.ports, current, o.formerExits)
-	ops := append(diff(o.cfg.Driver.devices(s, host), current, 0, lastDeviceRank),
-		diff(o.cfg.Driver.rest(s, host), current, lastDeviceRank+1, lastRank)...)
+	s.Exits.bind(host.ports, current, o.formerEgress)
+	ops := append(object.Diff(o.cfg.Driver.devices(s, host), current, 0, object.LastDeviceRank),
+		object.Diff(o.cfg.Driver.rest(s, host), current, object.LastDeviceRank+1, object.LastRank)...)
 	out := make([]Difference, 0, len(ops))
 	for _, op := range ops {
-		out = append(out, op.difference(current))
+		out = append(out, differenceOf(op, current))
 	}
 	slices.SortFunc(out, func(a, b Difference) int { return strings.Compare(a.What, b.What) })
 	return out, nil
@@ -66,25 +67,25 @@ func (o *Overlay) Fill() map[string]Fill {
 	for name, capacity := range k.capacities() {
 		out[name] = Fill{Capacity: capacity}
 	}
-	for object := range o.current {
-		if f, ok := out[mapOf(object)]; ok {
+	for obj := range o.current {
+		if f, ok := out[mapOf(obj)]; ok {
 			f.Entries++
-			out[mapOf(object)] = f
+			out[mapOf(obj)] = f
 		}
 	}
 	return out
 }
 
 // mapOf returns the name of the map that an object is an entry of, or "" if that map cannot become full.
-func mapOf(o object) string {
+func mapOf(o object.Key) string {
 	switch o.(type) {
-	case endpointObject:
+	case object.Endpoint:
 		return "endpoints"
-	case subnetObject:
+	case object.Subnet:
 		return "subnets"
-	case ifaceObject:
+	case object.Iface:
 		return "ifaces"
-	case peerObject:
+	case object.Peer:
 		return "peers"
 	default:
 		return ""
@@ -97,13 +98,13 @@ func (o *Overlay) Transports() map[Transport]int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := map[Transport]int{TransportVXLAN: 0, TransportDirect: 0, TransportWireGuard: 0}
-	for object := range o.current {
-		switch object.(type) {
-		case peerObject, nodeObject:
+	for obj := range o.current {
+		switch obj.(type) {
+		case object.Peer, object.Node:
 			out[TransportVXLAN]++
-		case cipherObject:
+		case object.Cipher:
 			out[TransportWireGuard]++
-		case directObject:
+		case object.Direct:
 			out[TransportDirect]++
 			out[TransportVXLAN]--
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 func TestRepairs(t *testing.T) {
@@ -24,7 +25,7 @@ func TestRepairs(t *testing.T) {
 	}
 	k.mu.Lock()
 	delete(k.held, peerAt("192.0.2.1"))
-	k.held[peerAt("192.0.2.66")] = present{}
+	k.held[peerAt("192.0.2.66")] = object.Present{}
 	k.mu.Unlock()
 	if n := o.Repairs()["peer"]; n != 0 {
 		t.Fatalf("%d repairs before there was anything to repair", n)
@@ -53,7 +54,7 @@ func TestRepairs(t *testing.T) {
 // Neither changes by this process nor cleaning up after an earlier one count as repairs.
 func TestOwnChangesAreNoRepairs(t *testing.T) {
 	k := newFake()
-	k.held[peerAt("192.0.2.9")] = present{}
+	k.held[peerAt("192.0.2.9")] = object.Present{}
 	o := overlayOn(k)
 	for _, peer := range []string{"192.0.2.1", "192.0.2.2"} {
 		if err := o.Set(onePeer(peer)); err != nil {
@@ -139,12 +140,12 @@ func TestPath(t *testing.T) {
 // The kernel's setting may be higher, and is missing in other network namespaces than the machine's.
 func TestMinSysctls(t *testing.T) {
 	for value, want := range map[string]string{"": "500", "1024": "500", "500": "500", "499": "499"} {
-		if got := atLeast(value, 500); got != want {
+		if got := object.AtLeast(value, 500); got != want {
 			t.Errorf("%q: %q, want %q", value, got, want)
 		}
 	}
-	for path, least := range minSysctls() {
-		if got := commonDevices(State{}, hostInfo{active: true})[sysctlObject{path}]; got != strconv.Itoa(least) {
+	for path, least := range object.MinSysctls() {
+		if got := commonDevices(State{}, hostInfo{active: true})[object.Sysctl{Path: path}]; got != strconv.Itoa(least) {
 			t.Errorf("%s: %v", path, got)
 		}
 	}
@@ -152,11 +153,11 @@ func TestMinSysctls(t *testing.T) {
 
 func TestDescribe(t *testing.T) {
 	for o := range wantEBPF(State{Networks: []Network{meshNetwork()}, Peers: []Peer{{Addr: netip.MustParseAddr("192.0.2.1")}}}, hostInfo{tunnel: 3, loopback: 1}) {
-		if kind, name := o.describe(); kind == "" || strings.Contains(name, "{") {
+		if kind, name := object.Describe(o); kind == "" || strings.Contains(name, "{") {
 			t.Errorf("%T: %q, %q", o, kind, name)
 		}
 	}
-	if _, name := (hookObject{datapath.Hook{Program: datapath.Container, Ifindex: 7}}).describe(); !strings.Contains(name, "device 7") {
+	if _, name := object.Describe(object.Hook{Hook: datapath.Hook{Program: datapath.Container, Ifindex: 7}}); !strings.Contains(name, "device 7") {
 		t.Error(name)
 	}
 }

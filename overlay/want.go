@@ -1,39 +1,42 @@
 package overlay
 
 import (
+	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/nft/firewall"
 	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/object"
 	"github.com/meshd/meshd/overlay/wireguard"
 )
 
 // The functions here return or add wanted objects that both drivers have.
 
 // commonDevices returns what must exist before anything can refer to it.
-func commonDevices(s State, host hostInfo) objects {
-	w := objects{}
+func commonDevices(s State, host hostInfo) object.Set {
+	w := object.Set{}
 	if !host.active {
 		return w
 	}
-	for path, value := range requiredSysctls() {
-		w[sysctlObject{path}] = value
+	for path, value := range object.RequiredSysctls() {
+		w[object.Sysctl{Path: path}] = value
 	}
-	for path, least := range minSysctls() {
-		w[sysctlObject{path}] = strconv.Itoa(least)
+	for path, least := range object.MinSysctls() {
+		w[object.Sysctl{Path: path}] = strconv.Itoa(least)
 	}
 	wantForwarding(w, host, false)
-	w[vxlanObject{}] = link.VXLAN{Port: s.VXLANPort}
+	w[object.VXLAN{}] = link.VXLAN{Port: s.VXLANPort}
 	if s.Exits.used() && s.Local.IsValid() { // the kernel forwards their packets
-		w[vxlanObject{}] = link.VXLAN{Port: s.VXLANPort, MAC: nodeMAC(s.Local)}
+		w[object.VXLAN{}] = link.VXLAN{Port: s.VXLANPort, MAC: nodeMAC(s.Local)}
 	}
-	w[gatewayDevObject{}] = present{}
+	w[object.GatewayDevice{}] = object.Present{}
 	for _, g := range s.gateways() {
-		w[gatewayObject{g.addr}] = present{}
+		w[object.Gateway{Addr: g.addr}] = object.Present{}
 		if is6(g.addr) {
 			wantForwarding(w, host, true)
 		}
@@ -41,8 +44,8 @@ func commonDevices(s State, host hostInfo) objects {
 	return w
 }
 
-// wantEgress masquerades what containers send to the world, and redirects their DNS queries.
-func wantEgress(w objects, s State) {
+// wantMasquerade masquerades what containers send to the world, and redirects their DNS queries.
+func wantMasquerade(w object.Set, s State) {
 	var out []netip.Prefix
 	for _, n := range s.Networks {
 		if n.Mesh {
@@ -50,27 +53,27 @@ func wantEgress(w objects, s State) {
 		}
 	}
 	if key := rule.Key(out); key != "" {
-		w[masqueradeObject{}] = nft.Masquerade{Subnets: key, Resolver: s.resolver()}
+		w[object.Masquerade{}] = nft.Masquerade{Subnets: key, Resolver: s.resolver()}
 	}
 }
 
 // wantOpen accepts packets that the host's firewall drops by default.
-func wantOpen(w objects, s State, host hostInfo) {
+func wantOpen(w object.Set, s State, host hostInfo) {
 	containers := len(s.gateways()) > 0
 	if !containers && len(host.nodePorts.Ports) == 0 || !host.keepFirewall && len(host.closed) == 0 {
 		return
 	}
 	if containers {
-		w[openObject{}] = firewall.Open{Resolver: s.resolver(), Published: host.admit}
+		w[object.Open{}] = firewall.Open{Resolver: s.resolver(), Published: host.admit}
 	}
 	wantNodePorts(w, host)
 	for place, passes := range host.closed {
-		w[openingObject{place}] = passes
+		w[object.Opening{Place: place}] = passes
 	}
 }
 
 // wantUntracked keeps the tunnel's packets out of connection tracking. Behind NAT they have the address that the routes choose.
-func wantUntracked(w objects, s State, host hostInfo) {
+func wantUntracked(w object.Set, s State, host hostInfo) {
 	if !host.active || !s.Local.IsValid() {
 		return
 	}
@@ -81,11 +84,11 @@ func wantUntracked(w objects, s State, host hostInfo) {
 			break
 		}
 	}
-	w[untrackedObject{}] = netip.AddrPortFrom(own, s.VXLANPort)
+	w[object.Untracked{}] = netip.AddrPortFrom(own, s.VXLANPort)
 }
 
 // wantSender gives packets to peers the advertised address, if a route would choose another one.
-func wantSender(w objects, s State, host hostInfo) {
+func wantSender(w object.Set, s State, host hostInfo) {
 	differs := func(p Peer) bool {
 		routed := host.paths[p.Addr].Source
 		return routed.BitLen() == host.source.BitLen() && routed != host.source
@@ -100,6 +103,28 @@ func wantSender(w objects, s State, host hostInfo) {
 		}
 	}
 	if !sender.Empty() {
-		w[senderObject{}] = sender
+		w[object.Sender{}] = sender
+	}
+}
+
+// wantForwarding lets the node forward its containers' packets of one IP version.
+func wantForwarding(w object.Set, host hostInfo, v6 bool) {
+	if !host.routes[v6] {
+		w[object.Transit{V6: v6}], w[object.Forwarding{V6: v6}] = object.Present{}, object.Present{}
+	}
+}
+
+// wantNodePorts marks the packets of other nodes for the rules in the host's firewall.
+func wantNodePorts(w object.Set, host hostInfo) {
+	ports := slices.Clone(host.nodePorts.Ports)
+	if len(ports) == 0 {
+		return
+	}
+	for _, k := range host.keys {
+		ports = append(ports, fmt.Sprintf("%d/udp", k.Port))
+	}
+	w[object.NodePorts{}] = firewall.NodePorts(strings.Join(ports, " "))
+	for _, a := range host.nodePorts.From {
+		w[object.OpenFor{Addr: a.Unmap().WithZone("")}] = object.Present{}
 	}
 }

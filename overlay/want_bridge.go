@@ -7,10 +7,11 @@ import (
 	"github.com/meshd/meshd/overlay/nft/bridge"
 	"github.com/meshd/meshd/overlay/nft/firewall"
 	"github.com/meshd/meshd/overlay/nft/rule"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // bridgeDevices returns commonDevices, with a tunnel device that the kernel itself can forward to.
-func bridgeDevices(s State, host hostInfo) objects {
+func bridgeDevices(s State, host hostInfo) object.Set {
 	w := commonDevices(s, host)
 	if !host.active {
 		return w
@@ -19,7 +20,7 @@ func bridgeDevices(s State, host hostInfo) objects {
 	if s.Local.IsValid() {
 		tunnel.MAC = nodeMAC(s.Local)
 	}
-	w[vxlanObject{}] = tunnel
+	w[object.VXLAN{}] = tunnel
 	for _, v6 := range s.families() {
 		wantForwarding(w, host, v6)
 	}
@@ -27,12 +28,12 @@ func bridgeDevices(s State, host hostInfo) objects {
 }
 
 // wantBridge returns the objects of DriverBridge beside bridgeDevices.
-func wantBridge(s State, host hostInfo) objects {
-	w := make(objects, 2*len(s.Endpoints)+4*len(s.Peers)+8*len(host.ports)+16)
+func wantBridge(s State, host hostInfo) object.Set {
+	w := make(object.Set, 2*len(s.Endpoints)+4*len(s.Peers)+8*len(host.ports)+16)
 	if host.active || len(host.ports) > 0 {
-		w[edgeObject{}] = edgeRules(s)
+		w[object.Edge{}] = edgeRules(s)
 	}
-	wantEgress(w, s)
+	wantMasquerade(w, s)
 	wantForwarded(w, s, host)
 	wantOpen(w, s, host)
 	if host.active && host.tunnel != 0 {
@@ -40,7 +41,7 @@ func wantBridge(s State, host hostInfo) objects {
 	}
 	for _, p := range host.ports {
 		wantBridgePort(w, s, p)
-		w[mtuObject{p.ID}] = attachmentMTU(s, host, p.Attachment)
+		w[object.MTU{ID: p.ID}] = attachmentMTU(s, host, p.Attachment)
 	}
 	wantBridgeRanges(w, s, host)
 	wantUntracked(w, s, host)
@@ -73,29 +74,29 @@ func edgeRules(s State) bridge.Edge {
 }
 
 // wantForwarded accepts containers' packets if iptables drops forwarded packets by default.
-func wantForwarded(w objects, s State, host hostInfo) {
+func wantForwarded(w object.Set, s State, host hostInfo) {
 	for _, v6 := range s.families() {
 		if host.forwardingOf(v6) == firewall.ForwardingDocker {
-			w[acceptObject{v6}] = firewall.AcceptsForwarded
+			w[object.Accept{V6: v6}] = firewall.AcceptsForwarded
 		}
 	}
 }
 
 // wantTunnelRoutes adds the routes to other nodes and their containers.
-func wantTunnelRoutes(w objects, s State, host hostInfo) {
-	w[arriveObject{}] = host.tunnel
-	w[tunnelMTUObject{}] = tunnelMTU(s, host)
+func wantTunnelRoutes(w object.Set, s State, host hostInfo) {
+	w[object.Arrive{}] = host.tunnel
+	w[object.TunnelMTU{}] = tunnelMTU(s, host)
 	for _, n := range s.Networks {
 		for _, subnet := range n.Subnets {
-			r := link.Rule{V6: subnet.Addr().Is6(), To: subnet.Masked()}
+			r := link.SubnetRule(netip.Prefix{}, subnet.Masked())
 			if !n.Mesh { // for all other senders these are addresses outside
 				r.From = r.To
-				w[ruleObject{link.Rule{V6: r.V6, Errors: true}}] = present{} // for the refusals of network policy
+				w[object.Rule{Rule: link.ErrorsRule(r.V6)}] = object.Present{} // for the refusals of network policy
 			}
-			w[ruleObject{r}] = present{}
+			w[object.Rule{Rule: r}] = object.Present{}
 			switch {
 			case !n.Mesh:
-				w[hopObject{link.HopKey{Table: link.Table, To: subnet.Masked()}}] = link.Hop{}
+				w[object.Hop{Key: link.HopKey{Table: link.Table, To: subnet.Masked()}}] = link.Hop{}
 			case !n.encrypted():
 				wantReturnRoutes(w, s.Peers, n.VNI, subnet.Addr().Is6(), host)
 			}
@@ -104,15 +105,15 @@ func wantTunnelRoutes(w objects, s State, host hostInfo) {
 	hop := remoteHops(s, host)
 	for _, e := range s.Endpoints {
 		if h, ok := hop(e); ok {
-			w[hopTo(e.Addr)] = h
+			w[object.HopTo(e.Addr)] = h
 		}
 	}
 	for _, p := range s.Peers {
 		if p.Addr.IsValid() {
 			mark := host.marks[tunnelAddr(p.Addr)]
-			w[nodeObject{tunnelAddr(p.Addr)}] = mark
+			w[object.Node{Addr: tunnelAddr(p.Addr)}] = mark
 			if !p.Down && !p.Silent {
-				w[upObject{mark}] = present{}
+				w[object.Up{Mark: mark}] = object.Present{}
 			}
 		}
 	}
@@ -141,7 +142,7 @@ func remoteHops(s State, host hostInfo) func(Endpoint) (link.Hop, bool) {
 }
 
 // wantReturnRoutes routes answers to connections that entered the cluster at another node back to that node.
-func wantReturnRoutes(w objects, peers []Peer, vni uint32, v6 bool, host hostInfo) {
+func wantReturnRoutes(w object.Set, peers []Peer, vni uint32, v6 bool, host hostInfo) {
 	everywhere := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
 	if v6 {
 		everywhere = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
@@ -151,8 +152,8 @@ func wantReturnRoutes(w objects, peers []Peer, vni uint32, v6 bool, host hostInf
 			continue
 		}
 		mark := host.marks[tunnelAddr(p.Addr)]
-		w[ruleObject{link.Rule{V6: v6, Mark: mark}}] = present{}
-		w[hopObject{link.HopKey{Table: mark, To: everywhere}}] = host.tunnelTo(p.Addr, vni)
+		w[object.Rule{Rule: link.MarkRule(v6, mark)}] = object.Present{}
+		w[object.Hop{Key: link.HopKey{Table: mark, To: everywhere}}] = host.tunnelTo(p.Addr, vni)
 	}
 }
 
@@ -170,19 +171,19 @@ func (h hostInfo) tunnelTo(node netip.Addr, vni uint32) link.Hop {
 func tunnelAddr(node netip.Addr) netip.Addr { return node.WithZone("") }
 
 // wantBridgePort adds what one container needs. Like wantEBPFPort, it replaces a remote route with the same address.
-func wantBridgePort(w objects, s State, p port) {
+func wantBridgePort(w object.Set, s State, p port) {
 	mac, err := parseMAC(p.MAC)
 	if err != nil {
 		return // Attach has checked it
 	}
 	for _, a := range p.Addrs {
-		w[sourceObject{bridge.Source{Device: link.HostName(p.ID), MAC: mac, Addr: a.Addr()}}] = present{}
-		w[neighbourObject{link.Neighbour{Ifindex: p.ifindex, Addr: a.Addr()}}] = mac
-		w[hopTo(a.Addr())] = link.Hop{Ifindex: p.ifindex, Source: s.gatewayFor(p.VNI, a)}
+		w[object.Source{Source: bridge.Source{Device: link.HostName(p.ID), MAC: mac, Addr: a.Addr()}}] = object.Present{}
+		w[object.Neighbour{Key: link.Neighbour{Ifindex: p.ifindex, Addr: a.Addr()}}] = mac
+		w[object.HopTo(a.Addr())] = link.Hop{Ifindex: p.ifindex, Source: s.gatewayFor(p.VNI, a)}
 		if p.isolated {
-			w[isolateObject{a.Addr()}] = present{}
+			w[object.Isolate{Addr: a.Addr()}] = object.Present{}
 		}
 	}
-	w[noARPObject{p.ID}] = mac
-	w[portObject{p.ID}] = present{}
+	w[object.NoARP{ID: p.ID}] = mac
+	w[object.Port{ID: p.ID}] = object.Present{}
 }

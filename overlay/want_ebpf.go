@@ -6,12 +6,13 @@ import (
 	"github.com/meshd/meshd/overlay/datapath"
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // wantEBPF returns the objects of DriverEBPF beside commonDevices.
-func wantEBPF(s State, host hostInfo) objects {
-	w := make(objects, len(s.Endpoints)+len(s.Peers)+8*len(host.ports)+16)
-	wantEgress(w, s)
+func wantEBPF(s State, host hostInfo) object.Set {
+	w := make(object.Set, len(s.Endpoints)+len(s.Peers)+8*len(host.ports)+16)
+	wantMasquerade(w, s)
 	wantAddresses(w, s)
 	wantRemoteRanges(w, s)
 	wantDirect(w, s, host)
@@ -21,17 +22,17 @@ func wantEBPF(s State, host hostInfo) objects {
 	wantOpen(w, s, host)
 	for _, p := range host.ports {
 		wantEBPFPort(w, s, p)
-		w[mtuObject{p.ID}] = attachmentMTU(s, host, p.Attachment)
+		w[object.MTU{ID: p.ID}] = attachmentMTU(s, host, p.Attachment)
 	}
 	if host.active {
-		w[tunnelMTUObject{}] = innerMTU(s, host, s.mesh())
+		w[object.TunnelMTU{}] = innerMTU(s, host, s.mesh())
 		wantPrograms(w, s, host)
 	}
 	if host.active && s.Local.IsValid() {
-		w[selfObject{}] = datapath.Self{MAC: nodeMAC(s.Local)}
+		w[object.Self{}] = datapath.Self{MAC: nodeMAC(s.Local)}
 	}
 	if host.active && host.source.IsValid() {
-		w[outerObject{}] = datapath.AddrOf(host.source)
+		w[object.OuterSource{}] = datapath.AddrOf(host.source)
 	}
 	wantUntracked(w, s, host)
 	wantSender(w, s, host)
@@ -39,49 +40,49 @@ func wantEBPF(s State, host hostInfo) objects {
 }
 
 // wantPrograms adds the programs on the node's own devices, and their settings.
-func wantPrograms(w objects, s State, host hostInfo) {
+func wantPrograms(w object.Set, s State, host hostInfo) {
 	if host.tunnel != 0 {
 		settings := datapath.Settings{VXLANIfindex: uint32(host.tunnel), RouterMAC: routerMAC()}
 		binary.BigEndian.PutUint16(settings.VXLANPort[:], s.VXLANPort)
-		w[settingsObject{}] = settings
-		w[hookObject{datapath.Hook{Program: datapath.Tunnel, Ifindex: host.tunnel}}] = present{}
+		w[object.Settings{}] = settings
+		w[object.Hook{Hook: datapath.Hook{Program: datapath.Tunnel, Ifindex: host.tunnel}}] = object.Present{}
 	}
 	for _, slot := range datapath.Slots() {
-		w[slotObject{slot}] = present{}
+		w[object.Slot{Slot: slot}] = object.Present{}
 	}
 	for _, index := range host.underlay {
-		w[hookObject{datapath.Hook{Program: datapath.Underlay, Ifindex: index}}] = present{}
-		w[hookObject{datapath.Hook{Program: datapath.Egress, Ifindex: index}}] = present{}
+		w[object.Hook{Hook: datapath.Hook{Program: datapath.Underlay, Ifindex: index}}] = object.Present{}
+		w[object.Hook{Hook: datapath.Hook{Program: datapath.Egress, Ifindex: index}}] = object.Present{}
 	}
 	for _, index := range host.layer3 {
-		w[hookObject{datapath.Hook{Program: datapath.Layer3, Ifindex: index}}] = present{}
+		w[object.Hook{Hook: datapath.Hook{Program: datapath.Layer3, Ifindex: index}}] = object.Present{}
 	}
 	if host.loopback != 0 {
-		w[hookObject{datapath.Hook{Program: datapath.Local, Ifindex: host.loopback}}] = present{}
+		w[object.Hook{Hook: datapath.Hook{Program: datapath.Local, Ifindex: host.loopback}}] = object.Present{}
 	}
 }
 
 // wantAddresses adds which node has which address, and who may send tunnelled packets.
-func wantAddresses(w objects, s State) {
+func wantAddresses(w object.Set, s State) {
 	networks := map[uint32]Network{}
 	for _, n := range s.Networks {
 		networks[n.VNI] = n
 		for _, subnet := range n.Subnets {
-			w[subnetObject{datapath.SubnetKeyOf(subnet)}] = n.VNI
+			w[object.Subnet{Key: datapath.SubnetKeyOf(subnet)}] = n.VNI
 		}
 	}
 	for _, e := range s.Endpoints {
 		if !e.Node.IsValid() || e.Node == s.Local {
 			continue
 		}
-		w[endpointObject{datapath.EndpointKey{VNI: e.VNI, Addr: datapath.AddrOf(e.Addr)}}] = remoteEndpoint(networks[e.VNI], e)
+		w[object.Endpoint{Key: datapath.EndpointKey{VNI: e.VNI, Addr: datapath.AddrOf(e.Addr)}}] = remoteEndpoint(networks[e.VNI], e)
 	}
 	for _, g := range s.gateways() {
-		w[endpointObject{datapath.EndpointKey{VNI: g.vni, Addr: datapath.AddrOf(g.addr)}}] = datapath.HostEndpoint()
+		w[object.Endpoint{Key: datapath.EndpointKey{VNI: g.vni, Addr: datapath.AddrOf(g.addr)}}] = datapath.HostEndpoint()
 	}
 	for _, p := range s.Peers {
 		if p.Addr.IsValid() {
-			w[peerObject{datapath.AddrOf(p.Addr)}] = present{}
+			w[object.Peer{Addr: datapath.AddrOf(p.Addr)}] = object.Present{}
 		}
 	}
 }
@@ -97,7 +98,7 @@ func remoteEndpoint(n Network, e Endpoint) datapath.Endpoint {
 }
 
 // wantDirect adds the peers that send direct frames, and those that are sent some.
-func wantDirect(w objects, s State, host hostInfo) {
+func wantDirect(w object.Set, s State, host hostInfo) {
 	for _, p := range s.Peers {
 		if !host.acceptsDirect(p) {
 			continue
@@ -109,10 +110,10 @@ func wantDirect(w objects, s State, host hostInfo) {
 				continue
 			}
 		}
-		w[onLinkObject{datapath.AddrOf(p.Addr)}] = on
-		w[switchesObject{}] = directSwitches(host)
+		w[object.OnLink{Addr: datapath.AddrOf(p.Addr)}] = on
+		w[object.Switches{}] = directSwitches(host)
 		if host.direct(p) {
-			w[directObject{datapath.AddrOf(p.Addr)}] = uint32(path.Ifindex)
+			w[object.Direct{Addr: datapath.AddrOf(p.Addr)}] = uint32(path.Ifindex)
 		}
 	}
 }
@@ -126,33 +127,33 @@ func directSwitches(host hostInfo) uint32 {
 
 // wantOutput sends answers of published ports through the kernel's own output path, if the host has IPsec policies for them.
 // The tunnel's packets then take no shortcut either.
-func wantOutput(w objects, s State, host hostInfo) {
+func wantOutput(w object.Set, s State, host hostInfo) {
 	if host.ipsec && host.active {
-		switches, _ := w[switchesObject{}].(uint32)
-		w[switchesObject{}] = switches | datapath.SwitchIPsec
+		switches, _ := w[object.Switches{}].(uint32)
+		w[object.Switches{}] = switches | datapath.SwitchIPsec
 	}
 	if !host.output {
 		return
 	}
 	for _, g := range s.gateways() {
-		w[outputObject{is6(g.addr)}] = present{}
-		switches, _ := w[switchesObject{}].(uint32)
-		w[switchesObject{}] = switches | datapath.SwitchOutput
+		w[object.Output{V6: is6(g.addr)}] = object.Present{}
+		switches, _ := w[object.Switches{}].(uint32)
+		w[object.Switches{}] = switches | datapath.SwitchOutput
 	}
 }
 
 // wantEncryption adds the objects that route packets into and out of WireGuard devices.
-func wantEncryption(w objects, s State, host hostInfo) {
+func wantEncryption(w object.Set, s State, host hostInfo) {
 	for _, n := range s.Networks {
 		switch {
 		case n.encrypted() && n.Mesh:
-			w[encryptedObject{n.VNI}] = datapath.EncryptedTunnel
+			w[object.Encrypted{VNI: n.VNI}] = datapath.EncryptedTunnel
 		case n.encrypted():
-			w[encryptedObject{n.VNI}] = datapath.EncryptedBare
+			w[object.Encrypted{VNI: n.VNI}] = datapath.EncryptedBare
 		}
 	}
 	for _, d := range host.wireguard {
-		w[hookObject{datapath.Hook{Program: datapath.Decrypted, Ifindex: d.ifindex}}] = present{}
+		w[object.Hook{Hook: datapath.Hook{Program: datapath.Decrypted, Ifindex: d.ifindex}}] = object.Present{}
 	}
 	inside := s.mesh().encrypted()
 	for _, p := range s.encryptedPeers() {
@@ -164,24 +165,24 @@ func wantEncryption(w objects, s State, host hostInfo) {
 		if inside {
 			at := insideAddr(p.ID)
 			c.Inside = datapath.AddrOf(at)
-			w[insideObject{c.Inside}] = datapath.AddrOf(p.Addr)
-			w[insideRoute{at}] = link.Route{Ifindex: ifindex, Source: insideAddr(s.ID)}
+			w[object.Inside{Addr: c.Inside}] = datapath.AddrOf(p.Addr)
+			w[object.InsideRoute{To: at}] = link.Route{Ifindex: ifindex, Source: insideAddr(s.ID)}
 		}
-		w[cipherObject{datapath.AddrOf(p.Addr)}] = c
+		w[object.Cipher{Addr: datapath.AddrOf(p.Addr)}] = c
 	}
 }
 
 // wantAccept accepts containers' packets if iptables drops forwarded packets by default, and asks the
 // host's packet filter about published ports.
-func wantAccept(w objects, s State, host hostInfo) {
+func wantAccept(w object.Set, s State, host hostInfo) {
 	for _, n := range s.Networks {
 		for _, subnet := range n.Subnets {
 			v6 := subnet.Addr().Is6()
 			if n.Mesh && host.forwardingOf(v6) == firewall.ForwardingDocker {
-				w[acceptObject{v6}] = firewall.AcceptsAll
+				w[object.Accept{V6: v6}] = firewall.AcceptsAll
 			}
 			if n.Mesh && host.admit {
-				w[admitObject{v6}] = present{}
+				w[object.Admit{V6: v6}] = object.Present{}
 			}
 		}
 	}
@@ -189,35 +190,35 @@ func wantAccept(w objects, s State, host hostInfo) {
 
 // wantEBPFPort adds what one container needs. It replaces a remote endpoint with the same address:
 // the state may be out of date, but the interface exists.
-func wantEBPFPort(w objects, s State, p port) {
+func wantEBPFPort(w object.Set, s State, p port) {
 	mac, err := parseMAC(p.MAC)
 	if err != nil {
 		return // Attach has checked it
 	}
 	for _, a := range p.Addrs {
 		key := datapath.EndpointKey{VNI: p.VNI, Addr: datapath.AddrOf(a.Addr())}
-		w[endpointObject{key}] = datapath.LocalEndpoint(p.ifindex, mac)
+		w[object.Endpoint{Key: key}] = datapath.LocalEndpoint(p.ifindex, mac)
 		if p.Mesh {
-			w[neighbourObject{link.Neighbour{Ifindex: p.ifindex, Addr: a.Addr()}}] = mac
-			w[routeObject{a.Addr()}] = link.Route{Ifindex: p.ifindex, Source: s.gatewayFor(p.VNI, a)}
+			w[object.Neighbour{Key: link.Neighbour{Ifindex: p.ifindex, Addr: a.Addr()}}] = mac
+			w[object.Route{To: a.Addr()}] = link.Route{Ifindex: p.ifindex, Source: s.gatewayFor(p.VNI, a)}
 		}
 	}
-	w[noARPObject{p.ID}] = mac
-	w[portObject{p.ID}] = present{}
+	w[object.NoARP{ID: p.ID}] = mac
+	w[object.Port{ID: p.ID}] = object.Present{}
 	iface := datapath.NewIface(p.VNI, p.Mesh, mac, p.Addrs)
 	if s.relays(p.VNI) {
 		iface = iface.Relayed()
 	}
 	if p.bound {
-		iface = iface.WithExit()
+		iface = iface.WithEgress()
 	}
 	if p.isolated {
 		iface = iface.Internal()
 	}
-	w[ifaceObject{uint32(p.ifindex)}] = iface
+	w[object.Iface{Ifindex: uint32(p.ifindex)}] = iface
 	wantEBPFRanges(w, s.network(p.VNI), p, mac)
-	w[hookObject{datapath.Hook{Program: datapath.Container, Ifindex: p.ifindex}}] = present{}
+	w[object.Hook{Hook: datapath.Hook{Program: datapath.Container, Ifindex: p.ifindex}}] = object.Present{}
 	if p.filtered {
-		w[stackHook(p)] = present{}
+		w[stackHook(p)] = object.Present{}
 	}
 }

@@ -109,8 +109,8 @@ func (b *Balancer) Follow(list []ipvs.Connection, from, to ipvs.EntryNode) ([]ip
 // Forget implements ipvs.Mover.
 func (b *Balancer) Forget(list []ipvs.Connection) error { return conntrack.Forget(list) }
 
-// pinned is the bit that the overlay clears in the mark of a connection whose entry node has been down, see bridge.DeleteUp.
-const pinned = 0x01000000
+// boundBit is the bit that the overlay clears in the mark of a connection whose entry node has been down, see bridge.DeleteUp.
+const boundBit = 0x01000000
 
 // entered returns the entry for the responses of a connection that has entered at from. A UDP flow follows its client to the next node by itself.
 func entered(t *conntrack.Table, c ipvs.Connection, from, to ipvs.EntryNode) (conntrack.Entry, bool) {
@@ -122,7 +122,7 @@ func entered(t *conntrack.Table, c ipvs.Connection, from, to ipvs.EntryNode) (co
 		return e, ok && !e.OneWay && e.Translation == c.Translation
 	}
 	e, ok := t.Get(c.Protocol, c.Source, c.Backend)
-	return e, ok && !e.OneWay && (e.Mark|pinned == from.Mark || c.Protocol == ipvs.UDP && !to.Here() && e.Mark == to.Mark)
+	return e, ok && !e.OneWay && (e.Mark|boundBit == from.Mark || c.Protocol == ipvs.UDP && !to.Here() && e.Mark == to.Mark)
 }
 
 // tunnelled returns the entry for packets that another node has translated.

@@ -33,8 +33,8 @@ func egressTasksOf(n protocol.Network, self string) egressTasks {
 	return out
 }
 
-// assembleExits returns the gateways of this node's tasks, and the tasks whose gateway this node is or may become.
-func assembleExits(in Input, nodes map[string]node, mesh *part) overlay.Exits {
+// assembleEgress returns the gateways of this node's tasks, and the tasks whose gateway this node is or may become.
+func assembleEgress(in Input, nodes map[string]node, mesh *part) overlay.Exits {
 	out := overlay.Exits{Unbound: mesh.egress.unbound}
 	for text, endpoints := range mesh.egress.byLabel {
 		origin, _ := egress.Parse(text) // an invalid label allows nothing

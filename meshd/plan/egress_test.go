@@ -9,7 +9,7 @@ import (
 	"github.com/meshd/meshd/overlay/floating"
 )
 
-func TestExits(t *testing.T) {
+func TestEgress(t *testing.T) {
 	const closed = "{t1 fd00::11 invalid IP invalid IP}"
 	for _, c := range []struct {
 		label, holder, local string

@@ -176,7 +176,7 @@ func assembleOverlay(in Input, nodes map[string]node, parts map[string]*part) ov
 		if n.Ingress {
 			// Packets may have the address of an outside client as their source, which does not identify the sending node.
 			network.Transport = overlay.TransportVXLAN
-			s.Exits = assembleExits(in, nodes, parts[n.ID])
+			s.Exits = assembleEgress(in, nodes, parts[n.ID])
 		}
 		if n.Encrypted {
 			network.Transport = overlay.TransportWireGuard

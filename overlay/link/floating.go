@@ -99,30 +99,30 @@ func addrRequest(kind, flags, ifindex int, a netip.Addr) *nl.NetlinkRequest {
 	return req
 }
 
-// Exit is a route of the main table.
-type Exit struct {
+// MainRoute is a route of the main table.
+type MainRoute struct {
 	To      netip.Prefix
 	Ifindex int
 	// Gateway is unset if the destination is on the link.
 	Gateway netip.Addr
 }
 
-// Exits lists the unicast routes of the main table that are not ours. Of those with the same destination, the preferred one comes first.
-func (c *Netlink) Exits() ([]Exit, error) {
+// MainRoutes lists the unicast routes of the main table that are not ours. Of those with the same destination, the preferred one comes first.
+func (c *Netlink) MainRoutes() ([]MainRoute, error) {
 	routes, err := dump(func() ([]netlink.Route, error) { return c.h.RouteList(nil, netlink.FAMILY_ALL) })
 	if err != nil {
 		return nil, fmt.Errorf("list routes: %w", err)
 	}
-	var out []Exit
+	var out []MainRoute
 	for _, r := range routes {
 		if r.Type != unix.RTN_UNICAST || r.Protocol == routeProtocol {
 			continue
 		}
 		if r.LinkIndex > 0 {
-			out = append(out, Exit{prefix(r.Dst), r.LinkIndex, addr(r.Gw)})
+			out = append(out, MainRoute{prefix(r.Dst), r.LinkIndex, addr(r.Gw)})
 		}
 		for _, hop := range r.MultiPath {
-			out = append(out, Exit{prefix(r.Dst), hop.LinkIndex, addr(hop.Gw)})
+			out = append(out, MainRoute{prefix(r.Dst), hop.LinkIndex, addr(hop.Gw)})
 		}
 	}
 	return out, nil

@@ -20,9 +20,6 @@ import (
 // Table is the routing table that the kernel consults first ('m').
 const Table = 0x6d
 
-// rulePriority places our rules between those for the local table and the main table.
-const rulePriority = 0x6d
-
 // hops is the TTL of tunnelled packets.
 const hops = 64
 
@@ -65,8 +62,8 @@ func (c *Netlink) PutHop(k HopKey, h Hop) error {
 	case h.Node.IsValid():
 		route.Gw, route.Flags = noGateway(k.To.Addr().Is6()), int(netlink.FLAG_ONLINK)
 		route.Encap = &tunnelEncap{h.VNI, h.Node, h.From}
-		if k.ForExit() {
-			route.Gw = ExitHop(k.To.Addr().Is6()).AsSlice()
+		if k.ForEgress() {
+			route.Gw = EgressHop(k.To.Addr().Is6()).AsSlice()
 		}
 	default:
 		route.Scope = netlink.SCOPE_LINK
@@ -226,101 +223,4 @@ func parseHop(b []byte) (k HopKey, h Hop, ours bool, err error) {
 		h.VNI, h.Node, h.From = encap.vni, encap.node, encap.from
 	}
 	return k, h, k.Table != unix.RT_TABLE_MAIN, err
-}
-
-// Rule makes packets with a mark use the routing table with the mark's number. If Mark is 0, it makes the packets
-// from From to To use Table.
-type Rule struct {
-	V6   bool
-	Mark uint32
-	// From and To are unset for all addresses.
-	From, To netip.Prefix
-	// Errors limits the rule to the node's own ICMP packets that have no other route. The kernel makes an ICMP error only if it has a
-	// route for it, and looks that up without a source address.
-	Errors bool
-}
-
-// Rules for Errors come after the kernel's own, and have a protocol that earlier versions ignore.
-const errorsPriority, errorsProtocol = 32768 + Table, routeProtocol + 2
-
-// subnetProtocol marks rules with From or To. Earlier versions would take them for their rule for all packets if
-// they had routeProtocol, and after a downgrade route no new network.
-const subnetProtocol = routeProtocol + 1
-
-func (r Rule) protocol() uint8 {
-	if r.Errors {
-		return uint8(errorsProtocol)
-	}
-	if r.To.IsValid() {
-		return uint8(subnetProtocol)
-	}
-	return uint8(routeProtocol)
-}
-
-// Table returns the number of the rule's routing table.
-func (r Rule) Table() uint32 {
-	if r.Mark == 0 {
-		return Table
-	}
-	return r.Mark
-}
-
-// PutRule adds a rule. An existing rule is no error.
-func (c *Netlink) PutRule(r Rule) error {
-	if err := c.h.RuleAdd(r.netlink()); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("rule for table %d: %w", r.Table(), err)
-	}
-	return nil
-}
-
-// DeleteRule removes a rule. A missing rule is no error.
-func (c *Netlink) DeleteRule(r Rule) error {
-	if err := c.h.RuleDel(r.netlink()); err != nil && !missing(err) {
-		return fmt.Errorf("delete rule for table %d: %w", r.Table(), err)
-	}
-	return nil
-}
-
-// netlink converts the rule. Rules for marks have a lower priority than the rule for Table, so that packets to
-// containers of this node are delivered first.
-func (r Rule) netlink() *netlink.Rule {
-	out := netlink.NewRule()
-	out.Family, out.Table, out.Priority, out.Protocol = netlink.FAMILY_V4, int(r.Table()), rulePriority, r.protocol()
-	if r.From.IsValid() {
-		out.Src = ipNet(r.From)
-	}
-	if r.To.IsValid() {
-		out.Dst = ipNet(r.To)
-	}
-	if r.V6 {
-		out.Family = netlink.FAMILY_V6
-	}
-	if r.Mark != 0 {
-		out.Mark, out.Priority = r.Mark, rulePriority+1
-	}
-	if r.Errors {
-		out.Priority, out.IifName, out.IPProto = errorsPriority, "lo", unix.IPPROTO_ICMP
-		if r.V6 {
-			out.IPProto = unix.IPPROTO_ICMPV6
-		}
-	}
-	return out
-}
-
-// Rules lists our rules.
-func (c *Netlink) Rules() (map[Rule]bool, error) {
-	out := map[Rule]bool{}
-	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
-		rules, err := dump(func() ([]netlink.Rule, error) { return c.h.RuleList(family) })
-		if err != nil {
-			return nil, fmt.Errorf("list rules: %w", err)
-		}
-		for _, r := range rules {
-			ours := Rule{V6: family == netlink.FAMILY_V6, Mark: r.Mark, From: prefix(r.Src), To: prefix(r.Dst), Errors: r.Priority == errorsPriority}
-			if r.Protocol == ours.protocol() && r.Table == int(ours.Table()) {
-				out[ours] = true
-			}
-		}
-	}
-	return out, nil
 }

@@ -83,8 +83,8 @@ func (r Routed) routes(own netip.Addr, ifindex int) (out []netlink.Route) {
 }
 
 func (r Routed) rules(own netip.Prefix, mesh []netip.Prefix) []netlink.Rule {
-	base := *Rule{V6: own.Addr().Is6()}.netlink()
-	base.Table = int(RangeTable(r.VNI))
+	base := *Rule{V6: own.Addr().Is6(), Table: RangeTable(r.VNI)}.netlink()
+	base.Protocol = uint8(routeProtocol)
 	specific, same, rest := base, base, base
 	specific.Priority, specific.Table, specific.SuppressPrefixlen = specificFirst, unix.RT_TABLE_MAIN, 0
 	same.Priority, same.Src = ownNetwork, ipNet(own.Masked())

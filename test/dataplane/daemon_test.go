@@ -61,14 +61,14 @@ func TestMain(m *testing.M) {
 
 // request is a command for a daemon. Only one field is set.
 type request struct {
-	Overlay *overlay.State
-	IPVS    *ipvs.State
-	Attach  *overlay.Attachment
-	Names   *dns.State
-	Filter  *filterCall
-	Carry   *carryCall
-	Stats   bool
-	Keys    bool
+	Overlay  *overlay.State
+	IPVS     *ipvs.State
+	Attach   *overlay.Attachment
+	Names    *dns.State
+	Filter   *filterCall
+	Handover *handoverCall
+	Stats    bool
+	Keys     bool
 }
 
 type response struct {
@@ -77,7 +77,7 @@ type response struct {
 	Drops  map[string]uint64
 	Filter filterResult
 	Err    string
-	// Draining is the result of Carry.
+	// Draining is the result of Handover.
 	Draining bool
 }
 
@@ -206,8 +206,8 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter p
 	case q.Filter != nil:
 		r.Filter, err = q.Filter.on(filter)
 		return r, err
-	case q.Carry != nil:
-		r.Draining, err = q.Carry.on(b.Node.(ipvs.Mover))
+	case q.Handover != nil:
+		r.Draining, err = q.Handover.on(b.Node.(ipvs.Mover))
 		return r, err
 	case q.Keys:
 		r.Keys, _ = o.Keys()

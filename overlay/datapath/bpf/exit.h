@@ -11,7 +11,7 @@
 /* The kernel discards packets with this mark, unless nftables replaces it (rule.MarkUnsorted). */
 #define EXIT_MARK 0x65000000
 
-/* is_exit_mac reports whether a frame with this destination is on its way to or from a gateway (link.ExitMAC). */
+/* is_exit_mac reports whether a frame with this destination is on its way to or from a gateway (link.EgressMAC). */
 static __always_inline int is_exit_mac(const __u8 *mac)
 {
 	return mac[5] == 0x65 && mac[4] == 0x68 && mac[3] == 0x73 && mac[2] == 0x65 && mac[1] == 0x6d && mac[0] == 0x02;

@@ -220,7 +220,7 @@ func TestPlace(t *testing.T) {
 		s.devices[i+2] = link.Device{Name: d[0], Index: i + 2, Ethernet: d[0] != "wg0"}
 		s.addrs = append(s.addrs, link.Addr{Ifindex: i + 2, Prefix: netip.MustParsePrefix(d[1])})
 	}
-	s.exits = []link.Exit{{To: netip.MustParsePrefix("0.0.0.0/0"), Ifindex: 2, Gateway: netip.MustParseAddr("172.31.1.1")}}
+	s.routes = []link.MainRoute{{To: netip.MustParsePrefix("0.0.0.0/0"), Ifindex: 2, Gateway: netip.MustParseAddr("172.31.1.1")}}
 	for _, c := range []struct{ addr, device, hook, want string }{
 		{"192.0.2.10", "", "", "bond0.7"},
 		{"192.0.2.10", "", "cloud", "bond0.7"},

@@ -27,7 +27,7 @@ type Place struct {
 type survey struct {
 	devices map[int]link.Device
 	addrs   []link.Addr
-	exits   []link.Exit
+	routes  []link.MainRoute
 }
 
 func readSurvey() (s survey, err error) {
@@ -39,7 +39,7 @@ func readSurvey() (s survey, err error) {
 	if s.addrs, err = link.Addrs(); err != nil {
 		return s, err
 	}
-	if s.exits, err = c.Exits(); err != nil {
+	if s.routes, err = c.MainRoutes(); err != nil {
 		return s, err
 	}
 	s.devices, err = c.Devices()
@@ -108,13 +108,13 @@ func (s survey) device(a floating.Address) (link.Device, error) {
 		}
 		return link.Device{}, fmt.Errorf("there is no interface %s", a.Interface)
 	}
-	exits := slices.Clone(s.exits)
+	routes := slices.Clone(s.routes)
 	for _, have := range s.addrs { // a device that is down has no routes
 		if !have.Floating {
-			exits = append(exits, link.Exit{To: have.Prefix, Ifindex: have.Ifindex})
+			routes = append(routes, link.MainRoute{To: have.Prefix, Ifindex: have.Ifindex})
 		}
 	}
-	best, ok := longest(exits, a.Addr, func(e link.Exit) bool {
+	best, ok := longest(routes, a.Addr, func(e link.MainRoute) bool {
 		d := s.devices[e.Ifindex]
 		return d.Uplink() && d.Ethernet && !engineBridge.MatchString(d.Name) && (a.Hook != "" || !e.Gateway.IsValid() && e.To.Bits() > 0)
 	})
@@ -126,21 +126,21 @@ func (s survey) device(a floating.Address) (link.Device, error) {
 
 // gateway returns the default gateway on a device for the IP version of a, or the zero value.
 func (s survey) gateway(ifindex int, a netip.Addr) netip.Addr {
-	e, _ := longest(s.exits, a, func(e link.Exit) bool { return e.Ifindex == ifindex && e.To.Bits() == 0 })
+	e, _ := longest(s.routes, a, func(e link.MainRoute) bool { return e.Ifindex == ifindex && e.To.Bits() == 0 })
 	return e.Gateway
 }
 
 // hop returns the neighbour on a device that leads to an address.
 func (s survey) hop(ifindex int, to netip.Addr) netip.Addr {
-	if e, _ := longest(s.exits, to, func(e link.Exit) bool { return e.Ifindex == ifindex }); e.Gateway.IsValid() {
+	if e, _ := longest(s.routes, to, func(e link.MainRoute) bool { return e.Ifindex == ifindex }); e.Gateway.IsValid() {
 		return e.Gateway
 	}
 	return to
 }
 
 // longest returns the first of the most specific usable routes to an address.
-func longest(exits []link.Exit, to netip.Addr, usable func(link.Exit) bool) (best link.Exit, ok bool) {
-	for _, e := range exits {
+func longest(routes []link.MainRoute, to netip.Addr, usable func(link.MainRoute) bool) (best link.MainRoute, ok bool) {
+	for _, e := range routes {
 		if e.To.Contains(to) && e.To.Bits() > best.To.Bits() && usable(e) {
 			best, ok = e, true
 		}

@@ -28,7 +28,7 @@ const (
 // The offset and size of the source address in an Ethernet header.
 const EtherSource, EtherSize = 6, 6
 
-// Accept: accept.
+// Accept accepts packets.
 func Accept() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}} }
 
 // Jump: jump <chain>.
@@ -41,13 +41,13 @@ func GoTo(chain string) []expr.Any {
 	return []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}}
 }
 
-// Return: return.
+// Return continues in the calling chain.
 func Return() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictReturn}} }
 
 // Discard drops packets without counting them.
 func Discard() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}} }
 
-// Drop: counter drop.
+// Drop counts and drops packets.
 func Drop() []expr.Any { return []expr.Any{&expr.Counter{}, &expr.Verdict{Kind: expr.VerdictDrop}} }
 
 // Refuse drops packets, and answers with "network unreachable" (reject with icmpx no-route).

@@ -79,13 +79,13 @@ func (c *Chain) digest() []byte {
 	return c.comment
 }
 
-// maxRounds is how often apply tries to update a table in place.
+// maxRounds is how often Apply tries to update a table in place.
 const maxRounds = 4
 
 // Apply updates the table until it finds no difference, since the kernel may omit objects from a list while it changes or resizes something.
 // It replaces a table that cannot be updated, such as that of another version.
 //
-// If last is not nil, apply trusts that sets still have its elements. Reading them takes most of the time.
+// If last is not nil, Apply trusts that sets still have its elements. Reading them takes most of the time.
 func (t *Wanted) Apply(last *Wanted) error {
 	if last != nil {
 		if _, err := t.update(last.Sets); err == nil {

@@ -19,21 +19,21 @@ import (
 	"github.com/meshd/meshd/test/long"
 )
 
-var allExits = flag.Bool("exits.all", long.Run(), "test fixed outgoing addresses with all pairs of drivers")
+var allEgress = flag.Bool("egress.all", long.Run(), "test fixed outgoing addresses with all pairs of drivers")
 
 // fixed are the addresses from which connections must come.
 var fixed = addrs("192.0.2.10", "2001:db8::10")
 
-// exitLab has a task on the node home, and servers outside. Both nodes have a firewall like the engine's.
-type exitLab struct {
+// egressLab has a task on the node home, and servers outside. Both nodes have a firewall like the engine's.
+type egressLab struct {
 	*policyLab
 	c             *task
 	home, gateway *node
 }
 
-func newExitLab(t *testing.T, setup string) *exitLab {
+func newEgressLab(t *testing.T, setup string) *egressLab {
 	words := strings.Fields(setup)
-	l := &exitLab{policyLab: &policyLab{lab: newMixedLab(t, [2][]string{{"DATAPLANE_TEST_DRIVER=" + words[0]}, {"DATAPLANE_TEST_DRIVER=" + words[1]}})}}
+	l := &egressLab{policyLab: &policyLab{lab: newMixedLab(t, [2][]string{{"DATAPLANE_TEST_DRIVER=" + words[0]}, {"DATAPLANE_TEST_DRIVER=" + words[1]}})}}
 	l.dual, l.encrypted, l.resolver, l.home, l.gateway = true, slices.Contains(words, "encrypted"), policyResolver, l.nodes[0], l.nodes[1]
 	for _, n := range l.nodes {
 		l.serveAt(n.ns, n.addrs(), taskPort)
@@ -51,26 +51,26 @@ func newExitLab(t *testing.T, setup string) *exitLab {
 	return l
 }
 
-func (l *exitLab) reversePath(ns, mode string) {
+func (l *egressLab) reversePath(ns, mode string) {
 	l.sh("ip", "netns", "exec", ns, "sh", "-c", "for f in /proc/sys/net/ipv4/conf/*/rp_filter; do echo "+mode+" >$f; done")
 }
 
 // hold adds or deletes the fixed addresses.
-func (l *exitLab) hold(n *node, verb string) {
+func (l *egressLab) hold(n *node, verb string) {
 	for _, a := range fixed {
 		l.ip(n.ns, "addr", verb, netip.PrefixFrom(a, a.BitLen()).String(), "dev", "eth0", "nodad", "preferred_lft", "0")
 	}
 	l.ip(l.client, "neigh", "flush", "all")
 }
 
-func (l *exitLab) set(n *node, exits overlay.Exits) {
+func (l *egressLab) set(n *node, egress overlay.Exits) {
 	l.t.Helper()
 	s := l.overlayOf(n)
-	s.Exits = exits
+	s.Exits = egress
 	l.ask(n, request{Overlay: &s})
 }
 
-func (l *exitLab) exits(other netip.Addr, sources []netip.Addr) (out []overlay.Exit) {
+func (l *egressLab) egress(other netip.Addr, sources []netip.Addr) (out []overlay.Exit) {
 	for v, a := range l.c.onMesh() {
 		out = append(out, overlay.Exit{TaskID: l.c.ns, Addr: a, Node: other, Source: sources[v]})
 	}
@@ -78,15 +78,15 @@ func (l *exitLab) exits(other netip.Addr, sources []netip.Addr) (out []overlay.E
 }
 
 // through makes a node the task's gateway.
-func (l *exitLab) through(n *node, sources []netip.Addr) {
+func (l *egressLab) through(n *node, sources []netip.Addr) {
 	l.t.Helper()
-	l.set(l.gateway, overlay.Exits{Remote: l.exits(l.home.addr, sources)})
-	l.set(l.home, overlay.Exits{Local: l.exits(n.addr, sources), Direct: slices.Concat(l.home.addrs(), l.gateway.addrs())})
+	l.set(l.gateway, overlay.Exits{Remote: l.egress(l.home.addr, sources)})
+	l.set(l.home, overlay.Exits{Local: l.egress(n.addr, sources), Direct: slices.Concat(l.home.addrs(), l.gateway.addrs())})
 }
 
 func server(a netip.Addr) string { return netip.AddrPortFrom(a, taskPort).String() }
 
-func (l *exitLab) comesFrom(want, to []netip.Addr) {
+func (l *egressLab) comesFrom(want, to []netip.Addr) {
 	l.t.Helper()
 	for v := range want {
 		for network, size := range map[string]int{"tcp": 200_000, "udp": 100} {
@@ -99,7 +99,7 @@ func (l *exitLab) comesFrom(want, to []netip.Addr) {
 }
 
 // leaksNothing checks that no datagram of the task gets outside, with any source.
-func (l *exitLab) leaksNothing(when string) {
+func (l *egressLab) leaksNothing(when string) {
 	l.t.Helper()
 	var sink net.PacketConn
 	l.check(in(l.client, func() (err error) { sink, err = net.ListenPacket("udp", ":7"); return err }))
@@ -127,15 +127,15 @@ func (l *exitLab) leaksNothing(when string) {
 	}
 }
 
-func TestExits(t *testing.T) {
+func TestEgress(t *testing.T) {
 	t.Parallel()
 	setups := []string{"ebpf bridge", "bridge ebpf"}
-	if *allExits {
+	if *allEgress {
 		setups = append(setups, "ebpf ebpf", "ebpf ebpf encrypted", "bridge bridge")
 	}
 	for _, setup := range setups {
 		t.Run(setup, func(t *testing.T) {
-			l := newExitLab(t, setup)
+			l := newEgressLab(t, setup)
 			defer l.blame()
 			l.openFlowsFollow()
 			l.carriesAll()
@@ -147,7 +147,7 @@ func TestExits(t *testing.T) {
 	}
 }
 
-func (l *exitLab) openFlowsFollow() {
+func (l *egressLab) openFlowsFollow() {
 	flow, err := dial(l.c.ns, "udp", "", server(outside[0]))
 	l.check(err)
 	defer flow.Close()
@@ -168,7 +168,7 @@ func (l *exitLab) openFlowsFollow() {
 	sees(fixed)
 }
 
-func (l *exitLab) carriesAll() {
+func (l *egressLab) carriesAll() {
 	l.check(ping(l.c.ns, clientAddr))
 	l.comesFrom(l.home.addrs(), l.gateway.addrs())
 	l.serveAt(l.gateway.ns, fixed, taskPort)
@@ -202,7 +202,7 @@ func (l *exitLab) carriesAll() {
 }
 
 // survivesMoves moves the addresses to the task's node and back. The new gateway picks a connection up from the task's next packet.
-func (l *exitLab) survivesMoves() {
+func (l *egressLab) survivesMoves() {
 	s, err := dial(l.c.ns, "tcp", "", server(outside[0]))
 	l.check(err)
 	defer s.Close()
@@ -220,15 +220,15 @@ func (l *exitLab) survivesMoves() {
 	}
 }
 
-func (l *exitLab) failsClosed() {
+func (l *egressLab) failsClosed() {
 	l.set(l.gateway, overlay.Exits{})
 	l.leaksNothing("the gateway does not know the task")
 	l.through(l.gateway, fixed)
 	l.home.kill()
 	l.start(l.home)
 	l.comesFrom(fixed, outside)
-	for when, exits := range map[string]overlay.Exits{"the task is not listed": {}, "no gateway": {Local: l.exits(netip.Addr{}, fixed)}} {
-		l.set(l.home, exits)
+	for when, egress := range map[string]overlay.Exits{"the task is not listed": {}, "no gateway": {Local: l.egress(netip.Addr{}, fixed)}} {
+		l.set(l.home, egress)
 		l.leaksNothing(when)
 		if _, err := call(l.c.ns, "tcp", server(outside[0]), 1); !errors.Is(err, syscall.ENETUNREACH) {
 			l.t.Errorf("%s: %v, want an unreachable network", when, err)
@@ -274,13 +274,13 @@ func (l *lab) allowOnlyServers(c *task, own ...netip.Addr) {
 	l.ask(c.node, request{Filter: &filterCall{Set: &policy.State{IngressVNI: meshVNI, Gateways: gateways, Workloads: []*policy.Workload{w}}}})
 }
 
-func (l *exitLab) obeysPolicy() {
+func (l *egressLab) obeysPolicy() {
 	l.allowOnlyServers(l.c, l.c.onMesh()...)
 	l.comesFrom(fixed, outside)
 	l.leaksNothing("no rule allows the port")
 }
 
-func (l *exitLab) leavesNothing() {
+func (l *egressLab) leavesNothing() {
 	for _, n := range l.nodes {
 		l.set(n, overlay.Exits{Unbound: []string{l.c.ns}})
 		all := l.sh("ip", "netns", "exec", n.ns, "sh", "-c", "nft list tables; ip rule; ip -6 rule; ip route show table all; ip neigh show nud permanent")

@@ -10,13 +10,14 @@ import (
 	"github.com/meshd/meshd/overlay/link"
 	"github.com/meshd/meshd/overlay/nft"
 	"github.com/meshd/meshd/overlay/nft/firewall"
+	"github.com/meshd/meshd/overlay/object"
 )
 
 // defaultMTU is Ethernet's, for a node without an underlay yet.
 const defaultMTU = 1500
 
 func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
-	devices, err := k.netlink.Devices()
+	devices, err := k.Netlink.Devices()
 	if err != nil {
 		return hostInfo{}, err
 	}
@@ -42,7 +43,7 @@ func (k *linuxKernel) host(s State, fresh bool) (hostInfo, error) {
 // with the local address, or else of the default route.
 func (k *linuxKernel) underlay(host *hostInfo, devices map[int]link.Device, local netip.Addr, fresh bool) error {
 	if fresh || len(k.outside) == 0 || k.local != local {
-		byAddr, byRoute, addressed, err := k.netlink.Underlay(local)
+		byAddr, byRoute, addressed, err := k.Netlink.Underlay(local)
 		if err != nil {
 			return err
 		}
@@ -79,7 +80,7 @@ func (k *linuxKernel) firewall(host *hostInfo, fresh bool) (err error) {
 	if host.keepFirewall = k.cfg.KeepFirewall; host.keepFirewall {
 		return nil
 	}
-	host.closed = k.closed
+	host.closed = k.Closed
 	return nil
 }
 
@@ -87,7 +88,7 @@ func (k *linuxKernel) firewall(host *hostInfo, fresh bool) (err error) {
 func (k *linuxKernel) policies(host *hostInfo, fresh bool) (err error) {
 	if fresh {
 		before := k.ipsec
-		if k.ipsec, err = k.netlink.IPsec(); err != nil {
+		if k.ipsec, err = k.Netlink.IPsec(); err != nil {
 			return err
 		}
 		if k.ipsec && !before {
@@ -111,7 +112,7 @@ func (k *linuxKernel) pathsTo(host *hostInfo, devices map[int]link.Device, peers
 		path, ok := known[p.Addr]
 		if !ok && p.Addr.IsValid() {
 			var err error
-			if path, ok, err = k.netlink.PathTo(host.source, p.Addr, devices); err != nil {
+			if path, ok, err = k.Netlink.PathTo(host.source, p.Addr, devices); err != nil {
 				return err
 			}
 		}
@@ -120,7 +121,7 @@ func (k *linuxKernel) pathsTo(host *hostInfo, devices map[int]link.Device, peers
 		}
 		host.paths[p.Addr] = path
 		if fresh && host.acceptsDirect(p) {
-			if err := k.netlink.Resolve(link.Neighbour{Ifindex: path.Ifindex, Addr: p.Addr}); err != nil {
+			if err := k.Netlink.Resolve(link.Neighbour{Ifindex: path.Ifindex, Addr: p.Addr}); err != nil {
 				return err
 			}
 		}
@@ -142,7 +143,7 @@ func (k *linuxKernel) learnMACs(host *hostInfo, peers []Peer) error {
 	if len(unknown) == 0 {
 		return nil
 	}
-	neighbours, err := k.netlink.KnownNeighbours(unknown...)
+	neighbours, err := k.Netlink.KnownNeighbours(unknown...)
 	for _, n := range unknown {
 		if mac, ok := neighbours[n]; ok {
 			k.learnMAC(n, mac)
@@ -163,32 +164,15 @@ func (k *linuxKernel) learnMAC(n link.Neighbour, mac [6]byte) {
 	k.macs[n.Addr] = mac
 }
 
-func (k *linuxKernel) read(host *hostInfo) (objects, error) {
-	current := objects{}
-	steps := []func(objects) error{k.readDevices, readForwarding, k.readRoutes, k.readRules}
-	if k.leftovers {
-		steps = append(steps, k.readBridge)
+func (k *linuxKernel) read(host *hostInfo) (object.Set, error) {
+	current, err := k.Read(host.hookDevices(), func(alias string) (string, bool) {
+		a, ok := decodeAlias(alias)
+		return a.ID, ok
+	})
+	if err == nil && !host.keepFirewall {
+		host.closed = k.Closed
 	}
-	if k.ebpf != nil {
-		steps = append(steps, k.readTables, k.readSlots, func(current objects) error { return k.readHooks(current, host.hookDevices()) })
-	}
-	for _, step := range steps {
-		if err := step(current); err != nil {
-			return nil, err
-		}
-	}
-	if !host.keepFirewall {
-		host.closed = k.closed
-	}
-	return current, nil
-}
-
-// readBridge reads the objects of DriverBridge and of Exits. With DriverEBPF the former are leftovers, which are removed.
-func (k *linuxKernel) readBridge(current objects) error {
-	before := len(current)
-	err := errors.Join(k.readEdge(current), k.readPolicyRoutes(current), k.readExits(current))
-	k.leftovers = k.ebpf == nil || err != nil || len(current) > before
-	return err
+	return current, err
 }
 
 // hookDevices returns the indexes of all devices that may have a program.
@@ -201,4 +185,17 @@ func (h hostInfo) hookDevices() []int {
 		indexes = append(indexes, d.ifindex)
 	}
 	return slices.DeleteFunc(indexes, func(index int) bool { return index == 0 })
+}
+
+// readRouting reads for which IP versions the host forwards for reasons of its own.
+func readRouting(host *hostInfo) error {
+	host.routes = map[bool]bool{}
+	for _, v6 := range []bool{false, true} {
+		f, err := link.ForwardingOf(v6)
+		if err != nil {
+			return err
+		}
+		host.routes[v6] = f == link.ForwardingHost
+	}
+	return nil
 }

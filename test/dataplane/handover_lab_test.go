@@ -131,7 +131,7 @@ func (l *movingLab) route(to *node) {
 
 func (l *movingLab) do(n *node, what string, peer *node) (draining bool) {
 	l.t.Helper()
-	q := carryCall{Self: n.addr.String(), Addr: l.addr, Do: what, Place: handover.Place{Holder: l.holder.addr.String(), Hook: l.cloud}, Ingress: protocol.Network{Ingress: true}}
+	q := handoverCall{Self: n.addr.String(), Addr: l.addr, Do: what, Place: handover.Place{Holder: l.holder.addr.String(), Hook: l.cloud}, Ingress: protocol.Network{Ingress: true}}
 	if peer != nil {
 		q.Peer = peer.addr.String()
 	}
@@ -140,7 +140,7 @@ func (l *movingLab) do(n *node, what string, peer *node) (draining bool) {
 		q.Nodes, q.Place.Candidates = append(q.Nodes, protocol.Node{ID: id, DataAddr: c.node.addr}), append(q.Place.Candidates, id)
 		q.Ingress.Endpoints = append(q.Ingress.Endpoints, protocol.Endpoint{NodeID: id, Egress: l.addr.String(), Addrs: []netip.Addr{c.mesh, c.six}})
 	}
-	return l.ask(n, request{Carry: &q}).Draining
+	return l.ask(n, request{Handover: &q}).Draining
 }
 
 // tell names the holder to all running daemons.

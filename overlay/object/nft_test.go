@@ -1,4 +1,4 @@
-package overlay
+package object
 
 import (
 	"log/slog"
@@ -16,14 +16,14 @@ func TestReadRulesAfterChanges(t *testing.T) {
 		t.Skip("SKIPPED: needs root for network namespaces")
 	}
 	err := link.InTemporaryNamespace(func() error {
-		k := &linuxKernel{cfg: Config{Logger: slog.New(slog.DiscardHandler)}}
+		k := NewKernel(nil, slog.New(slog.DiscardHandler), false)
 		holds := func(want bool, when string) error {
 			for range 2 { // the second time without a change
-				current := objects{}
+				current := Set{}
 				if err := k.readRules(current); err != nil {
 					return err
 				}
-				if _, there := current[untrackedObject{}]; there != want {
+				if _, there := current[Untracked{}]; there != want {
 					t.Errorf("%s: the rule for the tunnel is there: %t", when, there)
 				}
 			}

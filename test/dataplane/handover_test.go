@@ -17,11 +17,11 @@ import (
 	"github.com/meshd/meshd/test/long"
 )
 
-var carryAll = flag.Bool("carry.all", long.Run(), "move addresses in all setups, and with faults")
+var handoverAll = flag.Bool("handover.all", long.Run(), "move addresses in all setups, and with faults")
 
 func TestConnectionsSurviveMoves(t *testing.T) {
 	setups := []string{"ebpf bridge ebpf", "bridge ebpf bridge IPv6 cloud"}
-	if *carryAll {
+	if *handoverAll {
 		setups = append(setups, "ebpf ebpf ebpf IPv6 direct", "ebpf ebpf ebpf encrypted", "ebpf ebpf bridge cloud", "bridge bridge bridge", "bridge bridge ebpf IPv6")
 	}
 	for _, setup := range setups {
@@ -50,7 +50,7 @@ func TestConnectionsSurviveMoves(t *testing.T) {
 					t.Errorf("a busy connection: %v", s.err)
 				}
 			}
-			if l.cloud && !*carryAll {
+			if l.cloud && !*handoverAll {
 				return // its drain takes long
 			}
 			l.closeOn(a.ns)
@@ -68,8 +68,8 @@ func TestConnectionsSurviveMoves(t *testing.T) {
 }
 
 func TestMovesWithFaults(t *testing.T) {
-	if !*carryAll {
-		t.Skip("needs -carry.all")
+	if !*handoverAll {
+		t.Skip("needs -handover.all")
 	}
 	for _, setup := range []string{"ebpf ebpf ebpf", "bridge bridge bridge"} {
 		t.Run(setup, func(t *testing.T) {
@@ -129,8 +129,8 @@ func TestMovesWithFaults(t *testing.T) {
 
 // The client has few ports, so its new connections meet the entries of earlier ones on all nodes.
 func TestMovesUnderLoad(t *testing.T) {
-	if !*carryAll {
-		t.Skip("needs -carry.all")
+	if !*handoverAll {
+		t.Skip("needs -handover.all")
 	}
 	for _, setup := range []string{"ebpf ebpf ebpf", "bridge bridge ebpf"} {
 		t.Run(setup, func(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/transport/bulk"
 )
 
-// carryCall is a command for a daemon's Carrier, with all that the node knows.
-type carryCall struct {
+// handoverCall is a command for a daemon's Carrier, with all that the node knows.
+type handoverCall struct {
 	// Self and the other IDs are the addresses of the nodes.
 	Self    string
 	Nodes   []protocol.Node
@@ -48,7 +48,7 @@ func reach(ctx context.Context, node string) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-func (q carryCall) on(b ipvs.Mover) (draining bool, err error) {
+func (q handoverCall) on(b ipvs.Mover) (draining bool, err error) {
 	device, err := net.InterfaceByName("eth0")
 	if err != nil {
 		return false, err

@@ -44,7 +44,7 @@ func (l *movingLab) relayed(to *node) carried {
 
 func TestLostConnectionsAreReset(t *testing.T) {
 	setups := []string{"ebpf bridge ebpf"}
-	if *carryAll {
+	if *handoverAll {
 		setups = append(setups, "bridge ebpf bridge IPv6 cloud", "bridge bridge bridge", "ebpf ebpf ebpf cloud")
 	}
 	for _, setup := range setups {
@@ -116,7 +116,7 @@ func TestIdleConnectionsGoOn(t *testing.T) {
 
 func TestOutgoingConnectionsAfterFailovers(t *testing.T) {
 	setups := []string{"ebpf bridge ebpf"}
-	if *carryAll {
+	if *handoverAll {
 		setups = append(setups, "bridge ebpf bridge")
 	}
 	for _, setup := range setups {

@@ -59,7 +59,7 @@ func TestOutgoingConnectionsSurviveMoves(t *testing.T) {
 	_, err = early.Read(make([]byte, 1))
 	l.check(err)
 	l.allWork("after the move")
-	if *carryAll {
+	if *handoverAll {
 		l.drained(a)
 		l.allWork("after the drain")
 	}

@@ -1,0 +1,121 @@
+package link
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// Rule is a routing rule of the node. Without a Table it drops packets. Conditions with a zero value match all packets.
+type Rule struct {
+	V6         bool
+	Priority   int
+	Table      uint32
+	Mark, Mask uint32
+	// Device is where the packet has arrived.
+	Device   string
+	From, To netip.Prefix
+}
+
+// The priorities of the rules of the driver bridge. Subnets come before marks, so that packets to containers of this node are delivered
+// first. Errors come after the kernel's own rules.
+const subnetPriority, markPriority, errorsPriority = 0x6d, 0x6e, 32768 + Table
+
+// SubnetRule routes the packets between two subnets by Table. from may be unset.
+func SubnetRule(from, to netip.Prefix) Rule {
+	return Rule{V6: to.Addr().Is6(), Priority: subnetPriority, Table: Table, From: from, To: to}
+}
+
+// MarkRule routes the packets with a mark by the table with the mark's number.
+func MarkRule(v6 bool, mark uint32) Rule {
+	return Rule{V6: v6, Priority: markPriority, Table: mark, Mark: mark, Mask: ^uint32(0)}
+}
+
+// ErrorsRule routes the node's own ICMP packets by Table if they have no other route. The kernel makes an ICMP error only if it has a
+// route for it, and looks that up without a source address.
+func ErrorsRule(v6 bool) Rule {
+	return Rule{V6: v6, Priority: errorsPriority, Table: Table, Device: "lo"}
+}
+
+// ForEgress reports whether the rule is for fixed outgoing addresses. Those have all other priorities.
+func (r Rule) ForEgress() bool {
+	return r.Priority != subnetPriority && r.Priority != markPriority && r.Priority != errorsPriority
+}
+
+// protocol identifies our rules. Each kind has its own, so that a release that does not know the kind ignores it after a downgrade.
+func (r Rule) protocol() uint8 {
+	switch {
+	case r.ForEgress():
+		return uint8(routeProtocol + 8)
+	case r.Priority == errorsPriority:
+		return uint8(routeProtocol + 2)
+	case r.To.IsValid():
+		return uint8(routeProtocol + 1)
+	}
+	return uint8(routeProtocol)
+}
+
+func (r Rule) netlink() *netlink.Rule {
+	out, icmp := netlink.NewRule(), unix.IPPROTO_ICMP
+	out.Family, out.Table, out.Priority, out.Protocol, out.IifName = netlink.FAMILY_V4, int(r.Table), r.Priority, r.protocol(), r.Device
+	if r.V6 {
+		out.Family, icmp = netlink.FAMILY_V6, unix.IPPROTO_ICMPV6
+	}
+	if r.From.IsValid() {
+		out.Src = ipNet(r.From)
+	}
+	if r.To.IsValid() {
+		out.Dst = ipNet(r.To)
+	}
+	if r.Mask != 0 {
+		out.Mark, out.Mask = r.Mark, &r.Mask
+	}
+	if r.Priority == errorsPriority {
+		out.IPProto = icmp
+	}
+	if r.Table == 0 {
+		out.Type = unix.FR_ACT_BLACKHOLE
+	}
+	return out
+}
+
+// PutRule adds a rule. An existing rule is no error.
+func (c *Netlink) PutRule(r Rule) error {
+	if err := c.h.RuleAdd(r.netlink()); err != nil && !errors.Is(err, unix.EEXIST) {
+		return fmt.Errorf("rule for table %d: %w", r.Table, err)
+	}
+	return nil
+}
+
+// DeleteRule removes a rule. A missing rule is no error.
+func (c *Netlink) DeleteRule(r Rule) error {
+	if err := c.h.RuleDel(r.netlink()); err != nil && !missing(err) {
+		return fmt.Errorf("delete rule for table %d: %w", r.Table, err)
+	}
+	return nil
+}
+
+// Rules lists our rules.
+func (c *Netlink) Rules() (out []Rule, err error) {
+	rules, err := dump(func() ([]netlink.Rule, error) { return c.h.RuleList(netlink.FAMILY_ALL) })
+	if err != nil {
+		return nil, fmt.Errorf("list rules: %w", err)
+	}
+	for _, r := range rules {
+		ours := Rule{
+			V6: r.Family == netlink.FAMILY_V6, Priority: r.Priority, Table: uint32(r.Table), Mark: r.Mark,
+			Device: r.IifName, From: prefix(r.Src), To: prefix(r.Dst),
+		}
+		if r.Mask != nil {
+			ours.Mask = *r.Mask
+		}
+		if r.Protocol == ours.protocol() && (ours.ForEgress() || ours.Table == cmp.Or(r.Mark, Table)) {
+			out = append(out, ours)
+		}
+	}
+	return out, nil
+}
