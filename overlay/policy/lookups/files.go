@@ -29,6 +29,8 @@ func (t *Table) load() error {
 	for _, f := range files {
 		if path := filepath.Join(t.cfg.Dir, f.Name()); filepath.Ext(path) == extension {
 			err = errors.Join(err, t.loadFile(path))
+		} else {
+			_ = os.Remove(path) // of an interrupted save
 		}
 	}
 	return err
