@@ -85,7 +85,10 @@ func (p *Proxy) open(b binding, l *listener) {
 		p.serve(b, l.tcp)
 	}
 	if b.TLS && l.udp == nil {
-		l.udpErr = p.openQUIC(l)
+		first := l.udpErr == nil
+		if l.udpErr = p.openQUIC(l); l.udpErr != nil && first { // expected after a handover, see quicEnd
+			p.cfg.Logger.Info("HTTP/3 is waiting for its UDP port", "address", b.Address, "error", l.udpErr)
+		}
 	}
 }
 
