@@ -23,7 +23,7 @@ type (
 	OpenFor    struct{ Addr netip.Addr }        // Present
 	Admit      struct{ V6 bool }                // Present
 	Output     struct{ V6 bool }                // Present
-	// Only DriverBridge has the following.
+	// Edge and the following exist only with DriverBridge.
 	Edge    struct{}                       // bridge.Edge
 	Source  struct{ Source bridge.Source } // Present: the container may send from this address
 	Isolate struct{ Addr netip.Addr }      // Present: the container with this address has no external access
