@@ -52,7 +52,7 @@ func Write(path string, write func(io.Writer) error) error {
 // Replace replaces a file and syncs it, but not its directory. An existing file keeps its mode.
 func Replace(path string, data []byte, mode os.FileMode) error {
 	return replace(path, mode, func(f *os.File) (err error) {
-		if old, missing := os.Lstat(path); missing == nil && old.Mode().IsRegular() {
+		if old, statErr := os.Lstat(path); statErr == nil && old.Mode().IsRegular() {
 			err = f.Chmod(old.Mode().Perm())
 		}
 		if err == nil {
