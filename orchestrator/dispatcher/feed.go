@@ -59,10 +59,6 @@ type key struct {
 	id       string
 }
 
-// minChanges is the minimum number of changes that a feed keeps. For a node that missed more, a
-// snapshot is smaller.
-const minChanges = 256
-
 // newFeed returns the feed of a network. revision is the newest commit that the cache has applied.
 // The view may be newer.
 func newFeed(v *store.View, n *store.Network, revision uint64) *feed {
@@ -123,7 +119,7 @@ func (f *feed) refresh(v *store.View, n *store.Network) {
 	clear(f.tasks)
 	clear(f.services)
 	f.revision = f.target
-	f.changed.Trim(max(minChanges, len(f.current.endpoints)+len(f.current.services)))
+	f.changed.Trim(max(changelog.MinChanges, len(f.current.endpoints)+len(f.current.services)))
 }
 
 // refreshTask rebuilds the endpoint of a task. If it changed, it marks the services of the old and

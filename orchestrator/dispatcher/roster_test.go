@@ -153,7 +153,7 @@ func TestRosterForgetsRemovedNodes(t *testing.T) {
 	var follower, late rosterReader
 	change(func(tx *store.Tx) { tx.Create(&store.Node{Node: swarm.Node{ID: "stays"}}) })
 	s.View(func(v *store.View) { late.read(v, c) })
-	for i := range 3 * minChanges {
+	for i := range 3 * changelog.MinChanges {
 		id := fmt.Sprint("n", i)
 		change(func(tx *store.Tx) { tx.Create(&store.Node{Node: swarm.Node{ID: id}}) })
 		s.View(func(v *store.View) { follower.read(v, c) })

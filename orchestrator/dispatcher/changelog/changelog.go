@@ -6,6 +6,9 @@ package changelog
 
 import "container/list"
 
+// MinChanges is the least number of changes that the owner of a Log keeps for sessions that are behind.
+const MinChanges = 256
+
 // Log records which keys changed, each at its last change. Readers keep the position up to
 // which they have read, so many of them can share one log. The zero value is an empty log.
 type Log[K comparable] struct {

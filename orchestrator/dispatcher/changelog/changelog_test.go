@@ -9,7 +9,9 @@ import (
 // The log is compared with a plain list of all changes.
 func TestChangeLog(t *testing.T) {
 	const keys, limit = 20, 10
-	rng := rand.New(rand.NewPCG(1, 2))
+	seed := rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 1))
 	var log Log[int]
 	var all []int
 	for range 2000 {

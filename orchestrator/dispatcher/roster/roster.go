@@ -19,9 +19,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// minChanges is the minimum number of changes that a roster keeps.
-const minChanges = 256
-
 // Roster is the current state with its recent changes. It is not safe for concurrent use.
 type Roster struct {
 	nodes    map[string]protocol.Node
@@ -105,7 +102,7 @@ func (r *Roster) refresh(v *store.View) {
 	r.digests.record(r.changed.Position())
 	clear(r.stale)
 	r.allStale = false
-	r.changed.Trim(minChanges + 2*len(r.nodes)) // it also has nodes that were removed
+	r.changed.Trim(changelog.MinChanges + 2*len(r.nodes)) // it also has nodes that were removed
 }
 
 // refreshNode takes a node from the store, where n is nil if it was removed.

@@ -77,3 +77,21 @@ func TestGossipKeyInUseComesFirst(t *testing.T) {
 		t.Error("there are keys without a cluster object")
 	}
 }
+
+func TestLogForgetsRemovedNodes(t *testing.T) {
+	s, prop := storetest.New()
+	r := New()
+	change := func(fn func(*store.Tx)) {
+		storetest.Do(t, s, prop, fn)
+		r.Invalidate(nil, true)
+		s.View(r.refresh)
+	}
+	for i := range 3 * changelog.MinChanges {
+		id := fmt.Sprint("n", i)
+		change(func(tx *store.Tx) { tx.Create(&store.Node{Node: swarm.Node{ID: id}}) })
+		change(func(tx *store.Tx) { tx.Remove(tx.Node(id)) })
+	}
+	if n := len(r.changed.Since(0)); n > 2*changelog.MinChanges {
+		t.Errorf("the log has %d entries without any node", n)
+	}
+}
