@@ -22,13 +22,19 @@ import (
 	"github.com/meshd/meshd/test/eventually"
 )
 
-// A connection counts as long as it is open, whatever its protocol.
-func TestWebSocketsCount(t *testing.T) {
+func proxyInProcess(t *testing.T) *Proxy {
+	t.Helper()
 	p, err := newProxy(Config{Storage: &certmagic.FileStorage{Path: t.TempDir()}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = p.end() }()
+	t.Cleanup(func() { _ = p.end() })
+	return p
+}
+
+// A connection counts as long as it is open, whatever its protocol.
+func TestWebSocketsCount(t *testing.T) {
+	p := proxyInProcess(t)
 	chat := task(t, "chat", func(w http.ResponseWriter, _ *http.Request) {
 		conn, _, err := http.NewResponseController(w).Hijack()
 		if err != nil {
@@ -79,9 +85,21 @@ func (d *deaf) ReadFrom(into []byte) (int, net.Addr, error) {
 
 // Connections that never complete their handshake use little memory, even if each has a different source address.
 func TestForgedHandshakes(t *testing.T) {
-	n := newNode(t)
+	p, at := proxyInProcess(t), freeAddress(t)
 	cert, _ := certificatestest.Certificate(t, "shop.example")
-	n.put(web.State{Secrets: map[string][]byte{"cert": cert}, Services: []web.Service{service("shop", "host=shop.example certificate=cert")}})
+	p.set(t.Context(), web.State{
+		HTTPS: []string{at}, ACME: web.ACME{Directory: web.Off}, Secrets: map[string][]byte{"cert": cert},
+		Services: []web.Service{service("shop", "host=shop.example certificate=cert")},
+	})
+	// Only the last handshakes are real: on a busy machine, the first of hundreds would time out before the last begins.
+	for i := range clients.MaxHandshakes - 1 {
+		if _, err := p.clients.TrackQUIC(t.Context(), &quic.ClientInfo{RemoteAddr: &net.UDPAddr{IP: net.IPv4(192, 0, 2, byte(i))}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if p.clients.VerifyAddress(nil) {
+		t.Fatal("clients have to prove their address below the limit")
+	}
 	socket, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -90,7 +108,7 @@ func TestForgedHandshakes(t *testing.T) {
 	from := &deaf{PacketConn: socket}
 	transport := &quic.Transport{Conn: from}
 	defer transport.Close()
-	to, err := net.ResolveUDPAddr("udp", n.https)
+	to, err := net.ResolveUDPAddr("udp", at)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,11 +116,11 @@ func TestForgedHandshakes(t *testing.T) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	defer cancel()
-	cheap := &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}, CurvePreferences: []tls.CurveID{tls.X25519}}
-	for range clients.MaxHandshakes + 10 {
+	config := &tls.Config{ServerName: "shop.example", NextProtos: []string{"h3"}}
+	for range 3 {
 		all.Go(func() {
 			for ctx.Err() == nil { // a busy proxy drops packets
-				_, _ = transport.Dial(ctx, to, cheap, nil) // times out
+				_, _ = transport.Dial(ctx, to, config, nil) // times out
 			}
 		})
 	}
