@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/meshd/api/apitest"
@@ -12,15 +11,10 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// TestOfficialClient runs Docker's own clients against the server. DOCKER_CLIENTS lists
-// other binaries, separated by colons.
+// TestOfficialClient runs Docker's own clients against the server.
 func TestOfficialClient(t *testing.T) {
-	binaries := []string{"/usr/local/bin/docker", "/usr/bin/docker"}
-	if list := os.Getenv("DOCKER_CLIENTS"); list != "" {
-		binaries = filepath.SplitList(list)
-	}
-	for _, binary := range binaries {
-		t.Run(strings.ReplaceAll(strings.Trim(binary, "/"), "/", "-"), func(t *testing.T) {
+	for name, binary := range apitest.Clients() {
+		t.Run(name, func(t *testing.T) {
 			c := apitest.NewCLI(t, binary)
 			c.Want(0, "meshd|20.10.24", "version")
 			c.Want(0, "Swarm: active|Is Manager: true|Managers: 1|Nodes: 2|NodeID: node1id", "info")

@@ -20,7 +20,8 @@ func clients(t *testing.T) []string {
 	var found, versions []string
 	first, _ := exec.LookPath("docker")
 	built, _ := filepath.Abs("../../build/engine/docker")
-	for _, path := range []string{first, "/usr/bin/docker", "/usr/local/bin/docker", built} {
+	old, _ := filepath.Abs("../../build/old-engine/docker")
+	for _, path := range []string{first, old, "/usr/bin/docker", "/usr/local/bin/docker", built} {
 		if !isFile(path) {
 			continue
 		}

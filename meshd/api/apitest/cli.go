@@ -6,6 +6,8 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -18,11 +20,18 @@ type CLI struct {
 	config string
 }
 
+// Clients returns the paths of the oldest and the newest client that make tools unpacks, by the name of their engine.
+func Clients() map[string]string {
+	_, file, _, _ := runtime.Caller(0)
+	build := filepath.Join(filepath.Dir(file), "../../../build")
+	return map[string]string{"old-engine": build + "/old-engine/docker", "engine": build + "/engine/docker"}
+}
+
 // NewCLI returns a client for a new server. It skips the test if the binary does not exist.
 func NewCLI(t *testing.T, binary string) CLI {
 	t.Helper()
 	if _, err := os.Stat(binary); err != nil {
-		t.Skipf("no Docker client at %s", binary)
+		t.Skipf("no Docker client at %s; make tools unpacks it", binary)
 	}
 	return CLI{Rig: New(t), binary: binary, config: t.TempDir()}
 }

@@ -115,8 +115,8 @@ func TestLogsOfAnUnreachableNode(t *testing.T) {
 }
 
 func TestLogsWithOfficialClient(t *testing.T) {
-	for _, binary := range []string{"/usr/local/bin/docker", "/usr/bin/docker"} {
-		t.Run(binary, func(t *testing.T) {
+	for name, binary := range apitest.Clients() {
+		t.Run(name, func(t *testing.T) {
 			c := apitest.NewCLI(t, binary)
 			createServiceWithLogs(c.Rig, someLines())
 			c.Want(0, "web.1.task1@|one|two|three", "service", "logs", "web")
