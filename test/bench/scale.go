@@ -12,10 +12,10 @@ import (
 	"strconv"
 )
 
-// scaleRow matches a row of test/scale: its name, its memory if it has one, and the managers' processor time.
-var scaleRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| (?:(\d+) MiB)?[^|]*\| ([\d.]+) \|$`)
+// scaleRow matches a row of test/scale: its name, its memory or duration if it has one, and the managers' processor time.
+var scaleRow = regexp.MustCompile(`(?m)^\| ([^|]+) \| (?:([\d.]+) (MiB|s)\b)?[^|]*\| ([\d.]+) \|$`)
 
-// benchScale runs test/scale of the working tree and of the base in turns, and compares what their managers use.
+// benchScale runs test/scale of the working tree and of the base in turns, and compares how long they take and what their managers use.
 func benchScale(ctx context.Context, base string, rounds int, args []string) error {
 	if base == "" || rounds < minRounds {
 		return fmt.Errorf("scale needs -base, and at least %d rounds", minRounds)
@@ -46,11 +46,11 @@ func benchScale(ctx context.Context, base string, rounds int, args []string) err
 
 func (t *table) addScale(build, output string) {
 	for _, m := range scaleRow.FindAllStringSubmatch(output, -1) {
-		row, figure := m[1]+", managers' CPU, s", m[3]
-		if m[2] != "" {
-			row, figure = m[1]+", MiB", m[2]
+		figure, _ := strconv.ParseFloat(m[2], 64) // the pattern has checked both
+		cpu, _ := strconv.ParseFloat(m[4], 64)
+		if m[3] != "" {
+			t.add(m[1]+", "+m[3], build, figure)
 		}
-		value, _ := strconv.ParseFloat(figure, 64) // the pattern has checked it
-		t.add(row, build, value)
+		t.add(m[1]+", managers' CPU, s", build, cpu)
 	}
 }
