@@ -49,7 +49,7 @@ step_lint() { make --no-print-directory lint; }
 # CI adds: the race detector, where goroutines share most
 step_race() {
 	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,node,dataplane,floating/...} ./meshd/web/{proxy/...,certificates,secrets} ./dns \
-		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission,agent,logs,store,transport/tunnel,liveness}
+		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs,store,transport/tunnel,liveness}
 }
 # CI adds: meshctl for macOS and Windows
 step_portable() { GOGC=400 DIST=$results/dist cmd/packaging/build.sh darwin/arm64 windows/amd64; }

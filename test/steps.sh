@@ -30,6 +30,8 @@ step() {
 	printf '\n=== %s\n' "$1"
 	(set -e; "step_$1") 2>&1 | tee "$results/$1.log"
 	case ${PIPESTATUS[0]} in 0) result=ok ;; "$skipped") result=SKIP ;; esac
+	# go test passes if its pattern matches nothing, as after a test was renamed. That of $ARGS may be meant for one of several packages.
+	if [ -z "${ARGS:-}" ] && grep -aP '^ok .*\[no tests to run\]' "$results/$1.log"; then result=FAIL; fi
 	echo "$result $((SECONDS - from)) $started_at" >"$results/$1.result"
 	printf -- '--- %s: %s (%ds)\n' "$result" "$1" $((SECONDS - from))
 }
