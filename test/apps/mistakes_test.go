@@ -59,7 +59,7 @@ func (o *operator) rename(db *database, run func(...string) (string, error)) {
 // rollBackMount deploys a mistyped volume, and takes that back.
 func (o *operator) rollBackMount(db *database) {
 	mistyped := db.stackFile
-	mistyped.volumeKey = "typo"
+	mistyped.volumeKey = fmt.Sprint("typo", o.rng.Uint32()) // a task would wait for an earlier one, whose node may be gone
 	o.rollBack(db, mistyped, func() { o.servers(db, 1) })
 }
 
