@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/meshd/floating/handover"
@@ -26,7 +27,7 @@ type handoverCall struct {
 	Ingress protocol.Network
 	Place   handover.Place
 	Addr    netip.Addr
-	// Do is prepare, take, release, abort or empty. Peer is the other node.
+	// Do is prepare, take, release, abort, stall or empty. Peer is the other node.
 	Do, Peer string
 }
 
@@ -34,12 +35,21 @@ type handoverCall struct {
 var carrier struct {
 	*handover.Carrier
 	place atomic.Pointer[handover.Place]
+	stall atomic.Bool
 }
 
 // plainNodes connects daemons like a bulk.Node, but identifies them by their addresses.
 type plainNodes struct {
 	http.Transport
 	http.ServeMux
+}
+
+// ServeHTTP implements http.Handler. After a call to stall, the last step of one transfer comes when the provisional entries of ipvs/nat have expired.
+func (n *plainNodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/carry/follow" && carrier.stall.Swap(false) {
+		time.Sleep(6 * time.Second)
+	}
+	n.ServeMux.ServeHTTP(w, r)
 }
 
 // reach calls a closed port of a node.
@@ -75,6 +85,8 @@ func (q handoverCall) on(b ipvs.Mover) (draining bool, err error) {
 	switch q.Do {
 	case "prepare":
 		err = carrier.Prepare(context.Background(), q.Addr, q.Peer)
+	case "stall":
+		carrier.stall.Store(true)
 	case "abort":
 		carrier.Abort(q.Addr)
 	case "take":

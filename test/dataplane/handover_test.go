@@ -128,6 +128,17 @@ func TestMovesWithFaults(t *testing.T) {
 }
 
 // The client has few ports, so its new connections meet the entries of earlier ones on all nodes.
+func TestIdleConnectionsSurviveASlowHolder(t *testing.T) {
+	l := newMovingLab(t, "bridge bridge ebpf")
+	for range 30 {
+		l.toTasks("tcp")
+	}
+	l.do(l.nodes[1], "stall", nil)
+	l.move(l.nodes[1])
+	l.drained(l.nodes[0])
+	l.allWork("after the drain")
+}
+
 func TestMovesUnderLoad(t *testing.T) {
 	if !*handoverAll {
 		t.Skip("needs -handover.all")

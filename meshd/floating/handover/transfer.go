@@ -128,7 +128,8 @@ func (d *drainer) send(ctx context.Context, list []ipvs.Connection, node, to str
 	if node == toHolder {
 		requests = []request{{to, pathEgress, followed, staying}}
 	} else if released {
-		requests = append(requests, request{node, pathFollow, followed, disowned})
+		// On a slow node, the entries of the first two steps can expire before this one. Only the next share tells whether the connection is unknown.
+		requests = append(requests, request{node, pathFollow, followed, staying})
 	}
 	for _, r := range requests {
 		res, err := d.call(ctx, r.node, r.path, message{Addr: d.addr, To: to, Connections: list})
