@@ -101,7 +101,7 @@ step_compose() {
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {
 	need bin/vm
-	bin/vm -kernel 6.12 -memory 4096 -timeout 40m test/migration/ingress.sh ${NODES:-}
+	bin/vm -kernel 6.12 -processors 1 -memory 4096 -timeout 40m test/migration/ingress.sh ${NODES:-}
 }
 # Debian machines with ufw, firewalld and the like, or those in HOSTS
 step_hosts() { test/hosts/run.sh ${HOSTS:-}; }

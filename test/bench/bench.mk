@@ -20,7 +20,7 @@ bench-policy: setup build ## 10,000 rules against none
 bench-encryption: setup build bin/vm ## an encrypted network against plain WireGuard
 	go build -o bin/ ./test/bench
 	bin/bench -rounds 5 encryption
-	bin/vm -kernel 6.12 -processors 2 -memory 4096 -timeout 60m bin/bench -rounds 5 encryption
+	bin/vm -kernel 6.12 -memory 4096 -timeout 60m bin/bench -rounds 5 encryption
 
 # Measures failover after the holder of a floating address, the leader or a worker loses power. Takes a quarter of an hour.
 bench-failover: setup build build/bench/keepalived.tar ## the pauses after power cuts
@@ -40,7 +40,7 @@ bench-swarm: setup build bin/vm ## services and the network, against Docker Swar
 	status=0; \
 	bin/bench $(COMPARE) swarm || status=1; \
 	bin/bench $(COMPARE) -services 0 net || status=1; \
-	bin/vm -kernel 6.12 -processors 2 -memory 6144 -timeout 3h bin/bench $(COMPARE) -nodes 2 -tasks 3 -figures requests,update swarm && exit $$status
+	bin/vm -kernel 6.12 -memory 6144 -timeout 3h bin/bench $(COMPARE) -nodes 2 -tasks 3 -figures requests,update swarm && exit $$status
 
 # From a finished build until three nodes serve it: Docker Swarm with a registry, and meshd without.
 bench-deploy: setup build engine build/registry/usr/bin/docker-registry ## from a build to all nodes, against Docker Swarm

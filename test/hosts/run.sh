@@ -279,7 +279,7 @@ for condition in ${*:-$order}; do
 	else
 		test/vm/setup.sh
 		go build -o bin/vm ./test/vm
-		bin/vm -memory 2560 -timeout 1h "$0" "$condition" | sed -u 1,2d || failed=1
+		bin/vm -processors 1 -memory 2560 -timeout 1h "$0" "$condition" | sed -u 1,2d || failed=1
 	fi
 done
 exit $failed

@@ -40,7 +40,7 @@ func main() {
 	var m machine
 	flag.StringVar(&m.kernel, "kernel", "6.12", "version of the kernel: 6.12, 6.1 or 5.10")
 	flag.IntVar(&m.memory, "memory", 2048, "memory of the guest in MiB, which also holds the files that it writes")
-	flag.IntVar(&m.processors, "processors", 1, "number of processors of the guest; with several, its kernel can crash")
+	flag.IntVar(&m.processors, "processors", 2, "number of processors of the guest")
 	flag.DurationVar(&m.timeout, "timeout", 10*time.Minute, "time limit after which the guest is stopped")
 	flag.Parse()
 	if flag.NArg() == 0 {

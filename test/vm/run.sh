@@ -21,8 +21,8 @@ without() {
 test/vm/setup.sh || without "setup.sh failed; see above"
 go build -o bin/vm ./test/vm || exit 1
 
-# A failure in the guest must reach this script.
-bin/vm -kernel 6.12 sh -c 'exit 7' 2>/dev/null
+# A failure in the guest must reach this script. The guest has one processor, because with two its kernel can crash (see machine.go).
+bin/vm -kernel 6.12 -processors 1 sh -c 'exit 7' 2>/dev/null
 status=$?
 [ $status -eq 7 ] || { echo "a program in the virtual machine exited with status 7, but the host received $status" >&2; exit 1; }
 
@@ -34,16 +34,17 @@ for package in $(cut -d ' ' -f 2 <<<"$rows" | sort -u); do
 	compile "$package"
 done
 
-# under runs rows in one machine with the given kernel. Each line of the output starts with the kernel, because others run at the same time.
+# under runs rows in one machine with the given kernel and number of processors. Each line of the output starts with the kernel, because others run at the same time.
 under() {
-	bin/vm -kernel "$1" -timeout 60m test/vm/rows.sh "$binaries" "${@:2}" 2>&1 | sed -u "/^=== /d; s/^/Linux $1: /"
+	bin/vm -kernel "$1" -processors "$2" -timeout 60m test/vm/rows.sh "$binaries" "${@:3}" 2>&1 | sed -u "/^=== /d; s/^/Linux $1: /"
 }
 
+# Most tests are sequential, so that two machines with one processor each are faster than one machine with two.
 failed=0 running=()
 for kernel in $(cut -d ' ' -f 1 <<<"$rows" | sort -u); do
 	[ -e "build/vm/$kernel/vmlinuz" ] || { printf '\nSKIPPED: no test ran on Linux %s: its package could not be downloaded\n\n' "$kernel" >&2; failed=77; [ "$target" = test ] || failed=1; continue; }
 	mapfile -t own < <(sed -n "s/^$kernel //p" <<<"$rows")
-	under "$kernel" "${own[@]}" &
+	under "$kernel" 1 "${own[@]}" &
 	running+=($!)
 done
 for job in "${running[@]}"; do
@@ -52,6 +53,6 @@ done
 
 if [ "$target" = long ]; then
 	compile ./test/e2e
-	under 6.12 "./test/e2e -run=TestKernelsBalancer" || failed=1
+	under 6.12 2 "./test/e2e -run=TestKernelsBalancer" || failed=1 # with one processor of a busy host, its nodes miss their heartbeats
 fi
 exit $failed
