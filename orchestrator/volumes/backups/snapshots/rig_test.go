@@ -177,5 +177,5 @@ func (r *rig) enlarge() {
 	f, err := os.Create(r.path("a", "large"))
 	r.must(err)
 	defer f.Close()
-	r.must(unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, smallVolume))
+	r.must(unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, smallVolume+1))
 }
