@@ -2,6 +2,9 @@ module github.com/meshd/meshd
 
 go 1.26.8
 
+// Some packages that are unpacked for tests have Go files among their examples.
+ignore ./build
+
 require (
 	filippo.io/age v1.3.2
 	github.com/abbot/go-http-auth v0.4.0

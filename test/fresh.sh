@@ -68,6 +68,5 @@ if [ "${1:?usage: fresh.sh COMMAND...}" = --inside ]; then
 fi
 test/setup.sh debian
 mkdir -p "$dir"
-echo "module fresh" >"$dir/go.mod" # keeps ./... out of it
 [ -n "${KEEP:-}" ] || create
 exec unshare --mount --pid --kill-child test/fresh.sh --inside "$@"

@@ -26,7 +26,6 @@ esac
 build_base() {
 	test/setup.sh debian hosts >&2
 	mkdir -p "$dir"
-	echo "module hosts" >"$dir/go.mod" # keeps ./... out of it
 	[ "$(cat "$base/done" 2>/dev/null)" != "$packages" ] || return 0
 	echo "machines.sh: building a Debian $release with its Docker Engine and firewalls (some minutes)" >&2
 	rm -rf "$base"
