@@ -127,7 +127,6 @@ func TestMovesWithFaults(t *testing.T) {
 	}
 }
 
-// The client has few ports, so its new connections meet the entries of earlier ones on all nodes.
 func TestIdleConnectionsSurviveASlowHolder(t *testing.T) {
 	l := newMovingLab(t, "bridge bridge ebpf")
 	for range 30 {
@@ -139,6 +138,7 @@ func TestIdleConnectionsSurviveASlowHolder(t *testing.T) {
 	l.allWork("after the drain")
 }
 
+// The client has few ports, so its new connections meet the entries of earlier ones on all nodes.
 func TestMovesUnderLoad(t *testing.T) {
 	if !*handoverAll {
 		t.Skip("needs -handover.all")
