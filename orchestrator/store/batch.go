@@ -82,8 +82,8 @@ func (t *Tx) Update(o Object) {
 	t.changes = append(t.changes, Change{Action: Update, Kind: o.Kind(), Key: o.Key(), Base: Version(o), Object: o, old: t.lookup(o.Kind(), o.Key())})
 }
 
-// save creates an object, or replaces the one with its key.
-func (t *Tx) save(o Object) {
+// Save creates an object, or replaces the one with its key.
+func (t *Tx) Save(o Object) {
 	old := t.lookup(o.Kind(), o.Key())
 	if old == nil {
 		t.Create(o)

@@ -127,7 +127,7 @@ func (t *Tx) putFile(f *file) {
 	if old := t.oldFile(f.Path); old != nil {
 		t.Remove(old)
 	}
-	t.save(f)
+	t.Save(f)
 }
 
 // RemoveFile removes a file if there is one with this key.

@@ -60,6 +60,9 @@ var (
 	}})
 	addressTable       = declare(LevelKinds, traits[*Address]{})
 	addressReportTable = declare(LevelKinds, traits[*AddressReport]{})
+	problemTable       = declare(LevelMarks, traits[*Problem]{})
+	silenceTable       = declare(LevelMarks, traits[*Silence]{})
+	channelTable       = declare(LevelMarks, traits[*Channel]{name: func(c *Channel) string { return c.Name }})
 )
 
 // Indexes of volumes. Their operations and repositories have the first one.

@@ -27,7 +27,7 @@ const (
 	// LevelKinds adds the report of versions, and the kinds file, block and volume.
 	LevelKinds Level = 2
 	// LevelMarks adds the marks of volumes. Earlier managers would forget a volume that is missing, and start its task empty.
-	// It also adds one-off commands.
+	// It also adds one-off commands, the list of problems and the channels for messages.
 	LevelMarks Level = 3
 
 	// Capability is the level of this version of meshd.

@@ -84,7 +84,7 @@ func (t *Tx) putOldFile(key string, value []byte) error {
 	if t.Spec("", s.Number) != nil && t.oldFile(key) == nil {
 		return fmt.Errorf("key %.100q has the number of another object: %w", key, ErrExists)
 	}
-	t.save(s)
+	t.Save(s)
 	return nil
 }
 
@@ -121,7 +121,7 @@ func (t *Tx) blockInOldForm(now, until time.Time, nodeIDs []string) {
 	maps.DeleteFunc(listed, func(_ string, end time.Time) bool { return !end.After(now) })
 	if len(listed)+len(nodeIDs) > maxListedNodes {
 		for _, id := range nodeIDs {
-			t.save(&Spec{Number: specNumber(id), RegistryAuth: id + " " + day(until)})
+			t.Save(&Spec{Number: specNumber(id), RegistryAuth: id + " " + day(until)})
 		}
 		return
 	}
@@ -186,7 +186,7 @@ func (t *Tx) migrateBlocks() error {
 // extendBlock blocks a node at least until a time.
 func (t *Tx) extendBlock(nodeID string, until time.Time) {
 	if b := blockTable.in(t.View).get(nodeID); b == nil || b.Until.Before(until) {
-		t.save(&block{NodeID: nodeID, Until: until})
+		t.Save(&block{NodeID: nodeID, Until: until})
 	}
 }
 

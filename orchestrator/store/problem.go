@@ -1,0 +1,113 @@
+package store
+
+import (
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+)
+
+// Kinds of Problem and Silence.
+const (
+	KindProblem Kind = "problem"
+	KindSilence Kind = "silence"
+)
+
+// Severity says how urgent a problem is.
+type Severity string
+
+// Severities.
+const (
+	// SeverityError means that something is broken.
+	SeverityError Severity = "error"
+	// SeverityWarning means that something is impaired, or may break soon.
+	SeverityWarning Severity = "warning"
+	// SeverityNote is only advice. It fails no check, and causes no message.
+	SeverityNote Severity = "note"
+)
+
+// Rank returns a number that is higher for what is more urgent.
+func (s Severity) Rank() int {
+	switch s {
+	case SeverityError:
+		return 2
+	case SeverityWarning:
+		return 1
+	default:
+		return 0
+	}
+}
+
+// Subject is the object that has a problem.
+type Subject struct {
+	Kind     Kind
+	ID, Name string
+	Stack    string `json:",omitempty"`
+}
+
+// Problem is an entry in the list of what is wrong now. Only the leader's loop in meshd/problems writes it.
+type Problem struct {
+	swarm.Meta
+	// ID stays the same while the symptoms change, and when the problem returns.
+	ID      string
+	Subject Subject
+	// Check is the topic, such as "tasks". Reason is a fixed word for the current symptom, such as "crash_loop".
+	Check, Reason string
+	Severity      Severity
+	Since         time.Time
+	// Cause is plain text that names the subject. It may quote nodes and registries.
+	Cause string
+	// Advice is the next step. Commands are enclosed in backticks.
+	Advice string `json:",omitempty"`
+	// Output is what a container or its health check has printed. Like logs, it leaves the cluster only on request.
+	Output string `json:",omitempty"`
+	// Effects are the problems that this one causes. They have no entries of their own.
+	Effects []Effect `json:",omitempty"`
+	// Task is the ID of a task that shows the problem. Logs is set if it has exited, and its last lines may say why.
+	Task string `json:",omitempty"`
+	Logs bool   `json:",omitempty"`
+}
+
+// Effect is a consequence of a problem.
+type Effect struct {
+	Subject  Subject
+	Severity Severity
+	// Says is a short clause that names the subject.
+	Says string
+}
+
+// Kind implements Object.
+func (*Problem) Kind() Kind { return KindProblem }
+
+// Key implements Object.
+func (o *Problem) Key() string       { return o.ID }
+func (o *Problem) meta() *swarm.Meta { return &o.Meta }
+func (o *Problem) clone() Object     { c := *o; return &c }
+
+// Problem returns an open problem, or nil if there is none.
+func (v *View) Problem(id string) *Problem { return problemTable.in(v).get(id) }
+
+// Problems returns all open problems, sorted by ID. There are none below LevelMarks; see problems.Current.
+func (v *View) Problems() []*Problem { return problemTable.in(v).all() }
+
+// Silence stops the messages about a problem for a time, even if that closes and returns.
+type Silence struct {
+	swarm.Meta
+	ProblemID string
+	Until     time.Time
+	// By names the user.
+	By string `json:",omitempty"`
+}
+
+// Kind implements Object.
+func (*Silence) Kind() Kind { return KindSilence }
+
+// Key implements Object.
+func (o *Silence) Key() string       { return o.ProblemID }
+func (o *Silence) meta() *swarm.Meta { return &o.Meta }
+func (o *Silence) clone() Object     { c := *o; return &c }
+
+// Silence returns the silence of a problem, or nil if there is none. The leader removes it when it ends.
+func (v *View) Silence(problemID string) *Silence { return silenceTable.in(v).get(problemID) }
+
+// Silences returns all silences.
+func (v *View) Silences() []*Silence { return silenceTable.in(v).all() }
