@@ -32,12 +32,15 @@ type Judge struct {
 
 // All returns the judges that need only the store.
 func All() []Judge {
-	return []Judge{}
+	return []Judge{
+		nodeJudge(),
+		serviceJudge(),
+	}
 }
 
 // Finding is a problem as a judge sees it. Its text must not change with the time alone, since each change is a write.
 type Finding struct {
-	// Problem needs no ID. Since is optional, and is the time of the first finding by default.
+	// Problem needs an ID only if its Check can change. Since is optional, and is the time of the first finding by default.
 	store.Problem
 	// Item tells apart several problems with the same Subject and Check.
 	Item string
@@ -60,7 +63,7 @@ type Case struct {
 
 // Report adds a finding.
 func (c *Case) Report(f Finding) {
-	f.ID = ID(f.Subject.Kind, f.Subject.ID, f.Check, f.Item)
+	f.ID = cmp.Or(f.ID, ID(f.Subject.Kind, f.Subject.ID, f.Check, f.Item))
 	c.Findings = append(c.Findings, f)
 }
 

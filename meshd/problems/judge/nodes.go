@@ -1,0 +1,97 @@
+package judge
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/admission/identity"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// A node may be away for restartTime while its meshd restarts, and for rebootTime if it has announced its shutdown.
+const restartTime, rebootTime = 10 * time.Second, 45 * time.Second
+
+func nodeJudge() Judge {
+	return Judge{
+		Keys: func(v *store.View) []string { return keysOf(v.Nodes()) },
+		Observe: func(e store.Event, touch func(string)) {
+			switch o := e.Object().(type) {
+			case *store.Node:
+				touch(o.ID)
+			case *store.Task:
+				if o.Stranded {
+					touch(o.NodeID)
+				}
+			}
+		},
+		Find: func(c *Case, id string) {
+			if n := c.Node(id); n != nil {
+				judgePresence(c, n)
+				judgeFullDisk(c, n)
+			}
+		},
+	}
+}
+
+// judgePresence reports a node that does not take part in the cluster.
+func judgePresence(c *Case, n *store.Node) {
+	f := Finding{Problem: store.Problem{Subject: OfNode(n), Check: checkNode, Reason: "node_down", Severity: store.SeverityError}, For: restartTime}
+	name, manager := f.Subject.Name, n.Spec.Role == swarm.NodeRoleManager
+	remove := fmt.Sprintf("`docker node rm %s`", name)
+	if manager {
+		remove = fmt.Sprintf("`docker node demote %s`, then %s", name, remove)
+	}
+	switch down := n.Status.State == swarm.NodeStateDown; {
+	case identity.IsConflict(n.Status.Message):
+		f.Reason, f.For, f.Cause = "node_conflict", 0, name+": "+n.Status.Message
+		f.Advice = "give the machine a name and an address of its own, or remove the other node if it is gone: `docker node rm`"
+	case down && n.Status.Message == protocol.LeftMessage:
+		f.Severity, f.Cause, f.Advice = store.SeverityNote, name+" has left the swarm", "remove it from the list: "+remove
+	case down && !manager && n.Spec.Availability == swarm.NodeAvailabilityDrain:
+		f.Severity, f.Cause, f.Advice = store.SeverityNote, name+" is drained and down", "if it is gone for good: "+remove
+	case n.Stopping:
+		f.Severity, f.For = store.SeverityWarning, rebootTime
+		f.Cause, f.Advice = name+" was shut down", "start it again. If it is gone for good: "+remove
+	case down:
+		f.Cause = name + " is down" + movedTasks(c, n)
+		f.Advice = "check that the machine runs and reaches the managers, and `systemctl status meshd` there. If it is gone for good: " + remove
+	case manager && n.ManagerStatus != nil && n.ManagerStatus.Reachability == swarm.ReachabilityUnreachable:
+		f.Reason, f.Cause = "manager_unreachable", "the leader cannot reach manager "+name
+		f.Advice = "check `systemctl status meshd` there, and that the other managers reach its control port: `meshctl doctor`"
+	default:
+		return
+	}
+	c.Report(f)
+}
+
+// movedTasks returns a clause that counts the tasks that have successors on other nodes, or "" if there are none.
+func movedTasks(c *Case, n *store.Node) string {
+	moved := 0
+	for t := range c.EachTaskOnNode(n.ID) {
+		if tasklife.In(t, tasklife.GivenUp) && !tasklife.Ended(t) && t.DesiredState == swarm.TaskStateShutdown && t.Slot != 0 {
+			moved++
+		}
+	}
+	switch moved {
+	case 0:
+		return ""
+	case 1:
+		return "; 1 task has moved"
+	}
+	return fmt.Sprintf("; %d tasks have moved", moved)
+}
+
+func judgeFullDisk(c *Case, n *store.Node) {
+	if why := placement.FullDisk(n); why != "" {
+		c.Report(Finding{CausedBy: []string{NodeDown(n.ID)}, Problem: store.Problem{
+			Subject: OfNode(n), Check: checkDisk, Reason: "disk_full", Severity: store.SeverityError,
+			Cause:  fmt.Sprintf("node %s gets no new tasks: %s", OfNode(n).Name, why),
+			Advice: "make room in the data directory of its Docker Engine or of containerd, as its log says; `docker system df` shows what uses it",
+		}})
+	}
+}

@@ -1,0 +1,254 @@
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+const (
+	// A slot crashes again and again if two of its tasks end within quickLoop, or three within slowLoop.
+	quickLoop, slowLoop = 2 * time.Minute, time.Hour
+	// The loop is over when its slot has not crashed for quietGaps times the interval of the crashes, and at least for minQuiet. So a
+	// program that only crashes until its database is up causes no message.
+	quietGaps, minQuiet = 3, 20 * time.Second
+	// shortRun is the time, with the restart delay, below which an exit without an error counts as a crash.
+	shortRun = 30 * time.Second
+	// maxRecovery is how long a slot may stay empty after a single failure.
+	maxRecovery = 20 * time.Second
+	// memoryNotice is how long a single kill for memory is listed.
+	memoryNotice = 10 * time.Minute
+	// maxHold is how long a new version may wait for other services and its hooks.
+	maxHold = time.Hour
+	// maxReaped limits the tasks that are remembered for each service.
+	maxReaped = 16
+)
+
+// serviceJudge finds at most one problem with the tasks and the update of each service, since one fault has several symptoms in turn.
+func serviceJudge() Judge {
+	reaped := map[string][]*store.Task{} // a short history of tasks must not hide a crash loop
+	return Judge{
+		Keys: func(v *store.View) []string { return keysOf(v.Services()) },
+		Observe: func(e store.Event, touch func(string)) {
+			switch o := e.Object().(type) {
+			case *store.Service:
+				touch(o.ID)
+			case *store.Task:
+				touch(o.ServiceID)
+				if e.New == nil && (tasklife.Failed(o) || o.Status.State == swarm.TaskStateComplete && o.JobIteration == nil) {
+					kept := reaped[o.ServiceID]
+					reaped[o.ServiceID] = append(kept[max(len(kept)+1-maxReaped, 0):], o)
+				}
+			}
+		},
+		Find: func(c *Case, id string) {
+			if s := c.Service(id); s != nil {
+				newServiceCase(c, s, reaped[id]).judge()
+			} else {
+				delete(reaped, id)
+			}
+		},
+	}
+}
+
+func (sc *serviceCase) judge() {
+	update := sc.stoppedUpdate()
+	var f *Finding
+	for _, found := range []*Finding{
+		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update, sc.stuckHook(),
+	} {
+		if f == nil || found != nil && f.Severity == store.SeverityNote {
+			f = found
+		}
+	}
+	if f == nil {
+		sc.awaitRecovery()
+		return
+	}
+	s := sc.service
+	if before, output, found := strings.Cut(f.Cause, agent.ErrUnhealthy.Error()); found {
+		f.Cause, f.Output = before+"its health check fails", strings.Trim(output, ": ")
+	}
+	if f != update && services.Paused(s) {
+		f.Severity, f.Cause = store.SeverityError, f.Cause+"; its update has stopped"
+		f.Advice += fmt.Sprintf(". To return to the previous version: `docker service rollback %s`", s.Spec.Name)
+	}
+	f.ID, f.Subject, f.Check = TasksFail(s.ID), OfService(s), cmp.Or(f.Check, checkTasks)
+	f.Cause, f.Brief = "service "+s.Spec.Name+f.Cause, s.Spec.Name+cmp.Or(f.Brief, f.Cause)
+	f.CausedBy = append(f.CausedBy, sc.failedDependencies()...)
+	sc.Report(*f)
+}
+
+// inAnySlot returns the first finding about a slot, or nil. The Cause and Brief of such findings continue the name of the service.
+func (sc *serviceCase) inAnySlot(find func(*slot) *Finding) *Finding {
+	for _, s := range sc.slots {
+		if f := find(s); f != nil {
+			return f
+		}
+	}
+	return nil
+}
+
+// awaitRecovery keeps a problem open until all replicas run or the job has succeeded. That a new attempt has begun is no all-clear.
+func (sc *serviceCase) awaitRecovery() {
+	well := sc.done
+	if !sc.finite {
+		well += sc.running
+	}
+	if p := sc.Problem(TasksFail(sc.service.ID)); p != nil && (well < sc.wanted || sc.finite && sc.runBegins()) {
+		sc.Report(Finding{Problem: *p})
+	}
+}
+
+// runBegins reports whether a job has just changed, and may be about to get its tasks.
+func (sc *serviceCase) runBegins() bool {
+	return len(sc.slots) == 0 && !sc.Passed(sc.service.UpdatedAt.Add(maxExplained))
+}
+
+// failedDependencies returns the problems of the services that this one needs, and of which no task runs.
+func (sc *serviceCase) failedDependencies() (ids []string) {
+	for _, d := range order.Dependencies(sc.service) {
+		if other := d.Find(sc.service, sc.ServiceByName); other != nil {
+			if theirs := newServiceCase(sc.Case, other, nil); theirs.running+theirs.done == 0 || services.Paused(other) || theirs.inAnySlot(theirs.crashLoop) != nil {
+				ids = append(ids, TasksFail(other.ID))
+			}
+		}
+	}
+	return ids
+}
+
+// failed returns a finding that explains the error of a task.
+func (sc *serviceCase) failed(t *store.Task, reason, brief string) *Finding {
+	failure := failureOf(sc.View, sc.service, t)
+	says, advice := explain(failure)
+	f := &Finding{Brief: brief, Problem: store.Problem{Reason: reason, Severity: sc.severity(), Cause: brief + ": " + says, Advice: advice, Task: t.ID}}
+	if c := t.Status.ContainerStatus; c != nil {
+		f.Logs = c.ContainerID != "" && tasklife.Ended(t)
+	}
+	if _, output, unhealthy := strings.Cut(failure.err, agent.ErrUnhealthy.Error()); unhealthy {
+		f.Reason, f.Output = "unhealthy", strings.Trim(output, ": ")
+	} else if strings.Contains(failure.err, agent.OutOfMemory) {
+		f.Reason = reasonMemory
+	}
+	return f
+}
+
+const reasonMemory = "out_of_memory"
+
+func (sc *serviceCase) severity() store.Severity {
+	if sc.running == 0 {
+		return store.SeverityError
+	}
+	return store.SeverityWarning
+}
+
+// shortfall says what the service lacks.
+func (sc *serviceCase) shortfall() string {
+	switch {
+	case sc.finite:
+		return " has not finished"
+	case sc.running >= sc.wanted:
+		return " cannot replace a task"
+	}
+	return fmt.Sprintf(" has %d of %d tasks", sc.running, sc.wanted)
+}
+
+func (sc *serviceCase) crashLoop(s *slot) *Finding {
+	if len(s.crashes) < 2 || s.done || !s.serving && s.next == nil && !tasklife.Wanted(s.last) {
+		return nil
+	}
+	last := s.crashes[0]
+	gap := last.UpdatedAt.Sub(s.crashes[1].UpdatedAt)
+	looping := gap < quickLoop || len(s.crashes) > 2 && last.UpdatedAt.Sub(s.crashes[2].UpdatedAt) < slowLoop
+	if !looping || sc.Passed(last.UpdatedAt.Add(min(max(quietGaps*gap, minQuiet), slowLoop))) {
+		return nil
+	}
+	f := sc.failed(last, "crash_loop", " crashes again and again")
+	if last.Status.State == swarm.TaskStateRejected || strings.HasPrefix(last.Status.Err, agent.StartFailed) {
+		f = sc.failed(last, "start_failed", " cannot start its tasks")
+	}
+	f.Severity, f.Since = store.SeverityError, s.crashes[1].UpdatedAt
+	return f
+}
+
+// emptySlot reports a replica whose task has ended, and whose successor is late or will never come.
+func (sc *serviceCase) emptySlot(s *slot) *Finding {
+	if s.serving || s.done || s.last == nil || sc.running+sc.done >= sc.wanted {
+		return nil
+	}
+	failed := slices.Contains(s.crashes, s.last) && tasklife.Failed(s.last)
+	again := fmt.Sprintf("start it again: `docker service update --force %s`", sc.service.Spec.Name)
+	var f *Finding
+	switch {
+	case failed && s.next == nil && sc.Passed(s.last.UpdatedAt.Add(maxExplained)):
+		f = sc.failed(s.last, "task_failed", sc.shortfall())
+		f.Cause, f.Advice = f.Cause+"; the restart policy allows no further attempt", f.Advice+". Then "+again
+	case failed && sc.Passed(s.last.UpdatedAt.Add(maxRecovery)):
+		f = sc.failed(s.last, "task_failed", sc.shortfall())
+	case sc.coming > 0, sc.finite, sc.service.Hold != nil, sc.heldForVolume(s.last), !sc.Passed(s.last.UpdatedAt.Add(maxRecovery)):
+		return nil
+	default:
+		f = &Finding{Brief: sc.shortfall(), CausedBy: []string{NodeDown(s.last.NodeID)}, Problem: store.Problem{
+			Reason: "replicas_missing", Severity: sc.severity(), Task: s.last.ID, Cause: sc.shortfall() + ": a task was stopped or lost, and has no successor",
+			Advice: "check its restart policy, and " + again,
+		}}
+	}
+	f.Since = s.last.UpdatedAt
+	return f
+}
+
+func (sc *serviceCase) heldForVolume(t *store.Task) bool {
+	op := sc.VolumeOp(t.HeldBy)
+	return op != nil && !op.Ended()
+}
+
+func (sc *serviceCase) killedForMemory(s *slot) *Finding {
+	if len(s.crashes) == 0 || s.done || !strings.Contains(s.crashes[0].Status.Err, agent.OutOfMemory) {
+		return nil
+	}
+	t := s.crashes[0]
+	f := sc.failed(t, "", " has lost a task")
+	if f.Reason != reasonMemory || sc.Passed(t.UpdatedAt.Add(memoryNotice)) {
+		return nil
+	}
+	f.Severity, f.Since = store.SeverityError, t.UpdatedAt
+	return f
+}
+
+// stoppedUpdate reports a new version that will not run without the user. Its service looks healthy while the old version runs.
+func (sc *serviceCase) stoppedUpdate() *Finding {
+	s, u := sc.service, sc.service.UpdateStatus
+	if u == nil || services.Tasks(s.Spec.Mode, 1) == 0 {
+		return nil
+	}
+	f := &Finding{Problem: store.Problem{Check: "deploys", Reason: "update_stopped", Severity: store.SeverityError, Cause: ": " + u.Message}}
+	find := fmt.Sprintf("find the reason: `docker service ps --no-trunc %s`", s.Spec.Name)
+	_, why, rolledBack := strings.Cut(u.Message, services.RolledBack)
+	switch {
+	case services.Paused(s):
+		f.Brief = " has stopped its update"
+		f.Advice = find + fmt.Sprintf(". Then correct the cause and deploy again, or roll back: `docker service rollback %s`", s.Spec.Name)
+	case rolledBack:
+		f.Reason, f.Severity, f.Brief = "rolled_back", store.SeverityWarning, " was rolled back"
+		f.Cause, f.Advice = " was rolled back to its previous version "+why, find+". Then deploy again"
+	case !order.Waits(s):
+		return nil
+	case strings.HasSuffix(u.Message, order.Missing) && sc.Passed(s.Hold.Since.Add(maxExplained)):
+		f.Reason, f.Advice = "deploy_waits", "create that service, or correct the label mesh.after"
+	case sc.Passed(s.Hold.Since.Add(maxHold)):
+		f.Reason, f.Severity, f.Advice = "deploy_waits", store.SeverityWarning, find
+	default:
+		return nil
+	}
+	return f
+}

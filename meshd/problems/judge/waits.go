@@ -1,0 +1,163 @@
+package judge
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/leader/scheduler"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// How long the status of a task that waits may stay the same.
+const (
+	// maxExplained applies if it has a reason, and maxSilent if it has none.
+	maxExplained, maxSilent = 5 * time.Second, 3 * time.Minute
+	// maxStopping is added to the grace period of the container that it waits for.
+	maxStopping = 30 * time.Second
+	// maxStarting is added to the time that the service gives its health check. Managers do not know the settings of the image.
+	maxStarting = 10 * time.Minute
+	// maxPulling limits a pull that makes progress. One that stalls fails by itself.
+	maxPulling = 30 * time.Minute
+)
+
+// longWait reports a task that has waited for longer than is normal.
+func (sc *serviceCase) longWait(s *slot) *Finding {
+	switch t := s.next; {
+	case t == nil, strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume): // operations on volumes have their own judge
+		return nil
+	case tasklife.Placed(t):
+		return sc.stuckOnNode(s)
+	}
+	return sc.unplaced(s)
+}
+
+func (sc *serviceCase) stuckHook() *Finding {
+	if h := sc.service.Hold; h != nil {
+		if t := sc.Task(h.Task); t != nil && tasklife.Before(t.Status.State, swarm.TaskStateStarting) {
+			return sc.longWait(&slot{next: t})
+		}
+	}
+	return nil
+}
+
+// unplaced reports a task that gets no node or no address.
+func (sc *serviceCase) unplaced(s *slot) *Finding {
+	t, limit := s.next, maxExplained
+	if t.Status.Err == "" {
+		limit = maxSilent
+	}
+	if s.last != nil && !tasklife.Ended(s.last) && placement.Reached(sc.Node(s.last.NodeID)) { // it may need what that task has
+		limit += graceOf(sc.View, s.last) + maxStopping
+	}
+	if !sc.Passed(t.CreatedAt.Add(limit)) {
+		return nil
+	}
+	f := sc.failed(t, "unschedulable", sc.shortfall())
+	f.Since = t.CreatedAt
+	switch reason, _ := scheduler.WaitsForVolume(t.Status.Err); {
+	case reason != "":
+		f.Check, f.Reason, f.Brief, f.CausedBy = "volumes", "waits_for_volume", " waits for its volume", []string{sc.wrongData()}
+		for _, id := range volumes.NewLocator(sc.View).HomeOf(t).Nodes {
+			f.CausedBy = append(f.CausedBy, NodeDown(id))
+		}
+	case t.Status.Err == "":
+		f.Reason, f.Cause, f.Advice = "task_waits", f.Brief+": a task waits for the managers", "read `journalctl -u meshd` on the leader"
+	case strings.Contains(t.Status.Err, scheduler.DiskFull):
+		for _, n := range sc.Nodes() {
+			if placement.FullDisk(n) != "" {
+				f.CausedBy = append(f.CausedBy, DiskFull(n.ID))
+			}
+		}
+	default:
+		if before := cmp.Or(sc.Task(t.Replaces), s.last); before != nil {
+			f.CausedBy = []string{NodeDown(before.NodeID)}
+			if n := sc.Node(before.NodeID); n != nil && n.Spec.Availability == swarm.NodeAvailabilityDrain && sc.running > 0 {
+				f.Severity = store.SeverityNote // the user has taken its place away, and the service still works
+			}
+		}
+	}
+	return f
+}
+
+// wrongData returns the ID of the problem that a volume of the service is missing or split.
+func (sc *serviceCase) wrongData() string {
+	return ID(store.KindService, sc.service.ID, "volumes", "data")
+}
+
+// stuckOnNode reports a task that its node does not start.
+func (sc *serviceCase) stuckOnNode(s *slot) *Finding {
+	t, n := s.next, sc.Node(s.next.NodeID)
+	if !placement.Reached(n) {
+		return nil
+	}
+	reason, since, limit := tasklife.Problem(t.Status), t.UpdatedAt, maxExplained
+	advice := "it starts by itself when that is resolved; on the node, `journalctl -u meshd -u docker` has the details"
+	causes := []string{NodeDown(n.ID), sc.wrongData()}
+	switch {
+	case strings.HasPrefix(t.Status.Err, tasklife.Pulling):
+		reason, since, limit, advice = "it is still pulling its image", t.CreatedAt, maxPulling, "wait, or check the node's connection to the registry"
+	case tasklife.AwaitsStop(t.Status), strings.HasPrefix(reason, tasklife.AwaitsLease):
+		if limit = maxStopping; sc.Passed(since.Add(limit)) { // the search for the grace period is slow
+			limit += longestGrace(sc.View, t)
+		}
+		if s.last != nil {
+			causes = append(causes, NodeDown(s.last.NodeID))
+		}
+		if tasklife.AwaitsStop(t.Status) {
+			advice = "it starts by itself when the other container has stopped; on its node, find that with `docker ps`, and end it with `docker kill`"
+		} else {
+			limit += fence.Expiry
+		}
+	case reason != "":
+		if strings.Contains(strings.ToLower(reason), "image") { // a pull that is tried again
+			reason, advice = explain(failureOf(sc.View, sc.service, t))
+			since = t.CreatedAt
+		}
+	case tasklife.In(t, tasklife.AheadOfData), t.Status.State == swarm.TaskStateReady && t.DesiredState == swarm.TaskStateReady:
+		return nil // the leader holds it back, as for a restart delay
+	case t.Status.State == swarm.TaskStateStarting:
+		reason, limit = "it has not become healthy", maxStarting
+		advice = fmt.Sprintf("see what the program does: `meshctl service logs %s`", sc.service.Spec.Name)
+		if h := containerOf(sc.View, t).Healthcheck; h != nil {
+			limit += h.StartPeriod + time.Duration(h.Retries+1)*(h.Interval+h.Timeout)
+		}
+	default:
+		reason, limit = fmt.Sprintf("it stays in the state %q, and the node gives no reason", t.Status.State), maxSilent
+		advice = "on the node, check that `docker ps` responds, and read `journalctl -u meshd -u docker`"
+	}
+	if !sc.Passed(since.Add(limit)) {
+		return nil
+	}
+	return &Finding{Brief: sc.shortfall(), CausedBy: causes, Problem: store.Problem{
+		Reason: "task_waits", Severity: sc.severity(), Since: since, Task: t.ID, Advice: advice,
+		Cause: fmt.Sprintf("%s: a task waits on node %s: %s", sc.shortfall(), OfNode(n).Name, reason),
+	}}
+}
+
+// longestGrace returns the longest grace period of a task and of those that it may wait for.
+func longestGrace(v *store.View, t *store.Task) time.Duration {
+	longest := graceOf(v, t)
+	for _, o := range slices.AppendSeq(slices.Collect(v.EachTaskOfService(t.ServiceID)), v.EachTaskOnNode(t.NodeID)) {
+		if !tasklife.Wanted(o) && !tasklife.Ended(o) {
+			longest = max(longest, graceOf(v, o))
+		}
+	}
+	return longest
+}
+
+func graceOf(v *store.View, t *store.Task) time.Duration {
+	return *cmp.Or(containerOf(v, t).StopGracePeriod, new(time.Duration))
+}
+
+func containerOf(v *store.View, t *store.Task) *swarm.ContainerSpec {
+	return cmp.Or(cmp.Or(v.Spec(t.ServiceID, t.SpecVersion), &store.Spec{}).Template.ContainerSpec, &swarm.ContainerSpec{})
+}
