@@ -1,6 +1,8 @@
 package main
 
 import (
+	"errors"
+
 	"github.com/docker/cli/cli"
 	"github.com/docker/cli/cli/command"
 	"github.com/docker/cli/cli/command/completion"
@@ -31,6 +33,41 @@ func doctorCommand(dockerCLI command.Cli) *cobra.Command {
 	cmd.Flags().BoolVarP(&o.All, "all", "a", false, "Also show passed checks")
 	cmd.Flags().BoolVar(&o.Everywhere, "try-all", false, "Start a container on every node, not only on some of a large cluster")
 	return cmd
+}
+
+// problemCommand returns the commands for the list of problems. Without a subcommand, it prints the list.
+func problemCommand(dockerCLI command.Cli) *cobra.Command {
+	root := &cobra.Command{Use: "problem", Aliases: []string{"problems"}, Short: "List what is wrong, and silence problems"}
+	list := &cobra.Command{Use: "ls [OPTIONS]", Aliases: []string{"list"}, Short: "List what is wrong, with the cause and the next step"}
+	for _, cmd := range []*cobra.Command{root, list} {
+		stack := cmd.Flags().String("stack", "", "Only show the problems that affect this `stack`")
+		format := cmd.Flags().String("format", "pretty", `"pretty", "json", or a Go template for each problem`)
+		quiet := cmd.Flags().BoolP("quiet", "q", false, "Only print the IDs")
+		cmd.Args, cmd.RunE = cli.NoArgs, func(cmd *cobra.Command, _ []string) error {
+			if *quiet {
+				*format = "{{.ID}}"
+			}
+			return diagnose.Problems(cmd.Context(), dockerCLI.Out(), meshapi.New(dockerCLI.Client()), *stack, *format)
+		}
+	}
+	silence := &cobra.Command{Use: "silence [OPTIONS] ID [ID...]", Short: "Stop messages and alerts about problems for a time", Args: cli.RequiresMinArgs(1)}
+	duration := silence.Flags().String("for", "2h", "`Duration` of the silence")
+	silence.RunE = func(cmd *cobra.Command, ids []string) (err error) {
+		for _, id := range ids {
+			err = errors.Join(err, diagnose.Silence(cmd.Context(), dockerCLI.Out(), meshapi.New(dockerCLI.Client()), id, *duration))
+		}
+		return err
+	}
+	root.AddCommand(list, silence, &cobra.Command{
+		Use: "unsilence ID [ID...]", Short: "End the silence of problems", Args: cli.RequiresMinArgs(1),
+		RunE: func(cmd *cobra.Command, ids []string) (err error) {
+			for _, id := range ids {
+				err = errors.Join(err, diagnose.Unsilence(cmd.Context(), dockerCLI.Out(), meshapi.New(dockerCLI.Client()), id))
+			}
+			return err
+		},
+	})
+	return root
 }
 
 // netCommand returns the commands that show the network state of the connected node.

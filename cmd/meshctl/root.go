@@ -118,6 +118,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	extendService(dockerCLI, dockers)
 	extendSwarm(dockerCLI, dockers)
 	extendVolume(dockerCLI, dockers)
+	root.AddCommand(problemCommand(dockerCLI))
 	root.AddCommand(forwardCommand(dockerCLI, dockers))
 	dockercmd.AddDataUpdates(deploying, dockers)
 	dockercmd.WarnAboutManagers(dockerCLI, dockers)

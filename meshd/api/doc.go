@@ -25,7 +25,8 @@
 //	policies    network policy, refused connections, revocations
 //	httpproxy   routes and certificates of the HTTP proxy
 //	dataplane   metrics, checks, flows, traces
-//	doctor      examinations of all nodes and of the stored state
+//	doctor      examinations of all nodes
+//	problems    the list of what is wrong, and silences
 //	backups     backups of the swarm's state
 //	dashboard   the dashboard's files and streams
 //	engine      the proxy, and translation for engines that are older than the client

@@ -28,6 +28,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/api/pinning"
 	"github.com/meshd/meshd/meshd/api/policies"
+	"github.com/meshd/meshd/meshd/api/problems"
 	"github.com/meshd/meshd/meshd/api/runs"
 	"github.com/meshd/meshd/meshd/api/secrets"
 	"github.com/meshd/meshd/meshd/api/services"
@@ -166,6 +167,7 @@ func New(c Config) *Server {
 		runs.Routes(c.Node),
 		(&forwarding.Handlers{Node: c.Node, Audit: s.audit, Log: c.Logger}).Routes(),
 		pins.Routes(),
+		problems.Routes(c.Node),
 		addresses.Routes(c.Node),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),

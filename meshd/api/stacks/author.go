@@ -13,20 +13,24 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// newDeploy returns a deploy by the client of a request. The author is the name in its certificate, its address, or its user and
-// this node.
+// newDeploy returns a deploy by the client of a request.
 func (cfg Config) newDeploy(r *http.Request, c member.Control, stack string) store.Deploy {
-	p, self := audit.PeerOf(r), cfg.Node.Status().NodeID
-	d := store.Deploy{ID: store.NewID(), Stack: stack, Author: cmp.Or(p.Name, hostOf(p), "unknown")}
+	return store.Deploy{ID: store.NewID(), Stack: stack, Author: Author(r, cfg.Node, c)}
+}
+
+// Author names the client of a request: by the name in its certificate, its address, or its user and this node.
+func Author(r *http.Request, node member.Node, c member.Control) string {
+	p, self := audit.PeerOf(r), node.Status().NodeID
+	name := cmp.Or(p.Name, hostOf(p), "unknown")
 	if p.UID != nil {
-		d.Author = userOf(p)
+		name = userOf(p)
 		c.Store().View(func(v *store.View) {
 			if n := v.Node(self); n != nil {
-				d.Author += "@" + n.Hostname()
+				name += "@" + n.Hostname()
 			}
 		})
 	}
-	return d
+	return name
 }
 
 // userOf returns the user of a local process. Behind sudo, that is the one who has logged in.

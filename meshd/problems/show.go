@@ -1,0 +1,61 @@
+package problems
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Show returns the list as all views show it, or the part that affects a stack if that is not empty. It adds an entry if this manager
+// cannot know all problems.
+func Show(v *store.View, hasLeader bool, stack string) report.Problems {
+	out, now := report.Problems{}, time.Now()
+	if v.Cluster() != nil { // a manager that has restarted without a quorum has not applied its log
+		for _, p := range Current(v, now) {
+			if stack != "" {
+				p = InStack(p, stack)
+			}
+			if p != nil {
+				out = append(out, shown(v, p, now))
+			}
+		}
+	}
+	own := func(severity store.Severity, check, reason, cause, advice string) report.OpenProblem {
+		return shown(v, &store.Problem{
+			ID: judge.ID(store.KindCluster, store.ClusterID, check, reason), Subject: judge.OfCluster(),
+			Severity: severity, Check: check, Reason: reason, Cause: cause, Advice: advice,
+		}, now)
+	}
+	switch {
+	case !hasLeader:
+		out = slices.Insert(out, 0, own(store.SeverityError, "quorum", report.ReasonNoLeader,
+			"this manager has no leader, so nothing can be changed, and the rest of the list is out of date",
+			"bring managers back; `meshctl doctor` names those that do not respond"))
+	case !Stored(v):
+		out = append(out, own(store.SeverityNote, "problems", report.ReasonIncomplete,
+			"until the cluster's level rises, the list lacks the problems that only nodes know, such as routes that fail",
+			oneLine(cmp.Or(v.LevelObstacle(store.LevelMarks), "it is about to rise"), maxText)))
+	}
+	return out
+}
+
+func shown(v *store.View, p *store.Problem, now time.Time) report.OpenProblem {
+	subject := func(s store.Subject) report.Subject {
+		return report.Subject{Kind: string(s.Kind), ID: s.ID, Name: s.Name, Stack: s.Stack}
+	}
+	out := report.OpenProblem{
+		ID: p.ID, Subject: subject(p.Subject), Severity: string(p.Severity), Check: p.Check, Reason: p.Reason, Since: p.Since,
+		Cause: p.Cause, Summary: Summary(p), Advice: p.Advice, Output: p.Output, Task: p.Task, Logs: p.Logs,
+	}
+	for _, e := range p.Effects {
+		out.Effects = append(out.Effects, report.Effect{Subject: subject(e.Subject), Severity: string(e.Severity), Says: e.Says})
+	}
+	if s := v.Silence(p.ID); s != nil && now.Before(s.Until) {
+		out.SilencedUntil, out.SilencedBy = s.Until, s.By
+	}
+	return out
+}

@@ -1,0 +1,48 @@
+package report
+
+import "time"
+
+// ProblemsPath lists what is wrong. ID/silence is below it.
+const ProblemsPath = "/mesh/problems"
+
+// Reasons of the entries which say that the list cannot be trusted.
+const (
+	ReasonNoLeader   = "no_leader"
+	ReasonIncomplete = "incomplete"
+)
+
+// Problems is the list of what is wrong, the most urgent first. It is empty only if all is known to be well.
+type Problems []OpenProblem
+
+// OpenProblem is an entry of the list. store.Problem describes the fields.
+type OpenProblem struct {
+	ID                      string
+	Subject                 Subject
+	Severity, Check, Reason string
+	Since                   time.Time `json:",omitzero"`
+	// Summary is Cause with the first effects.
+	Cause, Summary       string
+	Advice, Output, Task string    `json:",omitempty"`
+	Logs                 bool      `json:",omitempty"`
+	Effects              []Effect  `json:",omitempty"`
+	SilencedUntil        time.Time `json:",omitzero"`
+	SilencedBy           string    `json:",omitempty"`
+}
+
+// Subject is the object that has a problem.
+type Subject struct{ Kind, ID, Name, Stack string }
+
+// Effect is a consequence of a problem.
+type Effect struct {
+	Subject        Subject
+	Severity, Says string
+}
+
+// SilenceRequest silences a problem for a duration such as "2h".
+type SilenceRequest struct{ For string }
+
+// Silence is the response to a SilenceRequest.
+type Silence struct {
+	ID    string
+	Until time.Time
+}
