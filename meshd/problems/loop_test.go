@@ -1,0 +1,118 @@
+package problems
+
+import (
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// loseNode takes n1 down, and returns the successor of web's task, which finds no node.
+func (r *rig) loseNode() *store.Task {
+	r.node("n1", "down")
+	change(r, r.first, func(t *store.Task) { t.Stranded = true })
+	return r.task(r.web, 1, "pending", "no suitable node")
+}
+
+func TestCauseHidesItsEffects(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.loseNode()
+		r.after(8 * time.Second)
+		opened := r.after(8*time.Second, "n1 is down; web has 0 of 1 tasks|docker node rm n1")
+		r.elect()
+		if p := r.after(time.Hour, "n1 is down"); p.Version != opened.Version {
+			r.Errorf("got %+v, want no write while nothing changes", p)
+		}
+		r.task(r.service("typo", 1), 1, "pending", "no suitable node")
+		r.after(time.Minute, "typo", "n1 is down")
+		r.node("n1", "ready")
+		r.after(recovery-time.Second, "typo")
+		r.after(2*time.Second, "typo", "web has 0 of 1")
+	})
+}
+
+func TestLaterCauseHidesNothing(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.end(r.first, "shutdown", "", 0)
+		r.after(time.Minute, "replicas_missing")
+		r.node("n1", "down")
+		r.after(time.Minute, "n1 is down", "replicas_missing")
+	})
+}
+
+func TestMaintenanceOfANode(t *testing.T) {
+	withRig(t, func(r *rig) {
+		change(r, r.node("n2", "down"), func(n *store.Node) { n.Spec.Availability = "drain" })
+		r.after(time.Hour)
+		change(r, r.node("n2", "down"), func(n *store.Node) { n.Stopping, n.Description.Hostname = true, "x;reboot" })
+		r.after(time.Minute, "warning|n2 was shut down|`docker node rm n2`")
+	})
+}
+
+func TestSilenceEnds(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.save(&store.Silence{ProblemID: "x", Until: time.Now().Add(time.Hour)})
+		for _, want := range []bool{true, false} {
+			r.after(31 * time.Minute)
+			r.store.View(func(v *store.View) {
+				if got := v.Silence("x") != nil; got != want {
+					r.Errorf("silenced: %v, want %v", got, want)
+				}
+			})
+		}
+	})
+}
+
+func TestListIsBounded(t *testing.T) {
+	withRig(t, func(r *rig) {
+		for i := range maxPerCheck + 50 {
+			r.node(fmt.Sprint("gone", i), "down")
+		}
+		want := make([]string, maxPerCheck+1)
+		want[0] = "50 more"
+		r.after(time.Minute, want...)
+	})
+}
+
+func TestEarlierLevelIsJudgedOnRequest(t *testing.T) {
+	r := newRig(t)
+	r.save(&store.Cluster{Level: store.LevelKinds})
+	r.node("n2", "down")
+	if got := r.list(); len(got) != 1 || got[0].Reason != "node_down" {
+		t.Errorf("got %v, want the node that is down", got)
+	}
+}
+
+// BenchmarkChange measures what the change of one task costs the loop. It must not grow with the cluster.
+func BenchmarkChange(b *testing.B) {
+	const replicas = 20
+	for _, tasks := range []int{1000, 100000} {
+		r := newRig(b)
+		var task *store.Task
+		for i := range tasks / replicas {
+			s := r.service(fmt.Sprint("s", i), replicas)
+			for slot := range replicas {
+				task = r.task(s, slot+1, "running", "")
+			}
+		}
+		l := NewLoop(r.store, r.store.Local(), judge.All(), slog.New(slog.DiscardHandler))
+		measure := func(name string, change func()) {
+			b.Run(fmt.Sprint(name, "/", tasks), func(b *testing.B) {
+				for b.Loop() {
+					change()
+					l.rested = time.Time{}
+					if _, err := l.Round(b.Context()); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+		before := *task
+		before.Status.State = "starting"
+		measure("election", func() { r.store.View(l.Reset) })
+		measure("task", func() { l.Observe(store.Event{Action: store.Update, Old: &before, New: task}) })
+	}
+}
