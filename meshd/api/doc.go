@@ -19,6 +19,7 @@
 //	networks    networks of the swarm and of the engine
 //	containers  containers, also on networks of the swarm
 //	volumes     lists, moves, backups, exports and imports of volumes
+//	channels    where messages about problems go
 //	addresses   floating addresses
 //	forwarding  connections of "meshctl forward"
 //	system      ping, version, info, events

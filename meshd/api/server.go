@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/backups"
+	"github.com/meshd/meshd/meshd/api/channels"
 	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/containers"
 	"github.com/meshd/meshd/meshd/api/dashboard"
@@ -168,6 +169,7 @@ func New(c Config) *Server {
 		(&forwarding.Handlers{Node: c.Node, Audit: s.audit, Log: c.Logger}).Routes(),
 		pins.Routes(),
 		problems.Routes(c.Node),
+		channels.Routes(c.Node),
 		addresses.Routes(c.Node),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),
