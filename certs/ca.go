@@ -91,6 +91,9 @@ func ParseCA(certPEM, keyPEM []byte) (*CA, error) {
 // HasKey reports whether this CA can sign.
 func (c *CA) HasKey() bool { return c.key != nil }
 
+// NotAfter returns when the root certificate expires.
+func (c *CA) NotAfter() time.Time { return c.cert.NotAfter }
+
 // CertPEM returns the root certificate.
 func (c *CA) CertPEM() []byte { return c.certPEM }
 

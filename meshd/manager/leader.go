@@ -3,6 +3,7 @@ package manager
 import (
 	"context"
 
+	"github.com/meshd/meshd/meshd/api/policies"
 	"github.com/meshd/meshd/meshd/backup"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/problems"
@@ -44,7 +45,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "backup target", Run: m.target.Lead},
 		{Name: "certificate locks", Run: m.web.Lead},
 		{Name: "labels for Traefik", Run: stored.NewLoop(m.store, term, m.log).Run},
-		{Name: "problems", Run: problems.NewLoop(m.store, term, judge.All(), m.log).Run},
+		{Name: "problems", Run: problems.NewLoop(m.store, term, append(judge.All(), policies.Judges(m)...), m.log).Run},
 		{Name: "reconnect", Run: m.reconnectNodes},
 		{Name: "levels", Run: admission.NewLevels(m.store, m.Node, m.log).Run},
 		{Name: "roles", Run: admission.NewRoles(m.store, m.Node, m.log).Run},

@@ -15,6 +15,9 @@ type Problem struct {
 	Says, Advice string
 	// Harmless is set if it may be what the user wants.
 	Harmless bool
+	// Copy is missing, or separate from the data. Services has the names of the services that use it, the owners first.
+	Copy     *store.Volume
+	Services []string
 }
 
 // Problems returns the volumes that are missing, and those that are split between services which should share them.
@@ -24,8 +27,13 @@ func Problems(v *store.View) (out []Problem) {
 		if c.Missing {
 			p := lossOf(v, c)
 			p.Harmless = !anchors(v, c) && len(l.sharers()[c.Name]) == 0
+			for _, s := range l.sharers()[c.Name] {
+				if !slices.Contains(p.Services, s.Spec.Name) {
+					p.Services = append(p.Services, s.Spec.Name)
+				}
+			}
 			out = append(out, p)
-		} else if !seen[c.Name] && !c.Remote && anchors(v, c) {
+		} else if !seen[c.Name] && !c.Remote && anchors(v, c) && len(v.VolumesNamed(c.Name)) > 1 {
 			seen[c.Name] = true
 			out = append(out, l.splits(c.Name)...)
 		}
@@ -38,7 +46,7 @@ func lossOf(v *store.View, c *store.Volume) Problem {
 	if b := NewestBackup(v, c); b.ID != "" {
 		backup = "the backup of " + b.Time.Format(time.RFC3339)
 	}
-	return Problem{Says: Loss(c) + "; it had the data of " + strings.Join(c.Services, ", "), Advice: LossAdvice(v, c, backup)}
+	return Problem{Copy: c, Services: slices.Clone(c.Services), Says: Loss(c) + "; it had the data of " + strings.Join(c.Services, ", "), Advice: LossAdvice(v, c, backup)}
 }
 
 // splits describes the copies of a volume whose services do not see the data of its owner. Of two that could join each other, the
@@ -56,8 +64,9 @@ func (l Locator) splits(name string) (out []Problem) {
 		if back := JoinTarget(v, to) == c; back && target == nil || anchors(v, c) && back == (target != nil) && oldestFirst(c, to) < 0 {
 			continue
 		}
-		p := Problem{Says: fmt.Sprintf("volume %s is split: the copy of %s on node %s is separate from that of %s on node %s",
-			name, serviceNames(v, users), c.Hostname, strings.Join(to.Services, ", "), to.Hostname)}
+		names := serviceNames(v, users)
+		p := Problem{Copy: c, Services: names, Says: fmt.Sprintf("volume %s is split: the copy of %s on node %s is separate from that of %s on node %s",
+			name, strings.Join(names, ", "), c.Hostname, strings.Join(to.Services, ", "), to.Hostname)}
 		if p.Harmless = target == nil; p.Harmless {
 			p.Advice = "their placement keeps them apart; if they should see the same files, let them run on one node"
 		} else {
@@ -110,11 +119,11 @@ func boundUsers(v *store.View, c *store.Volume) []*store.Task {
 	})
 }
 
-func serviceNames(v *store.View, tasks []*store.Task) string {
+func serviceNames(v *store.View, tasks []*store.Task) []string {
 	var names []string
 	for _, t := range tasks {
 		names = append(names, v.Service(t.ServiceID).Spec.Name)
 	}
 	slices.Sort(names)
-	return strings.Join(slices.Compact(names), ", ")
+	return slices.Compact(names)
 }

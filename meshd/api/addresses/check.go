@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	candidates "github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/publish"
 	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -111,19 +112,11 @@ func ownerOf(v *store.View, addr netip.Addr) string {
 	return ""
 }
 
-// names reports whether an address is an item of a label's value.
-func names(value string, addr netip.Addr) bool {
-	return slices.ContainsFunc(strings.Split(value, ","), func(item string) bool {
-		a, _ := netip.ParseAddr(strings.TrimSpace(item))
-		return a.Unmap() == addr
-	})
-}
-
 // checkUnused returns an error if the connections of a service come from an address.
 func checkUnused(v *store.View, addr netip.Addr) error {
 	for _, s := range v.Services() {
 		for _, spec := range s.PossibleSpecs() {
-			if names(spec.Labels[label.Egress], addr) {
+			if publish.Names(spec.Labels[label.Egress], addr) {
 				return conflict("service %s uses %s: change its label %s first", s.Spec.Name, addr, label.Egress)
 			}
 		}
@@ -136,7 +129,7 @@ func publishers(v *store.View, addr netip.Addr) (out []string) {
 	for _, s := range v.Services() {
 		for key, value := range s.Spec.Labels {
 			ofRoute := strings.HasPrefix(key, label.HTTP) && strings.HasSuffix(key, ".publish")
-			if (ofRoute || strings.HasPrefix(key, label.Publish)) && names(value, addr) {
+			if (ofRoute || strings.HasPrefix(key, label.Publish)) && publish.Names(value, addr) {
 				out = append(out, s.Spec.Name)
 				break
 			}

@@ -51,7 +51,7 @@ func unserved(v *store.View, s *store.Service, a *store.Address) []string {
 	spec := s.Active()
 	if spec.EndpointSpec == nil || !slices.ContainsFunc(spec.EndpointSpec.Ports, func(p swarm.PortConfig) bool {
 		on, _ := publish.List(spec.Labels, p.PublishedPort)
-		return (p.PublishMode == swarm.PortConfigPublishModeHost || spec.Labels[label.Ingress] == "local") && names(on, a.Addr)
+		return (p.PublishMode == swarm.PortConfigPublishModeHost || spec.Labels[label.Ingress] == "local") && publish.Names(on, a.Addr)
 	}) {
 		return nil
 	}

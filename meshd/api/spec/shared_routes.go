@@ -19,17 +19,17 @@ import (
 
 // MixedRoute is a route that services share by weight, although they differ in a label that limits access.
 type MixedRoute struct {
-	route, label string
-	services     []string
+	Route, Label string
+	Services     []string
 }
 
 func (m MixedRoute) String() string {
-	return fmt.Sprintf("services %s share %s but differ in %s, so a client that one refuses can get through to another", strings.Join(m.services, " and "), m.route, m.label)
+	return fmt.Sprintf("services %s share %s but differ in %s, so a client that one refuses can get through to another", strings.Join(m.Services, " and "), m.Route, m.Label)
 }
 
 // AdmitAlone is Admit for a change that takes effect by itself. The changes of a draft are checked together, by CheckSharedRoutes.
 func AdmitAlone(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
-	if err := Admit(v, s, old); err != nil || !weighted(s.Labels) {
+	if err := Admit(v, s, old); err != nil || !Weighted(s.Labels) {
 		return err
 	}
 	return refuseNew(plannedMixed(v, nil), plannedMixed(v, s))
@@ -43,7 +43,7 @@ func CheckSharedRoutes(before, after *store.View) error {
 func refuseNew(before, after []MixedRoute) error {
 	for _, m := range after {
 		if !slices.ContainsFunc(before, func(old MixedRoute) bool {
-			return old.route == m.route && old.label == m.label && !slices.ContainsFunc(m.services, func(s string) bool { return !slices.Contains(old.services, s) })
+			return old.Route == m.Route && old.Label == m.Label && !slices.ContainsFunc(m.Services, func(s string) bool { return !slices.Contains(old.Services, s) })
 		}) {
 			return fault.Invalid("with this change, %v: give them the same value. To change it for all, use one meshctl stack deploy, or first move all but one to other host names", m)
 		}
@@ -81,7 +81,7 @@ func plannedMixed(v *store.View, next *swarm.ServiceSpec) []MixedRoute {
 func mixed(labels map[string]map[string]string) (out []MixedRoute) {
 	var services []web.Service
 	for name, l := range labels {
-		if weighted(l) {
+		if Weighted(l) {
 			services = append(services, web.Service{ID: name, Name: name, Stack: l[store.StackLabel], Labels: plan.HTTPLabels(l)})
 		}
 	}
@@ -103,7 +103,8 @@ func mixed(labels map[string]map[string]string) (out []MixedRoute) {
 	return out
 }
 
-func weighted(labels map[string]string) bool {
+// Weighted reports whether the labels of a service may share a route with others.
+func Weighted(labels map[string]string) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(labels)), func(key string) bool {
 		return strings.HasPrefix(key, label.HTTP+".") && strings.HasSuffix(key, ".weight")
 	})

@@ -35,6 +35,27 @@ func All() []Judge {
 	return []Judge{
 		nodeJudge(),
 		serviceJudge(),
+		wholeTopic(nil, judgeSize),
+		wholeTopic(nil, judgeLevel),
+		wholeTopic(nil, judgeRoot),
+		wholeTopic(nil, judgeSchedules),
+		wholeTopic(keepsBackups, judgeVolumeHealth),
+		wholeTopic(hasVolumes, judgeData),
+		wholeTopic(hasVolumes, judgeLeftBehind),
+		eachService(hasMounts, judgeVolumeOptions),
+		wholeTopic(hasMounts, judgeTwins),
+		eachService(hasMounts, judgeRename),
+		wholeTopic(nil, judgeImages),
+		wholeTopic(sharesRoutes, judgeMixedRoutes),
+		eachService(hasPorts, judgeRestrictedPorts),
+		wholeTopic(nil, judgeAddresses),
+		eachService(hasPorts, judgeUnserved),
+		wholeTopic(nil, judgeClusterLabels),
+		labelJudge((*store.View).Nodes, (*store.View).Node, OfNode),
+		labelJudge((*store.View).Services, (*store.View).Service, OfService),
+		labelJudge((*store.View).Networks, (*store.View).Network, ofNetwork),
+		labelJudge((*store.View).Secrets, (*store.View).Secret, ofSecret),
+		labelJudge((*store.View).Configs, (*store.View).Config, ofConfig),
 	}
 }
 

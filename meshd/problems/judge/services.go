@@ -86,6 +86,7 @@ func (sc *serviceCase) judge() {
 	f.ID, f.Subject, f.Check = TasksFail(s.ID), OfService(s), cmp.Or(f.Check, checkTasks)
 	f.Cause, f.Brief = "service "+s.Spec.Name+f.Cause, s.Spec.Name+cmp.Or(f.Brief, f.Cause)
 	f.CausedBy = append(f.CausedBy, sc.failedDependencies()...)
+	f.CausedBy = append(f.CausedBy, renameConflict(s), lostImage(sc.View, s))
 	sc.Report(*f)
 }
 

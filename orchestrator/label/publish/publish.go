@@ -121,3 +121,11 @@ func (s Selector) overlaps(o Selector) bool {
 	// An interface may get any address but those of loopback.
 	return !s.prefix.Addr().IsLoopback() && !o.prefix.Addr().IsLoopback()
 }
+
+// Names reports whether an address is an item of a label's value.
+func Names(value string, addr netip.Addr) bool {
+	return slices.ContainsFunc(strings.Split(value, ","), func(item string) bool {
+		a, _ := netip.ParseAddr(strings.TrimSpace(item))
+		return a.Unmap() == addr
+	})
+}

@@ -1,4 +1,4 @@
-// Package health finds the backups and the operations on volumes that need attention, for doctor, the dashboard and the metrics.
+// Package health finds the backups and the operations on volumes that need attention, for the list of problems and the metrics.
 //
 // This package is internal to meshd. Other modules should not import it.
 package health
@@ -12,7 +12,9 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/leader/control"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/retention"
 	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
 )
@@ -51,12 +53,34 @@ type Problem struct {
 	// Repository is the path of the backups that are affected, if any are.
 	Repository   string
 	Says, Advice string
+	// Volume is a name. Nodes has the IDs of the nodes that the backup or the operation needs.
+	Volume string
+	Nodes  []string
+}
+
+// clock remembers the first deadline that has yet to pass.
+type clock struct{ now, next time.Time }
+
+func (c *clock) after(deadline time.Time) bool {
+	if c.now.After(deadline) {
+		return true
+	}
+	c.next = control.Earlier(c.next, deadline.Add(time.Nanosecond))
+	return false
 }
 
 // Find returns all problems, sorted by kind.
-func Find(v *store.View, now time.Time) (out []Problem) {
+func Find(v *store.View, now time.Time) []Problem {
+	out, _ := FindUntil(v, now)
+	return out
+}
+
+// FindUntil is like Find. It also returns when the result may change by itself, or zero if it cannot.
+func FindUntil(v *store.View, now time.Time) (out []Problem, until time.Time) {
+	c := &clock{now: now}
 	for _, s := range schedule.Statuses(v, now) {
-		t := Problem{BackupFailed, s.Service, s.Repository, s.Problem(), "remove the cause; to try at once: meshctl volume backup " + s.Volume}
+		t := Problem{BackupFailed, s.Service, s.Repository, s.Problem(), "remove the cause; to try at once: meshctl volume backup " + s.Volume, s.Volume, []string{s.NodeID}}
+		c.after(s.Deadline)
 		if s.Failed == "" {
 			t.Kind = BackupOverdue
 		}
@@ -65,7 +89,7 @@ func Find(v *store.View, now time.Time) (out []Problem) {
 		}
 	}
 	for _, r := range v.Repositories() {
-		if t := ofRepository(r, now); t.Kind != "" && schedule.HasTarget(v) {
+		if t := ofRepository(r, c); t.Kind != "" && schedule.HasTarget(v) {
 			out = append(out, t)
 		}
 		if t := OfLoss(v, r); t.Kind != "" {
@@ -74,16 +98,17 @@ func Find(v *store.View, now time.Time) (out []Problem) {
 	}
 	for _, s := range v.Services() {
 		for _, t := range schedule.Tightenings(v, s, now) {
-			out = append(out, Problem{RetentionStricter, s.Spec.Name, t.Repository.Path, t.String(), t.Advice(v)})
+			out = append(out, Problem{RetentionStricter, s.Spec.Name, t.Repository.Path, t.String(), t.Advice(v), t.Repository.Volume, nil})
+			c.after(t.Due)
 		}
 	}
 	for _, op := range v.VolumeOps() {
-		if t := ofOperation(v, op, now); t.Kind != "" {
+		if t := ofOperation(v, op, c); t.Kind != "" {
 			out = append(out, t)
 		}
 	}
 	slices.SortStableFunc(out, func(a, b Problem) int { return cmp.Compare(a.Kind, b.Kind) })
-	return out
+	return out, c.next
 }
 
 // OfLoss returns the problem with a volume that has shrunk, or zero if there is none. r may be nil.
@@ -93,19 +118,19 @@ func OfLoss(v *store.View, r *store.Repository) Problem {
 	}
 	loss := r.Current().Loss
 	return Problem{BackupShrunk, r.Service, r.Path, retention.DescribeLoss(r.Volume, loss) + ", so none of its backups expire",
-		fmt.Sprintf("if data is lost: meshctl volume restore --id %.8s %s; if not: meshctl volume accept --size %s", loss.Before, r.Volume, schedule.NameOf(v, r))}
+		fmt.Sprintf("if data is lost: meshctl volume restore --id %.8s %s; if not: meshctl volume accept --size %s", loss.Before, r.Volume, schedule.NameOf(v, r)), r.Volume, nil}
 }
 
-func ofRepository(r *store.Repository, now time.Time) Problem {
+func ofRepository(r *store.Repository, c *clock) Problem {
 	subject := "backups of volume " + r.Volume
-	p := Problem{Service: r.Service, Repository: r.Path, Advice: "make sure that the leader reaches the target, then run: meshctl volume check " + r.Volume}
+	p := Problem{Service: r.Service, Volume: r.Volume, Repository: r.Path, Advice: "make sure that the leader reaches the target, then run: meshctl volume check " + r.Volume}
 	switch {
 	case r.Damaged:
 		p.Kind, p.Says = BackupDamaged, subject+" are damaged: "+r.Check.Error
 		p.Advice = fmt.Sprintf("examine the target's storage; a new backup repairs what it can: meshctl volume backup %s, then meshctl volume check %[1]s", r.Volume)
 	case r.Check.Error != "":
 		p.Kind, p.Says = CheckFailed, "the "+subject+" could not be checked: "+r.Check.Error
-	case r.Newest.ID != "" && min(now.Sub(r.Check.At), now.Sub(r.CreatedAt)) > maxUnchecked:
+	case r.Newest.ID != "" && c.after(r.Check.At.Add(maxUnchecked)) && c.after(r.CreatedAt.Add(maxUnchecked)):
 		p.Kind, p.Says = CheckOverdue, "the check of the "+subject+" is overdue"
 	case r.Prune.Error != "":
 		p.Kind, p.Says = PruneFailed, "old "+subject+" could not be removed: "+r.Prune.Error
@@ -114,17 +139,24 @@ func ofRepository(r *store.Repository, now time.Time) Problem {
 	return p
 }
 
-func ofOperation(v *store.View, op *store.VolumeOp, now time.Time) Problem {
-	subject, age := fmt.Sprintf("the %s of volume %s", op.Action, strings.Join(op.Volumes, ", ")), now.Sub(op.Since)
-	p := Problem{Service: op.Service}
+func ofOperation(v *store.View, op *store.VolumeOp, c *clock) Problem {
+	subject := fmt.Sprintf("the %s of volume %s", op.Action, strings.Join(op.Volumes, ", "))
+	p := Problem{Service: op.Service, Volume: strings.Join(op.Volumes, ", "), Nodes: []string{op.From, op.To}}
 	switch {
-	case !op.Ended() && age > maxCopying, (op.Phase == store.OpHolding || op.Phase == store.OpStarting) && age > maxStopped:
-		p.Kind, p.Says = OperationStuck, fmt.Sprintf("%s has been in the phase %q for %.0f minutes", subject, op.Phase, age.Minutes())
+	case !op.Ended() && c.after(op.Since.Add(maxCopying)), (op.Phase == store.OpHolding || op.Phase == store.OpStarting) && c.after(op.Since.Add(maxStopped)):
+		p.Kind, p.Says = OperationStuck, fmt.Sprintf("%s has been in the phase %q since %s", subject, op.Phase, op.Since.UTC().Format(time.RFC3339))
 		p.Advice = "meshctl volume operations shows what it waits for; to give it up: meshctl volume cancel " + op.ID
-	case op.Action == store.MoveVolumes && op.Phase == store.OpFailed && age < failedMoveShown && stillWanted(v, op):
+	case op.Action == store.MoveVolumes && op.Phase == store.OpFailed && stillWanted(v, op) &&
+		(!c.after(op.Since.Add(failedMoveShown)) || retried(v, op)):
 		p.Kind, p.Says, p.Advice = MoveFailed, subject+" has failed: "+op.Error, "remove the cause; meshd tries again"
 	}
 	return p
+}
+
+// retried reports whether another attempt at a failed move is under way.
+func retried(v *store.View, op *store.VolumeOp) bool {
+	next := volumes.OpOn(v, op.Volumes[0], op.From)
+	return next != nil && next.Action == op.Action && next.CreatedAt.Sub(op.Since) < failedMoveShown
 }
 
 // stillWanted reports whether the leader has started a move by itself, the volumes have yet to leave, and no later move has ended. Users see

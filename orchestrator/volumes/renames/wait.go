@@ -105,9 +105,16 @@ func templatesOf(v *store.View, s *store.Service, future bool) (out []*swarm.Tas
 	return out
 }
 
+// Writers returns the services that have data which only one task may write to, in any of their versions.
+func Writers(v *store.View) []*store.Service {
+	return slices.DeleteFunc(v.Services(), func(s *store.Service) bool {
+		return !slices.ContainsFunc(v.SpecsOf(s.ID), func(spec *store.Spec) bool { return len(dataOf(s, &spec.Template)) > 0 })
+	})
+}
+
 // Twins returns the services of stacks that write to the same data as one that is alike, and are not known to come from the same file.
 func Twins(v *store.View) (out []Conflict) {
-	all, writers := v.Services(), map[[2]string][]*store.Service{}
+	all, writers := Writers(v), map[[2]string][]*store.Service{}
 	slices.SortStableFunc(all, func(a, b *store.Service) int { return a.CreatedAt.Compare(b.CreatedAt) })
 	for _, s := range all {
 		for t := range v.EachTaskOfService(s.ID) {

@@ -42,13 +42,13 @@ func (s Settings) Due(r store.Repository, now time.Time) time.Time {
 	return s.Next(last)
 }
 
-// overdue reports whether the backup after the newest one should be complete by now. None was expected before since.
-func (s Settings) overdue(newest, since, now time.Time) bool {
+// deadline returns when the backup after the newest one should be complete. None was expected before since.
+func (s Settings) deadline(newest, since time.Time) time.Time {
 	if !newest.IsZero() {
 		since = later(since, s.Next(newest))
 	}
 	next := s.Next(since)
-	return now.Sub(since) > min(max(s.Next(next).Sub(next), minGrace), maxGrace)
+	return since.Add(min(max(s.Next(next).Sub(next), minGrace), maxGrace))
 }
 
 func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
@@ -71,13 +71,15 @@ func (s Set) Obstacle(v *store.View) string {
 
 // Status is the state of the regular backups of a volume.
 type Status struct {
-	// Hostname is that of the node with the volume.
-	Service, Volume, Hostname, Repository string
+	// NodeID and Hostname are those of the node with the volume.
+	Service, Volume, NodeID, Hostname, Repository string
 	// Newest is the time of the newest backup, or zero if there is none.
 	Newest time.Time
 	// Failed is why the last attempt failed, or why none can be made.
-	Failed  string
-	Overdue bool
+	Failed string
+	// Overdue is set after Deadline, which is zero without a valid schedule.
+	Overdue  bool
+	Deadline time.Time
 	// Waits says what the next backup waits for, if that is known.
 	Waits string
 }
@@ -123,7 +125,7 @@ func StatusesOf(v *store.View, s *store.Service, now time.Time) (out []Status) {
 
 func statusOf(v *store.View, s *store.Service, set Set, c *store.Volume, now time.Time) Status {
 	r := RepositoryOf(v, set.Service, c)
-	out := Status{Service: set.Service, Volume: c.Name, Hostname: c.Hostname, Repository: r.Path, Newest: r.Newest.Time, Failed: r.Backup.Error, Waits: set.Obstacle(v)}
+	out := Status{Service: set.Service, Volume: c.Name, NodeID: c.NodeID, Hostname: c.Hostname, Repository: r.Path, Newest: r.Newest.Time, Failed: r.Backup.Error, Waits: set.Obstacle(v)}
 	settings, err := SettingsOf(s.Spec.Labels)
 	switch {
 	case err != nil: // earlier versions accepted any value
@@ -138,7 +140,8 @@ func statusOf(v *store.View, s *store.Service, set Set, c *store.Volume, now tim
 	if out.Newest.IsZero() {
 		since = later(s.UpdatedAt, c.CreatedAt) // the label or the volume may be new
 	}
-	out.Overdue = settings.overdue(out.Newest, since, now)
+	out.Deadline = settings.deadline(out.Newest, since)
+	out.Overdue = now.After(out.Deadline)
 	return out
 }
 
@@ -151,7 +154,7 @@ func unreachable(v *store.View, s *store.Service) (out []Status) {
 			continue
 		}
 		for _, name := range expand(covered(&spec.Template), s, t.Slot, n) {
-			status := Status{Service: s.Spec.Name, Volume: name, Hostname: n.Hostname()}
+			status := Status{Service: s.Spec.Name, Volume: name, NodeID: n.ID, Hostname: n.Hostname()}
 			if c := v.Volume(name, n.ID); c != nil && c.Remote {
 				status.Failed = notOnDisk
 			} else if c == nil && (v.Level() < store.LevelKinds || !n.Supports(feature.VolumeReports)) {

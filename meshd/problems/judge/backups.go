@@ -1,0 +1,123 @@
+package judge
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes/backups/schedule"
+	"github.com/meshd/meshd/orchestrator/volumes/health"
+)
+
+// judgeSchedules judges the backups of the cluster's state. A first backup that hangs ends with an error.
+func judgeSchedules(q *inquiry) {
+	const check, advice = "backup", "`meshctl swarm backups ls` shows when the last one was written"
+	q.reads(store.KindCluster)
+	for _, b := range q.Cluster().Backups {
+		if b.Last.Error != "" {
+			q.warn(OfCluster(), check, string(health.BackupFailed), fmt.Sprintf("the last regular backup of schedule %s had an error: %s", b.ID, b.Last.Error), advice).Item = b.ID
+		} else if !b.Last.Written.IsZero() && q.Passed(b.Last.Written.Add(2*b.Every)) {
+			f := q.warn(OfCluster(), check, string(health.BackupOverdue), "the regular backup of schedule "+b.ID+" is overdue", advice)
+			f.Item, f.For = b.ID, underWay // a cluster that was switched off catches up
+		}
+	}
+}
+
+func keepsBackups(s *store.Service) bool {
+	return schedule.Scheduled(s) || s.Spec.Labels[label.BackupKeep] != ""
+}
+
+// judgeVolumeHealth judges the backups of volumes, and the operations on them.
+func judgeVolumeHealth(q *inquiry) {
+	q.reads(store.KindCluster, store.KindRepository, store.KindVolumeOp)
+	for _, s := range q.Services() {
+		if keepsBackups(s) {
+			q.reads(store.KindNode, store.KindVolume)
+			q.readsTasks(s)
+		}
+	}
+	if len(q.VolumeOps()) > 0 {
+		q.reads(store.KindNode, store.KindVolume)
+	}
+	all, until := health.FindUntil(q.View, q.Now)
+	q.Passed(until)
+	failed := map[*Finding]time.Time{}
+	for _, p := range all {
+		q.reads(store.KindService) // for the subject
+		f := healthFinding(q, p)
+		if at := targetFailure(q, p); !at.IsZero() && f.Output == "" {
+			failed[f] = at
+		}
+	}
+	q.guardAdvice()
+	judgeTarget(q, failed)
+}
+
+func healthFinding(q *inquiry, p health.Problem) *Finding {
+	f := q.warn(ownerOf(q.View, p.Service, p.Volume), checkVolumes, string(p.Kind), p.Says, p.Advice)
+	f.CausedBy = anyDown(p.Nodes...)
+	switch p.Kind {
+	case health.BackupFailed, health.BackupOverdue:
+		f.Item, f.For, f.CausedBy = "backup", underWay, append(f.CausedBy, ID(f.Subject.Kind, f.Subject.ID, checkVolumes, itemData))
+		if before, output, found := strings.Cut(p.Says, label.BackupBefore+": "); found {
+			f.Cause, f.Output = before+"the command in "+label.BackupBefore+" did not succeed", output
+		}
+		if p.Kind == health.BackupOverdue || f.Output != "" {
+			f.CausedBy = append(f.CausedBy, TasksFail(f.Subject.ID))
+		}
+	case health.CheckFailed, health.CheckOverdue, health.PruneFailed:
+		f.Item, f.For = "repository", underWay
+	case health.BackupDamaged:
+		f.Item, f.Severity = "repository", store.SeverityError
+	case health.BackupShrunk:
+		f.Item, f.Severity = f.Item+p.Repository, store.SeverityError
+	case health.MoveFailed, health.OperationStuck:
+		f.Item, f.For = "operation", underWay
+	case health.RetentionStricter:
+	}
+	return f
+}
+
+// targetFailure returns the time of a failure that the target of the backups may have caused, or zero for other problems.
+func targetFailure(q *inquiry, p health.Problem) time.Time {
+	switch r := q.Repository(p.Repository); {
+	case p.Kind == health.BackupFailed && !schedule.HasTarget(q.View):
+		return q.Now
+	case r == nil:
+	case p.Kind == health.BackupFailed && r.Backup.Error != "" && placement.Reached(q.Node(p.Nodes[0])):
+		return r.Backup.At
+	case p.Kind == health.CheckFailed:
+		return r.Check.At
+	case p.Kind == health.PruneFailed:
+		return r.Prune.At
+	}
+	return time.Time{}
+}
+
+// judgeTarget gives a common cause to the failures of several services, unless a backup has succeeded since. That problem lasts until
+// each of them was retried with success.
+func judgeTarget(q *inquiry, failed map[*Finding]time.Time) {
+	const reason = "backup_target"
+	id := ID(store.KindCluster, store.ClusterID, checkVolumes, reason)
+	var worked time.Time
+	for _, r := range q.Repositories() {
+		if r.Newest.Time.After(worked) {
+			worked = r.Newest.Time
+		}
+	}
+	listed, subjects, hides := q.Problem(id), map[store.Subject]bool{}, false
+	for f, at := range failed {
+		if !at.Before(worked) || listed != nil && slices.ContainsFunc(listed.Effects, func(e store.Effect) bool { return e.Subject == f.Subject }) {
+			f.CausedBy, subjects[f.Subject] = append(f.CausedBy, id), true
+			hides = hides || q.Problem(f.id()) == nil
+		}
+	}
+	if hides && (len(subjects) > 1 || listed != nil) {
+		q.warn(OfCluster(), checkVolumes, reason, "backups of volumes fail, probably because of their target",
+			"make sure that there is a target, that the managers reach it, and that it has room; `meshctl volume backup VOLUME` tries again at once").For = underWay
+	}
+}

@@ -1,0 +1,103 @@
+package judge
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/limits"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+const (
+	// rootWarning is the remaining validity below which the root certificate is a problem.
+	rootWarning = 30 * 24 * time.Hour
+	// upgradeTime is how long an upgrade may hold the level before it counts as abandoned.
+	upgradeTime = time.Hour
+	// joinTime is how long the number of managers may be even while further ones join.
+	joinTime = 40 * time.Second
+)
+
+// Managers checks the number of managers. It returns empty strings if the number is good.
+func Managers(count int) (says, advice string) {
+	const maxManagers = 7
+	lost := count - (count/2 + 1)
+	switch {
+	case count == 2:
+		return "2 managers: the loss of either stops all changes", "add a third, or demote one"
+	case count > maxManagers:
+		return fmt.Sprintf("%d managers: each change has to reach more than half of them", count),
+			fmt.Sprintf("demote some: %d survive the loss of %d", maxManagers, maxManagers/2)
+	case count > 0 && count%2 == 0:
+		return fmt.Sprintf("%d managers survive the loss of %d, as %d would", count, lost, count-1), "add one, or demote one"
+	}
+	return "", ""
+}
+
+// Nodes checks the number of nodes. It returns empty strings while there is room for many more.
+func Nodes(count, limit int) (says, advice string) {
+	if count < limit-limit/5 {
+		return "", ""
+	}
+	return fmt.Sprintf("%d of at most %d nodes", count, limit),
+		"remove those that are gone (docker node rm), or raise the limit (meshctl swarm update --max-nodes); if you do not know them, somebody else has a join token: meshctl swarm join-token --rotate worker"
+}
+
+func managersOf(v *store.View) []*store.Node {
+	return slices.DeleteFunc(v.Nodes(), func(n *store.Node) bool { return n.Spec.Role != swarm.NodeRoleManager })
+}
+
+func judgeSize(q *inquiry) {
+	const roomForThree = 3
+	q.reads(store.KindCluster, store.KindNode)
+	managers := len(managersOf(q.View))
+	if says, advice := Managers(managers); says != "" {
+		q.warn(OfCluster(), "managers", "manager_count", says, advice).For = joinTime
+	} else if managers == 1 && q.NodeCount() >= roomForThree {
+		q.note(OfCluster(), "managers", "single_manager", "there is only one manager; if it fails, nothing can be changed until it is back",
+			"make two more nodes managers: `docker node promote NODE NODE`")
+	}
+	if says, advice := Nodes(q.NodeCount(), limits.Nodes(q.Cluster())); says != "" {
+		q.warn(OfCluster(), "nodes", "node_limit", says, advice)
+	}
+}
+
+func judgeLevel(q *inquiry) {
+	const check, release = "level", "`meshctl swarm level --release` lets it rise"
+	q.reads(store.KindCluster, store.KindNode)
+	held := fmt.Sprintf("the swarm is held at level %d", q.Level())
+	switch obstacle := q.LevelObstacle(store.Capability); {
+	case q.LevelHolder() == report.HeldByUpgrade:
+		f := q.note(OfCluster(), check, "upgrade_unfinished", held+" by an upgrade that is not finished", "finish it with `meshctl node upgrade`; or "+release)
+		if f.Since = q.Cluster().UpdatedAt; q.Problem(f.id()) != nil {
+			f.Since = q.Problem(f.id()).Since
+		}
+		if q.Passed(f.Since.Add(upgradeTime)) {
+			f.Severity = store.SeverityWarning
+		}
+	case q.LevelHolder() != "":
+		q.note(OfCluster(), check, "level_held", held, release)
+	case obstacle != "":
+		f := q.warn(OfCluster(), check, "level_blocked", fmt.Sprintf("the swarm is at level %d and cannot rise to %d", q.Level(), store.Capability), obstacle)
+		f.For, f.CausedBy = underWay, anyDown(keysOf(managersOf(q.View))...)
+		q.guardAdvice()
+	}
+}
+
+// judgeRoot reports a root certificate that expires soon, until a rotation has replaced it on all nodes.
+func judgeRoot(q *inquiry) {
+	q.reads(store.KindCluster)
+	ca, err := certs.ParseCA(q.Cluster().RootCert, nil)
+	if err != nil || !q.Passed(ca.NotAfter().Add(-rootWarning)) {
+		return
+	}
+	f := q.warn(OfCluster(), "root CA", "root_expires", "the root certificate expires at "+ca.NotAfter().UTC().Format(time.RFC3339),
+		"`docker swarm ca --rotate`, while all nodes are up: when it has expired, nodes refuse each other")
+	if q.Passed(ca.NotAfter().Add(-rootWarning / 10)) {
+		f.Severity = store.SeverityError
+	}
+}

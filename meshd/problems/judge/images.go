@@ -1,0 +1,72 @@
+package judge
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/images/sources"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// firstCopy is the time that a new image has for its second copy.
+const firstCopy = 5 * time.Minute
+
+// judgeImages reports images that no registry has, and too few nodes.
+func judgeImages(q *inquiry) {
+	q.reads(store.KindImage, store.KindNode)
+	nodes := q.Nodes()
+	var users map[string][]*store.Service
+	for _, o := range q.Images() {
+		up := sources.Available(q.View, o)
+		if len(up) > 1 || !o.Unused.IsZero() {
+			continue
+		}
+		could := slices.DeleteFunc(slices.Clone(nodes), func(n *store.Node) bool { return slices.Contains(up, n.ID) || !sources.RunsOn(o, n) })
+		if len(up) == 1 && (len(could) == 0 || !q.Passed(o.CreatedAt.Add(firstCopy))) {
+			continue
+		}
+		if users == nil {
+			q.reads(store.KindService)
+			users = map[string][]*store.Service{}
+			for _, s := range q.Services() {
+				key := sources.Parse(sources.ImageOf(&s.Spec.TaskTemplate)).Key()
+				users[key] = append(users[key], s)
+			}
+		}
+		causes := anyDown(o.Holders...)
+		if len(up) == 1 && !slices.ContainsFunc(could, func(n *store.Node) bool { return placement.Reached(n) && placement.FullDisk(n) == "" }) {
+			causes = append(causes, NodeDown(could[0].ID), DiskFull(could[0].ID))
+		}
+		reportImage(q, o, len(up) == 0, users[o.Key()], causes)
+	}
+}
+
+// reportImage reports a problem of the first service that runs an image, with effects on the others.
+func reportImage(q *inquiry, o *store.Image, lost bool, users []*store.Service, causes []string) {
+	const check = "images"
+	name := fmt.Sprintf("%s@%.19s", o.Repository, o.Digest)
+	reason, keepers, advice := "image_single", "only one node", "unless a copy is on its way, check the other nodes and their disks; the leader's log has the reason"
+	if lost {
+		reason, keepers, advice = "image_lost", "no reachable node", "bring back a node that has the image, or build and deploy it again"
+	}
+	if lost && len(users) == 0 {
+		q.note(OfCluster(), check, reason, "a rollback cannot return to "+name+": no reachable node keeps a copy", "")
+	}
+	for i, s := range users {
+		f := q.warn(OfService(s), check, reason, fmt.Sprintf("service %s: no registry has %s, and %s keeps a copy", s.Spec.Name, name, keepers), advice)
+		f.Item, f.For, f.CausedBy, f.Brief = "", underWay, causes, keepers+" has the image of "+s.Spec.Name
+		if i == 0 {
+			causes = append(slices.Clip(causes), f.id())
+		}
+	}
+}
+
+// lostImage returns the ID of the problem that no node has the image of a service, or "" if one has.
+func lostImage(v *store.View, s *store.Service) string {
+	if o := v.Image(sources.Parse(sources.ImageOf(&s.Spec.TaskTemplate)).Key()); o == nil || len(sources.Available(v, o)) > 0 {
+		return ""
+	}
+	return ID(store.KindService, s.ID, "images", "")
+}

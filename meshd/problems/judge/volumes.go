@@ -1,0 +1,97 @@
+package judge
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// The check of volumes, and the item of data that is missing or split.
+const checkVolumes, itemData = "volumes", "data"
+
+func hasVolumes(s *store.Service) bool {
+	return volumes.HasAny(&s.Spec.TaskTemplate) || volumes.HasAny(&s.Active().TaskTemplate)
+}
+
+func hasMounts(s *store.Service) bool {
+	c := s.Spec.TaskTemplate.ContainerSpec
+	return c != nil && len(c.Mounts) > 0
+}
+
+// ownerOf returns the service with a name as a subject, or the volume if there is no such service.
+func ownerOf(v *store.View, service, volume string) store.Subject {
+	if s := v.ServiceByName(service); s != nil {
+		return OfService(s)
+	}
+	return store.Subject{Kind: store.KindVolume, ID: volume, Name: volume}
+}
+
+// judgeData reports volumes that are missing or split. Each is a problem of its first service, with effects on the others.
+func judgeData(q *inquiry) {
+	q.reads(store.KindVolume)
+	if !slices.ContainsFunc(q.Volumes(), func(c *store.Volume) bool { return c.Missing || len(c.Services) > 0 && len(q.VolumesNamed(c.Name)) > 1 }) {
+		return
+	}
+	q.reads(store.KindCluster, store.KindNode, store.KindVolumeOp, store.KindRepository)
+	for _, s := range q.Services() {
+		if hasVolumes(s) {
+			q.readsTasks(s)
+		}
+	}
+	for _, p := range volumes.Problems(q.View) {
+		q.reads(store.KindService) // for the subject
+		reason, severity, wait := "volume_split", store.SeverityWarning, underWay
+		if p.Copy.Missing {
+			reason, severity, wait = "volume_missing", store.SeverityError, 0
+		}
+		users := slices.DeleteFunc(p.Services, func(name string) bool { return q.ServiceByName(name) == nil })
+		if p.Harmless {
+			q.note(ownerOf(q.View, cmp.Or(users...), p.Copy.Name), checkVolumes, reason, p.Says, p.Advice)
+			continue
+		}
+		var first []string
+		for _, name := range users {
+			f := q.warn(ownerOf(q.View, name, p.Copy.Name), checkVolumes, reason, p.Says, p.Advice)
+			f.Item, f.Severity, f.For, f.CausedBy, f.Brief = itemData, severity, wait, first, name+" lacks the data of volume "+p.Copy.Name
+			if first == nil {
+				first = []string{f.id()}
+			}
+		}
+	}
+	q.guardAdvice()
+}
+
+func judgeVolumeOptions(q *inquiry, s *store.Service) {
+	for _, m := range s.Spec.TaskTemplate.ContainerSpec.Mounts {
+		if m.VolumeOptions != nil && m.VolumeOptions.DriverConfig != nil && len(m.VolumeOptions.DriverConfig.Options) > 0 {
+			q.reads(store.KindVolume, store.KindNode)
+		}
+	}
+	for _, reason := range volumes.IgnoredOptions(q.View, s, services.Tasks(s.Spec.Mode, 0)) {
+		q.warn(OfService(s), checkVolumes, "options_ignored", "service "+s.Spec.Name+": "+reason, volumes.OptionsAdvice)
+	}
+}
+
+// judgeLeftBehind advises a swarm of an earlier version to keep tasks with their volumes.
+func judgeLeftBehind(q *inquiry) {
+	const named = 5
+	q.reads(store.KindCluster)
+	if volumes.RequireHome(q.Cluster()) || q.Cluster().Spec.Labels[label.Volume] != "" {
+		return
+	}
+	var names []string
+	for _, s := range q.Services() {
+		if value := s.Spec.Labels[label.Volume]; hasVolumes(s) && value != volumes.Pinned && value != volumes.Anywhere && len(volumes.Owned(s.Spec.Mode, &s.Spec.TaskTemplate)) > 0 {
+			names = append(names, s.Spec.Name)
+		}
+	}
+	if len(names) > 0 {
+		q.note(OfCluster(), checkVolumes, "volumes_left_behind", "if their node is down or drained, tasks of "+phrase.Some(names, named)+" start elsewhere with empty volumes",
+			"let them wait for their data: `meshctl swarm update --volumes pinned`; give caches the label mesh.volume=anywhere first")
+	}
+}
