@@ -25,6 +25,7 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/dns"
 	"github.com/meshd/meshd/ipvs"
@@ -47,6 +48,7 @@ import (
 	"github.com/meshd/meshd/meshd/observe/connections/survey"
 	"github.com/meshd/meshd/meshd/observe/usage"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
+	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/launch"
 	"github.com/meshd/meshd/orchestrator/agent/runner"
@@ -195,7 +197,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.Membership = membership.New(ctx, membership.Config{
 		Config: node.Config{
 			Dir: node.Dir(cfg.StateDir), Engine: engine, Dataplane: d.data, Firewall: d.firewall, Keys: d.overlay.Keys, Direct: path.Direct,
-			Credentials: d.credentials, PolicyError: d.policy.Err, ProxyBehind: d.data.ProxyBehind,
+			Credentials: d.credentials, PolicyError: d.policy.Err, ProxyBehind: d.data.ProxyBehind, Monitor: d.monitor(cfg),
 			Floating: floating.Machine{
 				File: cfg.floatingFile(), MovesFile: cfg.movesFile(), Hooks: hook.Dir(cmp.Or(cfg.HookDir, DefaultHookDir)), Dataplane: d.data, Balancer: d.edge,
 			},
@@ -318,6 +320,16 @@ func (d *Daemon) serveAddresses(w http.ResponseWriter, _ *http.Request) {
 	}
 	report, _ := n.Agent.Addresses()
 	rpc.Reply(w, report)
+}
+
+// monitor returns node.Config.Monitor.
+func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
+	return func(ctx context.Context, n *node.Node) {
+		conditions.Run(ctx, conditions.Sources{
+			Dirs: func() []string { return append(d.runner.EngineDirs(), cfg.StateDir) }, Statfs: unix.Statfs,
+			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
+		}, n.Agent, n.Client, d.log)
+	}
 }
 
 // machineChanged is called when the machine's addresses or resolvers may have changed.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
+	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/orchestrator/admission"
@@ -33,7 +34,7 @@ func workerRoutes() []string {
 		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at",
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
-		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses,
+		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses, conditions.Path,
 	}
 }
 

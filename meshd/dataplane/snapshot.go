@@ -47,3 +47,23 @@ func (d *Dataplane) updateBehind(now time.Time) {
 	}
 	d.behind = behind
 }
+
+// Behind returns the networks whose newest revision the kernel lacks, by name, with the revisions that it holds. It also returns why the
+// last attempt to apply them has failed, or "".
+func (d *Dataplane) Behind() (held map[string]uint64, failure string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	held = map[string]uint64{}
+	for _, n := range d.view.Networks {
+		if _, behind := d.behind[n.ID]; behind {
+			held[n.Name] = d.held[n.ID]
+		}
+	}
+	if d.failure != nil {
+		failure = d.failure.Error()
+	}
+	return held, failure
+}
+
+// ProxyIdle reports whether it is known that no service needs the HTTP proxy.
+func (d *Dataplane) ProxyIdle() bool { return d.cfg.Web == nil || d.cfg.Web.isIdle() }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
+	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	webstorage "github.com/meshd/meshd/meshd/web/storage/server"
@@ -170,6 +171,7 @@ func Open(cfg Config) (*Manager, error) {
 	secrets.Register(mgr.server, mgr.store)
 	mgr.server.Handle(protocol.PathVolumes, volumes.Inventory(mgr.store, raft), certs.RoleManager, certs.RoleWorker)
 	mgr.server.Handle(protocol.PathAddresses, floating.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
+	mgr.server.Handle(conditions.Path, conditions.Handler(mgr.store, raft, raft.Barrier), certs.RoleManager, certs.RoleWorker)
 	mgr.web = webstorage.New(webstorage.Config{
 		Store: mgr.store, Proposer: raft, Leader: leader, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
 	})

@@ -86,6 +86,8 @@ type Config struct {
 	// PolicyError and ProxyBehind are as in agent.Config.
 	PolicyError func() error
 	ProxyBehind func() bool
+	// Monitor reports the conditions of a node until ctx ends. It is optional.
+	Monitor func(ctx context.Context, n *Node)
 	// Handler serves requests from managers to this node.
 	Handler http.Handler
 	// Peers serves requests for bulk data from other nodes. It is optional.
@@ -119,6 +121,7 @@ type Config struct {
 // | lock      | the lock of the vault          | Stop           |
 // | keys      | reports of WireGuard keys      | Stop           |
 // | networks  | reports of new routes          | Stop           |
+// | monitor   | reports of conditions          | Stop           |
 // | reconnect | calls of restored managers     | Stop           |
 // | demotion  | detection of a restore         | Stop           |
 // | watcher   | err, done                      | the others     |
@@ -244,6 +247,9 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	g.Go(func() error { return n.awaitMove(ctx) })
 	g.Go(func() error { return n.announceKeys(ctx, told) })
 	g.Go(func() error { return n.announceNetworks(ctx, networks) })
+	if n.cfg.Monitor != nil {
+		g.Go(func() error { n.cfg.Monitor(ctx, n); return nil })
+	}
 	return g.Wait()
 }
 

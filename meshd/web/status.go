@@ -1,6 +1,9 @@
 package web
 
-import "net/netip"
+import (
+	"net/netip"
+	"time"
+)
 
 // Status is the status that a node's proxy reports.
 type Status struct {
@@ -64,4 +67,29 @@ type RouteTask struct {
 type Problem struct {
 	Service, Name string // ID and name, or empty for a problem of the node
 	Text          string
+}
+
+// Vitals is the part of a proxy's state that meshd reads regularly, to notice problems.
+type Vitals struct {
+	PID     int
+	Traffic []Traffic
+	Overdue []Overdue
+}
+
+// Traffic has the counters of a route.
+type Traffic struct {
+	// Service is an ID. Route describes the route to users, and is unique in its service.
+	Service, Route string
+	// Unserved counts the requests that found no task or no certificate, and Total all others. Of those, Failed got a status of 500 or
+	// more, and Succeeded one below 300.
+	Unserved, Total, Failed, Succeeded int64
+	Tasks                              []string // identifies the first few
+	Problem                            string
+}
+
+// Overdue is a certificate that is about to expire, has expired, or cannot be obtained.
+type Overdue struct {
+	Service, Host string
+	Expires       time.Time // zero if there is no certificate
+	Error         string    // of the last order
 }

@@ -31,7 +31,7 @@ func (s *Server) leave(ctx context.Context, in leaveRequest) (any, error) {
 		switch {
 		case n == nil:
 		case !member && n.Status.State == swarm.NodeStateUnknown: // it joined but never started
-			tx.Remove(n)
+			tx.RemoveNode(n)
 		default:
 			next := *n
 			next.Spec.Role, next.ManagerStatus = swarm.NodeRoleWorker, nil

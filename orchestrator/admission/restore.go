@@ -81,6 +81,9 @@ func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 		restoreNodes(tx, id, cfg)
 		abandonVolumeOps(tx)
 		abandonAddressRequests(tx)
+		for _, c := range tx.AllConditions() {
+			tx.Remove(c)
+		}
 		next := *tx.Cluster()
 		next.Restored = time.Now().UTC()
 		next.Backups = store.RenewBackups(next.Backups)

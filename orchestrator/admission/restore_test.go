@@ -162,3 +162,15 @@ func TestRestoreKeepsAddressesWithoutTheirMoves(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreForgetsConditions(t *testing.T) {
+	s, _ := backedUp(t)
+	noError(t, store.Transact(ctx(t), s, s.Local(), func(tx *store.Tx) error { tx.Create(&store.Conditions{NodeID: "old3"}); return nil }))
+	_, err := Restore(ctx(t), RestoreConfig{Store: s, Addr: "192.0.2.9:2377", DataAddr: netip.MustParseAddr("192.0.2.9")})
+	noError(t, err)
+	s.View(func(v *store.View) {
+		if got := v.AllConditions(); len(got) > 0 {
+			t.Errorf("got %+v, want no conditions", got)
+		}
+	})
+}

@@ -62,6 +62,7 @@ var (
 	addressReportTable = declare(LevelKinds, traits[*AddressReport]{})
 	problemTable       = declare(LevelMarks, traits[*Problem]{})
 	silenceTable       = declare(LevelMarks, traits[*Silence]{})
+	conditionsTable    = declare(LevelMarks, traits[*Conditions]{})
 	channelTable       = declare(LevelMarks, traits[*Channel]{name: func(c *Channel) string { return c.Name }})
 )
 

@@ -111,3 +111,66 @@ func (v *View) Silence(problemID string) *Silence { return silenceTable.in(v).ge
 
 // Silences returns all silences.
 func (v *View) Silences() []*Silence { return silenceTable.in(v).all() }
+
+// KindConditions is the kind of Conditions.
+const KindConditions Kind = "conditions"
+
+// ConditionType says what a node has noticed. It is also the Reason of the problem.
+type ConditionType string
+
+// The types of conditions, with the fields that they use.
+const (
+	EngineSilent       ConditionType = "engine_silent"
+	ProxySilent        ConditionType = "proxy_silent"
+	DiskLow            ConditionType = "disk_low"            // the directory Name
+	InodesLow          ConditionType = "inodes_low"          // the directory Name
+	DiskFilling        ConditionType = "disk_filling"        // the directory Name
+	MapFilling         ConditionType = "map_filling"         // the map Name, whose capacity is Total
+	NetworkBehind      ConditionType = "network_behind"      // the networks in Name
+	RenewalOverdue     ConditionType = "renewal_overdue"     // the node's certificate Expires
+	RouteFails         ConditionType = "route_fails"         // Count of Total requests for the route Name of Service
+	RouteUnserved      ConditionType = "route_unserved"      // requests for the route Name of Service find no task
+	CertificateExpires ConditionType = "certificate_expires" // that for the host Name of Service Expires
+	CertificateMissing ConditionType = "certificate_missing" // orders for the host Name of Service fail
+)
+
+// Condition is something wrong that only a node can know. Its figures are those of its beginning, since each change is a write.
+type Condition struct {
+	Type ConditionType
+	// Service is an ID, or empty if the condition is about the node.
+	Service      string    `json:",omitempty"`
+	Name, Error  string    `json:",omitempty"`
+	Count, Total int64     `json:",omitempty"`
+	Expires      time.Time `json:",omitzero"`
+	// Doubtful is set if the condition may have ended. It then keeps a problem open, but opens none.
+	Doubtful bool `json:",omitempty"`
+}
+
+// Conditions is what a node has last reported. A node without conditions has no such object.
+type Conditions struct {
+	swarm.Meta
+	NodeID string
+	List   []Condition
+}
+
+// Kind implements Object.
+func (*Conditions) Kind() Kind { return KindConditions }
+
+// Key implements Object.
+func (o *Conditions) Key() string       { return o.NodeID }
+func (o *Conditions) meta() *swarm.Meta { return &o.Meta }
+func (o *Conditions) clone() Object     { c := *o; return &c }
+
+// Conditions returns the conditions of a node, or nil if it has none.
+func (v *View) Conditions(nodeID string) *Conditions { return conditionsTable.in(v).get(nodeID) }
+
+// AllConditions returns the conditions of all nodes, sorted by their IDs.
+func (v *View) AllConditions() []*Conditions { return conditionsTable.in(v).all() }
+
+// RemoveNode removes a node and its conditions.
+func (t *Tx) RemoveNode(n *Node) {
+	t.Remove(n)
+	if c := t.Conditions(n.ID); c != nil {
+		t.Remove(c)
+	}
+}

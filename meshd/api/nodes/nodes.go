@@ -104,7 +104,7 @@ func (h *Handlers) nodeRemove(w http.ResponseWriter, r *http.Request, c member.C
 		if n.Status.State != swarm.NodeStateDown && !force {
 			return fault.Invalid("node %s is not down and can't be removed", n.ID)
 		}
-		tx.Remove(n)
+		tx.RemoveNode(n)
 		if cl := tx.Cluster(); cl != nil {
 			now := time.Now()
 			tx.BlockNodes(now, admission.BlockEnd(now, cl), n.ID)

@@ -33,6 +33,7 @@ type Judge struct {
 // All returns the judges that need only the store.
 func All() []Judge {
 	return []Judge{
+		nodeConditions(),
 		nodeJudge(),
 		serviceJudge(),
 		wholeTopic(nil, judgeSize),

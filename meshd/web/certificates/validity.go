@@ -15,3 +15,13 @@ func (p *Provider) Validity(host string) web.Validity {
 	}
 	return web.Validity{NotBefore: cert.Leaf.NotBefore, NotAfter: cert.Leaf.NotAfter}
 }
+
+// Failure returns why the last order for a route's host has failed, or "".
+func (p *Provider) Failure(host string) string {
+	if n := p.state.Load().names[host]; n != nil {
+		if f := cmp.Or(p.leftToWildcard(n), n).failure.Load(); f != nil {
+			return f.Text
+		}
+	}
+	return ""
+}

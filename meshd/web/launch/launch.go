@@ -130,6 +130,14 @@ func (p *Proxy) Metrics(ctx context.Context) (text []byte, err error) {
 	return text, err
 }
 
+// Vitals returns the proxy's vitals, or an error that matches os.ErrNotExist if there is no proxy. all includes routes without requests.
+func (p *Proxy) Vitals(ctx context.Context, all bool) (out web.Vitals, err error) {
+	if err = p.call(ctx, http.MethodGet, fmt.Sprintf("/vitals?all=%t", all), nil, &out); absent(err) {
+		err = os.ErrNotExist
+	}
+	return out, err
+}
+
 // Command runs a command that changes certificates. It returns an error that matches os.ErrNotExist if there is no proxy.
 func (p *Proxy) Command(ctx context.Context, name string, args web.Arguments) (out []web.Outcome, err error) {
 	body, err := json.Marshal(args)

@@ -46,6 +46,7 @@ func (p *Proxy) run(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("PUT /state", p.handleState)
 	mux.HandleFunc("GET /status", p.handleStatus)
+	mux.HandleFunc("GET /vitals", p.handleVitals)
 	mux.HandleFunc("POST /certificates/{command}", p.handleCommand)
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
 		v := p.view.Load()

@@ -193,8 +193,10 @@ func (x *exchange) secured() bool {
 		x.page(http.StatusNotFound, "This address is served over HTTP only, without encryption.")
 	case x.request.TLS != nil && !x.proxy.certs.Ready(x.host) && x.view.table.HasHost(x.host): // a default route has no certificate
 		x.Header().Set("Retry-After", "10")
+		t.stats.unserved.Add(1)
 		x.page(http.StatusServiceUnavailable, "There is no certificate for this address yet. It is being ordered, or the administrator sees with meshctl http ls what is missing.")
 	case !x.secure && !t.Plain && !t.OptionalTLS && (t.users != nil || t.auth != nil):
+		t.stats.unserved.Add(1)
 		x.page(http.StatusServiceUnavailable, "This address needs a password, and there is no certificate yet to protect it.")
 	default:
 		return true
@@ -286,6 +288,7 @@ func (x *exchange) errorPage(err error) {
 		x.page(http.StatusRequestEntityTooLarge, fmt.Sprintf("The request is too large: at most %d bytes are allowed.", size.Limit))
 	case errors.Is(err, errNoTask):
 		x.Header().Set("Retry-After", "5")
+		x.target.stats.unserved.Add(1)
 		x.page(http.StatusServiceUnavailable, "The service has no running task at the moment. Try again soon.")
 	case timedOut(err):
 		x.page(http.StatusGatewayTimeout, "The service did not respond in time.")

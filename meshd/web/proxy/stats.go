@@ -2,9 +2,12 @@ package proxy
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -20,6 +23,7 @@ type stats struct {
 	nanos     atomic.Uint64 // sum of all durations
 	bytes     atomic.Uint64 // of response bodies
 	retries   atomic.Uint64
+	unserved  atomic.Int64 // see web.Traffic
 	active    atomic.Int64
 	waiting   atomic.Int64 // for a task
 }
@@ -99,4 +103,47 @@ func expiryMetrics(w io.Writer, s web.Status) {
 	}
 	gauge("meshd_http_certificate_expiry_timestamp_seconds", "When the certificate of a host expires.", func(v web.Validity) time.Time { return v.NotAfter })
 	gauge("meshd_http_certificate_warning_timestamp_seconds", "From when the certificate of a host is about to expire.", web.Validity.WarnAt)
+}
+
+// handleVitals responds with web.Vitals. It leaves out the routes that have had no request, unless the parameter all is true.
+func (p *Proxy) handleVitals(w http.ResponseWriter, r *http.Request) {
+	v, all, now := p.view.Load(), r.FormValue("all") == "true", time.Now()
+	if len(v.state.Services) == 0 {
+		http.Error(w, "it has received no routes", http.StatusServiceUnavailable)
+		return
+	}
+	out := web.Vitals{PID: os.Getpid()}
+	for _, t := range v.targets {
+		if traffic := t.traffic(); all || traffic.Total+traffic.Unserved > 0 {
+			out.Traffic = append(out.Traffic, traffic)
+		}
+	}
+	for _, at := range v.places {
+		valid, failure := p.certs.Validity(at.Host), p.certs.Failure(at.Host)
+		if now.Before(valid.WarnAt()) || valid.NotAfter.IsZero() && failure == "" {
+			continue
+		}
+		for _, t := range at.targets {
+			if !t.Plain {
+				out.Overdue = append(out.Overdue, web.Overdue{Service: t.service.ID, Host: at.Host, Expires: valid.NotAfter, Error: failure})
+			}
+		}
+	}
+	_ = json.NewEncoder(w).Encode(out)
+}
+
+func (t *target) traffic() web.Traffic {
+	const namedTasks = 8
+	class := func(digit int) int64 { return int64(t.stats.classes[digit].Load()) }
+	out := web.Traffic{Service: t.service.ID, Route: t.FirstHost() + t.Path, Problem: t.problem, Succeeded: class(1) + class(2), Failed: class(5)}
+	out.Unserved = t.stats.unserved.Load()
+	out.Failed -= out.Unserved
+	out.Total = out.Succeeded + class(3) + class(4) + out.Failed
+	if t.Name != "" {
+		out.Route += " (route " + t.Name + ")"
+	}
+	for _, b := range t.backends[:min(len(t.backends), namedTasks)] {
+		out.Tasks = append(out.Tasks, b.cookie)
+	}
+	return out
 }

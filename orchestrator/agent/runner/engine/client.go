@@ -76,6 +76,12 @@ func (e *Client) Negotiate(ctx context.Context) error {
 	return before.Close()
 }
 
+// Ping returns an error if the engine does not respond.
+func (e *Client) Ping(ctx context.Context) error {
+	_, err := e.API().Ping(ctx, client.PingOptions{})
+	return err
+}
+
 // Version returns the API version that is used with the engine.
 func (e *Client) Version(ctx context.Context) (string, error) {
 	if e.api.Load().version == "" {

@@ -1,0 +1,167 @@
+package conditions
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/containerd/errdefs"
+
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
+)
+
+func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
+	for want, cause := range map[store.ConditionType]func(*machine){
+		store.EngineSilent:       func(m *machine) { m.engine = os.ErrDeadlineExceeded },
+		store.ProxySilent:        func(m *machine) { m.proxy = os.ErrNotExist },
+		store.DiskLow:            func(m *machine) { m.free = 9e9 },
+		store.InodesLow:          func(m *machine) { m.inodes = 90_000 },
+		store.MapFilling:         func(m *machine) { m.entries = 91 },
+		store.NetworkBehind:      func(m *machine) { m.behind = map[string]uint64{"back": 7} },
+		store.RenewalOverdue:     func(m *machine) { m.renewAt = time.Now().Add(-31 * time.Minute) },
+		store.RouteFails:         requests(0, 110),
+		store.RouteUnserved:      func(m *machine) { m.traffic.Tasks, m.traffic.Unserved = nil, 110 },
+		store.CertificateExpires: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Expires: time.Now().Add(time.Minute)}} },
+		store.CertificateMissing: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Error: "NXDOMAIN"}} },
+	} {
+		t.Run(string(want), func(t *testing.T) {
+			inCluster(t, store.Capability, func(c *cluster) {
+				healthy := c.get()
+				c.set(cause)
+				c.becomes(want)
+				c.stays(5*time.Minute, want)
+				if got := c.get().calls; got != 2 {
+					c.Errorf("got %d calls, want one for the session and one for the change", got)
+				}
+				c.restart()
+				c.stays(5*time.Minute, want)
+
+				before := c.get()
+				c.set(func(m *machine) { m.proxy = os.ErrNotExist })
+				c.stays(interval, want)
+				c.set(func(m *machine) { // a new proxy has no counters, and has yet to load its certificates
+					m.pid, m.proxy, m.overdue, m.traffic, m.traffic.Tasks = 2, before.proxy, nil, healthy.traffic, before.traffic.Tasks
+				})
+				c.stays(interval, want)
+				c.set(func(m *machine) { m.overdue = before.overdue })
+				c.stays(5*time.Minute, want)
+
+				c.set(func(m *machine) { *m, m.pid = healthy, 2 })
+				c.set(requests(5, 0))
+				c.becomes("")
+			})
+		})
+	}
+}
+
+func TestHarmlessEventsAreNoProblems(t *testing.T) {
+	type steps = []func(*machine)
+	for name, all := range map[string]steps{
+		"a few errors":            {requests(0, 5)},
+		"a minority of errors":    slices.Repeat(steps{requests(70, 30)}, 10),
+		"a short outage":          {requests(0, 100), requests(100, 0)},
+		"replaced tasks":          {requests(0, 100), func(m *machine) { m.traffic.Tasks = []string{"new"} }},
+		"a large image":           slices.Repeat(steps{func(m *machine) { m.free -= 300e6 }}, 60),
+		"a busy network":          slices.Repeat(steps{func(m *machine) { m.behind = map[string]uint64{"back": m.behind["back"] + 1} }}, 10),
+		"a renewal that is due":   {func(m *machine) { m.renewAt = time.Now() }},
+		"a restart of the engine": {func(m *machine) { m.engine = os.ErrNotExist }, func(*machine) {}, func(m *machine) { m.engine = nil }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, store.Capability, func(c *cluster) {
+				c.stays(40*time.Minute, "")
+				for _, step := range all {
+					c.set(step)
+					c.stays(interval, "")
+				}
+				c.set(func(m *machine) { m.behind = nil })
+				c.stays(10*time.Minute, "")
+				c.restart()
+				c.stays(time.Minute, "")
+			})
+		})
+	}
+}
+
+func TestGapWithoutTasksIsLeftToTheirJudge(t *testing.T) {
+	inCluster(t, store.Capability, func(c *cluster) {
+		storetest.Do(c, c.store, c.raft, func(tx *store.Tx) { tx.Remove(tx.Task("t")) })
+		c.set(func(m *machine) { m.traffic.Tasks, m.traffic.Unserved = nil, 110 })
+		c.stays(time.Minute, "")
+	})
+}
+
+func TestNodesShareOneProblemUntilTheServiceIsScaledToZero(t *testing.T) {
+	inCluster(t, store.Capability, func(c *cluster) {
+		c.set(requests(0, 110))
+		storetest.Create(c, c.store, c.raft, &store.Conditions{NodeID: "n2", List: []store.Condition{{Type: store.RouteFails, Service: "s"}, {Type: "future"}}})
+		c.becomes(store.RouteFails)
+		c.stays(time.Minute, store.RouteFails)
+		storetest.Do(c, c.store, c.raft, func(tx *store.Tx) { tx.RemoveNode(tx.Node("n2")) })
+		c.stays(time.Minute, store.RouteFails)
+		storetest.Do(c, c.store, c.raft, func(tx *store.Tx) {
+			if tx.Conditions("n2") != nil {
+				c.Error("a removed node has conditions, want none")
+			}
+			s := *tx.Service("s")
+			mode := *s.Spec.Mode.Replicated
+			s.Spec.Mode.Replicated, mode.Replicas = &mode, new(uint64)
+			tx.Update(&s)
+		})
+		c.becomes("")
+	})
+}
+
+func TestDiskTrendAndHysteresis(t *testing.T) {
+	inCluster(t, store.Capability, func(c *cluster) {
+		for minute := range 80 {
+			if c.set(func(m *machine) { m.free -= 200e6 }); minute == 40 {
+				c.restart()
+			}
+			if time.Sleep(time.Minute); minute > 35 {
+				c.stays(time.Second, store.DiskFilling)
+			}
+		}
+		time.Sleep(35 * time.Minute)
+		c.becomes("")
+		c.set(func(m *machine) { m.free = 9.9e9 })
+		c.becomes(store.DiskLow)
+		c.set(func(m *machine) { m.free = 11e9 })
+		c.stays(time.Minute, store.DiskLow)
+	})
+}
+
+func TestEarlierManagersGetFewCalls(t *testing.T) {
+	inCluster(t, store.LevelKinds, func(c *cluster) {
+		c.set(func(m *machine) { m.free, m.calls = 9e9, 0 })
+		if time.Sleep(10 * time.Minute); c.get().calls > 20 {
+			c.Errorf("got %d calls in ten minutes at level 2, want at most 20", c.get().calls)
+		}
+		c.set(func(m *machine) { m.manager, m.calls = errdefs.ErrNotImplemented, 0 })
+		if time.Sleep(10 * time.Minute); c.get().calls != 1 {
+			c.Errorf("an earlier manager got %d calls, want one", c.get().calls)
+		}
+	})
+}
+
+func FuzzBounded(f *testing.F) {
+	f.Add(`[{"Type":"disk_low","Name":"\u001b\u0060ls\u0060","Error":"` + strings.Repeat("é", 500) + `"},{"Expires":"9999-12-31T23:00:00-05:00"}]`)
+	f.Fuzz(func(t *testing.T, text string) {
+		var in, back []store.Condition
+		json.Unmarshal([]byte(text), &in)
+		list := bounded(in)
+		data, err := json.Marshal(list)
+		if json.Unmarshal(data, &back); err != nil || !slices.Equal(bounded(back), list) {
+			t.Errorf("got %v and %v after storing, want %v", back, err, list)
+		}
+		for _, c := range list {
+			if len(c.Error) > maxText || strings.ContainsAny(c.Name+c.Error, "`\x1b") {
+				t.Errorf("got %+v, want short and plain texts", c)
+			}
+		}
+	})
+}

@@ -1,0 +1,161 @@
+package conditions
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/problems"
+	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
+)
+
+// machine is what the sources of a node return.
+type machine struct {
+	free, inodes           uint64
+	engine, proxy, manager error
+	pid, entries, calls    int
+	traffic                web.Traffic
+	overdue                []web.Overdue
+	behind                 map[string]uint64
+	renewAt                time.Time
+}
+
+// cluster has a node's monitor, a store and the leader's list, in virtual time.
+type cluster struct {
+	*testing.T
+	store *store.Store
+	raft  store.Proposer
+	stop  func()
+
+	mu      sync.Mutex
+	machine machine
+}
+
+func inCluster(t *testing.T, level store.Level, test func(*cluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cluster{T: t, stop: func() {}, machine: machine{
+			free: 40e9, inodes: 1e6, pid: 1, renewAt: time.Now().Add(1000 * time.Hour),
+			traffic: web.Traffic{Service: "s", Route: "shop.example", Tasks: []string{"t"}},
+		}}
+		c.store, c.raft = storetest.New()
+		s, task := &store.Service{}, &store.Task{}
+		s.ID, s.Spec.Name, s.Spec.Mode.Replicated = "s", "shop", &swarm.ReplicatedService{Replicas: new(uint64(1))}
+		task.ID, task.ServiceID, task.NodeID, task.Slot = "t", "s", "n1", 1
+		task.DesiredState, task.Status.State = swarm.TaskStateRunning, swarm.TaskStateRunning
+		storetest.Create(t, c.store, c.raft, &store.Cluster{Level: level}, s, task)
+		for _, id := range []string{"n1", "n2"} {
+			n := &store.Node{}
+			n.ID, n.Status.State, n.Spec.Availability = id, swarm.NodeStateReady, swarm.NodeAvailabilityActive
+			storetest.Create(t, c.store, c.raft, n)
+		}
+		ours := slices.DeleteFunc(judge.All(), func(j judge.Judge) bool {
+			other := true
+			j.Observe(store.Event{Action: store.Create, New: &store.Conditions{}}, func(string) { other = false })
+			return other
+		})
+		go problems.NewLoop(c.store, c.raft, ours, slog.New(slog.DiscardHandler)).Run(t.Context())
+		c.restart()
+		c.stays(61*time.Second, "")
+		test(c)
+	})
+}
+
+func (c *cluster) restart() {
+	c.stop()
+	synctest.Wait()
+	ctx, stop := context.WithCancel(c.Context())
+	c.stop = stop
+	go Run(ctx, Sources{
+		Dataplane: c, Certificate: c, Manager: true,
+		Dirs: func() []string { return []string{"/data"} },
+		Ping: func(context.Context) error { return c.get().engine },
+		Statfs: func(_ string, fs *unix.Statfs_t) error {
+			*fs = unix.Statfs_t{Frsize: 1, Blocks: 252e9, Bavail: c.get().free, Files: 2e6, Ffree: c.get().inodes}
+			return nil
+		},
+		Vitals: func(context.Context, bool) (web.Vitals, error) {
+			m := c.get()
+			return web.Vitals{PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue}, m.proxy
+		},
+		Maps: func() ([]observe.MapFill, error) {
+			return []observe.MapFill{{Part: "overlay", Map: "peers", Entries: c.get().entries, Capacity: 100}}, nil
+		},
+	}, c, c, slog.New(slog.DiscardHandler))
+}
+
+func (c *cluster) set(change func(*machine)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.machine)
+}
+
+func (c *cluster) get() (out machine) {
+	c.set(func(m *machine) { out = *m })
+	return out
+}
+
+func (c *cluster) Manager(context.Context) string      { return "manager" }
+func (c *cluster) AwaitLoss(ctx context.Context)       { <-ctx.Done() }
+func (c *cluster) RenewAt() time.Time                  { return c.get().renewAt }
+func (c *cluster) NotAfter() time.Time                 { return c.RenewAt().Add(time.Hour) }
+func (c *cluster) ProxyIdle() bool                     { return false }
+func (c *cluster) Behind() (map[string]uint64, string) { return c.get().behind, "" }
+
+func (c *cluster) AppliedRevisions() (map[string]uint64, <-chan struct{}) {
+	return nil, make(chan struct{})
+}
+
+func (c *cluster) Call(ctx context.Context, _, _ string, in, out any) (err error) {
+	if c.set(func(m *machine) { m.calls++; err = m.manager }); err == nil {
+		*out.(*[]store.Condition), err = record(ctx, c.store, c.raft, "n1", in.(request))
+	}
+	return err
+}
+
+func (c *cluster) reasons() string {
+	var all []string
+	c.store.View(func(v *store.View) {
+		for _, p := range v.Problems() {
+			all = append(all, p.Reason)
+		}
+	})
+	return strings.Join(all, " ")
+}
+
+func (c *cluster) stays(d time.Duration, want store.ConditionType) {
+	c.Helper()
+	for start := time.Now(); time.Since(start) < d; time.Sleep(time.Second) {
+		if got := c.reasons(); got != string(want) {
+			c.Fatalf("after %v the list has %q, want it to stay %q", time.Since(start), got, want)
+		}
+	}
+}
+
+func (c *cluster) becomes(want store.ConditionType) {
+	c.Helper()
+	for start := time.Now(); c.reasons() != string(want); time.Sleep(time.Second) {
+		if time.Since(start) >= 45*time.Second {
+			c.Fatalf("the list has %q, want %q", c.reasons(), want)
+		}
+	}
+}
+
+func requests(succeeded, failed int64) func(*machine) {
+	return func(m *machine) {
+		m.traffic.Succeeded += succeeded
+		m.traffic.Failed += failed
+		m.traffic.Total += succeeded + failed
+	}
+}

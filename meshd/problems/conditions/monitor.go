@@ -1,0 +1,141 @@
+package conditions
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+const (
+	// interval is the time between two looks. The daemon wakes up then anyway; see package tick.
+	interval = 10 * time.Second
+	// An engine that responds is asked at every second look, and maps are counted at every third one at most.
+	engineLooks, mapLooks = 2, 3
+	askTimeout            = 3 * time.Second
+	// settleTime is how long meshd and the proxy may take after their start to notice a condition again.
+	settleTime = 30 * time.Second
+)
+
+// Sources are the parts of a node that can have conditions.
+type Sources struct {
+	// Dirs returns the directories whose disks must not become full.
+	Dirs      func() []string
+	Statfs    func(string, *unix.Statfs_t) error
+	Ping      func(context.Context) error // asks the engine
+	Vitals    func(ctx context.Context, all bool) (web.Vitals, error)
+	Maps      func() ([]observe.MapFill, error)
+	Dataplane interface {
+		AppliedRevisions() (map[string]uint64, <-chan struct{})
+		Behind() (held map[string]uint64, failure string)
+		ProxyIdle() bool
+	}
+	Certificate interface {
+		RenewAt() time.Time
+		NotAfter() time.Time
+	}
+	// Manager is set on managers. Only they report the certificates for HTTPS, which are the same on all nodes.
+	Manager bool
+}
+
+// monitor finds the conditions of a node.
+type monitor struct {
+	Sources
+	started time.Time
+	looks   int
+	// before has the conditions of the previous look, and found those of the current one.
+	before, found []store.Condition
+
+	applied <-chan struct{} // replaced when the maps may have changed
+	behind  map[string]uint64
+	disks   map[string]*disk
+	proxy   proxyState
+}
+
+// look returns the current conditions. The first look continues with those that are stored.
+func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Condition {
+	if m.looks == 0 {
+		m.started, m.before, m.disks, m.proxy.routes = time.Now(), stored, map[string]*disk{}, resumeRoutes(stored)
+	}
+	m.found = nil
+	m.lookAtEngine(ctx)
+	m.lookAtProxy(ctx)
+	m.lookAtDisks()
+	m.lookAtNetworks()
+	m.lookAtMaps()
+	if due, end := m.Certificate.RenewAt(), m.Certificate.NotAfter(); time.Since(due) > end.Sub(due)/2 {
+		m.add(store.Condition{Type: store.RenewalOverdue, Expires: end})
+	}
+	if time.Since(m.started) < settleTime {
+		m.add(m.had(store.NetworkBehind, store.MapFilling)...)
+	}
+	m.looks++
+	m.before = bounded(m.found)
+	return m.before
+}
+
+func (m *monitor) add(c ...store.Condition) { m.found = append(m.found, c...) }
+
+// had returns the conditions of some types that the previous look has found.
+func (m *monitor) had(types ...store.ConditionType) []store.Condition {
+	return slices.DeleteFunc(slices.Clone(m.before), func(c store.Condition) bool { return !slices.Contains(types, c.Type) })
+}
+
+// was reports whether the previous look has found a condition.
+func (m *monitor) was(t store.ConditionType, name string) bool {
+	return slices.ContainsFunc(m.before, func(c store.Condition) bool { return c.Type == t && c.Name == name })
+}
+
+func (m *monitor) lookAtEngine(ctx context.Context) {
+	if m.looks%engineLooks != 0 && !m.was(store.EngineSilent, "") {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if m.Ping(ctx) != nil {
+		m.add(store.Condition{Type: store.EngineSilent})
+	}
+}
+
+// lookAtNetworks finds the networks that make no progress. One that changes all the time may always be a little behind.
+func (m *monitor) lookAtNetworks() {
+	behind, failure := m.Dataplane.Behind()
+	var stuck []string
+	for name, held := range behind {
+		if before, ok := m.behind[name]; ok && before == held {
+			stuck = append(stuck, name)
+		}
+	}
+	if m.behind = behind; len(stuck) > 0 {
+		slices.Sort(stuck)
+		m.add(store.Condition{Type: store.NetworkBehind, Name: phrase.Some(stuck, 3), Error: failure})
+	}
+}
+
+func (m *monitor) lookAtMaps() {
+	const beginPercent, endPercent = 90, 85
+	if m.looks%mapLooks != 0 {
+		m.add(m.had(store.MapFilling)...)
+		return
+	}
+	_, applied := m.Dataplane.AppliedRevisions()
+	if applied == m.applied && len(m.had(store.MapFilling)) == 0 {
+		return
+	}
+	fills, err := m.Maps()
+	if m.applied = applied; err != nil {
+		m.add(m.had(store.MapFilling)...)
+	}
+	for _, f := range fills {
+		name := f.Part + "/" + f.Map
+		if 100*f.Entries > beginPercent*f.Capacity || 100*f.Entries > endPercent*f.Capacity && m.was(store.MapFilling, name) {
+			m.add(store.Condition{Type: store.MapFilling, Name: name, Total: int64(f.Capacity)})
+		}
+	}
+}

@@ -1,0 +1,151 @@
+package judge
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+const (
+	// Nodes look for conditions every ten seconds. One that lasts this long was found twice, or three times.
+	twoLooks, threeLooks = 15 * time.Second, 22 * time.Second
+	// lostWitness is how long the conditions of services still count after the node that has reported them went down.
+	lostWitness = 5 * time.Minute
+)
+
+// EngineSilent returns the ID of the problem that the engine of a node does not respond.
+func EngineSilent(nodeID string) string { return ID(store.KindNode, nodeID, "engine", "") }
+
+// nodeConditions judges what nodes report. Healthy nodes report nothing, so it needs no keys.
+func nodeConditions() Judge {
+	return Judge{Find: findConditions, Observe: func(e store.Event, touch func(string)) {
+		switch e.Object().(type) {
+		case *store.Conditions, *store.Service, *store.Node:
+			touch("")
+		}
+	}}
+}
+
+func findConditions(c *Case, _ string) {
+	judged := map[store.Condition]bool{}
+	for _, report := range c.AllConditions() {
+		n := c.Node(report.NodeID)
+		if n == nil || n.Status.Message == protocol.LeftMessage {
+			continue
+		}
+		down := n.Status.State == swarm.NodeStateDown
+		for _, is := range report.List {
+			var f Finding
+			is.Doubtful = is.Doubtful || down
+			same := store.Condition{Type: is.Type, Service: is.Service, Expires: is.Expires, Doubtful: is.Doubtful}
+			switch s := c.Service(is.Service); {
+			case is.Service == "":
+				f = conditionOfNode(n, is)
+			case s == nil || judged[same] || down && c.Passed(n.UpdatedAt.Add(lostWitness)):
+			case is.Type == store.RouteFails || is.Type == store.RouteUnserved:
+				f, judged[same] = conditionOfRoute(c, s, OfNode(n).Name, is), true
+			case is.Type == store.CertificateExpires || is.Type == store.CertificateMissing:
+				f, judged[same] = conditionOfHost(c, s, is), true
+			}
+			if f.Check == "" || is.Doubtful && c.Problem(ID(f.Subject.Kind, f.Subject.ID, f.Check, f.Item)) == nil {
+				continue
+			}
+			if f.Reason = string(is.Type); is.Error != "" {
+				f.Cause += ": " + is.Error
+			}
+			c.Report(f)
+		}
+	}
+}
+
+// conditionOfNode returns the finding for a condition, or zero if it is no problem.
+func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
+	f.Subject, f.Severity, f.For = OfNode(n), store.SeverityWarning, twoLooks
+	node := f.Subject.Name
+	switch is.Type {
+	case store.EngineSilent:
+		if n.Spec.Availability == swarm.NodeAvailabilityDrain { // for maintenance
+			return Finding{}
+		}
+		f.Check, f.Severity, f.For = "engine", store.SeverityError, threeLooks
+		f.Cause, f.Advice = "the Docker Engine of node "+node+" does not respond", "on "+node+", see `systemctl status docker` and `journalctl -u docker`"
+	case store.ProxySilent:
+		f.Check, f.Severity, f.For = "proxy", store.SeverityError, threeLooks
+		f.Cause, f.Advice = "the HTTP proxy of node "+node+" does not respond", "on "+node+", see `journalctl -u meshd`. If meshd-http hangs, kill it, and meshd starts a new one"
+	case store.DiskLow, store.InodesLow, store.DiskFilling:
+		if placement.FullDisk(n) != "" {
+			return Finding{}
+		}
+		f.Check, f.Cause = checkDisk, fmt.Sprintf("the disk of %s on node %s ", is.Name, node)+map[store.ConditionType]string{
+			store.DiskLow: "is almost full", store.InodesLow: "is almost out of inodes", store.DiskFilling: "will be full within hours if it keeps filling up",
+		}[is.Type]
+		f.Advice = "make room or enlarge the disk. On " + node + ", `docker system df` shows what images, containers and volumes take"
+	case store.MapFilling:
+		f.Check, f.For, f.Cause = "maps", 0, fmt.Sprintf("the eBPF map %s of node %s has almost reached its limit of %d entries", is.Name, node, is.Total)
+		f.Advice = "spread the services over more nodes or networks; docs/limits.md lists what counts"
+	case store.NetworkBehind:
+		f.Check, f.Severity, f.Cause = "data plane", store.SeverityError, fmt.Sprintf("node %s does not apply the changes of network %s", node, is.Name)
+		f.Advice = "its connections may go to tasks that have ended. On " + node + ", `meshctl net check` shows what is wrong"
+		f.CausedBy = []string{ID(store.KindNode, n.ID, "proxy", "")}
+	case store.RenewalOverdue:
+		f.Check, f.Cause = "certificate", fmt.Sprintf("node %s has not renewed its certificate, which is valid until %s", node, is.Expires.Format(expiryLayout))
+		f.Advice = "on " + node + ", `journalctl -u meshd` shows why. Check its clock, and the external CA if there is one"
+	default:
+		return Finding{}
+	}
+	return f
+}
+
+// conditionOfRoute returns the finding for requests that fail on a node, or zero if they are no problem.
+func conditionOfRoute(c *Case, s *store.Service, node string, is store.Condition) (f Finding) {
+	if r := s.Spec.Mode.Replicated; r != nil && r.Replicas != nil && *r.Replicas == 0 {
+		return Finding{}
+	}
+	c.Passed(c.Now.Add(5 * time.Second)) // this is cheaper than to observe all tasks
+	f.Subject, f.Check, f.Severity, f.For = OfService(s), "requests", store.SeverityError, twoLooks
+	f.Brief, f.CausedBy = "requests to "+s.Spec.Name+" fail", []string{TasksFail(s.ID)}
+	runs := false
+	for _, t := range c.TasksOfService(s.ID) {
+		if t.Status.State == swarm.TaskStateRunning && t.DesiredState == swarm.TaskStateRunning {
+			runs, f.CausedBy = true, append(f.CausedBy, NodeDown(t.NodeID), EngineSilent(t.NodeID))
+		}
+	}
+	switch {
+	case is.Type == store.RouteFails:
+		f.Cause = fmt.Sprintf("requests to service %s fail: %d of %d for %s got a server error on node %s", s.Spec.Name, is.Count, is.Total, is.Name, node)
+		f.Advice = "see `meshctl service logs " + s.Spec.Name + "`, and check its port with `meshctl http ls`"
+	case runs || c.Problem(TasksFail(s.ID)) != nil || c.Problem(ID(store.KindService, s.ID, f.Check, "")) != nil:
+		f.For, f.Cause = threeLooks, fmt.Sprintf("requests to service %s fail: node %s reaches no task for %s", s.Spec.Name, node, is.Name)
+		f.Advice = "see `meshctl service ps " + s.Spec.Name + "`. If tasks run, `meshctl doctor` tests the connections between the nodes"
+	default:
+		return Finding{} // the judge of tasks knows whether the gap is too long for an update, a drain or a move
+	}
+	return f
+}
+
+const expiryLayout = "2006-01-02 at 15:04 UTC"
+
+// conditionOfHost returns the finding for the certificate of a host name.
+func conditionOfHost(c *Case, s *store.Service, is store.Condition) (f Finding) {
+	f.Subject, f.Check, f.Severity, f.For = OfService(s), "https", store.SeverityWarning, twoLooks
+	f.Cause = fmt.Sprintf("the certificate for %s of service %s ", is.Name, s.Spec.Name)
+	switch {
+	case is.Type == store.CertificateMissing:
+		f.Cause += "cannot be obtained"
+	case c.Passed(is.Expires):
+		f.Severity, f.Cause = store.SeverityError, f.Cause+"expired on "+is.Expires.Format(expiryLayout)
+	default:
+		f.Cause += "expires on " + is.Expires.Format(expiryLayout)
+	}
+	f.Advice = "check the name's DNS records, and that ports 80 and 443 are open. `meshctl http ls` shows the time of the next attempt"
+	if is.Error == "" {
+		f.Advice = fmt.Sprintf("if it comes from a secret, name a secret with a new one in the label %s. Otherwise `meshctl http ls` shows why it was not renewed", label.HTTPCertificate)
+	}
+	return f
+}
