@@ -46,6 +46,7 @@ type simulation struct {
 	ca      *certs.CA
 	cluster string
 	log     *slog.Logger
+	inbox   simInbox
 }
 
 // simNode is one machine. Its engine and its disk survive a stop of its daemon.
@@ -184,7 +185,8 @@ func (n *simNode) start() {
 		mgr, err := manager.Open(manager.Config{
 			NodeID: n.id, ListenAddr: n.addr.String(), Addr: n.addr.String(), RaftDir: raftDir,
 			Keeper: n.keeper, Vault: vault, Client: client, Logger: log,
-			Network: network, HostResponds: func(context.Context, netip.Addr) bool { return false },
+			OpenChannel: s.inbox.open,
+			Network:     network, HostResponds: func(context.Context, netip.Addr) bool { return false },
 		})
 		s.must(err)
 		n.manager = mgr

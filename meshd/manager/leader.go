@@ -47,6 +47,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "labels for Traefik", Run: stored.NewLoop(m.store, term, m.log).Run},
 		{Name: "problems", Run: problems.NewLoop(m.store, term, append(judge.All(), policies.Judges(m)...), m.log).Run},
 		{Name: "reconnect", Run: m.reconnectNodes},
+		{Name: "messages", Run: func(ctx context.Context) error { return m.notifier.Lead(ctx, term) }},
 		{Name: "levels", Run: admission.NewLevels(m.store, m.Node, m.log).Run},
 		{Name: "roles", Run: admission.NewRoles(m.store, m.Node, m.log).Run},
 	}

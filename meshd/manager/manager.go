@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
+	"github.com/meshd/meshd/meshd/notify"
 	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/revocation"
 	"github.com/meshd/meshd/meshd/web/secrets"
@@ -56,6 +57,7 @@ import (
 //	             -> volumes     which node has which
 //	             -> sources     where nodes get images
 //	             -> web storage certificates for HTTP
+//	             -> notify      which manager reports a lost quorum
 //	leader only  -> the control loops (leader.go)
 type Manager struct {
 	*consensus.Node
@@ -72,6 +74,7 @@ type Manager struct {
 	journal    *journal.Journal
 	stats      *stats.Recorder
 	web        *webstorage.Server
+	notifier   *notify.Notifier
 	log        *slog.Logger
 	// nodeID, addr, keeper and version are those of Config.
 	nodeID, addr, version string
@@ -103,6 +106,8 @@ type Config struct {
 
 	// Network is for simulations. The default is TCP.
 	Network rpc.Network
+	// OpenChannel is for simulations. See notify.Config.
+	OpenChannel func(url string) (notify.Target, error)
 
 	// HostResponds reports whether a machine answers at an address. See liveness.Config.
 	HostResponds func(context.Context, netip.Addr) bool
@@ -176,6 +181,11 @@ func Open(cfg Config) (*Manager, error) {
 		Store: mgr.store, Proposer: raft, Leader: leader, Confirm: raft.ConfirmLeader, First: raft.FirstTerm, Logger: cfg.Logger,
 	})
 	mgr.web.Register(mgr.server)
+	mgr.notifier = notify.New(notify.Config{
+		NodeID: cfg.NodeID, Store: mgr.store, Raft: raft, Caller: cfg.Client, Nodes: mgr.hub, Open: cfg.OpenChannel,
+		File: filepath.Join(cfg.RaftDir, "outage.json"), Log: cfg.Logger,
+	})
+	mgr.notifier.Register(mgr.server)
 	if err := mgr.server.Listen(cfg.ListenAddr); err != nil {
 		return nil, errors.Join(fmt.Errorf("listen on the control port: %w", err), raft.Close())
 	}
@@ -270,6 +280,7 @@ func (m *Manager) Run(ctx context.Context) error {
 	g.Go(func() error { return m.journal.Run(ctx) })
 	g.Go(func() error { return m.stats.Run(ctx) })
 	g.Go(func() error { return m.web.Run(ctx) })
+	g.Go(func() error { return m.notifier.Run(ctx) })
 	g.Go(func() error { return m.lead(ctx) })
 	g.Go(func() error {
 		select {

@@ -84,6 +84,7 @@ func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 		for _, c := range tx.AllConditions() {
 			tx.Remove(c)
 		}
+		forgetProblems(tx)
 		next := *tx.Cluster()
 		next.Restored = time.Now().UTC()
 		next.Backups = store.RenewBackups(next.Backups)
@@ -174,6 +175,17 @@ func abandonAddressRequests(tx *store.Tx) {
 	}
 	for _, r := range tx.AddressReports() {
 		tx.Remove(r)
+	}
+}
+
+// forgetProblems removes the problems from the time of the backup, about which the channels may have had all-clears since. The leader
+// reports those that still exist as new.
+func forgetProblems(tx *store.Tx) {
+	for _, p := range tx.Problems() {
+		tx.Remove(p)
+	}
+	for _, c := range tx.Channels() {
+		tx.Update(c.Settings())
 	}
 }
 

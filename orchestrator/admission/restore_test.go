@@ -96,6 +96,22 @@ func TestRestore(t *testing.T) {
 }
 
 // A node that was removed from the cluster does not get its former ID back.
+func TestRestoreForgetsProblems(t *testing.T) {
+	s, _ := backedUp(t)
+	noError(t, store.Transact(ctx(t), s, s.Local(), func(tx *store.Tx) error {
+		tx.Create(&store.Problem{ID: "old"})
+		tx.Create(&store.Channel{ID: "ops", Name: "ops", URL: "url", Failing: time.Now(), Notices: []store.Notice{{ID: "old", Owed: true}}})
+		return nil
+	}))
+	_, err := Restore(ctx(t), RestoreConfig{Store: s, Addr: "192.0.2.9:2377", DataAddr: netip.MustParseAddr("192.0.2.9")})
+	noError(t, err)
+	s.View(func(v *store.View) {
+		if c := v.Channel("ops"); len(v.Problems()) > 0 || len(c.Notices) > 0 || !c.Failing.IsZero() || c.URL != "url" {
+			t.Errorf("%d problems and the channel %+v, want only the channel's settings", len(v.Problems()), c)
+		}
+	})
+}
+
 func TestRestoreOnRemovedNode(t *testing.T) {
 	s, found := backedUp(t)
 	noError(t, store.Transact(ctx(t), s, s.Local(), func(tx *store.Tx) error {

@@ -34,6 +34,7 @@ type Judge struct {
 func All() []Judge {
 	return []Judge{
 		nodeConditions(),
+		channelJudge(),
 		nodeJudge(),
 		serviceJudge(),
 		wholeTopic(nil, judgeSize),

@@ -1,0 +1,105 @@
+package meshd
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/meshd/meshd/meshd/notify"
+	"github.com/meshd/meshd/meshd/notify/send"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/store/storetest"
+	"github.com/meshd/meshd/test/long"
+)
+
+// simInbox receives the messages of all channels.
+type simInbox struct {
+	mu    sync.Mutex
+	items []string
+}
+
+func (b *simInbox) open(string) (notify.Target, error) { return b, nil }
+func (b *simInbox) Pause() time.Duration               { return time.Second }
+func (b *simInbox) Ping(context.Context) error         { return nil }
+
+func (b *simInbox) Send(_ context.Context, m send.Message) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, it := range m.Items {
+		b.items = append(b.items, it.Event+" "+it.Check+": "+it.Text)
+	}
+	return nil
+}
+
+// expectMessages lets time pass, and checks the beginnings of the items that have arrived.
+func (s *simulation) expectMessages(d time.Duration, want ...string) {
+	s.Helper()
+	time.Sleep(d)
+	s.inbox.mu.Lock()
+	defer s.inbox.mu.Unlock()
+	if !slices.EqualFunc(s.inbox.items, want, strings.HasPrefix) {
+		s.Fatalf("got the messages %q, want %q", s.inbox.items, want)
+	}
+	s.inbox.items = nil
+}
+
+func (s *simulation) addChannel() {
+	m := s.leader().control()
+	storetest.Create(s, m.Store(), m, &store.Channel{ID: "ops", Name: "ops", Wait: 5 * time.Second, Interval: 10 * time.Second})
+	s.expectMessages(5 * time.Second)
+}
+
+func TestManagerThatStartsAloneReportsTheQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulation(t, 1, 2, 0)
+		defer s.close()
+		s.addChannel()
+		a, b := s.nodes[0], s.nodes[1]
+		a.crash()
+		b.crash()
+		b.start()
+		s.expectMessages(30*time.Second, "opened quorum")
+		b.crash()
+		b.start()
+		s.expectMessages(30 * time.Second)
+		b.crash()
+		a.start()
+		b.start()
+		s.expectMessages(45*time.Second, "closed quorum")
+		s.leader().crash()
+		for _, n := range s.nodes {
+			if !n.isUp() {
+				n.start()
+			}
+		}
+		s.expectMessages(40 * time.Second)
+	})
+}
+
+func TestOneManagerReportsTheQuorum(t *testing.T) {
+	long.Only(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulation(t, 1, 5, 0)
+		defer s.close()
+		s.addChannel()
+		byID := slices.SortedFunc(slices.Values(s.nodes), func(a, b *simNode) int { return strings.Compare(a.id, b.id) })
+		for _, n := range byID[:3] {
+			n.crash()
+		}
+		s.expectMessages(40*time.Second, "opened quorum")
+		byID[4].crash()
+		byID[0].start() // it would have been the one to report
+		s.expectMessages(40 * time.Second)
+		for _, n := range byID {
+			if !n.isUp() {
+				n.start()
+				time.Sleep(8 * time.Second)
+			}
+		}
+		s.expectMessages(50*time.Second, "closed quorum")
+	})
+}
