@@ -81,6 +81,11 @@ step_addresses() {
 step_keys() { tests ./test/e2e -v -run TestNetworkCanBeSeen/encryption -e2e.rotating=1h; }
 # a year of certificate renewals with faults
 step_renewals() { tests ./meshd/web/certificates -run TestYear -certificates.day=500ms; }
+# mail arrives at a real server
+step_messages() {
+	conda mailpit build/mailpit
+	tests ./meshd/notify/send
+}
 # the HTTP proxy passes each case of h2spec that Go's own server passes
 step_h2spec() {
 	need build/h2spec/h2spec

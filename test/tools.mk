@@ -2,7 +2,7 @@
 
 .PHONY: tools engine bin/vm
 TOOLS = $(addprefix build/,engine/dockerd old-engine/dockerd apps/client.tar apps/databases.tar apps/sql.tar manual/registry manual/internet \
-	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble)
+	registry/usr/bin/docker-registry prometheus/usr/bin/prometheus s3/versitygw acme/pebble ntfy/usr/bin/ntfy)
 
 tools: setup build voting-images guestbook-images $(TOOLS) ## all that go test needs: engines, images, servers and a browser
 	@test/setup.sh browser
@@ -38,6 +38,12 @@ build/registry/usr/bin/docker-registry: test/unpack.sh
 build/prometheus/usr/bin/prometheus: test/unpack.sh
 	@echo "unpacking Prometheus below build/prometheus"
 	@test/unpack.sh build/prometheus prometheus $$(apt-cache pkgnames promtool) libc6
+	@touch $@
+
+# A server for messages to phones. Debian has it since version 13.
+build/ntfy/usr/bin/ntfy: test/unpack.sh
+	@echo "unpacking ntfy below build/ntfy"
+	@test/suite.sh trixie test/unpack.sh build/ntfy ntfy
 	@touch $@
 
 # A server with the S3 protocol for tests of backups, from its source.

@@ -24,12 +24,16 @@ start_internet() {
 	serve build/manual/internet "$net/ca.pem" "${@:2}"
 	serve build/registry/usr/bin/docker-registry serve "$net/registry.yaml"
 	serve build/s3/versitygw --access manual --secret manual --port 127.0.0.1:7070 posix --sidecar "$net/metadata" "$net/objects"
+	serve build/ntfy/usr/bin/ntfy serve --config /dev/null --listen-http 127.0.0.1:2586 --visitor-request-limit-burst 100000
 	PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 serve build/acme/pebble -config "$net/pebble.json" -dnsserver "$2:53"
 	local url get=("${inside[@]}" curl -sS --noproxy '*' --cacert "$net/roots.pem" --connect-to ":443:$2:")
-	for url in registry.example.com/v2/ ca.example.com/directory; do within "${get[@]}" --fail "https://$url"; done
+	for url in registry.example.com/v2/ ca.example.com/directory ntfy.sh/v1/health; do within "${get[@]}" --fail "https://$url"; done
 	within "${get[@]}" http://127.0.0.1:7070
 	within "${get[@]}" --fail -o "$net/acme.pem" https://127.0.0.1:15000/roots/0
 	cat "$net/acme.pem" >>"$net/roots.pem"
 }
+
+# has_message TOPIC PATTERN checks that a message has arrived at the stand-in for ntfy.sh.
+has_message() { as_reader curl -fsS "https://ntfy.sh/$1/raw?poll=1" | grep -E "$2"; }
 
 stop_internet() { [ ${#servers[@]} -eq 0 ] || kill "${servers[@]}" 2>/dev/null || true; }

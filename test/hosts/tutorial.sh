@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs docs/tutorial.md and docs/laptop.md as they stand, and then upgrades the cluster. Three Debian 13 machines have a user with sudo, like those of a
 # cloud. A fourth is the laptop, where an ordinary user types everything. The machines have no uplink, so their engines are installed beforehand.
-# Without MESHD_TEST_LONG=1, it packs the programs of bin/, skips scaling and updates, and ends after the reboot.
+# Without MESHD_TEST_LONG=1, it packs the programs of bin/, skips scaling and updates, and ends after the first message.
 #   tutorial.sh [DIST]    a directory with the package and the archive of meshctl; by default they are built
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -63,7 +63,7 @@ says() {
 
 trap tear_down EXIT
 arch=$(go env GOHOSTARCH) dist=${1:-$work/dist}
-ls bin/meshd-restic build/{manual/{registry,internet},registry,s3,acme,guestbook} >/dev/null 2>&1 || make -s tools
+ls bin/meshd-restic build/{manual/{registry,internet},registry,s3,acme,ntfy,guestbook} >/dev/null 2>&1 || make -s tools
 [ $# -gt 0 ] || QUICK=$([ -n "$long" ] || echo 1) DIST=$dist cmd/packaging/build.sh "$arch" "linux/$arch" >/dev/null
 DEBIAN=13 test/hosts/machines.sh up "$lab" 4
 start_internet "$lab" 10.0.0.254 10.0.0.{1,2,3}
@@ -118,6 +118,16 @@ check "Docker's socket leads to the cluster" within m 3 timeout 20 docker node l
 check "the sockets are closed to other users" sockets_are_private 3
 await reboot-a-server-3
 check "the data is still there" within has_data
+follow get-a-message-when-something-breaks
+follow get-a-message-when-something-breaks-2
+topic=$(cat "$home/topic.txt")
+check "the test message arrives" within has_message "$topic" '^Test: '
+if [ -n "$long" ]; then
+	follow get-a-message-when-something-breaks-3
+	check "the crash is listed" within says 0 broken as_reader meshctl problem ls
+	check "its message arrives" within has_message "$topic" broken
+	follow get-a-message-when-something-breaks-4
+fi
 check "meshd comes back after a crash" survives_crash 3
 [ -n "$long" ] || exit "$failed"
 

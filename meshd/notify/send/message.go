@@ -95,7 +95,10 @@ func (m Message) sorted() []Item {
 	return slices.SortedStableFunc(slices.Values(m.Items), func(a, b Item) int { return a.rank() - b.rank() })
 }
 
-func (m Message) sender() string { return line(strings.TrimSpace("meshd "+m.Cluster), 60) }
+// sender has enough of the cluster's ID to tell clusters apart.
+func (m Message) sender() string {
+	return strings.TrimSpace(line(fmt.Sprintf("meshd %.8s", m.Cluster), 60))
+}
 
 // subject returns a summary in one line.
 func (m Message) subject() string {

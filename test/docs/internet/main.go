@@ -1,5 +1,5 @@
 // Command internet stands in for the internet in a network without an uplink, so that the commands of the manual run as they stand. It is a
-// name server, and an HTTPS proxy for the real registry, ACME server and object store that internet.sh starts.
+// name server, and an HTTPS proxy for the real registry, ACME server, ntfy and object store that internet.sh starts.
 //
 //	internet CA-FILE OWN-ADDRESS NODE-ADDRESS...
 package main
@@ -51,6 +51,10 @@ func route(r *httputil.ProxyRequest) {
 	switch {
 	case strings.HasPrefix(r.In.Host, "s3."):
 		to.Scheme, to.Host = "http", "127.0.0.1:7070"
+	case r.In.Host == "ntfy.sh":
+		to.Scheme, to.Host = "http", "127.0.0.1:2586"
+	case r.In.Host == "monitor.example.com": // a topic records the heartbeats
+		to.Scheme, to.Host, to.Path = "http", "127.0.0.1:2586", "/heartbeats/trigger"
 	case strings.HasPrefix(to.Path, "/v2/"):
 		to.Scheme, to.Host = "http", "127.0.0.1:5000"
 	default:
@@ -74,7 +78,7 @@ type zone struct {
 
 var (
 	// servers includes the names of the default registry and the default ACME server.
-	servers = regexp.MustCompile(`^(registry|ca|s3)\.example\.com\.$|\.(io|org)\.$`)
+	servers = regexp.MustCompile(`^(registry|ca|s3|monitor)\.example\.com\.$|\.(io|org)\.$|^ntfy\.sh\.$`)
 	sites   = regexp.MustCompile(`(^|\.)(example\.com|internal)\.$`)
 )
 
