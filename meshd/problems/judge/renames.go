@@ -2,7 +2,6 @@ package judge
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/meshd/meshd/orchestrator/store"
@@ -37,7 +36,7 @@ func judgeRename(q *inquiry, s *store.Service) {
 		q.reads(store.KindDeploy)
 		return
 	}
-	if slices.ContainsFunc(s.Succeeds, func(id string) bool { return q.Service(id) != nil }) {
+	if len(s.Succeeds) > 0 {
 		q.reads(store.KindService, store.KindNode, store.KindDeploy)
 	}
 	for _, c := range renames.Conflicts(q.View, s) {
