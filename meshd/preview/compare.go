@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/deploy/history"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -60,12 +62,16 @@ func (s states) objects() (out []report.ObjectPlan) {
 			out = append(out, p)
 		}
 	}
-	s.hide(out)
-	slices.SortFunc(out, func(a, b report.ObjectPlan) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
-	})
+	slices.Concat(secretsIn(s.before), secretsIn(s.after)).hide(out)
+	slices.SortFunc(out, byKindAndName)
 	return out
 }
+
+func byKindAndName(a, b report.ObjectPlan) int {
+	return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+}
+
+const newContent = "the content changes"
 
 func planOf(action string, o store.Object, name string) report.ObjectPlan {
 	return report.ObjectPlan{Action: action, Kind: string(o.Kind()), Name: name}
@@ -81,7 +87,7 @@ func (s states) file(o store.Object) []report.ObjectPlan {
 	if old != nil {
 		p.Action, p.Fields = report.Update, changes(fileLabels(old), fileLabels(o))
 		if !store.ContentOf(old).Equal(store.ContentOf(o)) {
-			p.Notes = []string{"the content changes"}
+			p.Notes = []string{newContent}
 		} else if len(p.Fields) == 0 {
 			return nil
 		}
@@ -109,12 +115,7 @@ func (s states) service(old, next *store.Service) report.ObjectPlan {
 		return p
 	}
 	p.Action, p.Fields = report.Update, changes(fieldsOf(s.before, old.Spec), fieldsOf(s.after, next.Spec))
-	files := store.FileVersionsOf(old.Spec.TaskTemplate)
-	for id, number := range store.FileVersionsOf(next.Spec.TaskTemplate) {
-		if was, used := files[id]; used && was != number {
-			p.Notes = append(p.Notes, "gets the changed content of "+history.FileName(s.after, id))
-		}
-	}
+	p.Notes = append(p.Notes, fileNotes(s.after, old.Spec, next.Spec)...)
 	if !reflect.DeepEqual(old.JobStatus, next.JobStatus) {
 		p.Notes = append(p.Notes, "the job runs again")
 	}
@@ -127,6 +128,18 @@ func (s states) service(old, next *store.Service) report.ObjectPlan {
 		p.Action = report.Keep
 	}
 	return p
+}
+
+// fileNotes names the secrets and configs of which two specs have different versions.
+func fileNotes(v *store.View, old, next swarm.ServiceSpec) (out []string) {
+	files := store.FileVersionsOf(old.TaskTemplate)
+	for id, number := range store.FileVersionsOf(next.TaskTemplate) {
+		if was, used := files[id]; used && was != number {
+			out = append(out, "gets the changed content of "+cmp.Or(history.FileName(v, id), id))
+		}
+	}
+	slices.Sort(out)
+	return out
 }
 
 // orderNotes says what happens before the new version of a service starts.

@@ -25,14 +25,20 @@ const shortSecret = 6
 // longSecret is how many bytes of a secret are enough to recognize it.
 const longSecret = 1 << 10
 
-// hide replaces the values that contain the data of a secret, or that seem to contain a password.
-func (s states) hide(objects []report.ObjectPlan) {
-	secrets := slices.Concat(secretsIn(s.before), secretsIn(s.after))
+// secrets has the data of secrets.
+type secrets [][]byte
+
+// sensitive reports whether the value of a field contains the data of a secret, or seems to contain a password.
+func (s secrets) sensitive(name, value string) bool {
+	text := []byte(value)
+	return value != "" && !slices.Contains(publicFields, name) && (sensitiveName.MatchString(name) || sensitiveValue.Match(text) ||
+		slices.ContainsFunc(s, func(data []byte) bool { return bytes.Contains(text, data) }))
+}
+
+// hide replaces the sensitive values.
+func (s secrets) hide(objects []report.ObjectPlan) {
 	shown := func(name, value string) string {
-		text := []byte(value)
-		sensitive := sensitiveName.MatchString(name) || sensitiveValue.Match(text) ||
-			slices.ContainsFunc(secrets, func(data []byte) bool { return bytes.Contains(text, data) })
-		if sensitive && value != "" && !slices.Contains(publicFields, name) {
+		if s.sensitive(name, value) {
 			return redact.Hidden
 		}
 		return value
@@ -45,7 +51,7 @@ func (s states) hide(objects []report.ObjectPlan) {
 }
 
 // secretsIn returns all versions of all secrets. Lists and objects quote their texts, so it adds these forms.
-func secretsIn(v *store.View) (out [][]byte) {
+func secretsIn(v *store.View) (out secrets) {
 	add := func(data []byte) {
 		if data = bytes.TrimSpace(data); len(data) >= shortSecret {
 			data = data[:min(len(data), longSecret)]

@@ -15,6 +15,9 @@ const (
 	StacksPath = "/mesh/stacks/"
 )
 
+// UserHeader names the user for whom a client acts. The history shows that name beside the client's own, and grants nothing for it.
+const UserHeader = "X-Meshd-User"
+
 // DraftRequest asks for a new draft.
 type DraftRequest struct {
 	// Name is that of the stack.
@@ -46,6 +49,8 @@ type Deploy struct {
 	Changed    []string
 	// Images has the image of each service, by name.
 	Images map[string]string
+	// Diff is what the deploy has changed. It is set for the number in the parameter diff, unless the previous deploy has left the history.
+	Diff *Plan `json:",omitempty"`
 }
 
 // RollbackRequest asks to return a stack to a deploy. Number zero is the one before the last.

@@ -32,7 +32,13 @@ func TestDashboard(t *testing.T) {
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(s, p.sub(t)) })
 	}
-	t.Run("team", func(t *testing.T) { testTeam(newPage(t, chromium, s.team())) })
+	t.Run("team", func(t *testing.T) {
+		p := newPage(t, chromium, s.team())
+		testTeam(p)
+		t.Run("stack", func(t *testing.T) { testStack(s, p.sub(t)) })
+		t.Run("backups", func(t *testing.T) { testBackups(s, p.sub(t)) })
+		t.Run("phone", func(t *testing.T) { testPhone(p.sub(t)) })
+	})
 	t.Run("a manager restarts", func(t *testing.T) { testLostConnection(s, p.sub(t)) })
 	t.Run("a node fails", func(t *testing.T) { testNodeFails(s, p.sub(t)) })
 }
@@ -283,6 +289,12 @@ func testTeam(p *page) {
 	p.open("volumes")
 	p.see("shop_archive node1")
 	p.miss("Measure sizes")
+	p.click("shop_archive")
+	p.see("node1 available", "Recent operations None")
+	p.miss("Back up")
+	p.open("stacks/blog/deploys")
+	p.see("Deploy 1", "Changed: blog_db")
+	p.miss("Roll back")
 	p.open("configs")
 	p.see("shop_theme")
 	p.click("Sign out")
@@ -321,4 +333,6 @@ func testNodeFails(s *scene, p *page) {
 	p.see("2 of 3 nodes ready", "node3 The node is down")
 	p.open("services")
 	p.see("shop_web running 3 of 3") // elsewhere
+	p.open("stacks/shop/logs")
+	p.match(".caution", "node3")
 }

@@ -43,6 +43,8 @@ type scene struct {
 	lab *lab.Lab
 	api *client.Client
 	bin string
+	// backups is an empty folder that outlives the lab.
+	backups string
 }
 
 func newScene(t *testing.T) *scene {
@@ -51,7 +53,7 @@ func newScene(t *testing.T) *scene {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &scene{t: t, bin: bin}
+	s := &scene{t: t, bin: bin, backups: t.TempDir()}
 	down := func() {
 		if err := labname.Clear(context.Background(), labName); err != nil {
 			t.Error(err)
@@ -73,10 +75,15 @@ func newScene(t *testing.T) *scene {
 		s.occupy(node, "0.0.0.0:9000")
 		s.occupy(node, "127.0.0.1:5000")
 	}
-	for _, stack := range []string{"shop", "office"} {
-		s.meshctl("stack", "deploy", "--detach", "--resolve-image", "never", "--compose-file", "testdata/"+stack+".yaml", stack)
+	for _, stack := range []string{"shop", "office", "blog"} {
+		s.deploy(stack)
 	}
 	return s
+}
+
+func (s *scene) deploy(stack string) {
+	s.t.Helper()
+	s.meshctl("stack", "deploy", "--detach", "--resolve-image", "never", "--compose-file", "testdata/"+stack+".yaml", stack)
 }
 
 // occupy listens at an address of a node. The server is a registry without images.

@@ -9,13 +9,14 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // PagePath is the path of the page in the API.
 const PagePath = "/mesh/dashboard/"
 
 // requestHeaders are the browser headers that are forwarded to the API. All others, such as Cookie and Origin, are dropped.
-var requestHeaders = []string{"Accept", "Accept-Encoding", "Content-Type", "If-Modified-Since", "If-None-Match", "Last-Event-Id", "User-Agent", "X-Registry-Auth"}
+var requestHeaders = []string{"Accept", "Accept-Encoding", "Content-Type", "If-Modified-Since", "If-None-Match", "Last-Event-Id", "User-Agent", "X-Registry-Auth", report.UserHeader}
 
 // servePage serves the page's static files, which need no login. It requires a file extension, which excludes the data endpoints
 // under PagePath.
@@ -44,6 +45,9 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target
 	to := &url.URL{Path: target, RawQuery: r.URL.RawQuery}
 	if _, rest, _ := wire.SplitVersion(target); strings.HasPrefix(rest, "/mesh/") && path.Base(rest) == "export" {
 		return fault.New(http.StatusForbidden, "the dashboard does not export volumes: use meshctl volume export")
+	}
+	if s.Users != nil {
+		r.Header.Set(report.UserHeader, u.Name)
 	}
 	if u.Role != Admin {
 		if err := limitViewer(r, to); err != nil {

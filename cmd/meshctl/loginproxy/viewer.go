@@ -18,17 +18,18 @@ var viewerPaths = []string{
 	"/services", "/services/*", "/tasks", "/tasks/*", "/nodes", "/nodes/*", "/networks", "/networks/*", "/secrets", "/secrets/*",
 	"/mesh/tasks/*/explain", "/mesh/http", "/mesh/usage", "/mesh/volumes",
 	"/mesh/net/check", "/mesh/net/checks", "/mesh/net/denials", "/mesh/net/flows", "/mesh/net/lags", "/mesh/net/trace",
+	"/mesh/policy", "/mesh/stacks/*/history", "/mesh/volume-operations",
 	"/mesh/nodes/*/net/check", "/mesh/nodes/*/net/flows", "/mesh/nodes/*/net/trace",
 }
 
 // viewerStreams are the streaming API paths that viewers may read.
-var viewerStreams = []string{"/events", "/services/*/logs", "/tasks/*/logs", "/mesh/dashboard/live", "/mesh/dashboard/activity"}
+var viewerStreams = []string{"/events", "/services/*/logs", "/tasks/*/logs", "/mesh/logs", "/mesh/dashboard/live", "/mesh/dashboard/activity"}
 
 // limitViewer returns an error unless viewers may send the request. It restricts /events to swarm scope, because the events of a
 // manager's engine contain the commands that run in its containers.
 func limitViewer(r *http.Request, to *url.URL) error {
-	// For sizes, each node reads all its volumes.
-	if r.Method != http.MethodGet || !viewerMayRead(to.Path) || to.Query().Has("size") {
+	// For sizes, each node reads all its volumes. A diff has the options of drivers in a form that hidePasswords does not know.
+	if r.Method != http.MethodGet || !viewerMayRead(to.Path) || to.Query().Has("size") || to.Query().Has("diff") {
 		return fault.New(http.StatusForbidden, "viewers of this dashboard may not do this: ask one of its admins (%s %s)", r.Method, to.Path)
 	}
 	query := to.Query()

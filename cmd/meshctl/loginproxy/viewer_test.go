@@ -28,7 +28,10 @@ func TestRoles(t *testing.T) {
 		"GET /services/../swarm": false, "GET /services/%2e%2e/swarm": false, "GET /services%2F..%2Fswarm": false, "GET /SERVICES": false,
 		"GET /containers/c/archive": false, "GET /containers/c/json": false, "GET /mesh/nodes/n1/containers/c/json": false, "GET /mesh/doctor": false,
 		"POST /services/web/update": false, "DELETE /services/web": false, "PUT /services": false, "POST /mesh/nodes/n1/containers/c/exec": false,
-		"GET /mesh/stacks/shop/history": false, "GET /mesh/drafts/d/services": false, "GET /volumes/data": false,
+		"GET /mesh/stacks/shop/history": true, "GET /mesh/logs?stack=shop": true, "GET /mesh/policy": true, "GET /mesh/volume-operations": true,
+		"POST /mesh/stacks/shop/rollback": false, "POST /mesh/volumes/data/backup": false, "POST /mesh/volumes/data/restore": false,
+		"GET /mesh/volume-backups?volume=data": false, "GET /mesh/policy/suggest": false,
+		"GET /mesh/stacks/shop/history?diff=2": false, "GET /mesh/drafts/d/services": false, "GET /volumes/data": false,
 	} {
 		method, path, _ := strings.Cut(request, " ")
 		if status, text := ann.call(method, "/api"+path, ""); status != 200 {

@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/preview"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -69,6 +70,12 @@ func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c memb
 	})
 	if err != nil {
 		return err
+	}
+	if wire.IsSet(r, "settings") {
+		var settings any
+		c.Store().View(func(v *store.View) { settings = preview.Settings(v, out.Service) })
+		wire.Reply(w, http.StatusOK, settings)
+		return nil
 	}
 	if defaults {
 		out.Spec = spec.WithDefaults(out.Spec)

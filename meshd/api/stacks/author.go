@@ -10,6 +10,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -29,6 +30,9 @@ func Author(r *http.Request, node member.Node, c member.Control) string {
 				name += "@" + n.Hostname()
 			}
 		})
+	}
+	if other := r.Header.Get(report.UserHeader); other != "" {
+		name += fmt.Sprintf(" for %.64q", other)
 	}
 	return name
 }

@@ -1,9 +1,11 @@
 package stacks
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -37,9 +39,14 @@ func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Cont
 	if err := checkStack(c, stack); err != nil {
 		return err
 	}
+	diff, err := strconv.ParseUint(cmp.Or(r.URL.Query().Get("diff"), "0"), 10, 64)
+	if err != nil {
+		return fault.Invalid("the parameter diff must be the number of a deploy")
+	}
 	awaitClosed(r.Context(), c, stack)
 	var out []report.Deploy
 	c.Store().View(func(v *store.View) {
+		previous := &store.Deploy{}
 		for _, d := range v.DeploysOf(stack) {
 			images := map[string]string{}
 			for name, digest := range d.Services {
@@ -49,6 +56,13 @@ func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Cont
 				Number: d.Number, Time: d.CreatedAt, Author: d.Author, Restores: d.Restores,
 				Open: d.Open, Incomplete: d.Incomplete, Unfinished: history.Unfinished(v, d), Changed: d.Changed, Images: images,
 			})
+			if d.Open {
+				continue
+			}
+			if d.Number == diff && (diff == 1 || previous.Number > 0) {
+				out[len(out)-1].Diff = new(preview.Between(v, previous, d))
+			}
+			previous = d
 		}
 	})
 	wire.ReplyList(w, out)

@@ -9,8 +9,9 @@ import { activityOf } from "./activity"
 import { empty, large, type State, small, tasksOf } from "./cluster"
 import { events, inspect, logFrame, update } from "./docker"
 import { routesOf, usageOf, volumesOf } from "./reports"
+import { mergedLogs, stackReply } from "./stacks"
 
-const port = 8090
+const port = Number(process.env.PORT ?? 8090)
 const kind = process.argv[2] ?? "small"
 const state: State = kind === "large" ? large() : kind === "empty" ? empty() : small()
 const listeners = new Set<ServerResponse>()
@@ -116,6 +117,10 @@ async function api(request: IncomingMessage, response: ServerResponse, path: str
       Nodes: [1, 2, 3].map(i => ({ Hostname: `node${i}`, Reasons: i === 3 ? ["the node is drained"] : [reason] })),
     })
   }
+  if (path === "mesh/logs")
+    return params.has("follow") ? response.write(mergedLogs(params)) : response.end(mergedLogs(params))
+  const reply = path.startsWith("mesh/") && stackReply(path, params, await body(request))
+  if (reply) return json(response, reply)
   if (path.endsWith("/logs")) return logs(request, response, path.split("/")[1] ?? "")
   if (request.method === "POST") {
     const key = update(state, path, await body(request), params.get("rollback") === "previous")

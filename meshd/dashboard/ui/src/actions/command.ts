@@ -3,5 +3,11 @@ export function quote(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
 }
 
-/** docker returns the command line of a docker command. */
-export const docker = (...args: (string | number)[]) => ["docker", ...args.map(a => quote(String(a)))].join(" ")
+const commandOf =
+  (program: string) =>
+  (...args: (string | number)[]) =>
+    [program, ...args.map(a => quote(String(a)))].join(" ")
+
+/** docker and meshctl return a command line. */
+export const docker = commandOf("docker")
+export const meshctl = commandOf("meshctl")

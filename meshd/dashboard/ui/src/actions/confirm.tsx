@@ -9,11 +9,13 @@ interface Props {
   title: string
   /** effects tells what will happen. */
   effects: ComponentChildren
-  /** command is the docker command that does the same. */
+  /** command is the command that does the same. */
   command: string
   /** confirm is the text of the button. */
   confirm: string
   disabled?: boolean
+  /** typed is a name that the user must type first. */
+  typed?: string
   /** run makes the change, and returns its warnings. */
   run: () => Promise<string[]>
   /** done is the message after success. */
@@ -23,18 +25,23 @@ interface Props {
 }
 
 /** Confirm asks before it changes the cluster. */
-export function Confirm({ title, effects, command, confirm, disabled, run, done, children }: Props) {
+export function Confirm({ title, effects, command, confirm, disabled, typed, run, done, children }: Props) {
   const [error, setError] = useState("")
   const [running, setRunning] = useState(false)
+  const [name, setName] = useState("")
+  const blocked = disabled || running || (!!typed && name.trim() !== typed)
   const submit = async (event: Event) => {
     event.preventDefault()
+    if (blocked) return
+    const form = event.currentTarget as HTMLElement // the user may close it before the response arrives
     setRunning(true)
     setError("")
     try {
       const warnings = await run()
-      closeDialog()
+      if (form.isConnected) closeDialog()
       notify([done, ...warnings].join(" Note: "))
     } catch (e) {
+      if (!form.isConnected) notify(`${title}: ${messageOf(e)}`)
       setError(messageOf(e))
       setRunning(false)
     }
@@ -44,6 +51,12 @@ export function Confirm({ title, effects, command, confirm, disabled, run, done,
       <form onSubmit={submit}>
         {children}
         <div class="effects">{effects}</div>
+        {typed && (
+          <label>
+            Type {typed} to confirm
+            <input value={name} onInput={e => setName(e.currentTarget.value)} autocomplete="off" autocapitalize="off" />
+          </label>
+        )}
         <p class="hint">The same on the command line:</p>
         <Command text={command} />
         {error && (
@@ -52,10 +65,10 @@ export function Confirm({ title, effects, command, confirm, disabled, run, done,
           </p>
         )}
         <footer>
-          <button type="button" onClick={closeDialog}>
+          <button type="button" onClick={closeDialog} disabled={running}>
             Cancel
           </button>
-          <button type="submit" class="primary" disabled={disabled || running}>
+          <button type="submit" class={typed ? "danger" : "primary"} disabled={blocked}>
             {running ? "Please wait …" : confirm}
           </button>
         </footer>

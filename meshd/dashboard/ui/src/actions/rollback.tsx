@@ -1,9 +1,8 @@
-import { get } from "../data/api"
 import { count } from "../data/format"
 import { isUpdating } from "../data/health"
 import type { Service } from "../data/types"
 import { useLoaded } from "../parts/load"
-import { compare, StackFile, type Versions } from "../parts/stackfile"
+import { compare, readVersions, StackFile } from "../parts/stackfile"
 import { Failed, Loading } from "../parts/states"
 import { rollBack } from "./change"
 import { docker } from "./command"
@@ -17,7 +16,7 @@ export function RollBack({ service }: { service: Service }) {
   const { id, name } = service
   const updating = isUpdating(service)
   const { updated = 0, total = 0 } = service.update ?? {}
-  const found = useLoaded(signal => get<Versions>(`services/${id}`, signal), [id])
+  const found = useLoaded(signal => readVersions(id, signal), [id])
   const { Spec, PreviousSpec } = found.value ?? {}
   const changes = PreviousSpec ? compare(PreviousSpec, Spec).filter(l => l.change) : []
   return (

@@ -59,13 +59,16 @@ export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
   return (await request(`./api/${path}`, { signal: signal ?? null })).json()
 }
 
-/** post sends JSON to Docker's API, and returns the warnings of the response. */
-export async function post(path: string, body?: unknown): Promise<string[]> {
+/** send posts JSON to the API, and returns the response. */
+export async function send<T>(path: string, body?: unknown): Promise<T> {
   const headers = { "Content-Type": "application/json" }
   const response = await request(`./api/${path}`, { method: "POST", headers, body: JSON.stringify(body ?? {}) })
-  const result: { Warnings?: string[] | null } = JSON.parse((await response.text()) || "{}")
-  return result.Warnings ?? []
+  return JSON.parse((await response.text()) || "{}")
 }
+
+/** post is like send, but returns only the warnings of the response. */
+export const post = async (path: string, body?: unknown) =>
+  (await send<{ Warnings?: string[] | null }>(path, body)).Warnings ?? []
 
 /** query encodes the parameters of a URL. Docker expects filters as JSON. */
 export function query(params: Record<string, string | number | object>): string {

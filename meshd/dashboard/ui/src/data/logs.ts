@@ -2,7 +2,7 @@ import { query, request } from "./api"
 
 export interface LogLine {
   id: number
-  /** time is in RFC 3339 with nanoseconds, so that its text sorts by time. */
+  /** time is in RFC 3339 with a fixed length, so that its text sorts by time. */
   time: string
   task: string
   node: string
@@ -31,7 +31,7 @@ export function frames(emit: (stream: number, message: Uint8Array) => void): (ch
   }
 }
 
-/** lines returns a function that takes the bytes of a terminal's log in chunks, and emits its lines. */
+/** lines returns a function that takes the bytes of a log in chunks, and emits its lines. */
 function lines(emit: (stream: number, message: Uint8Array) => void): (chunk: Uint8Array) => void {
   let rest: number[] = []
   return chunk => {
@@ -86,9 +86,45 @@ export async function readLogs(
   const emit = (stream: number, message: Uint8Array) => onLine(parseLine(stream, decoder.decode(message)))
   const terminal = response.headers.get("Content-Type")?.includes("raw-stream")
   const feed = terminal ? lines(emit) : frames(emit)
+  await readBody(response, feed)
+  if (terminal) feed(Uint8Array.of(0x0a)) // a program may crash in the middle of a line
+}
+
+async function readBody(response: Response, feed: (chunk: Uint8Array) => void) {
   const reader = response.body?.getReader()
   for (let next = await reader?.read(); next && !next.done; next = await reader?.read()) feed(next.value)
-  if (terminal) feed(Uint8Array.of(0x0a)) // a program may crash in the middle of a line
+}
+
+/** LogSearch selects lines. text is plain text in any case, and until is the last minute in local time. */
+export type LogSearch = { text?: string; service?: string; until?: string }
+
+/** searchLogs reads the logs of a stack, and follows them unless the search has an end. Lines have names instead of IDs. */
+export async function searchLogs(
+  stack: string,
+  { text, service, until }: LogSearch,
+  tail: number,
+  onLine: (line: LogLine) => void,
+  signal: AbortSignal,
+) {
+  const params = query({
+    tail,
+    ...(service ? { service } : { stack }),
+    ...(until ? { until: new Date(until).getTime() / 1000 + 60 } : { follow: 1 }),
+    ...(text ? { grep: `(?i)${text.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&")}` } : {}),
+  })
+  const decoder = new TextDecoder()
+  const feed = lines((_, message) => {
+    const l = JSON.parse(decoder.decode(message))
+    onLine({
+      id: ++nextID,
+      time: l.Time ? new Date(l.Time).toISOString() : "",
+      task: `${l.Service}.${l.Replica}`,
+      node: l.Node ?? "",
+      stream: l.Error ? "error" : l.Stderr ? "stderr" : "stdout",
+      text: (l.Error ?? l.Text ?? "").replace(escapes, ""),
+    })
+  })
+  await readBody(await request(`./api/mesh/logs?${params}`, { signal }), feed)
 }
 
 /** lastLines returns the last lines of a task's log. */

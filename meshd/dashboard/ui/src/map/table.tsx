@@ -69,7 +69,13 @@ export function RefusalTable({ of, at }: { of: string; at: string }) {
   if (rows.length === 0) return null
   return (
     <Section title="Refused by policy in the last ten minutes">
-      <Table label="Refused by policy" rows={rows} columns={refused} keyOf={r => JSON.stringify({ ...r, count: 0 })} />
+      <Table
+        cards
+        label="Refused by policy"
+        rows={rows}
+        columns={refused}
+        keyOf={r => JSON.stringify({ ...r, count: 0 })}
+      />
     </Section>
   )
 }
@@ -83,13 +89,13 @@ export function TrafficTable({ of }: { of: string }) {
     <>
       <Section title="Traffic">
         {rows.length > 0 ? (
-          <Table label="Traffic" rows={rows} columns={traffic} keyOf={e => `${e.from} ${e.to} ${e.port}`} />
+          <Table cards label="Traffic" rows={rows} columns={traffic} keyOf={e => `${e.from} ${e.to} ${e.port}`} />
         ) : (
           <p class="quiet-text">No connections between services now.</p>
         )}
       </Section>
       <Section title="Networks and published ports">
-        <Table label="Networks and published ports" rows={shown} columns={members} keyOf={s => s.id} />
+        <Table cards label="Networks and published ports" rows={shown} columns={members} keyOf={s => s.id} />
       </Section>
     </>
   )

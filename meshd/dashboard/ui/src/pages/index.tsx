@@ -9,16 +9,17 @@ import { Routes } from "./routes"
 import { ServicePage } from "./service/page"
 import { Services } from "./services"
 import { StackPage, Stacks } from "./stacks"
+import { VolumePage } from "./volume"
 import { Volumes } from "./volumes"
 
 const pages: Record<string, (id: string) => ComponentChildren> = {
   map: () => <MapPage />,
   services: id => (id ? <ServicePage key={id} id={id} /> : <Services />),
   nodes: id => (id ? <NodePage key={id} id={id} /> : <Nodes />),
-  stacks: id => (id ? <StackPage name={id} /> : <Stacks />),
+  stacks: id => (id ? <StackPage key={id} name={id} /> : <Stacks />),
   networks: id => (id ? <NetworkPage id={id} /> : <Networks />),
   routes: () => <Routes />,
-  volumes: () => <Volumes />,
+  volumes: id => (id ? <VolumePage key={id} name={id} /> : <Volumes />),
   secrets: () => <Secrets />,
   configs: () => <Configs />,
 }

@@ -62,7 +62,7 @@ const columns: Column<Node>[] = [
 ]
 
 export const NodeTable = ({ rows }: { rows: readonly Node[] }) => (
-  <Table label="Nodes" rows={rows} columns={columns} keyOf={n => n.id} />
+  <Table cards label="Nodes" rows={rows} columns={columns} keyOf={n => n.id} />
 )
 
 const filters = {

@@ -94,7 +94,7 @@ export function RouteList({ status }: { status: ProxyStatus }) {
       ) : (
         <>
           <Filters {...chosen} />
-          <Table label="Routes" rows={rows} columns={columns} keyOf={r => `${r.name} ${r.Service} ${r.Name}`} />
+          <Table cards label="Routes" rows={rows} columns={columns} keyOf={r => `${r.name} ${r.Service} ${r.Name}`} />
         </>
       )}
     </>

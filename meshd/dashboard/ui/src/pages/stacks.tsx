@@ -1,20 +1,30 @@
+import { RollBackStack } from "../actions/stack"
+import { mayChange } from "../data/api"
 import { byName, count } from "../data/format"
 import { healthOfService, worse, worst } from "../data/health"
 import { type Stack, stacks } from "../data/stacks"
+import { DialogButton } from "../parts/dialog"
 import { Status } from "../parts/health"
 import { Page, Section } from "../parts/page"
 import { Empty } from "../parts/states"
 import { type Column, Table } from "../parts/table"
+import { Tabs } from "../parts/tabs"
 import { link } from "../route"
 import { Filters, useFilter } from "./filters"
 import { Gone } from "./gone"
 import { NetworkTable } from "./networks"
 import { PayloadTable } from "./payloads"
 import { ServiceTable } from "./services"
+import { Deploys } from "./stack/deploys"
+import { StackLogs } from "./stack/logs"
+import { StackPolicy } from "./stack/policy"
+import { StackVolumes } from "./volumes"
 
-/** healthOf returns the health of the stack's worst service. */
+/** healthOf returns the health of the stack's worst service. Those at rest, such as finished migrations, count only if all are. */
 function healthOf(stack: Stack) {
-  const all = stack.services.map(healthOfService)
+  const each = stack.services.map(healthOfService)
+  const active = each.filter(h => h.level !== "idle" && h.says !== "done")
+  const all = active.length > 0 ? active : each
   const level = worst(all.map(h => h.level))
   const bad = all.filter(h => h.level === "error" || h.level === "warning").length
   return {
@@ -33,7 +43,7 @@ const columns: Column<Stack>[] = [
   {
     head: "Services",
     cell: s => s.services.length,
-    kind: "number",
+    kind: "number extra",
     sort: (a, b) => a.services.length - b.services.length,
   },
   { head: "Networks", cell: s => s.networks.length, kind: "number extra" },
@@ -63,9 +73,30 @@ export function Stacks() {
 export function StackPage({ name }: { name: string }) {
   const stack = stacks.value.find(s => s.name === name)
   if (!stack) return <Gone kind="stack" />
-  const { services, networks, secrets, configs } = stack
   return (
-    <Page title={name} above={<a href={link(["stacks"])}>Stacks</a>} facts={<Status {...healthOf(stack)} />}>
+    <Page
+      title={name}
+      above={<a href={link(["stacks"])}>Stacks</a>}
+      facts={<Status {...healthOf(stack)} />}
+      actions={mayChange() && <DialogButton opens={<RollBackStack stack={name} />}>Roll back</DialogButton>}
+    >
+      <Tabs
+        label={`Parts of ${name}`}
+        tabs={[
+          { id: "", title: "Services", show: () => <Parts {...stack} /> },
+          { id: "deploys", title: "Deploys", show: () => <Deploys stack={name} /> },
+          { id: "logs", title: "Logs", show: () => <StackLogs stack={stack} /> },
+          { id: "volumes", title: "Volumes", show: () => <StackVolumes stack={stack} /> },
+          { id: "policy", title: "Policy", show: () => <StackPolicy stack={stack} /> },
+        ]}
+      />
+    </Page>
+  )
+}
+
+function Parts({ services, networks, secrets, configs }: Stack) {
+  return (
+    <>
       {services.length > 0 && (
         <Section title="Services">
           <ServiceTable rows={services} />
@@ -86,6 +117,6 @@ export function StackPage({ name }: { name: string }) {
           <PayloadTable kind="configs" rows={configs} />
         </Section>
       )}
-    </Page>
+    </>
   )
 }

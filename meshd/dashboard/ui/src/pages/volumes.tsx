@@ -1,12 +1,13 @@
 import { useState } from "preact/hooks"
 import { get, mayChange } from "../data/api"
+import type { Backup } from "../data/backups"
 import { byName, bytes } from "../data/format"
 import type { Health } from "../data/health"
-import { services } from "../data/stacks"
+import { type Stack, services } from "../data/stacks"
 import { Status } from "../parts/health"
 import { useLoaded, usePolled } from "../parts/load"
 import { Page } from "../parts/page"
-import { Empty, Failed, Loading } from "../parts/states"
+import { Empty, Failed, Pending } from "../parts/states"
 import { type Column, Table } from "../parts/table"
 import { Ago } from "../parts/time"
 import { link } from "../route"
@@ -56,7 +57,15 @@ const Users = ({ volume }: { volume: Volume }) =>
   })
 
 const columns: Column<Volume>[] = [
-  { head: "Name", cell: v => <span title={v.Name}>{v.Name}</span>, sort: (a, b) => byName(a.Name, b.Name) },
+  {
+    head: "Name",
+    cell: v => (
+      <a href={link(["volumes", v.Name])} title={v.Name}>
+        {v.Name}
+      </a>
+    ),
+    sort: (a, b) => byName(a.Name, b.Name),
+  },
   {
     head: "Node",
     cell: v => (v.NodeState === "removed" ? v.Hostname : <a href={link(["nodes", v.NodeID])}>{v.Hostname}</a>),
@@ -77,7 +86,6 @@ const columns: Column<Volume>[] = [
   {
     head: "Newest backup",
     cell: v => (v.BackedUp ? <Ago time={v.BackedUp} /> : "none"),
-    kind: "extra",
     sort: (a, b) => new Date(a.BackedUp ?? 0).getTime() - new Date(b.BackedUp ?? 0).getTime(),
   },
   { head: "Same name on", cell: v => <span title={v.Others?.join(", ")}>{v.Others?.join(", ")}</span>, kind: "extra" },
@@ -85,7 +93,8 @@ const columns: Column<Volume>[] = [
 
 /** Volumes shows the named volumes of all nodes. It measures them only on request, because that reads all their directories. */
 export function Volumes() {
-  const { value, error, reload } = usePolled<Volume[]>("mesh/volumes", 5)
+  const found = usePolled<Volume[]>("mesh/volumes", 5)
+  const { value } = found
   const [clicks, setClicks] = useState(0)
   const measured = useLoaded(async signal => (clicks > 0 ? get<Volume[]>("mesh/volumes?size=1", signal) : []), [clicks])
   const sizes = new Map(measured.value?.map(v => [keyOf(v), v.Size]))
@@ -103,11 +112,10 @@ export function Volumes() {
       {measured.error !== undefined && <Failed error={measured.error} />}
       {value ? (
         <VolumeList all={value.map(v => ({ ...v, Size: sizes.get(keyOf(v)) }))} />
-      ) : error ? (
-        <Failed error={error} retry={reload} />
       ) : (
-        <Loading what="volumes" />
+        <Pending of={found} what="volumes" />
       )}
+      {value && mayChange() && <OnlyBackups volumes={value} />}
     </Page>
   )
 }
@@ -118,11 +126,43 @@ export function VolumeList({ all }: { all: Volume[] }) {
     {},
   )
   if (all.length === 0) return <Empty title="No volumes yet" />
-  const shown = columns.filter(c => c.head !== "Size" || all.some(v => v.Size !== undefined))
   return (
     <>
       <Filters {...chosen} />
-      <Table<Volume> label="Volumes" rows={rows} columns={shown} keyOf={keyOf} />
+      <VolumeTable rows={rows} empty="No volume matches." />
     </>
+  )
+}
+
+export function VolumeTable({ rows, empty }: { rows: readonly Volume[]; empty: string }) {
+  if (rows.length === 0) return <p class="quiet-text">{empty}</p>
+  const shown = columns
+    .filter(c => c.head !== "Size" || rows.some(v => v.Size !== undefined))
+    .filter(c => c.head !== "Same name on" || rows.some(v => v.Others?.length))
+  return <Table label="Volumes" rows={rows} columns={shown} keyOf={keyOf} cards />
+}
+
+export function StackVolumes({ stack }: { stack: Stack }) {
+  const found = usePolled<Volume[]>("mesh/volumes", 5)
+  const rows = found.value?.filter(v => stack.services.some(s => v.Services?.includes(s.name)))
+  return rows ? (
+    <VolumeTable rows={rows} empty="No service of this stack has a volume." />
+  ) : (
+    <Pending of={found} what="volumes" />
+  )
+}
+
+/** OnlyBackups leads to the backups of volumes that no node has. */
+function OnlyBackups({ volumes }: { volumes: Volume[] }) {
+  const names = new Set(usePolled<Backup[]>("mesh/volume-backups", 30).value?.flatMap(b => (b.ID ? b.Volume : [])))
+  for (const v of volumes) names.delete(v.Name)
+  return (
+    <ul class="entries">
+      {[...names].map(name => (
+        <li key={name}>
+          <a href={link(["volumes", name])}>{name}</a> exists only in backups.
+        </li>
+      ))}
+    </ul>
   )
 }

@@ -14,6 +14,12 @@ export const closeDialog = () => {
   shown.value = null
 }
 
+export const DialogButton = ({ opens, children }: { opens: VNode; children: ComponentChildren }) => (
+  <button type="button" onClick={() => openDialog(opens)}>
+    {children}
+  </button>
+)
+
 /** DialogHost shows the dialog that is open. */
 export const DialogHost = () => shown.value
 

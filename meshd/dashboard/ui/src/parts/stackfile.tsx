@@ -1,3 +1,4 @@
+import { get } from "../data/api"
 import { stackFileOf } from "../data/stackfile"
 import { networkName } from "../data/stacks"
 import { type Line, linesOf } from "../data/yaml"
@@ -7,6 +8,9 @@ export interface Versions {
   Spec: unknown
   PreviousSpec?: unknown
 }
+
+/** readVersions reads the specifications of a service without the values that "meshctl stack diff" hides. */
+export const readVersions = (id: string, signal: AbortSignal) => get<Versions>(`services/${id}?settings=1`, signal)
 
 /** compare returns the stack file of a specification, with its differences from another one if there is one. */
 export const compare = (now: unknown, before: unknown) =>

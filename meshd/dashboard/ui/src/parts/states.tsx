@@ -1,5 +1,7 @@
 import type { ComponentChildren } from "preact"
 import { messageOf } from "../data/api"
+import { Mark } from "./health"
+import type { Loaded } from "./load"
 
 /** Empty tells that there is nothing to show, and what to do about it. */
 export const Empty = ({ title, children }: { title: string; children?: ComponentChildren }) => (
@@ -25,3 +27,14 @@ export const Failed = ({ error, retry }: { error: unknown; retry?: () => void })
     )}
   </div>
 )
+
+/** Pending stands in for a value that has not arrived. */
+export const Pending = ({ of, what }: { of: Loaded<unknown>; what: string }) =>
+  of.error ? <Failed error={of.error} retry={of.reload} /> : <Loading what={what} />
+
+export const Warnings = ({ texts }: { texts?: readonly string[] | null }) =>
+  texts?.map(text => (
+    <p key={text} class="caution">
+      <Mark level="warning" /> {text}
+    </p>
+  ))

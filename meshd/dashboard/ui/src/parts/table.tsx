@@ -18,6 +18,8 @@ interface Props<T> {
   rows: readonly T[]
   columns: Column<T>[]
   keyOf: (row: T) => string
+  /** cards gives each cell its own line on small screens. */
+  cards?: boolean
 }
 
 /** Tables with up to this many rows are drawn as a whole, so that the browser can search in them. */
@@ -26,7 +28,7 @@ const drawnWhole = 150
 const spare = 15
 
 /** Table shows rows that can be sorted. Of long tables it draws only what is visible. */
-export function Table<T>({ label, rows, columns, keyOf }: Props<T>) {
+export function Table<T>({ label, rows, columns, keyOf, cards }: Props<T>) {
   const [order, setOrder] = useState<{ column: number; down: boolean }>()
   const sorted = useMemo(() => {
     const compare = order && columns[order.column]?.sort
@@ -38,7 +40,7 @@ export function Table<T>({ label, rows, columns, keyOf }: Props<T>) {
 
   const sortBy = (column: number) => setOrder(o => ({ column, down: o?.column === column && !o.down }))
   return (
-    <table class="rows" aria-label={label} aria-rowcount={sorted.length + 1}>
+    <table class={cards ? "rows cards" : "rows"} aria-label={label} aria-rowcount={sorted.length + 1}>
       <thead>
         <tr>
           {columns.map((c, i) => (
@@ -56,7 +58,7 @@ export function Table<T>({ label, rows, columns, keyOf }: Props<T>) {
         {sorted.slice(from, to).map((row, i) => (
           <tr key={keyOf(row)} aria-rowindex={from + i + 2}>
             {columns.map(c => (
-              <td key={c.head} class={c.kind}>
+              <td key={c.head} class={c.kind} data-head={c.head}>
                 {c.cell(row)}
               </td>
             ))}

@@ -3,17 +3,19 @@ import { insert, type LogLine, readLogs } from "../../data/logs"
 import { live } from "../../data/state"
 import { titleOf, useTasks } from "../../data/tasks"
 import type { Service } from "../../data/types"
-import { Failed } from "../../parts/states"
+import { Failed, Warnings } from "../../parts/states"
 import { route } from "../../route"
 
 /** kept is the number of lines in memory, and drawn the number of those on the page. */
 const kept = 10_000
-const drawn = 1_000
+export const drawn = 1_000
 /** tail is the number of lines of each task from before the page was opened. */
-const tail = 200
+export const tail = 200
 
-/** useLogs follows the logs of all tasks of a service. It returns a new list a few times a second at most. */
-function useLogs(id: string) {
+/** useLogs collects lines, and starts again when key changes. It returns a new list a few times a second at most. */
+export function useLogs(read: (add: (line: LogLine) => void, signal: AbortSignal) => Promise<void>, key: unknown) {
+  const [missing, setMissing] = useState<readonly string[]>([])
+  const [ended, setEnded] = useState(false)
   const [lines, setLines] = useState<readonly LogLine[]>([])
   const [error, setError] = useState<unknown>()
   const [attempt, setAttempt] = useState(0)
@@ -27,24 +29,31 @@ function useLogs(id: string) {
       setLines([...all])
     }
     const add = (line: LogLine) => {
+      if (line.stream === "error") return setMissing(known => [...new Set([...known, line.text])])
       insert(all, line)
       timer ??= setTimeout(show, 100)
     }
     setError(undefined)
-    readLogs(`services/${id}`, { tail, follow: 1 }, add, aborter.signal).then(
-      () => setError(new Error("The server closed the log stream.")),
+    setLines([])
+    setMissing([])
+    setEnded(false)
+    read(add, aborter.signal).then(
+      () => aborter.signal.aborted || setEnded(true),
       e => aborter.signal.aborted || setError(e),
     )
     return () => {
       aborter.abort()
       clearTimeout(timer)
     }
-  }, [id, attempt])
-  return { lines, error, retry: () => setAttempt(n => n + 1) }
+  }, [key, attempt])
+  return { lines, missing, ended, error, retry: () => setAttempt(n => n + 1) }
 }
 
 export function Logs({ service }: { service: Service }) {
-  const { lines, error, retry } = useLogs(service.id)
+  const { lines, missing, ended, error, retry } = useLogs(
+    (add, signal) => readLogs(`services/${service.id}`, { tail, follow: 1 }, add, signal),
+    service.id,
+  )
   const tasks = useTasks("service", service.id)
   const [text, setText] = useState("")
   const [task, setTask] = useState(route.value.params.get("task") ?? "")
@@ -81,12 +90,13 @@ export function Logs({ service }: { service: Service }) {
           standard error
         </label>
       </div>
+      <Warnings texts={missing} />
       <Lines
         lines={matching.slice(-drawn)}
         nameOf={nameOf}
         empty={lines.length === 0 ? "No lines yet." : "No line matches."}
       />
-      {error !== undefined && <Failed error={error} retry={retry} />}
+      {(ended || error !== undefined) && <Failed error={error ?? "The server closed the log stream."} retry={retry} />}
     </>
   )
 }
@@ -98,7 +108,7 @@ interface LinesProps {
 }
 
 /** Lines shows log lines and stays at the newest one, unless the user has scrolled up. */
-function Lines({ lines, nameOf, empty }: LinesProps) {
+export function Lines({ lines, nameOf, empty }: LinesProps) {
   const box = useRef<HTMLDivElement>(null)
   const atEnd = useRef(true)
   useEffect(() => {
@@ -115,8 +125,8 @@ function Lines({ lines, nameOf, empty }: LinesProps) {
       {lines.map(l => (
         <div key={l.id} class={l.stream}>
           <time dateTime={l.time}>{clock(l.time)}</time>
-          <span class="source" title={live.node.value.get(l.node)?.name}>
-            <Source name={nameOf(l.task)} />
+          <span class="source" title={live.node.value.get(l.node)?.name ?? `${l.task} on ${l.node}`}>
+            {nameOf(l.task)}
           </span>
           <span>{l.text}</span>
         </div>
@@ -125,16 +135,11 @@ function Lines({ lines, nameOf, empty }: LinesProps) {
   )
 }
 
-/** Source shows the name of a task. Small screens leave out the name of the service, which is the same in all lines. */
-function Source({ name }: { name: string }) {
-  const [, service, own] = name.match(/^(.*(?:\.| on ))(.*)$/) ?? ["", "", name]
-  return (
-    <>
-      <span class="service">{service}</span>
-      {own}
-    </>
-  )
-}
-
-const clockFormat = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" })
+const clockFormat = new Intl.DateTimeFormat("en-GB", {
+  month: "short",
+  day: "2-digit",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+})
 const clock = (time: string) => (time ? clockFormat.format(new Date(time)) : "")

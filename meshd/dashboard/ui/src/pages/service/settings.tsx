@@ -1,14 +1,13 @@
 import { useState } from "preact/hooks"
-import { get } from "../../data/api"
 import type { Service } from "../../data/types"
 import { useLoaded } from "../../parts/load"
-import { compare, StackFile, type Versions } from "../../parts/stackfile"
+import { compare, readVersions, StackFile } from "../../parts/stackfile"
 import { Failed, Loading } from "../../parts/states"
 
 /** Settings shows a service as a stack file, and what its last change was. */
 export function Settings({ service }: { service: Service }) {
   const [marked, setMarked] = useState(true)
-  const found = useLoaded(signal => get<Versions>(`services/${service.id}`, signal), [service.id, service.version])
+  const found = useLoaded(signal => readVersions(service.id, signal), [service.id, service.version])
   if (found.error) return <Failed error={found.error} retry={found.reload} />
   if (!found.value) return <Loading what="settings" />
   const { Spec, PreviousSpec } = found.value
@@ -16,7 +15,7 @@ export function Settings({ service }: { service: Service }) {
   return (
     <>
       <div class="filters">
-        <p>The current settings, in the form of a stack file.</p>
+        <p>The current settings, in the form of a stack file. Values that look like passwords are hidden.</p>
         {lines.some(l => l.change) && (
           <label class="check">
             <input type="checkbox" checked={marked} onChange={e => setMarked(e.currentTarget.checked)} /> Mark the last

@@ -1,0 +1,56 @@
+import { send } from "./api"
+
+/** Deploy is an entry in the history of a stack. The Go package meshd/report defines these types. */
+export interface Deploy {
+  Number: number
+  Time: string
+  Author: string
+  Restores?: number
+  Open?: boolean
+  Incomplete?: boolean
+  Unfinished?: boolean
+  Changed: string[] | null
+  Diff?: Plan
+}
+
+export interface Plan {
+  Objects: ObjectPlan[] | null
+  Warnings?: string[] | null
+}
+
+export interface ObjectPlan {
+  Action: string
+  Kind: string
+  Name: string
+  Fields?: { Name: string; Old: string; New: string }[]
+  Replaced?: string[]
+  Reloaded?: string[]
+  Stopped?: string[]
+  Started?: number
+  Unplaced?: Record<string, number>
+  Notes?: string[]
+}
+
+export interface Rollback {
+  Number: number
+  Plan: Plan
+}
+
+export const stackPath = (stack: string, action: string) => `mesh/stacks/${encodeURIComponent(stack)}/${action}`
+
+/** changesOf returns the changes of a plan without its tasks, which come and go. */
+export const changesOf = (plan: Plan) =>
+  (plan.Objects ?? []).filter(o => o.Action !== "keep").map(o => [o.Action, o.Kind, o.Name, o.Fields])
+
+/** planRollback returns what a rollback would do. For zero, the manager chooses the deploy. */
+export const planRollback = (stack: string, to: number) =>
+  send<Rollback>(stackPath(stack, "rollback"), { Number: to, DryRun: true })
+
+/** startRollback starts the rollback that the user has seen, and returns its warnings. */
+export async function startRollback(stack: string, seen: Rollback) {
+  const now = await planRollback(stack, seen.Number)
+  if (JSON.stringify(changesOf(now.Plan)) !== JSON.stringify(changesOf(seen.Plan))) {
+    throw new Error("The stack has changed meanwhile, so nothing was rolled back. Close this window, and look again.")
+  }
+  return (await send<Rollback>(stackPath(stack, "rollback"), { Number: seen.Number })).Plan.Warnings ?? []
+}

@@ -1,0 +1,56 @@
+import { useState } from "preact/hooks"
+import { RollBackStack } from "../../actions/stack"
+import { get, mayChange } from "../../data/api"
+import { type Deploy, stackPath } from "../../data/deploys"
+import { DialogButton } from "../../parts/dialog"
+import { useLoaded, usePolled } from "../../parts/load"
+import { PlanView } from "../../parts/plan"
+import { Pending, Warnings } from "../../parts/states"
+import { Ago } from "../../parts/time"
+
+export function Deploys({ stack }: { stack: string }) {
+  const found = usePolled<Deploy[]>(stackPath(stack, "history"), 2)
+  if (!found.value) return <Pending of={found} what="deploys" />
+  return (
+    <ul class="entries">
+      {found.value.length === 0 && <li class="quiet-text">The history begins with the next deploy.</li>}
+      {[...found.value].reverse().map((d, i) => (
+        <DeployEntry key={d.Number} stack={stack} deploy={d} newest={i === 0} />
+      ))}
+    </ul>
+  )
+}
+
+export function DeployEntry({ stack, deploy: d, newest }: { stack: string; deploy: Deploy; newest: boolean }) {
+  const [open, setOpen] = useState(newest)
+  const state = d.Open ? "being sent" : d.Incomplete ? "broke off" : d.Unfinished && "not rolled out"
+  const changed = `Changed: ${d.Changed?.join(", ") || "nothing"}`
+  return (
+    <li>
+      <header>
+        <p>
+          <strong>Deploy {d.Number}</strong> · <Ago time={d.Time} /> · {d.Author ? `by ${d.Author}` : "found running"}
+          {!!d.Restores && ` · rollback to ${d.Restores}`}
+        </p>
+        {mayChange() && !newest && !d.Open && (
+          <DialogButton opens={<RollBackStack stack={stack} to={d.Number} />}>{`Return to ${d.Number}`}</DialogButton>
+        )}
+      </header>
+      {state && <Warnings texts={[state]} />}
+      {!d.Open && !mayChange() && <p class="quiet-text">{changed}</p>}
+      {!d.Open && mayChange() && (
+        <details open={open} onToggle={e => setOpen(e.currentTarget.open)}>
+          <summary>{changed}</summary>
+          {open && <Diff stack={stack} number={d.Number} />}
+        </details>
+      )}
+    </li>
+  )
+}
+
+function Diff({ stack, number }: { stack: string; number: number }) {
+  const found = useLoaded(signal => get<Deploy[]>(stackPath(stack, `history?diff=${number}`), signal), [stack, number])
+  if (!found.value) return <Pending of={found} what="the changes" />
+  const plan = found.value.find(d => d.Number === number)?.Diff
+  return plan ? <PlanView plan={plan} /> : <p class="quiet-text">The history has no earlier deploy to compare with.</p>
+}

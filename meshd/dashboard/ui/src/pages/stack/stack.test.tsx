@@ -1,0 +1,74 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import type { VNode } from "preact"
+import { renderToString } from "preact-render-to-string"
+import { plan, policy } from "../../../mock/stacks"
+import { session } from "../../data/api"
+import { apply, live } from "../../data/state"
+import { PlanView } from "../../parts/plan"
+import { Stacks } from "../stacks"
+import { Operations } from "../volume"
+import { DeployEntry } from "./deploys"
+import { Rules } from "./policy"
+
+const textOf = (part: VNode) =>
+  renderToString(part)
+    .replace(/<[^>]+>/g, " ")
+    .replace(/\s+/g, " ")
+
+test("a stack is scaled to 0 only if nothing runs", () => {
+  const service = (name: string, n: number) => ({
+    id: name,
+    name,
+    stack: "blog",
+    mode: "replicated",
+    wanted: n,
+    running: n,
+  })
+  for (const [n, want] of [/blog scaled to 0/, /blog running/].entries()) {
+    apply(live, "state", {
+      objects: { "service/m": { ...service("migrate", 0), completed: 1 }, "service/w": service("web", n) },
+    })
+    assert.match(textOf(<Stacks />), want)
+  }
+})
+
+test("a plan shows values as text", () => {
+  assert.match(
+    textOf(<PlanView plan={plan} />),
+    /\+ Env.TITLE: &lt;b>sale.* replaces 2 tasks remove service shop_search/,
+  )
+})
+
+test("only admins can return to a deploy", () => {
+  const deploy = { Number: 2, Time: "", Author: "ci", Changed: ["web"], Unfinished: true }
+  for (const role of ["admin", "viewer"] as const) {
+    session.value = { user: "ann", role }
+    const text = textOf(<DeployEntry stack="shop" deploy={deploy} newest={false} />)
+    assert.match(text, /by ci .*not rolled out Changed: web/)
+    assert.equal(text.includes("Return to 2"), role === "admin")
+  }
+})
+
+test("rules are in force only if all nodes enforce them", () => {
+  const stack = { name: "shop", services: [], networks: [], secrets: [], configs: [] }
+  assert.match(
+    textOf(<Rules stack={stack} policy={policy} />),
+    /node5 .* shop_api · in force .* shop_db · confirmed by 2 of 3 .* shop_search · audit/,
+  )
+  assert.doesNotMatch(textOf(<Rules stack={stack} policy={{ ...policy, Ignored: true }} />), /· in force/)
+})
+
+test("an operation has finished only when it is done", () => {
+  for (const [Phase, want] of Object.entries({
+    queued: /in progress/,
+    starting: /in progress/,
+    failed: /restore failed/,
+    done: /finished/,
+  })) {
+    assert.match(
+      textOf(<Operations all={[{ ID: "1", Action: "restore", Volumes: ["data"], Since: "", Phase }]} />),
+      want,
+    )
+  }
+})
