@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/meshd/doctor"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 )
 
@@ -78,6 +79,8 @@ func (d *maliciousDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		reply([]container.Summary{{ID: "c1", Names: []string{"/a"}, Image: maliciousText, Command: maliciousText}})
 	case path == "/system/df":
 		reply(map[string]any{"ContainerUsage": map[string]any{"Items": []container.Summary{{ID: "c1", Names: []string{"/a"}, Image: maliciousText, Command: maliciousText}}}})
+	case path == report.ProblemsPath:
+		reply(report.Problems{{ID: "abcd", Summary: maliciousText, Output: maliciousText, Advice: maliciousText}})
 	case path == "/mesh/doctor":
 		reply(doctor.Reports{Reports: []doctor.Report{{Hostname: maliciousText, Findings: []doctor.Finding{{Check: maliciousText, Level: maliciousText, Says: maliciousText, Advice: maliciousText}}}}})
 	case path == "/mesh/net/checks":
@@ -103,7 +106,7 @@ func TestClusterTextIsEscapedAtTheTerminal(t *testing.T) {
 	t.Setenv(client.EnvOverrideHost, "unix://"+string(clitest.Daemon(t, d.ServeHTTP)))
 	for _, line := range []string{
 		"node ls", "node ps n1", "node inspect --pretty n1", "service ls", "service ps s1", "service ps --no-trunc s1", "service inspect --pretty s1", "stack ls", "ps --no-trunc",
-		"events --since 1 --until 2", "doctor", "net check", "net flows", "system df -v", "service update --detach s1", "task explain t1", "secret ls", "service logs s1", "http ls",
+		"events --since 1 --until 2", "doctor", "problems", "problem silence abcd", "net check", "net flows", "system df -v", "service update --detach s1", "task explain t1", "secret ls", "service logs s1", "http ls",
 	} {
 		out, errs, err := meshctlHere(t, "", strings.Fields(line)...)
 		text := out + errs + errorText(err)
@@ -143,7 +146,7 @@ func TestOtherOutputIsExact(t *testing.T) {
 	quoted, _ := json.Marshal(maliciousText)
 	for line, want := range map[string]string{
 		"node ls --format {{.Hostname}}": maliciousText, "node ls --format json": string(quoted), "service inspect s1": string(quoted), "node inspect n1": string(quoted),
-		"service inspect --format {{.Spec.Name}} s1": maliciousText, "doctor --format json": string(quoted), "service logs --raw s1": "\x1b[32mgreen\x1b[0m\n",
+		"service inspect --format {{.Spec.Name}} s1": maliciousText, "problem ls --format json": string(quoted), "problem ls -q": "abcd\n", "doctor --format json": string(quoted), "service logs --raw s1": "\x1b[32mgreen\x1b[0m\n",
 	} {
 		if out, errs, _ := meshctlHere(t, "", strings.Fields(line)...); !strings.Contains(out, want) {
 			t.Errorf("meshctl %s prints %q %q, want %q in it", line, out, errs, want)

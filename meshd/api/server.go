@@ -178,7 +178,7 @@ func New(c Config) *Server {
 		(&policies.Handlers{Node: c.Node, Record: c.Record, Queue: queue}).Routes(),
 		(&backups.Handlers{Node: c.Node, Version: c.Version}).Routes(),
 		proxy.Routes(),
-		dashboard.New(c.Node, c.Version, proxy.Status).Routes(),
+		dashboard.New(c.Node, c.Version).Routes(),
 	)
 	return s
 }

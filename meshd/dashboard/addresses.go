@@ -18,26 +18,15 @@ type Address struct {
 }
 
 // address returns an Address, or nil if it does not exist.
-func (r Reader) address(name string) (any, *Problem) {
+func (r Reader) address(name string) any {
 	addr, _ := netip.ParseAddr(name)
 	a := r.Address(addr)
 	if a == nil {
-		return nil, nil
+		return nil
 	}
 	if r.Leader == "" {
-		return Address{Name: name, State: floating.Unknown}, &Problem{
-			Level: LevelWarning, Message: "The address still moves when it has to, but the managers cannot record that without a leader.",
-			Advice: "Ask the nodes: `meshctl address ls`",
-		}
+		return Address{Name: name, State: floating.Unknown}
 	}
 	s := floating.Summarize(r.View, a, nil)
-	out := Address{Name: name, State: s.State, Node: s.NodeID, Standby: s.Standby, Since: s.Since, Reason: s.Reason}
-	if s.Problem == "" {
-		return out, nil
-	}
-	p := &Problem{Level: LevelError, Message: "The address may not answer: " + s.Problem + ".", Advice: sentence(s.Advice())}
-	if s.Held() {
-		p.Level, p.Message = LevelWarning, "The address is at risk: "+s.Problem+"."
-	}
-	return out, p
+	return Address{Name: name, State: s.State, Node: s.NodeID, Standby: s.Standby, Since: s.Since, Reason: s.Reason}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-func TestAddressWithoutHolderIsAProblem(t *testing.T) {
+func TestAddressWithoutHolder(t *testing.T) {
 	s, p := storetest.New()
 	a := &store.Address{}
 	a.Addr = netip.MustParseAddr("2001:db8::10")
@@ -16,9 +16,9 @@ func TestAddressWithoutHolderIsAProblem(t *testing.T) {
 	storetest.Create(t, s, p, a)
 	s.View(func(v *store.View) {
 		for leader, want := range map[string]string{"n1": "down", "": "unknown"} {
-			object, problem := Reader{View: v, Leader: leader}.Object(clusterKeys(v)[1])
-			if got, _ := object.(Address); got.State != want || problem == nil {
-				t.Errorf("with leader %q: got %+v and %v, want %s and a problem", leader, got, problem, want)
+			object := Reader{View: v, Leader: leader}.Object(clusterKeys(v)[1])
+			if got, _ := object.(Address); got.State != want {
+				t.Errorf("with leader %q: got %+v, want %s", leader, got, want)
 			}
 		}
 	})

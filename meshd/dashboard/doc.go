@@ -2,7 +2,7 @@
 //
 // This package is internal to meshd. Other modules should not import it.
 //
-// Reader converts a store object to the form that the page displays, and derives the object's problem with advice for the user.
+// Reader converts a store object to the form that the page displays. Problems come from package problems.
 // Live keeps these objects up to date for all connected clients. Meter collects node load and the traffic between services, but
 // only while a client requests them.
 //

@@ -11,7 +11,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/store"
-	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 const (
@@ -41,10 +40,8 @@ type feed struct {
 	topic Topic
 	live  *Live
 	stop  func() // stops the feed's goroutine and waits for it
-	// expiring holds the problems of certificates, by the key of their service. Only the feed's goroutine uses it.
-	expiring map[string]*Problem
-	// volumeProblems does the same for volumes.
-	volumeProblems map[string][]health.Problem
+	// problems is what readProblems has read last. Only the feed's goroutine uses it.
+	problems map[string]Problem
 
 	mu      sync.Mutex
 	streams map[*Stream]struct{}
@@ -71,16 +68,12 @@ func (f *feed) follow(ctx context.Context) {
 	defer w.Close()
 	now, later := keySet{}, keySet{}
 	leader, _ := f.from.Leader()
-	f.readExpiring(ctx, later)
-	f.readVolumeProblems(later)
 	began := time.Now()
 	f.replace(f.read(f.topic.keys(f.from.Store()), later))
 	next := time.NewTimer(pauseAfter(began))
 	defer next.Stop()
 	slow := time.NewTicker(slowInterval)
 	defer slow.Stop()
-	expiry := time.NewTicker(expiryInterval)
-	defer expiry.Stop()
 	for resting := true; ; {
 		select {
 		case <-ctx.Done():
@@ -94,9 +87,6 @@ func (f *feed) follow(ctx context.Context) {
 			}
 		case <-next.C:
 			resting = false
-		case <-expiry.C:
-			f.readExpiring(ctx, now)
-			f.readVolumeProblems(now)
 		case <-slow.C:
 			maps.Copy(now, later)
 			clear(later)
@@ -123,36 +113,28 @@ func pauseAfter(began time.Time) time.Duration {
 // read returns the objects for keys as JSON, with nil for those that do not exist. It adds the keys of objects that can change with
 // time alone to later.
 func (f *feed) read(keys []string, later keySet) map[string]json.RawMessage {
-	type entry struct {
-		object  any
-		problem *Problem
-	}
 	leader, _ := f.from.Leader()
 	out := make(map[string]json.RawMessage, len(keys))
 	for part := range slices.Chunk(keys, chunk) {
-		entries := make([]entry, len(part))
+		objects := make([]any, len(part))
 		f.from.Store().View(func(v *store.View) {
-			r := Reader{View: v, Leader: leader, Version: f.live.Version, Now: time.Now(), expiring: f.expiring, volumeProblems: f.volumeProblems}
+			r := Reader{View: v, Leader: leader, Version: f.live.Version}
 			for i, k := range part {
-				entries[i].object, entries[i].problem = r.Object(k)
+				objects[i] = r.Object(k)
 			}
 		})
 		for i, k := range part {
-			e := entries[i]
-			out[k], out[key(kindProblem, k)] = nil, nil
-			if e.object != nil {
-				out[k], _ = json.Marshal(e.object) // these types always encode
+			if out[k] = nil; objects[i] != nil {
+				out[k], _ = json.Marshal(objects[i]) // these types always encode
 			}
-			if e.problem != nil {
-				out[key(kindProblem, k)], _ = json.Marshal(e.problem)
-			}
-			if _, is := e.object.(Address); is { // it depends on all nodes, and on the leader
-				later.add(k)
-			}
-			if s, is := e.object.(Service); is && (e.problem != nil || s.Running < s.Wanted) {
+			if _, is := objects[i].(Address); is { // it depends on all nodes, and on the leader
 				later.add(k)
 			}
 		}
+	}
+	if slices.Contains(keys, allProblems) {
+		f.readProblems(out, leader != "")
+		later.add(allProblems) // it depends on the leader, and on everything while it is not stored
 	}
 	return out
 }

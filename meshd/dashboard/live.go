@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -12,8 +11,6 @@ import (
 type Live struct {
 	// Version is meshd's version on this manager.
 	Version string
-	// HTTP returns the status of this node's HTTP proxy, or os.ErrNotExist if there is none. It may be nil.
-	HTTP func(context.Context) (web.Status, error)
 
 	mu    sync.Mutex
 	feeds map[feedKey]*feed

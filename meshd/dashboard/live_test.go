@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,13 +22,13 @@ type source struct {
 	testing.TB
 	store      *store.Store
 	index      uint64
-	leaderless bool
+	leaderless atomic.Bool
 }
 
 func (s *source) Store() *store.Store { return s.store }
 
 func (s *source) Leader() (string, string) {
-	if s.leaderless {
+	if s.leaderless.Load() {
 		return "", ""
 	}
 	return "node0", "192.0.2.1:2377"
@@ -67,11 +68,6 @@ func (s *source) task(id string) (t *store.Task) {
 	return t
 }
 
-func (s *source) service(id string) (o *store.Service) {
-	s.store.View(func(v *store.View) { o = v.Service(id) })
-	return o
-}
-
 // find returns the stored version of a node, a service or a task, or nil.
 func find(v *store.View, o store.Object) store.Object {
 	switch o := o.(type) {
@@ -95,7 +91,7 @@ func find(v *store.View, o store.Object) store.Object {
 func newSource(t testing.TB, nodes, services, tasks int) *source {
 	t.Helper()
 	s := &source{TB: t, store: store.New()}
-	cluster := &store.Cluster{}
+	cluster := &store.Cluster{Level: store.Capability}
 	cluster.ID = "clusterid"
 	ingress := &store.Network{Ready: true}
 	ingress.ID, ingress.Spec.Name, ingress.Spec.Ingress = "ingressid", "ingress", true
@@ -283,7 +279,7 @@ func TestLargeCluster(t *testing.T) {
 	}
 	got := slices.Sorted(maps.Keys(change.Objects))
 	got = slices.DeleteFunc(got, func(k string) bool { return k == "network/ingressid" }) // may be included on a slow machine
-	if !slices.Equal(got, []string{"node/node7", "problem/service/service7", "service/service7"}) {
+	if !slices.Equal(got, []string{"node/node7", "service/service7"}) {
 		t.Errorf("one task failed, and the message has %v", got)
 	}
 }

@@ -17,9 +17,14 @@ const (
 	kindSecret  = "secret"
 	kindConfig  = "config"
 	kindTask    = "task"
-	// kindProblem is followed by the key of the object that has the problem.
+	// kindProblem is followed by the key of the object that has the problem. It is the worst that affects the object.
 	kindProblem = "problem"
+	// kindFinding is an entry of the list of problems.
+	kindFinding = "finding"
 )
+
+// allProblems stands for all keys of kindProblem and kindFinding, which are read together.
+const allProblems = "problems"
 
 // key returns the key of an object.
 func key(kind, id string) string { return kind + "/" + id }
@@ -67,6 +72,7 @@ type Service struct {
 	Image     string    `json:"image"`
 	Mode      string    `json:"mode"`
 	Schedule  string    `json:"schedule,omitempty"`
+	Once      bool      `json:"once,omitempty"` // it runs to completion, like a migration
 	Wanted    uint64    `json:"wanted"`
 	Running   uint64    `json:"running"`
 	Completed uint64    `json:"completed,omitempty"`
@@ -150,6 +156,7 @@ type Level string
 const (
 	LevelError   Level = "error"
 	LevelWarning Level = "warning"
+	LevelNote    Level = "note" // only for kindFinding
 )
 
 // Problem describes what is currently wrong with an object and how to fix it. Commands are enclosed in backticks.
@@ -162,4 +169,14 @@ type Problem struct {
 	Logs    bool      `json:"logs,omitempty"` // the container of Task has exited, and its last lines may say why
 	Since   time.Time `json:"since,omitzero"`
 	Also    []string  `json:"also,omitempty"` // further warnings, as plain text
+
+	// store.Problem describes these fields.
+	ID       string    `json:"id,omitempty"`
+	Name     string    `json:"name,omitempty"`
+	Stack    string    `json:"stack,omitempty"`
+	Check    string    `json:"check,omitempty"`
+	Reason   string    `json:"reason,omitempty"`
+	Output   string    `json:"output,omitempty"`
+	Effects  []Problem `json:"effects,omitempty"`
+	Silenced time.Time `json:"silenced,omitzero"` // when the silence ends
 }

@@ -1,91 +1,88 @@
 package dashboard
 
 import (
-	"fmt"
-	"regexp"
+	"encoding/json"
+	"slices"
+	"strings"
 
-	"github.com/moby/moby/api/types/swarm"
-
-	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/orchestrator/admission/identity"
-	"github.com/meshd/meshd/orchestrator/limits"
-	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/meshd/problems"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// clusterProblem returns the most important problem of the whole cluster, or nil.
-func clusterProblem(c *store.Cluster, shown Cluster, nodes int) *Problem {
-	if shown.Leader == "" { // without a leader, the counts in the store are stale
-		found := doctor.Quorum(shown.Managers, 0, false)
-		return &Problem{Level: LevelError, Message: "The managers have no leader, so nothing can be changed. What runs goes on.", Advice: sentence(found.Advice)}
+// readProblems adds the list of problems to out, and nil for what has left it.
+func (f *feed) readProblems(out map[string]json.RawMessage, hasLeader bool) {
+	var list report.Problems
+	f.from.Store().View(func(v *store.View) { list = problems.Show(v, hasLeader, "") })
+	for k := range f.problems {
+		out[k] = nil
 	}
-	found := doctor.Quorum(shown.Managers, shown.Reached, true)
-	if found.Level == doctor.Problem {
-		return fromFinding(found)
+	f.problems = problemsByKey(list)
+	for k, p := range f.problems {
+		out[k], _ = json.Marshal(p) // this type always encodes
 	}
-	const few = 3 // cluster size that allows three managers
-	if shown.Managers == 1 && nodes >= few {
-		return &Problem{
-			Level: LevelWarning, Message: "There is only one manager. If it fails, nothing can be changed until it is back.",
-			Advice: "Make two more nodes managers: `docker node promote NODE NODE`",
+}
+
+// problemsByKey returns the objects of kindFinding and kindProblem.
+func problemsByKey(list report.Problems) map[string]Problem {
+	const maxAlso = 10
+	out := map[string]Problem{}
+	affect := func(p Problem) {
+		k := key(kindProblem, p.About)
+		if other, has := out[k]; has {
+			also := other.Also
+			if other.Level == LevelError || p.Level != LevelError {
+				p, other = other, p
+			}
+			if p.Also = also; len(also) < maxAlso {
+				p.Also = append(p.Also, other.Message+" "+other.Advice)
+			}
 		}
+		out[k] = p
 	}
-	if says, advice := doctor.Nodes(nodes, limits.Nodes(c)); says != "" {
-		return fromFinding(doctor.Finding{Says: says, Advice: advice})
-	}
-	for _, b := range c.Backups {
-		if b.Last.Error != "" {
-			return fromFinding(doctor.Backup(b.ID, b.Last.Error))
+	for _, in := range list {
+		p := Problem{
+			ID: in.ID, About: keyOf(in.Subject), Name: in.Subject.Name, Stack: in.Subject.Stack, Level: levels[in.Severity], Check: in.Check, Reason: in.Reason,
+			Message: statement(in.Cause, in.Subject), Advice: sentence(in.Advice), Output: in.Output, Task: in.Task, Logs: in.Logs, Since: in.Since, Silenced: in.SilencedUntil,
 		}
+		if p.Level != LevelNote {
+			affect(p)
+		}
+		for _, e := range in.Effects {
+			effect := Problem{About: keyOf(e.Subject), Stack: e.Subject.Stack, Level: levels[e.Severity], Message: statement(e.Says, e.Subject)}
+			p.Effects = append(p.Effects, effect)
+			effect.Message, effect.Advice = p.Message+" "+effect.Message, p.Advice
+			affect(effect)
+		}
+		out[key(kindFinding, p.ID)] = p
 	}
-	return nil
+	return out
 }
 
-func fromFinding(f doctor.Finding) *Problem {
-	return &Problem{Level: LevelWarning, Message: sentence(f.Says), Advice: sentence(f.Advice)}
+var levels = map[string]Level{string(store.SeverityError): LevelError, string(store.SeverityWarning): LevelWarning, string(store.SeverityNote): LevelNote}
+
+// keyOf returns the key of a subject, or that of the cluster if the feed has no such objects.
+func keyOf(s report.Subject) string {
+	if slices.Contains([]string{kindNode, kindService, kindNetwork, kindAddress, kindSecret, kindConfig}, s.Kind) {
+		return key(s.Kind, s.ID)
+	}
+	return kindCluster
 }
 
-// plainName matches hostnames that are safe in shell commands. Nodes choose their own hostnames, and users paste the dashboard's
-// advice into a shell.
-var plainName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]*$`)
-
-// nodeProblem returns what is wrong with a node, or nil. A drained manager is not a problem, since many clusters keep tasks off
-// their managers.
-func nodeProblem(n *store.Node) *Problem {
-	name := n.Hostname()
-	if !plainName.MatchString(name) {
-		name = n.ID
+// statement returns a cause as a sentence. Names keep their spelling, and what it quotes from nodes must not render as a command.
+func statement(text string, about report.Subject) string {
+	text = strings.ReplaceAll(text, "`", "'")
+	if about.Name != "" && strings.HasPrefix(text, about.Name) {
+		return strings.TrimSuffix(text, ".") + "."
 	}
-	p := &Problem{Since: n.UpdatedAt}
-	switch availability := n.Spec.Availability; {
-	case identity.IsConflict(n.Status.Message):
-		f := doctor.Conflict(name, n.Status.Message)
-		p.Level, p.Message, p.Advice = LevelError, f.Says, f.Advice
-	case n.Status.State == swarm.NodeStateDown && n.Stopping:
-		p.Level, p.Message, p.Advice = LevelWarning, "The machine was shut down.", "Start it again. If it is gone for good: "+removal(n, name)
-	case n.Status.State == swarm.NodeStateDown:
-		p.Level, p.Message = LevelError, "The node is down: the managers hear nothing from it."
-		p.Advice = "Check that the machine runs and reaches the managers, and `systemctl status meshd` there. If it is gone for good: " + removal(n, name)
-	case placement.FullDisk(n) != "":
-		p = fromFinding(doctor.FullDisk(name, placement.FullDisk(n)))
-		p.Since = n.UpdatedAt
-	case n.Spec.Role == swarm.NodeRoleWorker && availability == swarm.NodeAvailabilityDrain:
-		p.Level, p.Message, p.Advice = LevelWarning, "The node is drained: no tasks run on it.", activation(name)
-	case n.Spec.Role == swarm.NodeRoleWorker && availability == swarm.NodeAvailabilityPause:
-		p.Level, p.Message, p.Advice = LevelWarning, "The node is paused: it gets no new tasks.", activation(name)
-	default:
-		return nil
-	}
-	return p
+	return sentence(text)
 }
 
-func removal(n *store.Node, name string) string {
-	if n.Spec.Role == swarm.NodeRoleManager {
-		return fmt.Sprintf("`docker node demote %s`, then `docker node rm %s`", name, name)
+// sentence capitalizes text and ends it with a full stop.
+func sentence(text string) string {
+	letters := []rune(strings.TrimSuffix(strings.TrimSpace(text), "."))
+	if len(letters) == 0 {
+		return ""
 	}
-	return fmt.Sprintf("`docker node rm %s`", name)
-}
-
-func activation(name string) string {
-	return fmt.Sprintf("When its maintenance is over: `docker node update --availability active %s`", name)
+	return strings.ToUpper(string(letters[0])) + string(letters[1:]) + "."
 }

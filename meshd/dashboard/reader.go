@@ -3,13 +3,11 @@ package dashboard
 import (
 	"cmp"
 	"strings"
-	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
-	"github.com/meshd/meshd/orchestrator/volumes/health"
 )
 
 // Reader reads objects from a view of the store.
@@ -19,67 +17,51 @@ type Reader struct {
 	Leader string
 	// Version is meshd's version on this manager.
 	Version string
-	Now     time.Time
-
-	expiring       map[string]*Problem // see feed
-	volumeProblems map[string][]health.Problem
 }
 
-// Object returns the object for key, or nil if it does not exist. problem is nil if the object has none.
-func (r Reader) Object(key string) (object any, problem *Problem) {
+// Object returns the object for key, or nil if it does not exist.
+func (r Reader) Object(key string) any {
 	kind, id, _ := strings.Cut(key, "/")
 	switch kind {
 	case kindCluster:
 		if c := r.View.Cluster(); c != nil {
-			object, problem = r.cluster(c)
-			problem = withLabels(problem, c)
+			return r.cluster(c)
 		}
 	case kindNode:
 		if n := r.View.Node(id); n != nil {
-			object, problem = r.node(n), withLabels(nodeProblem(n), n)
+			return r.node(n)
 		}
 	case kindService:
 		if s := r.View.Service(id); s != nil {
-			object, problem = r.service(s)
-			problem = withLabels(worse(problem, r.expiring[key]), s)
+			return r.service(s)
 		}
 	case kindNetwork:
 		if n := r.View.Network(id); n != nil {
-			object, problem = r.network(n), withLabels(nil, n)
+			return r.network(n)
 		}
 	case kindAddress:
-		object, problem = r.address(id)
+		return r.address(id)
 	case kindSecret:
 		if s := r.View.Secret(id); s != nil {
-			object, problem = fileOf(s.ID, s.Spec.Annotations, s.Meta), withLabels(nil, s)
+			return fileOf(s.ID, s.Spec.Annotations, s.Meta)
 		}
 	case kindConfig:
 		if c := r.View.Config(id); c != nil {
-			object, problem = fileOf(c.ID, c.Spec.Annotations, c.Meta), withLabels(nil, c)
+			return fileOf(c.ID, c.Spec.Annotations, c.Meta)
 		}
 	case kindTask:
 		if t := r.View.Task(id); t != nil {
-			object = r.task(t)
+			return r.task(t)
 		}
 	}
-	for _, t := range r.volumeProblems[key] {
-		if object != nil {
-			problem = withWarning(problem, t.Says, t.Advice)
-		}
-	}
-	if problem != nil {
-		problem.About = key
-		problem.Message = strings.ReplaceAll(problem.Message, "`", "'") // text quoted from nodes and containers must not render as a command
-	}
-	return object, problem
+	return nil
 }
 
-func (r Reader) cluster(c *store.Cluster) (Cluster, *Problem) {
+func (r Reader) cluster(c *store.Cluster) Cluster {
 	out := Cluster{
 		ID: c.ID, Name: c.Spec.Name, Version: r.Version, Leader: r.Leader, Created: c.CreatedAt, Autolock: c.Spec.EncryptionConfig.AutoLockManagers,
 	}
-	nodes := r.Nodes()
-	for _, n := range nodes {
+	for _, n := range r.Nodes() {
 		if n.ManagerStatus == nil {
 			continue
 		}
@@ -88,7 +70,7 @@ func (r Reader) cluster(c *store.Cluster) (Cluster, *Problem) {
 			out.Reached++
 		}
 	}
-	return out, clusterProblem(c, out, len(nodes))
+	return out
 }
 
 func (r Reader) node(n *store.Node) Node {

@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-func (r Reader) service(s *store.Service) (Service, *Problem) {
+func (r Reader) service(s *store.Service) Service {
 	tasks := slices.Collect(r.EachTaskOfService(s.ID))
 	status := view.ServiceStatus(s, tasks)
 	out := Service{
@@ -26,7 +26,12 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 		UpdatedAt: s.UpdatedAt, Version: s.Version.Index,
 	}
 	if order.Once(&s.Spec) { // it lacks no task when it has finished, and a failure is a problem of its own
-		out.Wanted = out.Running
+		out.Once, out.Wanted = status.DesiredTasks > 0, out.Running
+		for _, t := range tasks {
+			if t.SpecVersion == s.SpecVersion && t.Status.State == swarm.TaskStateComplete && !t.Hook() {
+				out.Completed++
+			}
+		}
 	}
 	for _, p := range s.Endpoint.Ports {
 		out.Ports = append(out.Ports, Port{p.PublishedPort, p.TargetPort, p.Protocol, p.PublishMode, publish.Places(s.Active().Labels, p.PublishedPort)})
@@ -46,7 +51,7 @@ func (r Reader) service(s *store.Service) (Service, *Problem) {
 	if u := s.UpdateStatus; u != nil {
 		out.Update = &Update{State: u.State, Message: u.Message, Started: u.StartedAt, Completed: u.CompletedAt, Updated: updated(s, tasks), Total: status.DesiredTasks}
 	}
-	return out, r.serviceProblem(s, tasks)
+	return out
 }
 
 // hostsOf returns the HTTP host names that are routed to a service.

@@ -26,7 +26,7 @@ func (t Topic) keys(from *store.Store) (out []string) {
 		case t.Node != "":
 			tasks = slices.Collect(v.EachTaskOnNode(t.Node))
 		default:
-			out = clusterKeys(v)
+			out = append(clusterKeys(v), allProblems)
 		}
 	})
 	if len(tasks) > maxTasks {
@@ -80,6 +80,8 @@ func (t Topic) changed(e store.Event, now, later keySet) {
 		return
 	}
 	switch o := e.Object().(type) {
+	case *store.Problem, *store.Silence:
+		now.add(allProblems)
 	case *store.Cluster:
 		now.add(kindCluster)
 	case *store.Node:

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/problems"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // observeTimeout is the timeout for this manager's dispatcher to process the changes in its store.
@@ -23,6 +25,7 @@ func (m *Membership) Observe() observe.Member {
 		if stats.Leading {
 			cluster := n.Manager.ClusterStats()
 			out.Cluster = &cluster
+			n.Manager.Store().View(func(v *store.View) { out.Problems = problems.Show(v, true, "") })
 		}
 		ctx, cancel := context.WithTimeout(m.ctx, observeTimeout)
 		defer cancel()

@@ -327,6 +327,7 @@ func (c *collector) member(s sink, v View) {
 	c.managers.raft(s, v, m, c.o.now())
 	if m.Cluster != nil {
 		c.managers.cluster(s, v, m.Cluster, c.o.now())
+		c.managers.problemList(s, m.Problems)
 	}
 }
 

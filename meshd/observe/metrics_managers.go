@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/stats"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -16,6 +17,7 @@ type managerDescs struct {
 	watched, nodeLag                              *prometheus.Desc
 	leading, hasLeader, contact, commits          *prometheus.Desc
 	term, last, commit, applied, members          *prometheus.Desc
+	problems, problem                             *prometheus.Desc
 	nodes, nodeDown                               *prometheus.Desc
 	tasks, pending, pendingAge, scheduling, start *prometheus.Desc
 	wanted, running, failures, update             *prometheus.Desc
@@ -38,6 +40,9 @@ func newManagerDescs() managerDescs {
 		commit:    d("raft_commit_index", "Last entry that a majority of the managers has."),
 		applied:   d("raft_applied_index", "Last entry applied to this manager's store."),
 		members:   d("raft_members", "Managers of the swarm."),
+
+		problems: d("problems", "Open problems that are not silenced.", "severity"),
+		problem:  d("problem", "1 for each of the most urgent open problems, or 0 if it is silenced.", "id", "severity", "reason", "kind", "name", "stack"),
 
 		nodes:      d("cluster_nodes", "Nodes of the cluster.", "role", "state", "availability"),
 		nodeDown:   d("cluster_node_down", "1 for each node that is not ready; absent for others.", "node", "role", "availability"),
@@ -120,6 +125,25 @@ func (d *managerDescs) cluster(s sink, v View, c *stats.Stats, now time.Time) {
 		s.gauge(d.addressHeld, boolValue(a.Held()), a.Address.String())
 		s.gauge(d.addressStandby, float64(len(a.Standby)), a.Address.String())
 		s.counter(d.addressMoves, a.Moves, a.Address.String())
+	}
+}
+
+// maxProblemSeries limits the series of open problems, and those of silenced ones.
+const maxProblemSeries = 200
+
+func (d *managerDescs) problemList(s sink, all report.Problems) {
+	counts, series := map[string]int{}, map[bool]int{}
+	for _, p := range all {
+		active := p.SilencedUntil.IsZero()
+		if active {
+			counts[p.Severity]++
+		}
+		if series[active]++; series[active] <= maxProblemSeries {
+			s.gauge(d.problem, boolValue(active), p.ID, p.Severity, p.Reason, p.Subject.Kind, p.Subject.Name, p.Subject.Stack)
+		}
+	}
+	for _, severity := range []store.Severity{store.SeverityError, store.SeverityWarning, store.SeverityNote} {
+		s.gauge(d.problems, float64(counts[string(severity)]), string(severity))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/stats"
@@ -72,6 +73,25 @@ func TestMetricsOfTheLeader(t *testing.T) {
 		if strings.Contains(got, absent) {
 			t.Errorf("there is %s", absent)
 		}
+	}
+}
+
+func TestSeriesOfProblemsAreBounded(t *testing.T) {
+	f := twoNodes()
+	f.member.Cluster = &stats.Stats{}
+	for i := range 1000 {
+		f.member.Problems = append(f.member.Problems, report.OpenProblem{ID: fmt.Sprint(i), Severity: "error", Reason: "crash_loop", Subject: report.Subject{Kind: "service", Name: "web", Stack: "shop"}})
+	}
+	f.member.Problems[0].SilencedUntil = time.Unix(2000, 0)
+	got := scrape(t, f.observer(t).Metrics())
+	const labels = `kind="service",name="web",reason="crash_loop",severity="error",stack="shop"}`
+	for _, line := range []string{`meshd_problems{severity="error"} 999`, `meshd_problems{severity="warning"} 0`, `{id="0",` + labels + " 0", `{id="1",` + labels + " 1"} {
+		if !strings.Contains(got, line+"\n") {
+			t.Errorf("missing: %s", line)
+		}
+	}
+	if n := strings.Count(got, "meshd_problem{"); n != maxProblemSeries+1 {
+		t.Errorf("%d series, want %d and the silenced one", n, maxProblemSeries)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/meshd/meshd/meshd/observe/connections"
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/plan"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -135,8 +136,9 @@ type Member struct {
 	// acknowledged.
 	Watched []string
 	Lags    []dispatcher.Lag
-	// Cluster is only set on the leader, so that a sum over all managers counts nothing twice.
-	Cluster *stats.Stats
+	// Cluster and Problems are only set on the leader, so that a sum over all managers counts nothing twice.
+	Cluster  *stats.Stats
+	Problems report.Problems
 }
 
 // network returns the network with a VXLAN network identifier.

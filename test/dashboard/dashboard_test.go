@@ -46,10 +46,10 @@ func TestDashboard(t *testing.T) {
 // testReasons checks that a new user finds out on the first page why services do not start, and what to do.
 func testReasons(s *scene, p *page) {
 	for _, texts := range [][]string{
-		{"office_wiki", "No node can run the task", "node.labels.disk==ssd", "docker node update --label-add disk=ssd"},
-		{"office_crm", "The image 127.0.0.1:5000/shop:2 does not exist", "docker service update --image"},
-		{"office_mail", "Port 9000/tcp is in use on node", "publish another port"},
-		{"office_chat", "The health check fails", "docker service logs office_chat"},
+		{"office_wiki", "no node can run the task", "node.labels.disk==ssd", "docker node update --label-add disk=ssd"},
+		{"office_crm", "the image 127.0.0.1:5000/shop:2 does not exist", "docker service update --image"},
+		{"office_mail", "port 9000/tcp is in use on node", "publish another port"},
+		{"office_chat", "its health check fails", "docker service logs office_chat"},
 		{"office_search", "needs more memory than the service's limit of 8MiB", "docker service update --limit-memory 16M office_search"},
 	} {
 		p.see(texts...)
@@ -128,7 +128,7 @@ func testCrash(s *scene, p *page) {
 		"meshd/sample:latest", "sample", "<b>migrate</b>")
 	defer s.meshctl("service", "rm", "crash")
 	p.open("")
-	p.see("crash The program exits with code 1", line, "mesh.publsh", "mean mesh.publish")
+	p.see("Service crash has 0 of 1 tasks: the program exits with code 1", line, "mesh.publsh", "mean mesh.publish")
 	p.click("crash")
 	p.see("crash.1 failed", line)
 	p.click("Logs")
@@ -223,6 +223,15 @@ func waitFor(t *testing.T, what string, done func() bool) {
 
 func testActions(s *scene, p *page) {
 	p.open("services")
+	p.click("office_wiki")
+	p.ask("Silence", "--for 2h")
+	p.confirm("Silence")
+	p.see("Silenced until")
+	p.ask("End silence", "meshctl problem unsilence")
+	p.confirm("End silence")
+	p.miss("Silenced until")
+
+	p.open("services")
 	p.click("shop_db")
 	p.ask("Scale", "docker service scale shop_db=1")
 	p.fill("Number of tasks", "2")
@@ -262,10 +271,10 @@ func testActions(s *scene, p *page) {
 	p.click("node2")
 	p.ask("Drain", "docker node update --availability drain node2")
 	p.confirm("Drain")
-	p.see("The node is drained", "No task runs here")
+	p.see("drained", "No task runs here")
 	p.ask("Activate", "docker node update --availability active node2")
 	p.confirm("Activate")
-	p.miss("The node is drained")
+	p.miss("Activate")
 }
 
 func testTeam(p *page) {
@@ -277,6 +286,7 @@ func testTeam(p *page) {
 	p.fill("Password", password)
 	p.click("Sign in")
 	p.see("vic (read only)", "office_wiki")
+	p.miss("Silence")
 	p.open("services")
 	p.click("shop_web")
 	p.see("shop_web.1 running")
@@ -328,9 +338,9 @@ func testNodeFails(s *scene, p *page) {
 	if err := s.lab.Kill(p.t.Context(), "node3"); err != nil {
 		p.t.Fatal(err)
 	}
-	p.see("The node is down", "systemctl status meshd")
+	p.see("node3 is down", "systemctl status meshd")
 	p.open("")
-	p.see("2 of 3 nodes ready", "node3 The node is down")
+	p.see("2 of 3 nodes ready", "node3 is down")
 	p.open("services")
 	p.see("shop_web running 3 of 3") // elsewhere
 	p.open("stacks/shop/logs")

@@ -49,6 +49,20 @@ func (c *cluster) noProblems() {
 	})
 }
 
+// doctorSays waits until the doctor prints all of the texts. The leader lists a problem only when it has lasted for some seconds.
+func (c *cluster) doctorSays(texts ...string) {
+	c.t.Helper()
+	c.eventually(fmt.Sprintf("the doctor says %q", texts), func() error {
+		r := c.meshctl("node1", "doctor")
+		for _, text := range texts {
+			if !strings.Contains(r.out, text) {
+				return fmt.Errorf("%v", r)
+			}
+		}
+		return nil
+	})
+}
+
 // testDoctor causes failures, and checks that the doctor reports them with the affected nodes.
 func testDoctor(t *testing.T, c *cluster) {
 	c.noProblems()

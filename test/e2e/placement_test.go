@@ -98,9 +98,8 @@ func testFullDisk(c *cluster, disk string) {
 	c.create("db", "--mount", "source=data,target=/data", image)
 	c.taskError("global", "no suitable node (disk full on 1 node)")
 	c.taskError("db", "volume data is on node node3, which has no room: disk full")
-	doctor := c.meshctl("node1", "doctor")
-	c.prints(doctor, "node node3 gets no new tasks: disk full")
-	c.prints(doctor, "service options: the driver options of volume scratch have no effect on node1") // from testChangedVolumeOptions
+	c.doctorSays("node node3 gets no new tasks: disk full",
+		"service options: the driver options of volume scratch have no effect on node1") // from testChangedVolumeOptions
 
 	c.prints(c.docker("node3", "ps"), "stays.1") // the update waits, and the old task serves
 

@@ -160,9 +160,12 @@ func (c *upgraded) checkSplit(join []string) {
 	c.mesh("node1", append(join, "--yes")...)
 	c.reads("reader", "of the writer")
 	c.reads("split", "of the writer")
-	if r := c.meshctl("node1", "doctor"); strings.Contains(r.out, strings.Join(join, " ")) {
-		c.t.Errorf("doctor repeats its advice: %v", r)
-	}
+	c.eventually("doctor no longer gives its advice", func() error {
+		if r := c.meshctl("node1", "doctor"); strings.Contains(r.out, strings.Join(join, " ")) {
+			return fmt.Errorf("%v", r)
+		}
+		return nil
+	})
 }
 
 // checkPrune checks that the volumes have an identity, also those that no task has used since the upgrade.

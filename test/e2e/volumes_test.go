@@ -120,9 +120,7 @@ func testPinnedVolume(c *cluster) {
 	c.mustDocker("node1", "node", "update", "--availability", "drain", "node2")
 	c.taskError("db", "whose availability is drain")
 	c.running("node1", "db", 0) // the old task uses the volume until the leader has seen that its successor gets no node
-	if r := c.meshctl("node1", "doctor"); !strings.Contains(r.out, "meshctl volume release data") {
-		c.t.Errorf("the doctor does not name the way out: %s", r)
-	}
+	c.doctorSays("meshctl volume release data")
 	c.refused(c.meshctl("node1", "volume", "release", "data"), "--yes")
 	c.meshctl("node1", "volume", "release", "--yes", "data")
 	volumes("data node2 6B [] released; other copy on node3; data node3 6B [db] other copy on node2;")

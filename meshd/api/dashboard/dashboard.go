@@ -19,7 +19,6 @@ import (
 	"github.com/meshd/meshd/meshd/dashboard"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/tunnel"
 )
@@ -36,10 +35,10 @@ type Handlers struct {
 	streams  *semaphore.Weighted
 }
 
-// New returns the handlers. version is that of meshd, and proxy returns the status of this node's HTTP proxy.
-func New(n member.Node, version string, proxy func(context.Context) (web.Status, error)) *Handlers {
+// New returns the handlers. version is that of meshd.
+func New(n member.Node, version string) *Handlers {
 	return &Handlers{
-		Node: n, pageFiles: sync.OnceValues(dashboard.PageFiles), live: dashboard.Live{Version: version, HTTP: proxy}, streams: semaphore.NewWeighted(maxStreams),
+		Node: n, pageFiles: sync.OnceValues(dashboard.PageFiles), live: dashboard.Live{Version: version}, streams: semaphore.NewWeighted(maxStreams),
 	}
 }
 

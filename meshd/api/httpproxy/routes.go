@@ -62,7 +62,7 @@ func (h *Handlers) httpRoutes(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// proxyTimeout limits how long the doctor and the dashboard wait for the HTTP proxy.
+// proxyTimeout limits how long the doctor waits for the HTTP proxy.
 const proxyTimeout = 3 * time.Second
 
 // Status returns the status of this node's HTTP proxy, or os.ErrNotExist if there is none.

@@ -1,6 +1,6 @@
 // A made-up cluster for work on the page. Its objects change over time, like those of a real one.
 
-import type { Network, Node, Objects, Payload, Problem, Service, Task } from "../src/data/types"
+import type { Finding, Network, Node, Objects, Payload, Problem, Service, Task } from "../src/data/types"
 
 type Key = string
 export type State = Map<Key, Objects[keyof Objects]>
@@ -158,7 +158,7 @@ export function small(): State {
     }),
     service(9, '<b>markup</b> & "quotes"', { wanted: 0, running: 0 }),
   ])
-  const problems: Problem[] = [
+  const problems: Made[] = [
     {
       about: `service/${id("s", 5)}`,
       level: "error",
@@ -184,7 +184,7 @@ export function small(): State {
       advice: "Add a node, or reserve less: `docker service update --reserve-memory … --reserve-cpu … mailer`",
     },
   ]
-  for (const p of problems) state.set(`problem/${p.about}`, p)
+  for (const p of problems) addProblem(state, p)
   return state
 }
 
@@ -221,7 +221,7 @@ export function large(nodes = 1000, services = 5000): State {
   )
   for (let i = 0; i < 40; i++) {
     const about = `service/${id("s", Math.floor(next() * services))}`
-    state.set(`problem/${about}`, {
+    addProblem(state, {
       about,
       level: i % 3 ? "warning" : "error",
       since: ago(i * 7),
@@ -296,4 +296,14 @@ export function tasksOf(state: State, s: Service): Task[] {
       }),
     )
   })
+}
+
+type Made = Omit<Finding, "id">
+
+/** addProblem adds an entry to the list, and marks the objects that it affects. */
+export function addProblem(state: State, p: Made): State {
+  const id = state.size.toString(16).padStart(12, "0")
+  const { name, stack } = (state.get(p.about) ?? {}) as Service
+  if (p.level !== "note") for (const e of [p as Problem, ...(p.effects ?? [])]) state.set(`problem/${e.about}`, e)
+  return state.set(`finding/${id}`, { ...p, id, name, ...(stack && { stack }) })
 }

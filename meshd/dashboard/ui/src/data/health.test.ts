@@ -12,7 +12,7 @@ const service = (s: Partial<Service>): Service => ({
   version: 1,
   ...s,
 })
-const problem: Problem = { about: "service/s", level: "error", says: "", advice: "" }
+const problem: Problem = { about: "service/s", level: "error", says: "" }
 
 test("the health of a service", () => {
   const cases: [Partial<Service>, Problem | undefined, string][] = [
@@ -21,6 +21,8 @@ test("the health of a service", () => {
     [{ wanted: 2, running: 1, update: { state: "updating" } }, undefined, "busy updating"],
     [{ wanted: 2, running: 1 }, problem, "error degraded"],
     [{ wanted: 2 }, problem, "error down"],
+    [{ once: true }, undefined, "idle waiting"],
+    [{ once: true, completed: 1 }, undefined, "ok done"],
     [{}, undefined, "idle scaled to 0"],
     [{ mode: "replicated-job", wanted: 3, running: 1, completed: 2 }, undefined, "busy working"],
     [{ mode: "replicated-job", wanted: 3, completed: 3 }, undefined, "ok done"],
@@ -31,10 +33,11 @@ test("the health of a service", () => {
   }
 })
 
-test("a node that is down is an error, a drained one is not", () => {
+test("a node is an error only if the list says so", () => {
   const node = { state: "ready", availability: "drain" } as Node
   assert.equal(nodeHealth(node).level, "idle")
-  assert.equal(nodeHealth({ ...node, state: "down" }).level, "error")
+  assert.equal(nodeHealth({ ...node, state: "down" }).level, "idle")
+  assert.equal(nodeHealth({ ...node, state: "down" }, problem).level, "error")
 })
 
 test("the worst level counts", () => {

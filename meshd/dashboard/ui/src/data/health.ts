@@ -1,7 +1,7 @@
 import { computed } from "@preact/signals"
 import { byName } from "./format"
 import { live } from "./state"
-import type { Node, Problem, Service } from "./types"
+import type { Finding, Node, Problem, Service } from "./types"
 
 /** Level is the health of an object, the best first. */
 export type Level = "ok" | "idle" | "busy" | "warning" | "error"
@@ -29,10 +29,10 @@ const isRollingBack = (s: Service) => s.update?.state === "rollback_started"
 export function serviceHealth(s: Service, problem?: Problem): Health {
   const { wanted = 0, running = 0, completed = 0 } = s
   const level = problem?.level
-  if (isJob(s)) {
+  if (isJob(s) || s.once) {
     if (level) return { level, says: level === "error" ? "failing" : "needs attention" }
     if (running > 0) return { level: "busy", says: "working" }
-    return completed >= wanted ? { level: "ok", says: "done" } : { level: "idle", says: "waiting" }
+    return completed >= (s.once ? 1 : wanted) ? { level: "ok", says: "done" } : { level: "idle", says: "waiting" }
   }
   if (level === "error" && running === 0 && wanted > 0) return { level, says: "down" }
   if (level) return { level, says: running < wanted ? "degraded" : "needs attention" }
@@ -43,17 +43,32 @@ export function serviceHealth(s: Service, problem?: Problem): Health {
 }
 
 export function nodeHealth(n: Node, problem?: Problem): Health {
-  if (n.state !== "ready") return { level: "error", says: n.state }
+  if (n.state !== "ready") return { level: problem?.level ?? "idle", says: n.state }
   if (problem) return { level: problem.level, says: "needs attention" }
   if (n.availability === "drain") return { level: "idle", says: "drained" }
   return n.availability === "pause" ? { level: "idle", says: "paused" } : { level: "ok", says: "ready" }
 }
 
-/** problems holds all problems, errors and the newest first. */
-export const problems = computed(() =>
-  [...live.problem.value.values()].sort(
-    (a, b) => worse(a.level, b.level) || (b.since ?? "").localeCompare(a.since ?? "") || byName(a.about, b.about),
+/** levelOf returns how urgent an entry of the list is. */
+export const levelOf = (p: Finding): Level => (p.level === "note" || p.silenced ? "idle" : p.level)
+
+/** findings holds the list of problems: the lack of a leader first, then the most urgent and the newest. */
+export const findings = computed(() =>
+  [...live.finding.value.values()].sort(
+    (a, b) =>
+      Number(b.reason === "no_leader") - Number(a.reason === "no_leader") ||
+      worse(levelOf(a), levelOf(b)) ||
+      (b.since ?? "").localeCompare(a.since ?? "") ||
+      byName(a.says, b.says),
   ),
+)
+
+/** problems holds the findings that are neither notes nor silenced. */
+export const problems = computed(() => findings.value.filter(p => levelOf(p) !== "idle"))
+
+/** isComplete is false if the manager cannot know all problems. */
+export const isComplete = computed(
+  () => !findings.value.some(p => p.reason === "no_leader" || p.reason === "incomplete"),
 )
 
 export const healthOfService = (s: Service) => serviceHealth(s, live.problem.value.get(`service/${s.id}`))

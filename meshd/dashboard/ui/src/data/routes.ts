@@ -1,4 +1,5 @@
-import type { Health } from "./health"
+import { findings, type Health } from "./health"
+import { live } from "./state"
 
 /** Route is a host name and a path that route to a service. The Go package meshd/web defines it. */
 export interface Route {
@@ -26,34 +27,29 @@ export interface ProxyStatus {
   Problems?: { Name: string; Text: string }[] | null
 }
 
+/** routeHealth counts the tasks of a route. The level is that of its service in the list of problems. */
 export function routeHealth(r: Route): Health {
-  if (r.Problem) return { level: "error", says: "needs attention" }
   if (r.Redirect || r.Answers) return { level: "ok", says: "needs no task" }
+  const level = live.problem.value.get(`service/${r.Service}`)?.level
   const all = r.Tasks ?? []
-  if (all.length === 0) return { level: "error", says: "no task" }
+  if (all.length === 0) return { level: level ?? "idle", says: "no task" }
   const healthy = all.filter(t => t.Well).length
   return {
-    level: healthy === all.length ? "ok" : healthy > 0 ? "warning" : "error",
+    level: level ?? (healthy === all.length && !r.Problem ? "ok" : "busy"),
     says: `${healthy} of ${all.length} healthy`,
   }
 }
 
-const longestWarning = 30 * 86_400_000
-
-/** certificateHealth returns the state of a route's certificate. It warns from the same time as web.Validity.WarnAt. */
-export function certificateHealth(r: Route, now: number): Health {
-  if (r.Validity) {
-    const [from, until] = [Date.parse(r.Validity.NotBefore), Date.parse(r.Validity.NotAfter)]
-    if (now > until) return { level: "error", says: "expired" }
-    if (until - now <= Math.min((until - from) / 4, longestWarning)) return { level: "warning", says: "expires soon" }
-  }
-  if (r.CertificateProblem) return { level: r.Validity ? "warning" : "error", says: "needs attention" }
+/** certificateHealth returns the state of a route's certificate. The list has one problem for all certificates of a service. */
+export function certificateHealth(r: Route): Health {
+  const level = findings.value.find(p => p.check === "https" && p.about === `service/${r.Service}`)?.level
+  if (level && level !== "note") return { level, says: "needs attention" }
   if (r.Certificate === "own") return { level: "ok", says: "from a secret" }
   if (r.Certificate === "ready") return { level: "ok", says: "issued" }
   return r.Certificate === "ordered" ? { level: "busy", says: "ordered" } : { level: "idle", says: "none" }
 }
 
-/** problemsOf returns the problems of ports, labels, routes and certificates, each of them once. */
+/** problemsOf returns what the proxy remarks on ports, labels, routes and certificates, each of them once. */
 export function problemsOf({ Listeners, Problems, Routes }: ProxyStatus): string[] {
   const about = (name: string, text?: string) => (text ? [name ? `${name}: ${text}` : text] : [])
   return [

@@ -25,6 +25,7 @@ export function newCollections(): Collections {
     secret: empty(),
     config: empty(),
     problem: empty(),
+    finding: empty(),
     task: empty(),
   }
 }

@@ -73,6 +73,8 @@ export interface Service {
   image: string
   mode: "replicated" | "global" | "replicated-job" | "global-job"
   schedule?: string
+  /** once is set if it runs to completion, like a migration. */
+  once?: boolean
   wanted?: number
   running?: number
   completed?: number
@@ -108,18 +110,30 @@ export interface Payload {
   updated: string
 }
 
-/** Problem tells what is wrong with an object now, and what to do next. */
+/** Problem is the worst that affects an object. */
 export interface Problem {
   /** about is the key of the object, such as "service/abc". */
   about: string
+  stack?: string
   level: "error" | "warning"
   says: string
+}
+
+/** Finding is an entry of the list of problems. It tells what is wrong now, and what to do next. */
+export interface Finding extends Omit<Problem, "level"> {
+  id: string
+  name?: string
+  level: Problem["level"] | "note"
+  check?: string
+  reason?: string
   advice?: string
   task?: string
   /** logs is set if the container of the task has exited, so that its last lines may say why. */
   logs?: boolean
-  /** also has further warnings. */
-  also?: string[]
+  output?: string
+  effects?: Problem[]
+  /** silenced is the time at which its silence ends. */
+  silenced?: string
   since?: string
 }
 
@@ -152,6 +166,7 @@ export interface Objects {
   secret: Payload
   config: Payload
   problem: Problem
+  finding: Finding
   task: Task
 }
 

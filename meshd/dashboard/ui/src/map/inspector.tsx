@@ -16,7 +16,6 @@ import { nameOf } from "./table"
 export function Inspector({ id, of }: { id: string; of: string }) {
   const service = live.service.value.get(id.slice(id.indexOf("/") + 1))
   if (!service) return null
-  const problem = live.problem.value.get(id)
   const incoming = edges.value.filter(e => e.to === id)
   const outgoing = edges.value.filter(e => e.from === id)
   return (
@@ -32,7 +31,7 @@ export function Inspector({ id, of }: { id: string; of: string }) {
       <p>
         <Status {...healthOfService(service)} />
       </p>
-      {problem && <Problems of={problem} />}
+      <Problems of={id} />
       <Traffic title="From" edges={incoming} end={e => e.from} />
       <Traffic title="To" edges={outgoing} end={e => e.to} />
       <h3>Tasks</h3>

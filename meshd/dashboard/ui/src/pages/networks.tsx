@@ -49,11 +49,10 @@ export function Networks() {
 export function NetworkPage({ id }: { id: string }) {
   const network = live.network.value.get(id)
   if (!network) return <Gone kind="network" />
-  const problem = live.problem.value.get(`network/${id}`)
   const services = servicesUsing("networks", id)
   return (
     <Page title={network.name} above={<a href={link(["networks"])}>Networks</a>}>
-      {problem && <Problems of={problem} />}
+      <Problems of={`network/${id}`} />
       <Facts
         facts={{
           Subnets: network.subnets?.join(", "),

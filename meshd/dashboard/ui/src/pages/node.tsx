@@ -23,7 +23,6 @@ export function NodePage({ id }: { id: string }) {
   useActivity()
   const node = live.node.value.get(id)
   if (!node) return <Gone kind="node" />
-  const problem = live.problem.value.get(`node/${id}`)
   return (
     <Page
       title={node.name}
@@ -35,7 +34,7 @@ export function NodePage({ id }: { id: string }) {
       }
       actions={mayChange() && <NodeActions node={node} />}
     >
-      {problem && <Problems of={problem} />}
+      <Problems of={`node/${id}`} />
       <NodeLoad node={node} />
       <Section title="Tasks">
         <NodeTasks id={id} />

@@ -1,10 +1,9 @@
-import { useState } from "preact/hooks"
 import { useActivity } from "../data/activity"
 import { count, number } from "../data/format"
-import { healthOfNode, healthOfService, problems, worse } from "../data/health"
+import { findings, healthOfNode, healthOfService, isComplete, levelOf, problems, worse } from "../data/health"
 import { nodes, services } from "../data/stacks"
 import { cluster } from "../data/state"
-import type { Problem, Service } from "../data/types"
+import type { Service } from "../data/types"
 import { Mark } from "../parts/health"
 import { Page, Section } from "../parts/page"
 import { link } from "../route"
@@ -12,21 +11,18 @@ import { RecentChanges } from "./changes"
 import { NodeGrid } from "./nodegrid"
 import { NodeTable } from "./nodes"
 import { NoServices } from "./noservices"
-import { ProblemCard } from "./problem"
+import { ProblemList } from "./problem"
 import { ServiceTable } from "./services"
 
 /** Up to this many nodes are listed with their load. More are drawn as a grid. */
 const listedNodes = 10
 const listedServices = 10
-const listedProblems = 5
 
 export function Overview() {
   useActivity()
-  const found = problems.value
-  const errors = found.filter(p => p.level === "error").length
   return (
-    <Page title="Overview" heading={<Verdict errors={errors} problems={found.length} />} facts={<Summary />}>
-      {found.length > 0 && <ProblemList problems={found} />}
+    <Page title="Overview" heading={<Verdict />} facts={<Summary />}>
+      <ProblemList problems={findings.value} />
       <div class="columns">
         <div>
           <ServicePart />
@@ -40,28 +36,15 @@ export function Overview() {
   )
 }
 
-const Verdict = ({ errors, problems }: { errors: number; problems: number }) => (
-  <span class="verdict">
-    <Mark level={errors ? "error" : problems > 0 ? "warning" : "ok"} size={24} />
-    {problems === 0 ? "Everything is all right" : `${count(problems, "problem")} to look at`}
-  </span>
-)
-
-function ProblemList({ problems }: { problems: Problem[] }) {
-  const [all, setAll] = useState(false)
-  const shown = all ? problems : problems.slice(0, listedProblems)
+function Verdict() {
+  const [first] = problems.value
+  const silenced = findings.value.filter(p => p.silenced).length
+  const doubt = silenced > 0 ? count(silenced, "silenced problem") : isComplete.value ? "" : "No known problems"
   return (
-    <section class="problems" aria-label="Problems">
-      {shown.map((p, i) => (
-        // Each log takes one of the few connections that a browser opens.
-        <ProblemCard key={p.about} problem={p} named lines={i < listedProblems ? 5 : 0} />
-      ))}
-      {shown.length < problems.length && (
-        <button type="button" class="quiet" onClick={() => setAll(true)}>
-          Show {count(problems.length - shown.length, "more problem")}
-        </button>
-      )}
-    </section>
+    <span class="verdict">
+      <Mark level={first ? levelOf(first) : doubt ? "idle" : "ok"} size={24} />
+      {first ? `${count(problems.value.length, "problem")} to look at` : doubt || "Everything is all right"}
+    </span>
   )
 }
 

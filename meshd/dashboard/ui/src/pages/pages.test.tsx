@@ -2,7 +2,7 @@ import assert from "node:assert/strict"
 import { beforeEach, test } from "node:test"
 import type { VNode } from "preact"
 import { renderToString } from "preact-render-to-string"
-import { empty, type State, small } from "../../mock/cluster"
+import { addProblem, empty, type State, small } from "../../mock/cluster"
 import { routesOf, volumesOf } from "../../mock/reports"
 import { edges } from "../data/activity"
 import { session } from "../data/api"
@@ -37,6 +37,31 @@ test("the overview names each problem with its next step", () => {
   assert.match(text, /3 problems to look at/)
   assert.match(text, /shop_search The image .* does not exist .* Check its name and tag/)
   assert.match(text, /node5 The node is down/)
+})
+
+test("a service shows its problems and those that affect it, and only admins can silence them", () => {
+  const about = `service/${idOf("shop_web")}`
+  const state = addProblem(small(), { about, level: "warning", says: "It is slow.", output: "<b>late</b>" })
+  addProblem(state, {
+    about: "cluster",
+    level: "error",
+    says: "A cause.",
+    effects: [{ about, level: "error", says: "It waits." }],
+  })
+  const page = () => show(state, `#/services/${idOf("shop_web")}`).text
+  assert.match(page(), /A cause. It waits. Silence It is slow. &lt;b>late/)
+  session.value = { user: "vic", role: "viewer" }
+  assert.doesNotMatch(page(), /Silence/)
+})
+
+test("the overview does not say that all is right if problems are silenced or unknown", () => {
+  const p = { about: "cluster", says: "" }
+  assert.match(
+    show(addProblem(empty(), { ...p, level: "error", silenced: "2030-01-01" }), "").text,
+    /1 silenced problem/,
+  )
+  assert.match(show(addProblem(empty(), { ...p, level: "note", reason: "incomplete" }), "").text, /No known problems/)
+  assert.match(show(addProblem(empty(), { ...p, level: "note" }), "").text, /Everything is all right/)
 })
 
 test("an empty cluster tells how to create the first service", () => {
@@ -114,6 +139,6 @@ test("floating addresses show their nodes, and their problems lead to them", () 
   assert.match(show(small(), "#/networks").text, /192.0.2.10 active node2 node1, node3/)
   assert.doesNotMatch(show(empty(), "#/networks").text, /Floating/)
   const about = "address/192.0.2.10"
-  const state = small().set(`problem/${about}`, { about, level: "error", says: "No node holds it.", advice: "" })
+  const state = addProblem(small(), { about, level: "error", says: "No node holds it.", advice: "" })
   assert.match(show(state, "").html, /href="#\/networks">192.0.2.10</)
 })

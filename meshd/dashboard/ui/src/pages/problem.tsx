@@ -1,48 +1,73 @@
-import { live, splitKey } from "../data/state"
-import type { Problem } from "../data/types"
+import { useState } from "preact/hooks"
+import { SilenceButton } from "../actions/silence"
+import { mayChange } from "../data/api"
+import { count } from "../data/format"
+import { findings, isComplete, levelOf } from "../data/health"
+import type { Finding } from "../data/types"
 import { Mark } from "../parts/health"
 import { Prose } from "../parts/text"
 import { Ago } from "../parts/time"
 import { linkTo } from "../route"
 import { LastLines } from "./lastlines"
 
-/** nameOf returns the name of an object that can have problems, or its ID if it is gone. */
-function nameOf(key: string): string {
-  const [kind, id] = splitKey(key)
-  const known = (["service", "node", "network", "address", "secret", "config"] as const).find(k => k === kind)
-  return known ? (live[known].value.get(id)?.name ?? id) : "The cluster"
+/** listed is the number of problems, and of the effects of each, that are shown at first. */
+const listed = 5
+
+/** ProblemCard tells what is wrong, and what to do. here is the key of the page's object, and lines limits the log lines. */
+function ProblemCard({ problem: p, here, lines }: { problem: Finding; here: string; lines: number }) {
+  const effects = (p.effects ?? []).filter(e => !here || here === p.about || here === e.about)
+  return (
+    <article class="problem">
+      <Mark level={levelOf(p)} size={18} />
+      <div>
+        <Ago time={p.since} suffix="" />
+        {here !== p.about && (
+          <h2>{p.about === "cluster" && p.name ? p.name : <a href={linkTo(p.about)}>{p.name ?? "The cluster"}</a>}</h2>
+        )}
+        <p>{p.says}</p>
+        {effects.slice(0, listed).map(e => (
+          <p key={e.says}>{[here, "cluster"].includes(e.about) ? e.says : <a href={linkTo(e.about)}>{e.says}</a>}</p>
+        ))}
+        {effects.length > listed && <p>It has {count(effects.length - listed, "further effect")}.</p>}
+        {p.output && (
+          <div class="listing">
+            <div>{p.output}</div>
+          </div>
+        )}
+        {p.logs && p.task && lines > 0 && <LastLines task={p.task} count={lines} />}
+        {p.advice && (
+          <p class="advice">
+            <Prose text={p.advice} />
+          </p>
+        )}
+        {p.silenced && <p class="advice">Silenced until {new Date(p.silenced).toLocaleString()}.</p>}
+        {mayChange() && p.level !== "note" && isComplete.value && <SilenceButton id={p.id} silenced={!!p.silenced} />}
+      </div>
+    </article>
+  )
 }
 
-/** ProblemCard tells what is wrong with an object, and what to do. lines limits the log lines of a crashed task. */
-export const ProblemCard = ({ problem, named, lines }: { problem: Problem; named?: boolean; lines: number }) => (
-  <article class="problem">
-    <Mark level={problem.level} size={18} />
-    <div>
-      <Ago time={problem.since} suffix="" />
-      {named && (
-        <h2>
-          <a href={linkTo(problem.about)}>{nameOf(problem.about)}</a>
-        </h2>
-      )}
-      <p>
-        <Prose text={problem.says} />
-      </p>
-      {problem.logs && problem.task && lines > 0 && <LastLines task={problem.task} count={lines} />}
-      {problem.advice && (
-        <p class="advice">
-          <Prose text={problem.advice} />
-        </p>
-      )}
-      {problem.also?.map(text => (
-        <p key={text}>{text}</p>
+export function ProblemList({ problems, here = "" }: { problems: Finding[]; here?: string }) {
+  const [all, setAll] = useState(false)
+  const shown = all ? problems : problems.slice(0, listed)
+  if (problems.length === 0) return null
+  return (
+    <section class="problems" aria-label="Problems">
+      {shown.map((p, i) => (
+        // Each log takes one of the few connections that a browser opens.
+        <ProblemCard key={p.id} problem={p} here={here} lines={i >= listed ? 0 : here ? 15 : 5} />
       ))}
-    </div>
-  </article>
-)
+      {shown.length < problems.length && (
+        <button type="button" class="quiet" onClick={() => setAll(true)}>
+          Show {problems.length - shown.length} more
+        </button>
+      )}
+    </section>
+  )
+}
 
-/** Problems shows what is wrong with the object of a page. */
-export const Problems = ({ of }: { of: Problem }) => (
-  <section class="problems" aria-label="Problem">
-    <ProblemCard problem={of} lines={15} />
-  </section>
-)
+/** Problems shows all problems that affect the object with a key, or a stack. */
+export function Problems({ of = "", stack = "" }: { of?: string; stack?: string }) {
+  const affects = (p: Finding) => [p, ...(p.effects ?? [])].some(e => e.about === of || e.stack === stack)
+  return <ProblemList problems={findings.value.filter(p => p.reason === "no_leader" || affects(p))} here={of} />
+}

@@ -1,16 +1,16 @@
 import { ApiError } from "../data/api"
-import { now } from "../data/clock"
 import { byName } from "../data/format"
-import { worse } from "../data/health"
+import { findings, worse } from "../data/health"
 import { certificateHealth, type ProxyStatus, problemsOf, type Route, routeHealth } from "../data/routes"
 import { Command } from "../parts/copy"
-import { Mark, Status } from "../parts/health"
+import { Status } from "../parts/health"
 import { usePolled } from "../parts/load"
-import { Page } from "../parts/page"
+import { Page, Section } from "../parts/page"
 import { Empty, Failed, Loading } from "../parts/states"
 import { type Column, Table } from "../parts/table"
 import { link } from "../route"
 import { Filters, useFilter } from "./filters"
+import { ProblemList } from "./problem"
 
 const expiry = (r: Route) => r.Validity?.NotAfter ?? ""
 
@@ -43,7 +43,7 @@ const columns: Column<Route & { name: string }>[] = [
     kind: "extra",
     sort: (a, b) => worse(routeHealth(a).level, routeHealth(b).level),
   },
-  { head: "Certificate", cell: r => <Status {...certificateHealth(r, now.value)} /> },
+  { head: "Certificate", cell: r => <Status {...certificateHealth(r)} /> },
   {
     head: "Expires",
     cell: r => <span title={expiry(r)}>{expiry(r).slice(0, 10)}</span>,
@@ -59,6 +59,9 @@ export function Routes() {
   const status = error instanceof ApiError && error.status === 404 ? {} : value // the proxy runs only if there are routes
   return (
     <Page title="Routes" facts="Host names and their certificates, as the HTTP proxy of this manager sees them.">
+      <ProblemList
+        problems={findings.value.filter(p => ["https", "proxy", "requests", "routes"].includes(p.check ?? ""))}
+      />
       {status ? (
         <RouteList status={status} />
       ) : error ? (
@@ -73,19 +76,9 @@ export function Routes() {
 export function RouteList({ status }: { status: ProxyStatus }) {
   const all = (status.Routes ?? []).map(r => ({ ...r, name: r.Host + r.Path }))
   const { rows, ...chosen } = useFilter(all, {})
-  const problems = problemsOf(status)
+  const remarks = problemsOf(status)
   return (
     <>
-      {problems.length > 0 && (
-        <section class="problems" aria-label="Problems">
-          {problems.map(text => (
-            <p key={text} class="problem">
-              <Mark level="warning" size={18} />
-              {text}
-            </p>
-          ))}
-        </section>
-      )}
       {all.length === 0 ? (
         <Empty title="This manager serves no routes">
           <p>A label gives a service a host name and a certificate:</p>
@@ -96,6 +89,13 @@ export function RouteList({ status }: { status: ProxyStatus }) {
           <Filters {...chosen} />
           <Table cards label="Routes" rows={rows} columns={columns} keyOf={r => `${r.name} ${r.Service} ${r.Name}`} />
         </>
+      )}
+      {remarks.length > 0 && (
+        <Section title="What the proxy reports">
+          {remarks.map(text => (
+            <p key={text}>{text}</p>
+          ))}
+        </Section>
       )}
     </>
   )

@@ -20,7 +20,6 @@ import { Tasks } from "./tasks"
 export function ServicePage({ id }: { id: string }) {
   const service = live.service.value.get(id)
   if (!service) return <Gone kind="service" />
-  const problem = live.problem.value.get(`service/${id}`)
   return (
     <Page
       title={service.name}
@@ -34,7 +33,7 @@ export function ServicePage({ id }: { id: string }) {
       facts={<ServiceFacts service={service} />}
       actions={mayChange() && <ServiceActions service={service} />}
     >
-      {problem && <Problems of={problem} />}
+      <Problems of={`service/${id}`} />
       <UpdateProgress service={service} />
       <Tabs
         label={`Parts of ${service.name}`}
