@@ -64,6 +64,8 @@ func TestLabelsWithoutEffect(t *testing.T) {
 		`problem service db: label "mesh.volume" has no effect on a volume`,
 		`problem service db: unknown label "mesh.publsh" on a service has no effect`,
 	}
+	slices.Sort(got)
+	slices.Sort(want)
 	if !slices.Equal(got, want) {
 		t.Errorf("doctor found\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}

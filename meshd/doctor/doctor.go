@@ -75,6 +75,8 @@ type Report struct {
 	Open, Shut int `json:",omitempty"`
 	// Error is the reason why the node sent no report. All other fields are empty then.
 	Error string `json:",omitempty"`
+	// Listed is set if the findings about the cluster explain Error, so that it is no further problem.
+	Listed bool `json:",omitempty"`
 }
 
 // Reports contains the reports of all nodes.
@@ -168,48 +170,15 @@ func Quorum(managers, reachable int, leader bool) Finding {
 	switch {
 	case !leader && reachable >= need:
 		return problem("quorum", "if that lasts, see journalctl -u meshd on the managers, and check that all of them reach each other and have free disk space",
-			"%d of %d managers are reachable, but no leader responds: nothing can be changed", reachable, managers)
+			"%d of %d managers are reachable, but no leader responds", reachable, managers)
 	case !leader:
 		return problem("quorum", "bring managers back; if they are lost for good: meshctl swarm init --force-new-cluster on one of those left",
-			"%d of %d managers are reachable, %d are needed: nothing can be changed", reachable, managers, need)
+			"%d of %d managers are reachable, %d are needed", reachable, managers, need)
 	case reachable < managers:
 		return problem("quorum", "bring them back, or demote and remove them", "%d of %d managers are unreachable", managers-reachable, managers)
-	}
-	if says, advice := Managers(managers); says != "" {
-		return problem("managers", advice, "%s", says)
 	}
 	return passed("quorum", "all %d managers are reachable; %d may fail", managers, managers-need)
 }
 
 // Inactive reports why a node that has joined a swarm does not take part in it.
 func Inactive(why, advice string) Finding { return problem("swarm", advice, "%s", why) }
-
-// Conflict reports a node that has the name, the address or a key of another node.
-func Conflict(hostname, message string) Finding {
-	return problem("node", "give the machine a name and an address of its own, or remove the other node if it is gone: docker node rm", "%s: %s", hostname, message)
-}
-
-// Managers checks the number of managers. It returns empty strings if the number is good.
-func Managers(count int) (says, advice string) {
-	const maxManagers = 7
-	lost := count - (count/2 + 1)
-	switch {
-	case count == 2:
-		return "2 managers: the loss of either stops all changes", "add a third, or demote one"
-	case count > maxManagers:
-		return fmt.Sprintf("%d managers: each change has to reach more than half of them", count),
-			fmt.Sprintf("demote some: %d survive the loss of %d", maxManagers, maxManagers/2)
-	case count > 0 && count%2 == 0:
-		return fmt.Sprintf("%d managers survive the loss of %d, as %d would", count, lost, count-1), "add one, or demote one"
-	}
-	return "", ""
-}
-
-// Nodes checks the number of nodes. It returns empty strings while there is room for many more.
-func Nodes(count, limit int) (says, advice string) {
-	if count < limit-limit/5 {
-		return "", ""
-	}
-	return fmt.Sprintf("%d of at most %d nodes", count, limit),
-		"remove those that are gone (docker node rm), or raise the limit (meshctl swarm update --max-nodes); if you do not know them, somebody else has a join token: meshctl swarm join-token --rotate worker"
-}

@@ -30,7 +30,7 @@ func HTTPS(s web.Status, err error, now time.Time) []Finding {
 			continue
 		}
 		if seen[r.Host] = true; f.Level == OK {
-			f = Expiring(r, now)
+			f = expiring(r, now)
 		} else {
 			others = append(others, r.Host)
 		}
@@ -41,8 +41,8 @@ func HTTPS(s web.Status, err error, now time.Time) []Finding {
 	return []Finding{f}
 }
 
-// Expiring reports a route whose certificate has expired or is about to.
-func Expiring(r web.Route, now time.Time) Finding {
+// expiring reports a route whose certificate has expired or is about to.
+func expiring(r web.Route, now time.Time) Finding {
 	advice := "it was not renewed in time: meshctl http ls shows the error of the last attempt"
 	if r.Certificate == web.CertificateOwn {
 		advice = fmt.Sprintf("it comes from a secret: create a secret with a new certificate, and name it in the label %s", label.HTTPCertificate)

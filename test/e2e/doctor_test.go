@@ -27,7 +27,7 @@ func (c *cluster) problems() string {
 	}
 	for _, report := range found.Reports {
 		note(report.Name(), report.Findings)
-		if report.Error != "" {
+		if report.Error != "" && !report.Listed {
 			all = append(all, report.Name()+": "+report.Error)
 		}
 	}
@@ -76,7 +76,7 @@ func testDoctor(t *testing.T, c *cluster) {
 			"kill -CONT $(cat /run/docker.pid)",
 			[]string{
 				"cluster: overlay: node1 -> node2: tunnel packets reach the machine, but are dropped there",
-				"cluster: overlay: node2 -> node1: tunnel packets come from 198.19.0.9 instead of ", "node2: engine: the Docker Engine at ",
+				"cluster: overlay: node2 -> node1: tunnel packets come from 198.19.0.9 instead of ", ": engine: the Docker Engine ",
 			}},
 		{"7946", "ip link set eth0 mtu 1400", "ip link set eth0 mtu 1500",
 			[]string{"cluster: gossip: node1 -> node2: UDP: ", "cluster: MTU: node1 -> node2: small packets arrive, those of 1500 bytes do not"}},

@@ -107,6 +107,7 @@ if [ -n "$long" ]; then
 	check "all tasks are measured" within says 0 '^feeds_web 3 [1-9]' as_reader meshctl service stats --format '{{.Name}} {{.Tasks}} {{.MemUsage}}'
 	follow update-it-without-downtime
 	fails update-it-without-downtime-2
+	follow update-it-without-downtime-3
 	check_requests
 fi
 await reboot-a-server

@@ -32,6 +32,7 @@ type DoctorOptions struct {
 type diagnosis struct {
 	Reports []struct {
 		Node, Hostname, Error string
+		Listed                bool
 		Findings              []report.Finding
 	}
 	Cluster []report.Finding
@@ -79,7 +80,9 @@ func Doctor(ctx context.Context, dockerCLI command.Cli, o DoctorOptions) error {
 
 func printReports(w io.Writer, found diagnosis, all bool) {
 	for _, r := range found.Reports {
-		if r.Error != "" {
+		if r.Listed {
+			r.Findings = []report.Finding{{Check: "node", Level: report.Unseen, Says: "not examined; the reason is below"}}
+		} else if r.Error != "" {
 			r.Findings = []report.Finding{{Check: "node", Level: report.Problem, Says: r.Error, Advice: "check that the machine and its meshd are running and can reach the control port of a manager"}}
 		}
 		printFindings(w, cmp.Or(r.Hostname, r.Node, "this machine"), r.Findings, all)
@@ -109,7 +112,7 @@ func printFindings(w io.Writer, of string, findings []report.Finding, all bool) 
 	}
 }
 
-// problems returns the number of problems. A missing report counts as one.
+// problems returns the number of problems. A missing report counts as one, unless it is listed.
 func problems(found diagnosis) (n int) {
 	count := func(findings []report.Finding) {
 		for _, f := range findings {
@@ -121,7 +124,7 @@ func problems(found diagnosis) (n int) {
 	count(found.Cluster)
 	for _, r := range found.Reports {
 		count(r.Findings)
-		if r.Error != "" {
+		if r.Error != "" && !r.Listed {
 			n++
 		}
 	}

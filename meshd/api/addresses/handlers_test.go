@@ -3,6 +3,7 @@ package addresses
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -220,7 +221,7 @@ func TestFaults(t *testing.T) {
 
 		c.set(func() { c.silent, c.BarrierErr = "node1id", errors.New("no leader") })
 		c.want("GET", "", "", `"State":"unknown","Node":""`)
-		if f := Findings(c.t.Context(), c); len(f) != 1 || f[0].Level != report.Problem {
+		if f := Findings(c.t.Context(), c, func(string) bool { return false }); len(f) != 1 || f[0].Level != report.Problem {
 			c.t.Errorf("findings %v, want a problem", f)
 		}
 		c.set(func() {
@@ -246,15 +247,13 @@ func TestUpdateWaitsForTheNewHolder(t *testing.T) {
 	})
 }
 
-func TestDoctorFindsCandidatesWithoutLocalTask(t *testing.T) {
+func TestDoctorNamesTheHolder(t *testing.T) {
 	simulate(t, func(c *cluster) {
 		c.want("POST", one+"/create", "{}", `"Node":"node1"`)
-		s := &store.Service{}
-		s.ID, s.Spec.Name, s.Spec.Labels = "id", "web", map[string]string{label.Publish: "192.0.2.10", label.Ingress: "local"}
-		s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 80}}}
-		c.Create(c.t, s, membertest.RunningTask(s, 1))
-		if f := Findings(c.t.Context(), c); len(f) != 2 || !strings.Contains(f[1].Says, "may move to node2, where service web has no task") {
-			c.t.Errorf("findings %v, want one about node2", f)
+		for _, listed := range []bool{false, true} {
+			if f := Findings(c.t.Context(), c, func(string) bool { return listed }); strings.Contains(fmt.Sprint(f), "is on node1") == listed {
+				c.t.Errorf("listed %v: found %v, want the holder unless the address is listed", listed, f)
+			}
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -9,29 +8,14 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/backup"
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/orchestrator/admission/identity"
-	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// conflicts returns a finding for each node that reports a name or an address of another node.
-func conflicts(nodes []*store.Node) []doctor.Finding {
-	var out []doctor.Finding
-	for _, n := range nodes {
-		if identity.IsConflict(n.Status.Message) {
-			out = append(out, doctor.Conflict(cmp.Or(n.Hostname(), n.ID), n.Status.Message))
-		}
-	}
-	return out
-}
-
-// quorum asks the managers, since only a leader keeps their stored state up to date.
-func quorum(ctx context.Context, c member.Control, nodes []*store.Node) doctor.Finding {
+// quorum asks the managers, since only a leader keeps their stored state up to date. It also returns the IDs of those that are silent.
+func quorum(ctx context.Context, c member.Control, nodes []*store.Node, hasLeader bool) (doctor.Finding, []string) {
 	voters := c.Probe(ctx)
-	leader, _ := c.Leader()
-	f := doctor.Quorum(voters.Voters, voters.Voters-len(voters.Silent), leader != "" && member.Barrier(ctx, c) == nil)
+	f := doctor.Quorum(voters.Voters, voters.Voters-len(voters.Silent), hasLeader)
 	var silent []string
 	for _, n := range nodes {
 		if slices.Contains(voters.Silent, n.ID) {
@@ -41,17 +25,7 @@ func quorum(ctx context.Context, c member.Control, nodes []*store.Node) doctor.F
 	if len(silent) > 0 {
 		f.Says += "; no response from " + strings.Join(silent, ", ")
 	}
-	return f
-}
-
-// nodeLimitFindings returns a finding if the swarm has nearly as many nodes as it may have.
-func nodeLimitFindings(c member.Control) (out []doctor.Finding) {
-	c.Store().View(func(v *store.View) {
-		if says, advice := doctor.Nodes(v.NodeCount(), limits.Nodes(v.Cluster())); says != "" {
-			out = append(out, doctor.Finding{Check: "nodes", Level: doctor.Problem, Says: says, Advice: advice})
-		}
-	})
-	return out
+	return f, voters.Silent
 }
 
 // membershipFindings returns what a node that is not a manager knows about its swarm, or nil if it is in none.
@@ -68,15 +42,4 @@ func (h *Handlers) membershipFindings(own doctor.Report) []doctor.Finding {
 	default:
 		return nil
 	}
-}
-
-// failedBackups returns a finding for each schedule whose last backup failed.
-func failedBackups(c member.Control) []doctor.Finding {
-	var out []doctor.Finding
-	for _, b := range backup.All(c.Store()) {
-		if b.Last.Error != "" {
-			out = append(out, doctor.Backup(b.ID, b.Last.Error))
-		}
-	}
-	return out
 }

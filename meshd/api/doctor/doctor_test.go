@@ -2,14 +2,16 @@ package doctor
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/doctor"
-	"github.com/meshd/meshd/orchestrator/admission/identity"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -22,11 +24,11 @@ func TestQuorumAsksTheManagers(t *testing.T) {
 		c.Create(t, nodes[len(nodes)-1])
 	}
 	c.Silent, c.BarrierErr = []string{"twoid", "threeid"}, errors.New("no leader")
-	if f := quorum(t.Context(), c, nodes); f.Level != doctor.Problem || !strings.HasPrefix(f.Says, "1 of 3 managers") || !strings.HasSuffix(f.Says, "two, three") {
+	if f := new(Handlers).clusterFindings(t.Context(), c, nodes, nil)[0]; f.Level != doctor.Problem || !strings.Contains(f.Says, "out of date: 1 of 3 managers") || !strings.HasSuffix(f.Says, "two, three") {
 		t.Errorf("one manager is left: %+v", f)
 	}
 	c.Silent = nil
-	if f := quorum(t.Context(), c, nodes); f.Level != doctor.Problem || strings.Contains(f.Advice, "--force-new-cluster") {
+	if f := new(Handlers).clusterFindings(t.Context(), c, nodes, nil)[0]; f.Level != doctor.Problem || strings.Contains(f.Advice, "--force-new-cluster") {
 		t.Errorf("all managers answer, but have no leader: %+v", f)
 	}
 }
@@ -41,45 +43,33 @@ func TestNodesThatTakeNoPart(t *testing.T) {
 	}
 }
 
-func TestVersionsThatDoNotStart(t *testing.T) {
-	for _, test := range []struct {
-		hold     store.Hold
-		message  string
-		problems int
-	}{
-		{store.Hold{Failed: true}, "update paused because pre-start step 1 of 1 failed", 1},
-		{store.Hold{}, "waiting for service migrat to be created", 1},
-		{store.Hold{}, "waiting for service migrate to be completed", 0},
-	} {
-		_, c := membertest.New(t)
-		s := &store.Service{Hold: &test.hold}
-		s.ID, s.Spec.Name, s.UpdateStatus = "webid", "web", &swarm.UpdateStatus{Message: test.message}
-		c.Create(t, s)
-		if found := deployFindings(c); len(found) != test.problems {
-			t.Errorf("%s: found %+v, want %d problems", test.message, found, test.problems)
-		}
-	}
-}
-
+// The list is not stored at the level of this cluster.
 func TestHeldVersionLeavesAPortOpen(t *testing.T) {
 	_, c := membertest.New(t)
 	s := &store.Service{Hold: &store.Hold{Serving: 1}}
 	s.ID, s.Spec.Name = "webid", "web"
 	s.PreviousSpec = &swarm.ServiceSpec{EndpointSpec: &swarm.EndpointSpec{Ports: []swarm.PortConfig{{PublishedPort: 80}}}}
 	c.Create(t, s)
-	if found := accessFindings(t.Context(), c); len(found) != 1 || !strings.Contains(found[0].Says, "service/web has not started") {
+	if found := new(Handlers).clusterFindings(t.Context(), c, nil, nil); !strings.Contains(fmt.Sprint(found), "service/web has not started") {
 		t.Errorf("found %+v, want the held service", found)
 	}
 }
 
-func TestConflicts(t *testing.T) {
-	first, second := &store.Node{}, &store.Node{}
-	first.ID, first.Description.Hostname = "one", "web"
-	second.ID, second.Description.Hostname = "two", "other"
-	d := identity.Decide([]*store.Node{first, second}, second, identity.Claim{Hostname: "web"})
-	second.Description.Hostname, second.Status.Message = d.Hostname, d.Conflict
-	found := conflicts([]*store.Node{first, second})
-	if len(found) != 1 || found[0].Level != doctor.Problem || !strings.Contains(found[0].Says, "node one had the hostname web first") {
-		t.Errorf("found %+v", found)
+func TestProblemsCountOnceUnlessSilenced(t *testing.T) {
+	_, c := membertest.New(t)
+	c.Upgrade(t)
+	c.Silent = []string{"two"}
+	c.Create(t, membertest.SwarmNode("two", "two", swarm.NodeRoleManager, swarm.NodeStateDown),
+		&store.Problem{ID: "a", Subject: store.Subject{ID: "two"}, Check: "node", Severity: store.SeverityError, Cause: "two is down"},
+		&store.Problem{ID: "b", Subject: store.Subject{ID: "three"}, Check: "disk", Severity: store.SeverityWarning},
+		&store.Problem{ID: "c", Severity: store.SeverityNote}, &store.Silence{ProblemID: "b", Until: time.Now().Add(time.Hour)})
+	full := doctor.Finding{Check: "disk", Level: doctor.Problem}
+	reports := []doctor.Report{{Node: "two", Error: "down"}, {Node: "three", Findings: []doctor.Finding{full}}, {Node: "four", Findings: []doctor.Finding{full}}, {Node: "five", Error: "late"}}
+	found := new(Handlers).clusterFindings(t.Context(), c, nil, reports)
+	if found[0].Level != doctor.Problem || !strings.HasPrefix(found[1].Says, "silenced") || slices.ContainsFunc(found[1:], func(f doctor.Finding) bool { return f.Level == doctor.Problem }) {
+		t.Errorf("found %+v, want one problem, and one that is silenced", found)
+	}
+	if !reports[0].Listed || len(reports[1].Findings) != 0 || len(reports[2].Findings) != 1 || reports[3].Listed {
+		t.Errorf("reports %+v, want only what the list lacks", reports)
 	}
 }

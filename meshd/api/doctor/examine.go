@@ -1,4 +1,4 @@
-// Package doctor handles the requests of "meshctl doctor". It has each node examine itself, and adds findings about the stored state.
+// Package doctor handles the requests of "meshctl doctor". It has each node examine itself, and adds the list of problems.
 //
 // This package is internal to meshd. Other modules should not import it.
 package doctor
@@ -12,8 +12,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/meshd/api/addresses"
-	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/httpproxy"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -131,11 +129,7 @@ func (h *Handlers) examineCluster(ctx context.Context, c member.Control, tryAll 
 	}
 	containers := <-containerTrials
 	containers.addTo(reports)
-	return doctor.Reports{Reports: reports, Cluster: slices.Concat(
-		[]doctor.Finding{quorum(ctx, c, nodes), doctor.ClusterLevel(cluster.Level(c))}, nodeLimitFindings(c), conflicts(nodes), failedBackups(c), volumeHealthFindings(c),
-		volumeFindings(c), imageFindings(c), deployFindings(c), renameFindings(c), labelFindings(c), policyFindings(ctx, c), addresses.Findings(ctx, c),
-		taskFindings(c), visitorFindings(ctx, c), accessFindings(ctx, c), h.httpsFindings(ctx), connections, containers.summary(),
-	)}
+	return doctor.Reports{Reports: reports, Cluster: slices.Concat(h.clusterFindings(ctx, c, nodes, reports), connections, containers.summary())}
 }
 
 // maxFullReports is the maximum number of nodes for which reports also contain working connections.

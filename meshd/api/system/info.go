@@ -17,7 +17,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/view"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/doctor"
+	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/limits"
@@ -164,10 +164,10 @@ func (h *Handlers) swarmInfo(ctx context.Context) swarm.Info {
 			out.Warnings = append(out.Warnings, lint.Warnings(lint.Object(cl))...)
 		}
 	})
-	if problem, advice := doctor.Managers(out.Managers); problem != "" {
+	if problem, advice := judge.Managers(out.Managers); problem != "" {
 		out.Warnings = append(out.Warnings, problem+"; "+advice)
 	}
-	if problem, advice := doctor.Nodes(out.Nodes, maxNodes); problem != "" {
+	if problem, advice := judge.Nodes(out.Nodes, maxNodes); problem != "" {
 		out.Warnings = append(out.Warnings, problem+"; "+advice)
 	}
 	return out
