@@ -1,13 +1,13 @@
 import { useState } from "preact/hooks"
 import { post } from "../data/api"
-import { openDialog } from "../parts/dialog"
+import { DialogButton } from "../parts/dialog"
 import { Confirm } from "./confirm"
 
 /** SilenceButton silences a problem, or ends its silence. */
 export const SilenceButton = ({ id, silenced }: { id: string; silenced: boolean }) => (
-  <button type="button" onClick={() => openDialog(silenced ? <Unsilence id={id} /> : <Silence id={id} />)}>
+  <DialogButton opens={silenced ? <Unsilence id={id} /> : <Silence id={id} />}>
     {silenced ? "End silence" : "Silence"}
-  </button>
+  </DialogButton>
 )
 
 function Silence({ id }: { id: string }) {

@@ -14,6 +14,7 @@ import { Filters, useFilter } from "./filters"
 import { Gone } from "./gone"
 import { NetworkTable } from "./networks"
 import { PayloadTable } from "./payloads"
+import { Problems } from "./problem"
 import { ServiceTable } from "./services"
 import { Deploys } from "./stack/deploys"
 import { StackLogs } from "./stack/logs"
@@ -80,6 +81,7 @@ export function StackPage({ name }: { name: string }) {
       facts={<Status {...healthOf(stack)} />}
       actions={mayChange() && <DialogButton opens={<RollBackStack stack={name} />}>Roll back</DialogButton>}
     >
+      <Problems stack={name} />
       <Tabs
         label={`Parts of ${name}`}
         tabs={[
