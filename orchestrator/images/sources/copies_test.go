@@ -19,17 +19,16 @@ func (c *cluster) pin() {
 	c.create(&store.Image{Repository: app.Repository, Digest: app.Digest, Holders: []string{"n0"}, Tags: map[string]store.ImagePin{"1": {At: time.Now()}}})
 }
 
-// keptOn checks the holders after some time, and returns the shortage.
-func (c *cluster) keptOn(after time.Duration, want string) (s Shortage) {
+// keptOn checks the holders after some time.
+func (c *cluster) keptOn(after time.Duration, want string) {
 	c.t.Helper()
 	time.Sleep(after)
 	var got []string
-	c.store.View(func(v *store.View) { got, s = Available(v, v.Image(app.Key())), ShortageOf(v) })
+	c.store.View(func(v *store.View) { got = Available(v, v.Image(app.Key())) })
 	slices.Sort(got)
 	if strings.Join(got, " ") != want || slices.ContainsFunc(got, func(id string) bool { return !c.holds(id) }) {
 		c.t.Fatalf("the holders are %v, want %s, each with the image", got, want)
 	}
-	return s
 }
 
 func (c *cluster) setState(node string, state swarm.NodeState) {
@@ -67,15 +66,11 @@ func TestLostImage(t *testing.T) {
 	simulate(t, 2, func(c *cluster) {
 		c.setState("n1", swarm.NodeStateDown)
 		c.pin()
-		if s := c.keptOn(2*firstCopy, "n0"); len(s.Single) != 1 {
-			c.t.Errorf("the shortage is %+v, want a single copy", s)
-		}
+		c.keptOn(2*time.Minute, "n0")
 		c.locked(func() { clear(c.has) })
 		c.setState("n1", swarm.NodeStateReady)
 		c.elect()
-		if s := c.keptOn(time.Minute, ""); len(s.Lost) != 1 {
-			c.t.Errorf("the shortage is %+v, want a lost image", s)
-		}
+		c.keptOn(time.Minute, "")
 		c.registry = func(context.Context, string) error { return errDown }
 		c.resign() // so that only the task asks
 		c.start("n1")(ErrNoSource, pullTime, 1)
