@@ -1,6 +1,7 @@
 package meshd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -8,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/agenttest"
@@ -20,6 +23,8 @@ import (
 type simEngine struct {
 	*agenttest.Engine
 	t testing.TB
+	// hostname may be set while the node is down. By default, all nodes have the same.
+	hostname string
 
 	mu     sync.Mutex // guards the following fields
 	rng    *rand.Rand
@@ -31,6 +36,13 @@ type simEngine struct {
 
 func newSimEngine(t testing.TB, seed uint64) *simEngine {
 	return &simEngine{Engine: agenttest.NewEngine(), t: t, rng: rand.New(rand.NewPCG(seed, 2)), tasks: map[string]agent.Task{}}
+}
+
+// Describe implements agent.Engine.
+func (e *simEngine) Describe(ctx context.Context) (swarm.NodeDescription, error) {
+	d, err := e.Engine.Describe(ctx)
+	d.Hostname = cmp.Or(e.hostname, d.Hostname)
+	return d, err
 }
 
 // setFaulty sets whether one start in ten fails.

@@ -2,6 +2,7 @@ package meshd
 
 import (
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -9,8 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/meshd/notify"
 	"github.com/meshd/meshd/meshd/notify/send"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 	"github.com/meshd/meshd/test/long"
@@ -30,7 +34,7 @@ func (b *simInbox) Send(_ context.Context, m send.Message) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, it := range m.Items {
-		b.items = append(b.items, it.Event+" "+it.Check+": "+it.Text)
+		b.items = append(b.items, it.Event+" "+it.Reason+": "+it.Text)
 	}
 	return nil
 }
@@ -48,28 +52,36 @@ func (s *simulation) expectMessages(d time.Duration, want ...string) {
 }
 
 func (s *simulation) addChannel() {
+	for _, n := range s.nodes { // equal hostnames would be a problem
+		n.stop()
+		n.engine.hostname = n.name
+		n.start()
+	}
+	time.Sleep(25 * time.Second)
 	m := s.leader().control()
-	storetest.Create(s, m.Store(), m, &store.Channel{ID: "ops", Name: "ops", Wait: 5 * time.Second, Interval: 10 * time.Second})
+	storetest.Create(s, m.Store(), m, &store.Channel{ID: "ops", Name: "ops", Deploys: true, Wait: 5 * time.Second, Interval: 10 * time.Second})
 	s.expectMessages(5 * time.Second)
 }
 
 func TestManagerThatStartsAloneReportsTheQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSimulation(t, 1, 2, 0)
+		s := newSimulation(t, 1, 3, 0)
 		defer s.close()
 		s.addChannel()
-		a, b := s.nodes[0], s.nodes[1]
+		a, b, c := s.nodes[0], s.nodes[1], s.nodes[2]
+		c.crash()
 		a.crash()
 		b.crash()
 		b.start()
-		s.expectMessages(30*time.Second, "opened quorum")
+		s.expectMessages(30*time.Second, "opened no_leader")
 		b.crash()
 		b.start()
 		s.expectMessages(30 * time.Second)
 		b.crash()
 		a.start()
 		b.start()
-		s.expectMessages(45*time.Second, "closed quorum")
+		c.start()
+		s.expectMessages(45*time.Second, "closed no_leader")
 		s.leader().crash()
 		for _, n := range s.nodes {
 			if !n.isUp() {
@@ -90,7 +102,7 @@ func TestOneManagerReportsTheQuorum(t *testing.T) {
 		for _, n := range byID[:3] {
 			n.crash()
 		}
-		s.expectMessages(40*time.Second, "opened quorum")
+		s.expectMessages(40*time.Second, "opened no_leader")
 		byID[4].crash()
 		byID[0].start() // it would have been the one to report
 		s.expectMessages(40 * time.Second)
@@ -100,6 +112,33 @@ func TestOneManagerReportsTheQuorum(t *testing.T) {
 				time.Sleep(8 * time.Second)
 			}
 		}
-		s.expectMessages(50*time.Second, "closed quorum")
+		s.expectMessages(50*time.Second, "closed no_leader")
+	})
+}
+
+func TestDeploysAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulation(t, 1, 1, 0)
+		defer s.close()
+		s.addChannel()
+		call := func(method, path string, in, out any) {
+			if status, text := s.nodes[0].call(s.ctx(), method, path, in, out); status/100 != 2 {
+				t.Fatalf("%s: %d %s", path, status, text)
+			}
+		}
+		spec, path := stackService("web", "web"), "/services/create"
+		spec.TaskTemplate.ContainerSpec.Mounts = nil
+		for _, version := range []string{"1", "2"} {
+			var draft report.Draft
+			spec.TaskTemplate.ContainerSpec.Args = []string{version}
+			call(http.MethodPost, report.DraftsPath+"create", map[string]string{"Name": stackName}, &draft)
+			call(http.MethodPost, report.DraftsPath+draft.ID+path, spec, nil)
+			call(http.MethodPost, report.DraftsPath+draft.ID+"/commit", nil, nil)
+			s.expectMessages(4 * time.Second)
+			s.expectMessages(time.Minute, "deploy rolled_out: deploy "+version+" of the stack shop")
+			var service swarm.Service
+			call(http.MethodGet, "/services/shop_web", nil, &service)
+			path = updatePath(service)
+		}
 	})
 }
