@@ -128,9 +128,9 @@ func testCrash(s *scene, p *page) {
 		"meshd/sample:latest", "sample", "<b>migrate</b>")
 	defer s.meshctl("service", "rm", "crash")
 	p.open("")
-	p.see("Service crash has 0 of 1 tasks: the program exits with code 1", line, "mesh.publsh", "mean mesh.publish")
+	p.see("Service crash has 0 of 1 tasks: the program exits with code 1", line)
 	p.click("crash")
-	p.see("crash.1 failed", line)
+	p.see("crash.1 failed", line, "mesh.publsh", "mean mesh.publish")
 	p.click("Logs")
 	p.wait("see standard error in the color of other text", `() => {
 		const text = document.querySelector(".log .stderr > span:last-child")
