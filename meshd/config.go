@@ -163,6 +163,7 @@ func (c Config) keyFile() string      { return filepath.Join(c.StateDir, "wiregu
 func (c Config) taskFilesDir() string { return filepath.Join(c.StateDir, "tasks") }
 func (c Config) nodesFile() string    { return filepath.Join(c.StateDir, "nodes.json") }
 func (c Config) recordFile() string   { return filepath.Join(c.StateDir, "connections.json") }
+func (c Config) logsDir() string      { return filepath.Join(c.StateDir, "logs") }
 func (c Config) imagesDir() string    { return filepath.Join(c.StateDir, "images") }
 func (c Config) volumesFile() string  { return filepath.Join(c.StateDir, "volumes.json") }
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }

@@ -136,6 +136,7 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.record.Run(ctx) })
 	g.Go(func() error { return survey.Copy(ctx, d.record, func() (survey.Cluster, bool) { return d.Manager() }) })
 	g.Go(func() error { return d.runner.Puller.CleanImages(ctx) })
+	g.Go(func() error { return d.runner.Kept.Run(ctx) })
 	g.Go(func() error { return d.disk.Run(ctx) })
 	g.Go(func() error { d.resumePaused(ctx); return nil })
 	g.Go(func() error {
@@ -179,7 +180,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
-		ImageDir: cfg.imagesDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported,
+		ImageDir: cfg.imagesDir(), LogDir: cfg.logsDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported,
 		OnRunning:       d.recorder.Track,
 		AllowPrivileged: cfg.AllowPrivileged, Networks: machine.Networks, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {
@@ -297,6 +298,7 @@ func (d *Daemon) newAPI(cfg Config, engine *runner.Runtime) (*api.Server, error)
 // registerHandlers registers the handlers for requests of managers.
 func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) {
 	logs.Register(calls, engine)
+	logs.RegisterSearch(calls, engine.Kept.Search)
 	selftest.Register(calls, d.Examiner)
 	forwarding.Register(calls, engine.Dial)
 	survey.Register(calls, d.record, d.policy.Flush)

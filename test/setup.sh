@@ -33,6 +33,7 @@ vm      modprobe             kmod              finds the modules of other kernel
 vm      xz                   xz-utils          unpacks the modules of other kernels
 hosts   systemd-nspawn       systemd-container boots test machines
 disks   mkfs.ext4            e2fsprogs         the drills fill and unmount small disks
+zstd    zstd                 zstd              the search of logs is compared with it
 rsync   rsync                rsync             moves of volumes are compared with it
 debian  debootstrap          debootstrap       installs Debian in a directory
 "

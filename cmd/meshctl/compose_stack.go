@@ -55,13 +55,18 @@ func (c composeStack) ps() *cobra.Command {
 func (c composeStack) logs() *cobra.Command {
 	var o projects.LogOptions
 	cmd := &cobra.Command{Use: "logs [OPTIONS] [SERVICE...]", Short: "Print the logs of the project's services"}
+	addLogFlags(cmd, &o)
+	return c.with(cmd, func(ctx context.Context, s projects.Stack, names []string) error { return s.Logs(ctx, names, o) })
+}
+
+func addLogFlags(cmd *cobra.Command, o *projects.LogOptions) {
 	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "Follow the logs")
 	cmd.Flags().StringVarP(&o.Tail, "tail", "n", "all", "Number of lines from the end of each task's log")
 	cmd.Flags().BoolVarP(&o.Timestamps, "timestamps", "t", false, "Show timestamps")
 	cmd.Flags().StringVar(&o.Since, "since", "", "Begin at a time, such as 2026-01-02T13:23:37Z or 42m")
 	cmd.Flags().BoolVar(&o.NoPrefix, "no-log-prefix", false, "Do not print the names of the replicas")
 	cmd.Flags().BoolVar(&o.NoColor, "no-color", false, "Do not use colors")
-	return c.with(cmd, func(ctx context.Context, s projects.Stack, names []string) error { return s.Logs(ctx, names, o) })
+	o.AddFilters(cmd.Flags())
 }
 
 func (c composeStack) exec() *cobra.Command {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/forwarder"
+	"github.com/meshd/meshd/cmd/meshctl/logview"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/stats"
 )
@@ -17,6 +18,7 @@ import (
 func extendService(dockerCLI command.Cli, all []*cobra.Command) {
 	service := dockercmd.Find(all, "service")
 	dockercmd.RemoveByID(dockerCLI, dockercmd.Find(service.Commands(), "update"))
+	logview.ExtendService(dockerCLI, dockercmd.Find(service.Commands(), "logs"))
 	exec, restart := serviceExec(dockerCLI), serviceRestart(service)
 	exec.ValidArgsFunction, restart.ValidArgsFunction = dockercmd.SiblingCompletion(service, "ps"), dockercmd.SiblingCompletion(service, "update")
 	run := serviceRun(dockerCLI)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -59,10 +58,9 @@ func (d *maliciousDaemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case strings.HasSuffix(path, "/update"):
 		_ = json.NewDecoder(r.Body).Decode(&d.updated)
 		reply(swarm.ServiceUpdateResponse{Warnings: []string{maliciousText}})
-	case path == "/services/s1/logs":
-		w.Header().Set("Content-Type", "application/vnd.docker.multiplexed-stream")
-		line := "com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1 \x1b[32mgreen\x1b[0m\n"
-		_, _ = w.Write(append(binary.BigEndian.AppendUint32([]byte{1, 0, 0, 0}, uint32(len(line))), line...))
+	case path == "/mesh/logs":
+		reply(map[string]any{"Service": maliciousText, "Node": maliciousText, "Text": "\x1b[32mgreen\x1b[0m"})
+		reply(map[string]any{"Error": maliciousText})
 	case strings.HasPrefix(path, "/services/"):
 		reply(service)
 	case path == "/tasks":

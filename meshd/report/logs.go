@@ -13,11 +13,18 @@ type LogLine struct {
 	Service string `json:",omitempty"`
 	Node    string `json:",omitempty"`
 	Task    string `json:",omitempty"`
-	// Replica is the number of the task's slot, or the ID of its node if it has none.
+	Slot    int    `json:",omitempty"`
+	// Replica is the slot, "pre-start" for a hook, or else the beginning of the task's ID.
 	Replica string `json:",omitempty"`
 	Stderr  bool   `json:",omitempty"`
 	// Text has no newline at its end.
 	Text string `json:",omitempty"`
+	// Bytes is the exact text if that is not valid UTF-8.
+	Bytes []byte `json:",omitempty"`
+	// Partial says that the task wrote no newline after the text.
+	Partial bool `json:",omitempty"`
 	// Error says which lines are missing, and names the node. If it is set, Time and Text are not.
 	Error string `json:",omitempty"`
+	// Warning says that the error is expected, as for a node of an earlier version.
+	Warning bool `json:",omitempty"`
 }

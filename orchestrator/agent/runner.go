@@ -40,6 +40,9 @@ type Runner interface {
 	// Remove removes the container and its disposable anonymous volumes, even if it runs. It returns nil
 	// if there is no such container.
 	Remove(ctx context.Context, id string) error
+	// NoteService passes on the name and the labels of a task's service, by which its logs are kept. They are empty once the service was
+	// removed. It does not block.
+	NoteService(id string, service swarm.Annotations)
 	// List returns the containers of this node's tasks, including those that have ended.
 	List(ctx context.Context) ([]Container, error)
 	// Sharers returns the containers of other tasks that may not have exited and can write to a volume or a directory that this one can write to.

@@ -56,6 +56,7 @@ type worker struct {
 // newWorker returns a worker that continues from the status in the assignment.
 func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 	task.Task.Status.Err = statusText(task.Task.Status.Err) // earlier versions saved longer texts
+	a.cfg.Runner.NoteService(task.Task.ServiceID, task.Service)
 	w := &worker{
 		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: fileVersionsOf(task),
 		task: task, status: task.Task.Status, container: c, imageWarning: imageWarning(task.Task.Status.Err),
@@ -69,6 +70,7 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 // assign replaces the assignment, except for the status, which the worker knows better. The
 // task may have been removed before, if an earlier manager was lagging.
 func (w *worker) assign(task protocol.Assignment) {
+	w.agent.cfg.Runner.NoteService(task.Task.ServiceID, task.Service)
 	w.mu.Lock()
 	if tasklife.Rank(task.Task.DesiredState) < tasklife.Rank(w.task.Task.DesiredState) {
 		task.Task.DesiredState = w.task.Task.DesiredState

@@ -21,7 +21,7 @@ var (
 	Once  = services.declare("mesh.once", "=true", Label{Parser: "order"}, "Runs the tasks to completion, once per version.")
 	Fence = services.declare("mesh.fence", "=true", Label{Check: oneOf("true", "false"), Needs: feature.Leases, when: "true"},
 		"Runs at most one copy of each replica. Tasks stop without a quorum.")
-	History = services.declare("mesh.history", "=36h", Label{Parser: "reaper"}, "Removes exited tasks after this time, except each replica's newest.")
+	History = services.declare("mesh.history", "=36h", Label{Parser: "reaper"}, "Removes exited tasks and their logs after this time, except each replica's newest.")
 	VIP     = services.declare("mesh.vip", "=10.7.0.50", Label{Parser: "allocator"},
 		"A fixed virtual IP. For several networks, write `front=10.7.0.50,back=10.8.0.50`.")
 	Ranges = services.declare("mesh.ranges", "=10.8.0.0/24", Label{Parser: "ranges", Needs: feature.Routing},

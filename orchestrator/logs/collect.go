@@ -41,6 +41,8 @@ type Collector struct {
 	Readers *Readers
 
 	calls *calls
+	// resume, if set, returns the options with which to follow a task.
+	resume func(*store.Task, Options) Options
 	// maxMessage limits the size of a message when many tasks are read at once. Zero means
 	// maxItem.
 	maxMessage int
@@ -64,6 +66,8 @@ const (
 	minShare = 8 << 10
 	// lineOverhead is the memory for a line besides its text.
 	lineOverhead = 128
+	// nodeTimeout is the default of Collector.NodeTimeout.
+	nodeTimeout = 6 * time.Second
 	// lineTimeout limits the time without a line from a node that still sends heartbeats, if
 	// the logs are not followed. It is longer than the node's own timeout for its engine.
 	lineTimeout = engineTimeout + 15*time.Second
@@ -230,6 +234,9 @@ func (c Collector) follow(ctx context.Context, choose func(*store.View) []*store
 			reading.Add(int64(len(tasks)))
 			for _, t := range tasks {
 				opts := now
+				if c.resume != nil {
+					opts = c.resume(t, opts)
+				}
 				g.Go(func() error {
 					defer reading.Add(-1)
 					defer c.Readers.leave(1)

@@ -1,6 +1,7 @@
 // Package logs merges the logs of tasks. A node reads the logs from its own engine
 // (node.go). A manager calls the nodes through their tunnels and merges the lines
-// (collect.go).
+// (collect.go). A search also covers removed tasks (package kept). For that, each node filters
+// and merges its own logs (searchnode.go), and the manager merges the nodes (search.go).
 //
 // This package is internal to meshd. Other modules should not import it.
 //
@@ -13,6 +14,7 @@
 // |-------------------------------|---------------|-----------------------------|
 // | Collect: one reader per task  | Collect       | the task's stream, or ctx   |
 // | Collect: watcher, with Follow | Collect       | ctx                         |
+// | Search: one reader per node   | Search        | the node's stream, or ctx   |
 package logs
 
 import (
@@ -31,6 +33,9 @@ type Options struct {
 	Tail int
 	// Since excludes lines before this time. The zero value excludes none.
 	Since time.Time
+	// Until excludes later lines unless it is zero, and Grep those that do not match. A Source ignores both.
+	Until time.Time
+	Grep  *Pattern
 }
 
 // Line is a line of a task's log.
@@ -54,12 +59,18 @@ func (o Options) query() string {
 	if !o.Since.IsZero() {
 		q.Set("since", o.Since.Format(time.RFC3339Nano))
 	}
+	if o.Grep != nil {
+		q.Set("grep", o.Grep.re.String())
+	}
 	return q.Encode()
 }
 
 func parseOptions(q url.Values) (o Options, err error) {
 	o = Options{Follow: q.Get("follow") == "1", Stdout: q.Get("stdout") == "1", Stderr: q.Get("stderr") == "1"}
 	if o.Tail, err = strconv.Atoi(q.Get("tail")); err != nil {
+		return o, err
+	}
+	if o.Grep, err = Compile(q.Get("grep")); err != nil {
 		return o, err
 	}
 	if since := q.Get("since"); since != "" {

@@ -42,7 +42,7 @@ func (c Collector) readAlive(ctx context.Context, t *store.Task, o Options, resp
 		}
 		return line(*it.Line)
 	}
-	return withTimeout(ctx, cmp.Or(c.NodeTimeout, 6*time.Second), errNodeTimeout, consume, func(ctx context.Context, got func(item) error) error {
+	return withTimeout(ctx, cmp.Or(c.NodeTimeout, nodeTimeout), errNodeTimeout, consume, func(ctx context.Context, got func(item) error) error {
 		return c.items(ctx, t, o, responded, got)
 	})
 }
@@ -73,6 +73,11 @@ func (c Collector) items(ctx context.Context, t *store.Task, o Options, responde
 	if err != nil {
 		return err
 	}
+	return c.receive(req, responded, got)
+}
+
+// receive sends a request to a node, and passes on the messages of the response.
+func (c Collector) receive(req *http.Request, responded func(), got func(item) error) error {
 	resp, err := c.Nodes.RoundTrip(req)
 	responded()
 	if err != nil {
@@ -83,7 +88,7 @@ func (c Collector) items(ctx context.Context, t *store.Task, o Options, responde
 		text, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // best effort
 		return fmt.Errorf("%w: %s", tunnel.StatusError(resp), strings.TrimSpace(string(text)))
 	}
-	in := newLimitedReader(ctx, resp.Body, c.largeMessages, got)
+	in := newLimitedReader(req.Context(), resp.Body, c.largeMessages, got)
 	defer in.next()
 	for dec := tunnel.NewDecoder(in, cmp.Or(c.maxMessage, maxItem)); ; in.next() {
 		var it item

@@ -44,6 +44,10 @@ type item struct {
 	Error string `json:",omitempty"`
 	// Gone means that the error is final, because the task's container no longer exists.
 	Gone bool `json:",omitempty"`
+	// A search sends Start, then Entries, and at last Complete.
+	Start    *start  `json:",omitempty"`
+	Entries  []Entry `json:",omitempty"`
+	Complete bool    `json:",omitempty"`
 
 	// wait is never sent. If it is set, the manager calls it before it reads further.
 	wait func() error
@@ -60,19 +64,30 @@ func Register(mux *http.ServeMux, s Source) {
 			rpc.Fail(w, rpc.Errorf(errdefs.ErrInvalidArgument, "logs: %v", err))
 			return
 		}
-		ctx, cancel := context.WithCancel(r.Context())
-		defer cancel()
-		out := rpc.NewSender(w)
-		out.Timeout = readerTimeout
-		var beats sync.WaitGroup
-		beats.Go(func() { sendHeartbeats(ctx, out) })
-		err = read(ctx, s, r.PathValue("task"), o, func(l Line) error { return out.Send(item{Line: &l}) })
-		cancel()
-		beats.Wait()
-		if err != nil && r.Context().Err() == nil {
-			_ = out.Send(item{Error: err.Error(), Gone: errdefs.IsNotFound(err)}) // fails if the manager has disconnected
-		}
+		respond(w, r, func(ctx context.Context, out *rpc.Sender) error {
+			send := func(l Line) error { return out.Send(item{Line: &l}) }
+			if o.Grep != nil {
+				return ReadMatches(ctx, s, r.PathValue("task"), o, send)
+			}
+			return read(ctx, s, r.PathValue("task"), o, send)
+		})
 	})
+}
+
+// respond sends heartbeats while it calls send, and then the error of send.
+func respond(w http.ResponseWriter, r *http.Request, send func(context.Context, *rpc.Sender) error) {
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	out := rpc.NewSender(w)
+	out.Timeout = readerTimeout
+	var beats sync.WaitGroup
+	beats.Go(func() { sendHeartbeats(ctx, out) })
+	err := send(ctx, out)
+	cancel()
+	beats.Wait()
+	if err != nil && r.Context().Err() == nil {
+		_ = out.Send(item{Error: err.Error(), Gone: errdefs.IsNotFound(err)}) // fails if the manager has disconnected
+	}
 }
 
 // sendHeartbeats sends empty items until ctx ends.

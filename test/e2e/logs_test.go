@@ -62,3 +62,29 @@ func testLogs(t *testing.T, c *cluster) {
 	})
 	c.running("node1", "web", len(web))
 }
+
+// testKeptLogs reads the logs of a service whose containers are gone.
+func testKeptLogs(t *testing.T, c *cluster) {
+	c.mustDocker("node1", "service", "create", "--name", "past_web", "--label", "com.docker.stack.namespace=past", "--mode", "global", "-d", image)
+	c.running("node1", "past_web", 2)
+	var before result
+	c.eventually("both tasks have logged", func() error {
+		if before = c.docker("node1", "service", "logs", "-t", "past_web"); strings.Count(before.err, "serves on") != 2 {
+			return fmt.Errorf("%v", before)
+		}
+		return nil
+	})
+	c.mustDocker("node1", "service", "rm", "past_web")
+	c.eventually("the containers are gone", func() error {
+		if left := c.mustDocker("node1", "ps", "-aqf", "name=past_") + c.mustDocker("node2", "ps", "-aqf", "name=past_"); left != "" {
+			return fmt.Errorf("left: %s", left)
+		}
+		return nil
+	})
+	if r := c.meshctl("node1", "service", "logs", "-t", "--grep", "serves on", "past_web"); r.code != 0 || r.err != before.err {
+		t.Errorf("got %v, want %v", r, before)
+	}
+	if r := c.meshctl("node1", "stack", "logs", "--since", "1d", "past"); r.code != 0 || strings.Count(r.out, "serves on") != 2 {
+		t.Errorf("got %v, want a line of each task", r)
+	}
+}

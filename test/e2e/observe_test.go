@@ -45,6 +45,7 @@ func TestNetworkCanBeSeen(t *testing.T) {
 		{"usage", testUsage}, // after a restart of meshd on node2
 		{"flows", testNetFlows},
 		{"logs", testLogs},
+		{"kept logs", testKeptLogs},
 		{"exec", testServiceExec},
 		{"repairs", testRepairsAreSeen},
 		{"ejection", testEjection},

@@ -1,108 +1,72 @@
 package projects
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
-	"sync"
 
-	"github.com/moby/moby/api/pkg/stdcopy"
 	"github.com/moby/moby/api/types/swarm"
-	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/cmd/meshctl/logview"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
 )
 
-// LogOptions are the flags of "compose logs".
+// LogOptions are the flags of "compose logs" and "stack logs".
 type LogOptions struct {
-	client.ServiceLogsOptions
-	NoPrefix, NoColor bool
+	logview.Options
+	Timestamps, NoPrefix, NoColor bool
 }
 
-// Logs prints the logs of services, each line after the name of its replica.
+// Logs prints the logs of services in the order of time, each line after the name of its replica.
 func (s Stack) Logs(ctx context.Context, names []string, o LogOptions) error {
-	services, err := s.Services(ctx, names...)
+	services, err := s.Services(ctx)
 	if err != nil {
 		return err
 	}
-	o.ShowStdout, o.ShowStderr, o.Details = true, true, true
-	width := 0
+	var full []string
+	for _, name := range names { // "stack services" shows the full names, so users type both
+		if !slices.ContainsFunc(services, func(o swarm.Service) bool { return o.Spec.Name == name }) ||
+			slices.ContainsFunc(services, func(o swarm.Service) bool { return o.Spec.Name == s.Name+"_"+name }) {
+			name = s.Name + "_" + name
+		}
+		full = append(full, name)
+	}
+	width, formats := 0, map[string]string{}
 	for _, service := range services {
-		width = max(width, len(s.short(service)+"-10"))
-	}
-	var readers sync.WaitGroup
-	errs := make([]error, len(services))
-	for i, service := range services {
-		stream, err := s.CLI.Client().ServiceLogs(ctx, service.ID, o.ServiceLogsOptions)
-		if errs[i] = err; err != nil && i == 0 { // the options are invalid
-			return err
-		} else if err != nil {
-			continue
+		if len(full) == 0 || slices.Contains(full, service.Spec.Name) {
+			width = max(width, len(s.short(service)+"-10"))
 		}
-		format := fmt.Sprintf("%%-%ds | ", width)
-		if !o.NoColor && os.Getenv("NO_COLOR") == "" && s.CLI.Out().IsTerminal() {
-			format = fmt.Sprintf("\x1b[%dm%s\x1b[0m", 32+i%5, format)
-		}
-		w := &logWriter{out: s.CLI.Out(), timestamps: o.Timestamps, prefix: s.prefixes(ctx, service, format)}
-		if o.NoPrefix {
-			w.prefix = func(string) string { return "" }
-		}
-		readers.Go(func() { errs[i] = w.copy(stream, service.Spec.TaskTemplate.ContainerSpec.TTY) })
 	}
-	if readers.Wait(); ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return errors.Join(errs...)
-}
-
-// prefixes returns a function that returns the prefix for the ID of a task.
-func (s Stack) prefixes(ctx context.Context, service swarm.Service, format string) func(string) string {
-	known := map[string]string{}
-	return func(id string) string {
-		if known[id] == "" {
-			found, _ := s.CLI.Client().TaskInspect(ctx, id, client.TaskInspectOptions{}) // the ID is enough for a removed task
-			found.Task.ID = id
-			known[id] = fmt.Sprintf(format, s.short(service)+"-"+replica(found.Task))
+	err = o.Read(ctx, s.CLI, s.Name, full, func(l report.LogLine) error {
+		short, prefix := strings.TrimPrefix(l.Service, s.Name+"_"), ""
+		if formats[short] == "" {
+			formats[short] = s.prefixFormat(o, max(width, len(short+"-10")), len(formats))
 		}
-		return known[id]
-	}
-}
-
-// logWriter replaces the details in the messages of one service with a prefix.
-type logWriter struct {
-	out        io.Writer
-	timestamps bool
-	prefix     func(task string) string
-}
-
-func (w *logWriter) copy(stream io.ReadCloser, tty bool) error {
-	defer stream.Close()
-	if !tty {
-		_, err := stdcopy.StdCopy(w, w, stream)
+		if !o.NoPrefix {
+			prefix = fmt.Sprintf(formats[short], terminal.Printable(short+"-"+l.Replica))
+		}
+		if o.Timestamps {
+			prefix += l.Time.UTC().Format(logview.TimeFormat)
+		}
+		_, err := io.WriteString(s.CLI.Out(), prefix+strings.TrimSuffix(l.Text, "\r")+"\n")
 		return err
+	})
+	if err == nil {
+		return nil
 	}
-	const maxLine = 64 << 20
-	lines := bufio.NewScanner(stream)
-	for lines.Buffer(nil, maxLine); lines.Scan(); {
-		if _, err := w.Write(lines.Bytes()); err != nil {
-			return err
-		}
-	}
-	return lines.Err()
+	return meshapi.Explain(err)
 }
 
-// Write takes one message, and writes one line.
-func (w *logWriter) Write(message []byte) (int, error) {
-	stamp, text := "", strings.TrimSuffix(string(message), "\n")
-	if w.timestamps {
-		stamp, text, _ = strings.Cut(text, " ")
-		stamp += " "
+// prefixFormat returns the format for the names of the replicas of the nth service.
+func (s Stack) prefixFormat(o LogOptions, width, n int) string {
+	format := fmt.Sprintf("%%-%ds | ", width)
+	if !o.NoColor && os.Getenv("NO_COLOR") == "" && s.CLI.Out().IsTerminal() {
+		return fmt.Sprintf("\x1b[%dm%s\x1b[0m", 32+n%5, format)
 	}
-	details, text, _ := strings.Cut(text, " ")
-	_, task, _ := strings.Cut(details, "com.docker.swarm.task.id=")
-	task, _, _ = strings.Cut(task, ",")
-	_, err := io.WriteString(w.out, w.prefix(task)+stamp+text+"\n")
-	return len(message), err
+	return format
 }

@@ -115,10 +115,17 @@ func nodeName(c member.Control, id string) (name string, listed bool) {
 }
 
 func logOptions(r *http.Request) (logs.Options, error) {
-	o := logs.Options{Follow: wire.IsSet(r, "follow"), Stdout: wire.IsSet(r, "stdout"), Stderr: wire.IsSet(r, "stderr"), Tail: -1}
+	o, err := logRange(r)
+	o.Stdout, o.Stderr = wire.IsSet(r, "stdout"), wire.IsSet(r, "stderr")
 	if !o.Stdout && !o.Stderr {
 		return o, fault.Invalid("Bad parameters: you must choose at least one stream")
 	}
+	return o, err
+}
+
+// logRange reads the parameters follow, tail and since.
+func logRange(r *http.Request) (logs.Options, error) {
+	o := logs.Options{Follow: wire.IsSet(r, "follow"), Tail: -1}
 	if tail := r.URL.Query().Get("tail"); tail != "" && tail != "all" {
 		n, err := strconv.Atoi(tail)
 		if err != nil || n < 0 {

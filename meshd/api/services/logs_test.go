@@ -137,3 +137,19 @@ func TestLogsWithOfficialClient(t *testing.T) {
 		})
 	}
 }
+
+func TestSearchLogs(t *testing.T) {
+	r := apitest.New(t)
+	createServiceWithLogs(r, someLines())
+	got := string(r.Do("GET", "/mesh/logs?service=web&grep=^t&until=1777636803", nil).Want(200, "").Body)
+	if strings.Count(got, `"Text"`) != 1 || !strings.Contains(got, `"Replica":"2","Text":"two"`) || !strings.Contains(got, "keeps no logs of removed tasks") {
+		t.Errorf("got %s, want one line and a warning about the node's version", got)
+	}
+	for query, want := range map[string]string{
+		"service=": "name a stack", "stack=a&grep=(": "missing closing", "stack=a&until=x": "seconds since", "stack=a&since=2&until=1": "earlier", "stack=a&tail=x": "tail",
+	} {
+		r.Do("GET", "/mesh/logs?"+query, nil).Want(400, want)
+	}
+	r.Do("GET", "/mesh/logs?stack=a", nil).Want(404, "stack a not found")
+	r.Do("GET", "/mesh/logs?stack=a&service=web", nil).Want(404, "service web not found")
+}

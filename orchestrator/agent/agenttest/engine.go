@@ -212,6 +212,9 @@ func (e *Engine) Sharers(_ context.Context, id string) (out []agent.Sharer, err 
 	return out, nil
 }
 
+// NoteService implements agent.Runner.
+func (e *Engine) NoteService(string, swarm.Annotations) {}
+
 // MayRun implements agent.Runner.
 func (e *Engine) MayRun(_ context.Context, id string) bool {
 	e.mu.Lock()

@@ -196,6 +196,9 @@ func (r *Runner) dispatchEvents(stream client.EventsResult, connected func()) er
 		select {
 		case m := <-stream.Messages:
 			r.hub.dispatch(m)
+			if m.Action == events.ActionDie && r.taskOf(m.Actor.ID) != "" {
+				r.Kept.Keep(keptContainer(m.Actor.ID, m.Actor.Attributes))
+			}
 		case err := <-stream.Err:
 			return err
 		}

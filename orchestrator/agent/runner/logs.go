@@ -29,6 +29,10 @@ func (r *Runner) Logs(ctx context.Context, task string, o logs.Options, line fun
 	if err != nil {
 		return err
 	}
+	return r.containerLogs(ctx, id, o, line)
+}
+
+func (r *Runner) containerLogs(ctx context.Context, id string, o logs.Options, line func(logs.Line) error) error {
 	config, _, err := r.inspectContainer(ctx, id)
 	if err != nil {
 		return err

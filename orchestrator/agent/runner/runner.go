@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/pull"
 	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
 	"github.com/meshd/meshd/orchestrator/agent/runner/taskfiles"
+	"github.com/meshd/meshd/orchestrator/logs/kept"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
@@ -41,8 +42,10 @@ type parts struct {
 // Runner starts, watches, stops and removes the containers of tasks.
 type Runner struct {
 	parts
-	log *slog.Logger
-	hub *hub
+	// Kept has the logs of ended tasks. The caller of New runs it.
+	Kept *kept.Store
+	log  *slog.Logger
+	hub  *hub
 
 	mu    sync.Mutex
 	tasks map[string]string // task IDs, by container ID

@@ -41,6 +41,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/pull"
 	"github.com/meshd/meshd/orchestrator/agent/runner/storage"
 	"github.com/meshd/meshd/orchestrator/agent/runner/taskfiles"
+	"github.com/meshd/meshd/orchestrator/logs/kept"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/overlay/attach/netopt"
@@ -63,6 +64,8 @@ type Config struct {
 	MemoryDir string
 	// ImageDir is the directory for what the exchange of images with other nodes needs.
 	ImageDir string
+	// LogDir is the directory for the logs of ended tasks. If it is empty, none are kept.
+	LogDir string
 	// Cluster is optional. Without it, all images come from registries.
 	Cluster pull.Cluster
 	// Driver is the driver of the engine's networks. Default "meshd".
@@ -127,6 +130,10 @@ func New(cfg Config) (*Runtime, error) {
 	r.Helpers = &helper.Launcher{Engine: e, Networks: r.Manager}
 	r.Runner = &Runner{log: log, hub: &hub{watches: map[string]*watch{}}, tasks: map[string]string{}}
 	r.Store = &storage.Store{Engine: e, Info: info, SparedDir: cfg.TaskDir + "-spared", TaskOf: r.taskOf, Changed: r.volumes, Log: log}
+	r.Kept = kept.New(cfg.LogDir, logEngine{r.Runner}, log)
+	r.BeforeRemove = func(ctx context.Context, id string, labels map[string]string) {
+		r.Kept.Keep(keptContainer(id, labels))(ctx)
+	}
 	r.parts = parts{
 		cfg: cfg, engine: e, puller: r.Puller, networks: r.Manager, storage: r.Store, slots: semaphore.NewWeighted(parallel),
 		files: &taskfiles.Store{TaskDir: cfg.TaskDir, MemoryDir: cmp.Or(cfg.MemoryDir, cfg.TaskDir+"-memory"), Engine: e, Info: info, Log: log},
@@ -156,9 +163,13 @@ func (r *Runtime) Close() error {
 	return r.engine.API().Close()
 }
 
-// RemoveAll removes the containers of all tasks, disconnects other containers from the
+// RemoveAll removes the containers and logs of all tasks, disconnects other containers from the
 // cluster's networks and removes these networks, because the node leaves its cluster.
 func (r *Runtime) RemoveAll(ctx context.Context) error {
+	return r.Kept.Erase(func() error { return r.removeAll(ctx) })
+}
+
+func (r *Runtime) removeAll(ctx context.Context) error {
 	list, err := r.List(ctx)
 	if err != nil {
 		return err

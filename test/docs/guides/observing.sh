@@ -7,6 +7,7 @@ is_refused() { meshctl service exec shop_web sh -c 'nc cache 6379 -e true 2>&1 |
 follow the-dashboard-logs-and-metrics
 await logs-and-events
 serves logs-and-events-2
+await search-the-logs
 await processor-and-memory
 await packets
 check "a connection is listed" within has_flow

@@ -100,6 +100,9 @@ func (st *Store) RemoveContainer(ctx context.Context, id string, force bool) err
 		return err
 	}
 	c := res.Container
+	if st.BeforeRemove != nil && c.Config != nil {
+		st.BeforeRemove(ctx, id, c.Config.Labels)
+	}
 	keep := slices.DeleteFunc(unmountedData(c), func(d unmounted.Data) bool { return len(d.Strays) == 0 })
 	if _, err = st.Engine.API().ContainerRemove(ctx, id, client.ContainerRemoveOptions{Force: force, RemoveVolumes: len(keep) == 0}); err != nil || len(keep) == 0 {
 		return err

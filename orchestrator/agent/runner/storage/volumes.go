@@ -33,6 +33,8 @@ type Store struct {
 	SparedDir string
 	// TaskOf returns the task ID of a container, or "" if it has none.
 	TaskOf func(container string) string
+	// BeforeRemove, if set, is called before the container of a task is removed.
+	BeforeRemove func(ctx context.Context, id string, labels map[string]string)
 	// Changed gets a value when the result of Volumes may have changed.
 	Changed engine.Signal
 	Log     *slog.Logger

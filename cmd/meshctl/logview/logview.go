@@ -1,0 +1,102 @@
+// Package logview requests and prints the merged logs of stacks and services, including those of removed tasks.
+//
+// This package is internal to meshd. Other modules should not import it.
+package logview
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/spf13/pflag"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
+)
+
+// TimeFormat is the engine's format for the times of lines, with a space after it.
+const TimeFormat = "2006-01-02T15:04:05.000000000Z07:00 "
+
+// Options select lines.
+type Options struct {
+	Since, Until, Grep, Tail string
+	Follow                   bool
+}
+
+// AddFilters adds the flags that Docker's API lacks.
+func (o *Options) AddFilters(flags *pflag.FlagSet) {
+	flags.StringVar(&o.Until, "until", "", "End at a time, such as 2026-01-02T13:23:37Z or 42m")
+	flags.StringVar(&o.Grep, "grep", "", "Print only lines that match a regular expression; begin it with (?i) to ignore case")
+}
+
+// Read calls show for each line of a stack, or of some services. It prints which lines are missing, and then returns an error.
+func (o Options) Read(ctx context.Context, cli command.Cli, stack string, services []string, show func(report.LogLine) error) error {
+	q := url.Values{"stack": {stack}, "service": services, "grep": {o.Grep}, "tail": {o.Tail}, "follow": {strconv.FormatBool(o.Follow)}}
+	now := time.Now()
+	for name, text := range map[string]string{"since": o.Since, "until": o.Until} {
+		stamp, ok := timestamp(text, now)
+		if !ok {
+			return fmt.Errorf(`invalid time %q for --%s: use a form such as 42m, 3d, "2026-12-24 18:00" or 2026-12-24T18:00:00Z`, text, name)
+		}
+		q.Set(name, stamp)
+	}
+	body, err := meshapi.New(cli.Client()).Send(ctx, http.MethodGet, report.LogsPath, q, nil)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var missing []string
+	for in := json.NewDecoder(body); err == nil; {
+		var l report.LogLine
+		switch err = in.Decode(&l); {
+		case err != nil:
+		case l.Error == "":
+			if l.Bytes != nil {
+				l.Text = string(l.Bytes)
+			}
+			err = show(l)
+		case l.Warning || o.Follow && l.Node != "":
+			fmt.Fprintln(cli.Err(), "Warning:", terminal.Printable(l.Error))
+		default:
+			missing = append(missing, terminal.Printable(l.Error))
+		}
+	}
+	if !errors.Is(err, io.EOF) {
+		missing = append(missing, err.Error())
+	}
+	if len(missing) == 0 || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return fmt.Errorf("the logs are incomplete: %s", strings.Join(missing, "; "))
+}
+
+// timestamp converts a time or an age to seconds since 1970. It accepts Docker's forms, days, and a space after the date.
+func timestamp(text string, now time.Time) (string, bool) {
+	format := func(t time.Time) (string, bool) { return fmt.Sprintf("%d.%09d", t.Unix(), t.Nanosecond()), true }
+	if strings.Trim(text, "0123456789.") == "" {
+		return text, true
+	}
+	if age, err := time.ParseDuration(text); err == nil {
+		return format(now.Add(-age))
+	}
+	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 14); err == nil {
+		return format(now.AddDate(0, 0, -int(days)))
+	}
+	for _, clock := range []string{"", "T15", "T15:04", "T15:04:05"} {
+		for _, zone := range []string{"", "Z07:00"} {
+			if t, err := time.ParseInLocation(time.DateOnly+clock+zone, strings.Replace(text, " ", "T", 1), now.Location()); err == nil {
+				return format(t)
+			}
+		}
+	}
+	return "", false
+}
