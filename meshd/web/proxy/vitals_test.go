@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
 )
 
 func TestVitalsTellFailuresFromMissingTasks(t *testing.T) {
@@ -28,6 +29,24 @@ func TestVitalsTellFailuresFromMissingTasks(t *testing.T) {
 	for _, r := range v.Traffic {
 		if got := [4]int64{r.Total, r.Failed, r.Unserved, int64(len(r.Tasks))}; got != want[r.Route] {
 			t.Errorf("%s: got %v for total, failed, unserved and tasks, want %v", r.Route, got, want[r.Route])
+		}
+	}
+}
+
+func TestVitalsNameOverdueCertificates(t *testing.T) {
+	p := proxyInProcess(t)
+	for left, want := range map[time.Duration]int{time.Hour: 0, 10 * time.Minute: 1, -time.Minute: 1} {
+		end := time.Now().Add(left).Truncate(time.Second)
+		cert, _ := certificatestest.CertificateUntil(t, end, "a.example")
+		p.set(t.Context(), web.State{
+			HTTPS: []string{"127.0.0.1:0"}, ACME: web.ACME{Directory: web.Off}, Secrets: map[string][]byte{"own": cert},
+			Services: []web.Service{service("a", "host=a.example certificate=own")},
+		})
+		res := httptest.NewRecorder()
+		p.handleVitals(res, httptest.NewRequest(http.MethodGet, "/vitals", nil))
+		var v web.Vitals
+		if err := json.Unmarshal(res.Body.Bytes(), &v); err != nil || len(v.Overdue) != want || want > 0 && !v.Overdue[0].Expires.Equal(end) {
+			t.Errorf("with %v left: got %s, want %d that expire at %v", left, res.Body, want, end)
 		}
 	}
 }
