@@ -61,6 +61,8 @@ step_disks() {
 	tests ./orchestrator/volumes/mirror -run TestRandomChanges -mirror.seeds 50
 	tests ./orchestrator/transport/bulk -run TestSlowLink -v -link.mbit=10 -link.flows=4
 }
+# each kind of trouble gives one problem, one message and one all-clear, and ten minutes of routine work give none
+step_problems() { e2e 'Troubles|Routine' -parallel 2 -e2e.troubles -e2e.routine=10m; }
 # half an hour of random changes loses no request
 step_churn() { tests ./test/churn -churn.time=10m -churn.seeds=3; }
 # all pairs of calls without a pause, and 50 updates behind the HTTP proxy

@@ -39,6 +39,7 @@ func TestNetworkCanBeSeen(t *testing.T) {
 		run  func(*testing.T, *cluster)
 	}{
 		{"check", testNetCheck},
+		{"messages", testMessages},
 		{"monitoring", testMonitoring},
 		{"trace", testNetTrace},
 		{"encryption", testEncryption},

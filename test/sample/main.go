@@ -13,7 +13,8 @@
 //	sample lock FILE          hold a lock on FILE until SIGTERM, and record there whether another process had it
 //	sample plugin SOCKET DIR  be a volume plugin with directories in DIR, and a log plugin that discards everything
 //	sample sleep [DURATION]   wait (default: forever) until SIGTERM
-//	sample exit CODE          exit with this status
+//	sample hog                use 64 MiB of memory until SIGTERM
+//	sample exit CODE [DURATION]  exit with this status, at once or after that time
 //
 // Under the names sleep, true and false, it behaves like those programs.
 package main
@@ -86,14 +87,17 @@ func run(ctx context.Context, args []string) error {
 		return plugin(ctx, rest)
 	case "sleep":
 		return sleep(ctx, rest)
+	case "hog":
+		defer runtime.KeepAlive(strings.Repeat("x", 64<<20))
+		return sleep(ctx, nil)
 	case "exit":
-		return exit(rest)
+		return exit(ctx, rest)
 	case "true":
 		return nil
 	case "false":
 		return exitStatus(1)
 	}
-	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, show, lock, plugin, sleep or exit", command)
+	return fmt.Errorf("unknown command %q: serve, get, probe, bench-serve, bench-client, transfer, udp, lookup, show, lock, plugin, sleep, hog or exit", command)
 }
 
 // sleep accepts seconds, as sleep(1) does, or a Go duration. It returns nil after SIGTERM.
@@ -116,11 +120,14 @@ func sleep(ctx context.Context, args []string) error {
 	return nil
 }
 
-func exit(args []string) error {
+func exit(ctx context.Context, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
 	code, err := strconv.Atoi(args[0])
+	if err == nil && len(args) > 1 {
+		err = sleep(ctx, args[1:])
+	}
 	if err != nil {
 		return err
 	}

@@ -107,6 +107,11 @@ func newHandler(chats *chats) http.Handler {
 		}
 		fmt.Fprintln(w, "ok")
 	})
+	mux.HandleFunc("GET /order", func(w http.ResponseWriter, _ *http.Request) {
+		if sick.Load() {
+			http.Error(w, "sick", http.StatusInternalServerError)
+		}
+	})
 	mux.HandleFunc("POST /mirror", mirror)
 	mux.HandleFunc("GET /echo", echoStream)
 	mux.HandleFunc("GET /chat", chats.serve)
