@@ -165,3 +165,14 @@ func FuzzBounded(f *testing.F) {
 		}
 	})
 }
+
+func TestSlowNetworkAtTheStartIsNoProblem(t *testing.T) {
+	inCluster(t, store.Capability, func(c *cluster) {
+		c.stays(time.Minute+time.Second, "")
+		c.set(func(m *machine) { m.behind = map[string]uint64{"ingress": 0} })
+		c.restart()
+		c.stays(interval, "")
+		c.set(func(m *machine) { m.behind = nil })
+		c.stays(time.Minute, "")
+	})
+}

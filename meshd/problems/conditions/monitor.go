@@ -51,6 +51,8 @@ type monitor struct {
 	looks   int
 	// before has the conditions of the previous look, and found those of the current one.
 	before, found []store.Condition
+	// inherited has those from before the start that cannot be found again at once.
+	inherited []store.Condition
 
 	applied <-chan struct{} // replaced when the maps may have changed
 	behind  map[string]uint64
@@ -62,6 +64,7 @@ type monitor struct {
 func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Condition {
 	if m.looks == 0 {
 		m.started, m.before, m.disks, m.proxy.routes = time.Now(), stored, map[string]*disk{}, resumeRoutes(stored)
+		m.inherited = m.had(store.NetworkBehind, store.MapFilling)
 	}
 	m.found = nil
 	m.lookAtEngine(ctx)
@@ -73,7 +76,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 		m.add(store.Condition{Type: store.RenewalOverdue, Expires: end})
 	}
 	if time.Since(m.started) < settleTime {
-		m.add(m.had(store.NetworkBehind, store.MapFilling)...)
+		m.add(m.inherited...)
 	}
 	m.looks++
 	m.before = bounded(m.found)
