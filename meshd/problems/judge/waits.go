@@ -101,7 +101,7 @@ func (sc *serviceCase) stuckOnNode(s *slot) *Finding {
 	}
 	reason, since, limit := tasklife.Problem(t.Status), t.UpdatedAt, maxExplained
 	advice := "it starts by itself when that is resolved; on the node, `journalctl -u meshd -u docker` has the details"
-	causes := []string{NodeDown(n.ID), sc.wrongData()}
+	causes := []string{NodeDown(n.ID), EngineSilent(n.ID), sc.wrongData()}
 	switch {
 	case strings.HasPrefix(t.Status.Err, tasklife.Pulling):
 		reason, since, limit, advice = "it is still pulling its image", t.CreatedAt, maxPulling, "wait, or check the node's connection to the registry"
