@@ -46,6 +46,11 @@ bench-swarm: setup build bin/vm ## services and the network, against Docker Swar
 bench-deploy: setup build engine build/registry/usr/bin/docker-registry ## from a build to all nodes, against Docker Swarm
 	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) deploy
 
+.PHONY: bench-logs
+bench-logs: setup ## a search of kept logs, against zstd and grep
+	@test/setup.sh zstd
+	go test ./orchestrator/logs/kept -run '^$$' -bench Search -benchtime 5x
+
 # Moves and backups of volumes beside rsync and restic. It needs 20 GB of disk.
 bench-volumes: setup build build/apps/databases.tar build/bench/rsync.tar ## moves and backups, against rsync and restic
 	@test/setup.sh rsync
