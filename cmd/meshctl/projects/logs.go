@@ -40,6 +40,9 @@ func (s Stack) Logs(ctx context.Context, names []string, o LogOptions) error {
 	for _, service := range services {
 		if len(full) == 0 || slices.Contains(full, service.Spec.Name) {
 			width = max(width, len(s.short(service)+"-10"))
+			if service.Spec.Mode.Replicated == nil {
+				width = max(width, len(s.short(service)+"-abcdef"))
+			}
 		}
 	}
 	err = o.Read(ctx, s.CLI, s.Name, full, func(l report.LogLine) error {
