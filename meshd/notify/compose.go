@@ -65,8 +65,11 @@ func (o *outbox) item(n *store.Notice, event string) send.Item {
 		if o.ch.Logs && p.Output != "" {
 			it.Lines = []string{p.Output}
 		}
-	} else if event == send.Closed && o.ch.Stack != n.Subject.Stack && o.ch.Stack != "" && o.Problem(n.ID) != nil {
-		it.Text = fmt.Sprintf("the stack %s is no longer affected, although %s", o.ch.Stack, o.Problem(n.ID).Cause)
+	} else if p := o.Problem(n.ID); p != nil && event == send.Closed {
+		it.Text = fmt.Sprintf("the stack %s is no longer affected, although %s", o.ch.Stack, p.Cause)
+		if p.Severity == store.SeverityNote {
+			it.Text = "only a note remains: " + p.Cause
+		}
 	}
 	it.Severity, it.Check, it.Reason, it.Subject, it.Stack = string(n.Severity), n.Check, n.Reason, n.Subject.Name, n.Subject.Stack
 	return it

@@ -65,6 +65,22 @@ func TestFlapping(t *testing.T) {
 	}
 }
 
+func TestNoAllClearForAnEffect(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.open("web", broken)
+		w.at(10 * minute)
+		w.close("web")
+		w.save(&store.Problem{ID: "node", Severity: broken, Effects: []store.Effect{{ID: "web"}}})
+		w.at(hour)
+		w.open("node", store.SeverityNote)
+		w.at(2 * hour)
+		w.ops.want("30s opened web", "10m30s opened node", "1h5m0s closed web closed node")
+		if text := w.ops.got[2].Items[1].Text; text != "only a note remains: node fails" {
+			w.Errorf("the all-clear is %q, want it to say what remains", text)
+		}
+	})
+}
+
 func TestSilence(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.open("told", warning)

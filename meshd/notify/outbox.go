@@ -35,12 +35,14 @@ type outbox struct {
 	settled bool
 	// open has the problems that concern the channel, by ID.
 	open map[string]*store.Problem
+	// hidden has the IDs of the effects of all problems.
+	hidden map[string]bool
 }
 
 func newOutbox(c *judge.Case, ch store.Channel, settled time.Time) *outbox {
 	ch.Notices = slices.Clone(ch.Notices)
 	return &outbox{
-		Case: c, ch: &ch, settled: c.Passed(settled), open: map[string]*store.Problem{},
+		Case: c, ch: &ch, settled: c.Passed(settled), open: map[string]*store.Problem{}, hidden: map[string]bool{},
 		wait: cmp.Or(ch.Wait, DefaultWait), interval: cmp.Or(ch.Interval, DefaultInterval), repeat: cmp.Or(ch.Repeat, DefaultRepeat),
 	}
 }
@@ -53,6 +55,9 @@ func (o *outbox) track() {
 	}
 	left := 0
 	for _, p := range problems.Current(o.View, o.Now) {
+		for _, e := range p.Effects {
+			o.hidden[e.ID] = true
+		}
 		if o.ch.Stack != "" {
 			p = problems.InStack(p, o.ch.Stack)
 		}
@@ -95,20 +100,20 @@ func (o *outbox) follow(n *store.Notice) bool {
 	if !n.Owed && !n.Closed && o.settled && o.Passed(n.Changed.Add(o.wait-n.Lasted)) {
 		n.Owed = true
 	}
-	switch {
-	case p == nil && !n.Closed:
+	if p != nil && (n.Closed || p.Severity != n.Severity) {
+		describe(n, p)
+	}
+	switch lasts := p != nil || n.Owed && o.hidden[n.ID]; {
+	case !lasts && !n.Closed:
 		if o.settled {
 			n.Lasted += o.Now.Sub(n.Changed)
 		}
 		n.Closed, n.Changed = true, o.Now
-	case p != nil && n.Closed:
+	case lasts && n.Closed:
 		if n.Cleared { // the reader may believe that all is well
 			n.Cleared, n.Told = false, ""
 		}
 		n.Closed, n.Changed = false, o.Now
-		describe(n, p)
-	case p != nil && p.Severity != n.Severity:
-		describe(n, p)
 	}
 	if o.Silence(n.ID) != nil && n.Told == "" && o.ch.Attempts == 0 {
 		return false

@@ -43,7 +43,7 @@ func fold(v *store.View, findings []judge.Finding, due func(f *judge.Finding, hi
 			p.Cause, p.Advice, p.Output = oneLine(p.Cause, maxText), oneLine(p.Advice, maxText), oneLine(p.Output, maxText)
 			list = append(list, &p)
 		case f.Severity != store.SeverityNote && len(effects[root.ID]) < maxEffects:
-			effects[root.ID] = append(effects[root.ID], store.Effect{Subject: f.Subject, Severity: f.Severity, Says: oneLine(cmp.Or(f.Brief, f.Cause), maxBrief)})
+			effects[root.ID] = append(effects[root.ID], store.Effect{ID: f.ID, Subject: f.Subject, Severity: f.Severity, Says: oneLine(cmp.Or(f.Brief, f.Cause), maxBrief)})
 		}
 	}
 	for _, p := range list {

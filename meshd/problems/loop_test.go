@@ -22,6 +22,9 @@ func TestCauseHidesItsEffects(t *testing.T) {
 		r.loseNode()
 		r.after(8 * time.Second)
 		opened := r.after(8*time.Second, "n1 is down; web has 0 of 1 tasks|docker node rm n1")
+		if got := opened.Effects[0].ID; got != judge.TasksFail("web") {
+			r.Errorf("the effect has the ID %q, want that of its problem", got)
+		}
 		r.elect()
 		if p := r.after(time.Hour, "n1 is down"); p.Version != opened.Version {
 			r.Errorf("got %+v, want no write while nothing changes", p)

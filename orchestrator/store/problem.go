@@ -69,6 +69,8 @@ type Problem struct {
 
 // Effect is a consequence of a problem.
 type Effect struct {
+	// ID is the one that it would have as a problem.
+	ID       string `json:",omitempty"`
 	Subject  Subject
 	Severity Severity
 	// Says is a short clause that names the subject.
