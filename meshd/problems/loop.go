@@ -187,9 +187,9 @@ func (l *Loop) list(c *judge.Case) []*store.Problem {
 
 // write stores the differences to a list, and removes the silences that have ended.
 func (l *Loop) write(tx *store.Tx, c *judge.Case, list []*store.Problem) {
-	open := map[string]bool{}
+	open := map[string]store.Severity{}
 	for _, p := range list {
-		open[p.ID], p.Since = true, cmp.Or(p.Since, c.Now).UTC()
+		open[p.ID], p.Since = p.Severity, cmp.Or(p.Since, c.Now).UTC()
 		old := tx.Problem(p.ID)
 		if old != nil {
 			p.Meta, p.Since = old.Meta, old.Since
@@ -203,12 +203,12 @@ func (l *Loop) write(tx *store.Tx, c *judge.Case, list []*store.Problem) {
 		}
 	}
 	for _, p := range tx.Problems() {
-		if !open[p.ID] && (!p.CreatedAt.Before(l.began) || c.Passed(l.began.Add(takeover))) {
+		if open[p.ID] == "" && (!p.CreatedAt.Before(l.began) || c.Passed(l.began.Add(takeover))) {
 			tx.Remove(p)
 		}
 	}
 	for _, s := range tx.Silences() {
-		if c.Passed(s.Until) {
+		if c.Passed(s.Until) || open[s.ProblemID].Rank() > s.Severity.Rank() {
 			tx.Remove(s)
 		}
 	}

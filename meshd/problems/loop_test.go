@@ -69,6 +69,22 @@ func TestSilenceEnds(t *testing.T) {
 	})
 }
 
+func TestSilenceOfAWarningCoversNoError(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.save(&store.Silence{ProblemID: judge.NodeDown("n2"), Severity: store.SeverityWarning, Until: time.Now().Add(time.Hour)})
+		node := r.node("n2", "ready")
+		for _, announced := range []bool{true, false} {
+			change(r, node, func(n *store.Node) { n.Status.State, n.Stopping = "down", announced })
+			p := r.after(time.Minute, "n2")
+			r.store.View(func(v *store.View) {
+				if got := v.Silence(p.ID) != nil; got != announced {
+					r.Errorf("the %s is silenced: %v, want %v", p.Severity, got, announced)
+				}
+			})
+		}
+	})
+}
+
 func TestListIsBounded(t *testing.T) {
 	withRig(t, func(r *rig) {
 		for i := range maxPerCheck + 50 {

@@ -96,6 +96,8 @@ type Silence struct {
 	swarm.Meta
 	ProblemID string
 	Until     time.Time
+	// Severity is the highest that the user has accepted. The silence ends if the problem gets worse.
+	Severity Severity `json:",omitempty"`
 	// By names the user.
 	By string `json:",omitempty"`
 }

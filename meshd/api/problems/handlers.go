@@ -62,7 +62,7 @@ func silence(w http.ResponseWriter, r *http.Request, c member.Control, by string
 		if err != nil {
 			return err
 		}
-		s := &store.Silence{ProblemID: p.ID, Until: out.Until, By: by}
+		s := &store.Silence{ProblemID: p.ID, Until: out.Until, Severity: p.Severity, By: by}
 		if old := tx.Silence(p.ID); old != nil {
 			s.Meta = old.Meta
 		}

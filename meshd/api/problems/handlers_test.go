@@ -59,6 +59,11 @@ func TestSilence(t *testing.T) {
 	if got := list(r, ""); time.Until(got[0].SilencedUntil) < 8*time.Hour || got[0].SilencedBy == "" || !got[1].SilencedUntil.IsZero() {
 		t.Errorf("got %+v, want only the first silenced, for 9 hours", got)
 	}
+	r.Control.Store().View(func(v *store.View) {
+		if got := v.Silence("abcd1").Severity; got != store.SeverityError {
+			t.Errorf("the silence covers %q, want the severity of its problem", got)
+		}
+	})
 	r.Do("POST", path+"/abcd/unsilence", nil).Want(200, "")
 	if got := list(r, ""); !got[0].SilencedUntil.IsZero() {
 		t.Errorf("got %+v, want no silence", got)
