@@ -32,7 +32,10 @@ func TestTaskProblems(t *testing.T) {
 			"image nginx:1|needs a login", "--with-registry-auth"},
 		{"rejected", "No such image: nginx:nope: manifest for nginx:nope not found: manifest unknown: manifest unknown", 0, "nginx:1 does not exist", "docker service update --image"},
 		{"rejected", `No such image: nginx:nope: failed to resolve reference "nginx:nope": nginx:nope: not found`, 0, "nginx:1 does not exist", "docker service update --image"},
-		{"failed", `error during container init: exec: "/app": stat /app: no such file or directory`, 0, "has no program", "--entrypoint"},
+		{"failed", `error during container init: exec: "/app": stat /app: no such file or directory`, 0, `has no program "/app"`, "--entrypoint"},
+		{"failed", `starting container failed: exec: "--password=x": executable file not found in $PATH`, 127, `no program "--password"`, "--entrypoint"},
+		{"failed", `starting container failed: exec: "/app": permission denied: unknown`, 126, `"/app": permission denied`, "docker service ps"},
+		{"failed", "starting container failed: failed to initialize logging driver: dial tcp: connection refused", 128, "logging driver", "docker service ps"},
 		{"preparing", "No such image: nginx:1: registry registry.test has not responded within 12s", 0, "node n1 does not have the image nginx:1, and cannot reach its registry: registry registry.test has not responded within 12s", "docker load"},
 		{"rejected", "cannot pull image nginx:1: unexpected EOF", 0, "node n1 cannot get the image nginx:1: unexpected EOF", "docker pull nginx:1"},
 		{"rejected", "port 8080/tcp is in use on this node by nginx (1234)", 0, "port 8080/tcp is in use on node n1 by nginx (1234)", "publish another port"},
@@ -199,4 +202,43 @@ func TestWaits(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLastAttemptEndsWithoutAnError(t *testing.T) {
+	for condition, want := range map[swarm.RestartPolicyCondition][]string{"any": {"0 of 1|exits by itself|no further attempt"}, "on-failure": nil} {
+		withRig(t, func(r *rig) {
+			change(r, r.web, func(s *store.Service) {
+				s.Spec.TaskTemplate.RestartPolicy = &swarm.RestartPolicy{Condition: condition, MaxAttempts: new(uint64(1))}
+			})
+			r.end(change(r, r.crash(r.first), func(t *store.Task) { t.Restarts = 1 }), "complete", "", 0)
+			r.after(time.Hour, want...)
+		})
+	}
+}
+
+func TestDrainedNodeNeedsNoGlobalTask(t *testing.T) {
+	withRig(t, func(r *rig) {
+		change(r, r.web, func(s *store.Service) { s.Spec.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}} })
+		r.end(r.first, "failed", "task: non-zero exit (3)", 3)
+		r.after(time.Minute, "no further attempt")
+		change(r, r.node("n1", "ready"), func(n *store.Node) { n.Spec.Availability = "drain" })
+		r.after(time.Minute)
+	})
+}
+
+func TestSilentEngineExplainsAWait(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.save(&store.Conditions{NodeID: "n1", List: []store.Condition{{Type: store.EngineSilent}}})
+		r.task(r.service("db", 1), 1, "assigned", "")
+		r.after(time.Hour, "engine_silent|db has 0 of 1")
+	})
+}
+
+func TestTaskThatWaitsHasNotMoved(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.loseNode()
+		change(r, r.node("n1", "down"), func(n *store.Node) { n.Spec.Role, n.Spec.Availability = "manager", "drain" })
+		change(r, r.first, func(t *store.Task) { t.Stranded, t.DesiredState = true, "shutdown" })
+		r.after(time.Minute, "n1 is down; web has 0 of 1")
+	})
 }

@@ -18,16 +18,15 @@ import (
 // failure holds the details that are needed to explain a task's error.
 type failure struct {
 	service, node string
-	err           string // without the agent's prefixes
+	err           string
 	exit          int
 	image         string
-	program       string             // without its arguments, which may have passwords
 	memory        int64              // limit in bytes, or zero
 	ports         []swarm.PortConfig // published by the service
 }
 
 func failureOf(v *store.View, s *store.Service, t *store.Task) failure {
-	f := failure{service: s.Spec.Name, err: strings.TrimPrefix(tasklife.Problem(t.Status), agent.StartFailed+": ")}
+	f := failure{service: s.Spec.Name, err: tasklife.Problem(t.Status)}
 	if n := v.Node(t.NodeID); n != nil && tasklife.Placed(t) {
 		f.node = OfNode(n).Name
 	}
@@ -40,7 +39,6 @@ func failureOf(v *store.View, s *store.Service, t *store.Task) failure {
 	}
 	if c := template.ContainerSpec; c != nil {
 		f.image = c.Image
-		f.program, _, _ = strings.Cut(strings.Join(slices.Concat(c.Command, c.Args), " "), " ")
 	}
 	if l := template.Resources; l != nil && l.Limits != nil {
 		f.memory = l.Limits.MemoryBytes
@@ -73,9 +71,17 @@ func anyOf(parts ...string) func(string) bool {
 	}
 }
 
+// ofPull excludes the errors of a container that has its image. They can have the same words, as in "permission denied".
+func ofPull(matches func(string) bool) func(string) bool {
+	return func(text string) bool { return !strings.HasPrefix(text, agent.StartFailed) && matches(text) }
+}
+
 // explain returns the cause of a failure and advice for the user.
 func explain(f failure) (says, advice string) {
 	text := strings.ToLower(f.err)
+	if cause, ok := strings.CutPrefix(f.err, agent.StartFailed+": "); ok {
+		f.err, f.exit = cause, 0 // the program has not run
+	}
 	for _, s := range symptoms() {
 		if s.matches(text) {
 			return s.explain(f)
@@ -103,15 +109,15 @@ func symptoms() []symptom {
 	return append(placementSymptoms(),
 		symptom{anyOf(agent.ErrUnhealthy.Error()), unhealthy}, // health check output is arbitrary and could match any entry below
 		symptom{anyOf(agent.OutOfMemory), outOfMemory},
-		symptom{anyOf("access denied to image", "pull access denied", "unauthorized", "no basic auth credentials", "denied: "), func(f failure) (string, string) {
+		symptom{ofPull(anyOf("access denied to image", "pull access denied", "unauthorized", "no basic auth credentials", "denied: ")), func(f failure) (string, string) {
 			return fmt.Sprintf("the registry does not give out the image %s: it does not exist, or needs a login", imageName(f.image)),
 				fmt.Sprintf("check the name: `docker service update --image NAME:TAG %s`. For a private image, `docker login` first and add `--with-registry-auth`.", f.service)
 		}},
-		symptom{registries.Missing, func(f failure) (string, string) {
+		symptom{ofPull(registries.Missing), func(f failure) (string, string) {
 			return fmt.Sprintf("the image %s does not exist in its registry, or not for the processor of node %s", imageName(f.image), f.node),
 				fmt.Sprintf("check its name and tag: `docker service update --image NAME:TAG %s`", f.service)
 		}},
-		symptom{anyOf("dial tcp", "has not responded within", "client.timeout exceeded"), func(f failure) (string, string) {
+		symptom{ofPull(anyOf("dial tcp", "has not responded within", "client.timeout exceeded")), func(f failure) (string, string) {
 			return fmt.Sprintf("node %s does not have the image %s, and cannot reach its registry: %s", f.node, imageName(f.image), lastPart(f.err)),
 				"check the image's name, and whether the node reaches the registry. Without one, load the image on each node: `docker load`"
 		}},
@@ -126,8 +132,10 @@ func symptoms() []symptom {
 			return fmt.Sprintf("a port that the service publishes is taken on node %s: %s", f.node, f.err),
 				"stop what uses the port there, or publish another one: " + f.otherPort()
 		}},
-		symptom{anyOf("executable file not found", "no such file or directory: unknown", `": stat `), func(f failure) (string, string) {
-			return fmt.Sprintf("the image has no program %q", f.program),
+		symptom{anyOf("executable file not found", `": stat `), func(f failure) (string, string) {
+			_, program, _ := strings.Cut(f.err, `exec: "`)
+			program = program[:max(strings.IndexAny(program, `" =`), 0)] // arguments may have passwords
+			return fmt.Sprintf("the image has no program %q", program),
 				fmt.Sprintf("check the command: `docker service update --args \"COMMAND\" %s`, or `--entrypoint`", f.service)
 		}},
 		symptom{anyOf("exec format error"), func(f failure) (string, string) {

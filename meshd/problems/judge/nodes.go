@@ -71,6 +71,9 @@ func judgePresence(c *Case, n *store.Node) {
 
 // movedTasks returns a clause that counts the tasks that have successors on other nodes, or "" if there are none.
 func movedTasks(c *Case, n *store.Node) string {
+	if withdrawn(n) { // a drain also gives up the tasks that find no other node
+		return ""
+	}
 	moved := 0
 	for t := range c.EachTaskOnNode(n.ID) {
 		if tasklife.In(t, tasklife.GivenUp) && !tasklife.Ended(t) && t.DesiredState == swarm.TaskStateShutdown && t.Slot != 0 {

@@ -187,7 +187,7 @@ func (sc *serviceCase) emptySlot(s *slot) *Finding {
 	if s.serving || s.done || s.last == nil || sc.running+sc.done >= sc.wanted {
 		return nil
 	}
-	failed := slices.Contains(s.crashes, s.last) && tasklife.Failed(s.last)
+	failed := slices.Contains(s.crashes, s.last) && (tasklife.Failed(s.last) || s.next == nil)
 	again := fmt.Sprintf("start it again: `docker service update --force %s`", sc.service.Spec.Name)
 	var f *Finding
 	switch {

@@ -97,13 +97,24 @@ func (sc *serviceCase) count(s *slot, global bool) {
 		sc.running++
 	case s.next != nil:
 		sc.coming++
-	case s.last.Status.State == swarm.TaskStateComplete && (sc.finite || !tasklife.Wanted(s.last)):
+	case s.last.Status.State == swarm.TaskStateComplete && (sc.finite || !tasklife.Wanted(s.last) && !sc.outOfAttempts(s.last)):
 		s.done = true
 		sc.done++
-	case global && (!slices.Contains(s.crashes, s.last) || sc.Node(s.last.NodeID) == nil):
+	case global && (!slices.Contains(s.crashes, s.last) || withdrawn(sc.Node(s.last.NodeID))):
 		return // that node needs no task now
 	}
 	sc.slots = append(sc.slots, s)
+}
+
+// outOfAttempts reports whether a completed task lacks a successor only because it was restarted too often.
+func (sc *serviceCase) outOfAttempts(t *store.Task) bool {
+	p := sc.service.Active().TaskTemplate.RestartPolicy
+	return t.Restarts > 0 && p != nil && p.Condition != swarm.RestartPolicyConditionOnFailure
+}
+
+// withdrawn reports whether a user has removed or drained a node.
+func withdrawn(n *store.Node) bool {
+	return n == nil || n.Spec.Availability == swarm.NodeAvailabilityDrain
 }
 
 // crashed reports whether a task of the version that should run has ended although it should not. Programs that exit without an error
