@@ -67,4 +67,6 @@ type Restored struct {
 	Addr string
 	// Locked reports whether managers need the unlock key when they start.
 	Locked bool
+	// Channels has the names of the channels to which this swarm now sends messages and heartbeats.
+	Channels []string `json:",omitempty"`
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 func TestWriteBackup(t *testing.T) {
@@ -143,5 +144,12 @@ func TestScheduleTarget(t *testing.T) {
 	}
 	if err := (ScheduleOptions{}).target("/mnt/s3://x", &b); err != nil || b.Folder != "/mnt/s3://x" {
 		t.Errorf("%+v, %v", b, err)
+	}
+}
+
+func TestRestoreNamesTheChannels(t *testing.T) {
+	var out strings.Builder
+	if err := printRestored(&out, report.Restored{Channels: []string{"ops", "beat"}}); err != nil || !strings.Contains(out.String(), "meshctl notify rm ops beat\n") {
+		t.Errorf("got %q, %v, want the command that removes the channels", out.String(), err)
 	}
 }

@@ -159,6 +159,9 @@ func printRestored(w io.Writer, r report.Restored) error {
 	if at, perr := netip.ParseAddrPort(r.Addr); err == nil && perr == nil {
 		_, err = fmt.Fprintf(w, "If this address is new to the swarm, run on each node that has a firewall: meshctl node allow %s\n", at.Addr())
 	}
+	if err == nil && len(r.Channels) > 0 {
+		_, err = fmt.Fprintf(w, "This swarm now sends messages and heartbeats to the channels of the backup. If this is a rehearsal, run here: meshctl notify rm %s\n", strings.Join(r.Channels, " "))
+	}
 	if err == nil && r.Locked {
 		_, err = fmt.Fprintln(w, `Autolock is on, as in the backup: a manager that starts needs the unlock key ("meshctl swarm unlock-key" shows it).`)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/backup"
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // Handlers handles the requests about backups. api.Config describes the fields.
@@ -60,6 +61,11 @@ func (h *Handlers) restore(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	state.View(func(v *store.View) {
+		for _, c := range v.Channels() {
+			restored.Channels = append(restored.Channels, c.Name)
+		}
+	})
 	wire.Reply(w, http.StatusOK, restored)
 	return nil
 }
