@@ -242,3 +242,15 @@ func TestTaskThatWaitsHasNotMoved(t *testing.T) {
 		r.after(time.Minute, "n1 is down; web has 0 of 1")
 	})
 }
+
+func TestGlobalServiceLosesItsOnlyNode(t *testing.T) {
+	withRig(t, func(r *rig) {
+		change(r, r.web, func(s *store.Service) { s.Spec.Mode = swarm.ServiceMode{Global: &swarm.GlobalService{}} })
+		r.node("n1", "down")
+		change(r, r.first, func(t *store.Task) { t.Stranded = true })
+		r.after(time.Minute, "n1 is down; web runs on no node")
+		r.node("n1", "ready")
+		r.save(r.first)
+		r.after(time.Minute)
+	})
+}

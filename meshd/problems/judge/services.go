@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -65,7 +66,7 @@ func (sc *serviceCase) judge() {
 	update := sc.stoppedUpdate()
 	var f *Finding
 	for _, found := range []*Finding{
-		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update, sc.stuckHook(),
+		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update, sc.stuckHook(), sc.runsNowhere(),
 	} {
 		if f == nil || found != nil && f.Severity == store.SeverityNote {
 			f = found
@@ -205,6 +206,23 @@ func (sc *serviceCase) emptySlot(s *slot) *Finding {
 		}}
 	}
 	f.Since = s.last.UpdatedAt
+	return f
+}
+
+// runsNowhere reports a global service without tasks. Unless it has lost a node, that may be what the user wants.
+func (sc *serviceCase) runsNowhere() *Finding {
+	if s := sc.service; s.Spec.Mode.Global == nil || s.Hold != nil || len(sc.slots) > 0 {
+		return nil
+	}
+	f := &Finding{For: maxRecovery, Problem: store.Problem{
+		Reason: "replicas_missing", Severity: store.SeverityNote, Cause: " runs on no node", Advice: "compare its constraints with the nodes: `docker node ls`",
+	}}
+	for t := range sc.EachTaskOfService(sc.service.ID) {
+		if n := sc.Node(t.NodeID); !withdrawn(n) && !placement.Reached(n) {
+			f.Severity, f.For, f.CausedBy = store.SeverityError, 0, append(f.CausedBy, NodeDown(n.ID))
+		}
+	}
+	slices.Sort(f.CausedBy)
 	return f
 }
 
