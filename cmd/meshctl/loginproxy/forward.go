@@ -1,6 +1,7 @@
 package loginproxy
 
 import (
+	"encoding/json"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -64,19 +65,29 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target
 			return nil
 		}
 	}
+	event := "change"
 	if r.Method != http.MethodGet {
 		body, err := wire.ReadBody(w, r)
 		if err != nil {
 			return err
 		}
 		r = wire.WithBody(r, body)
+		if isDryRun(target, body) {
+			event = "dry run"
+		}
 	}
 	s.forward(w, r, to, func(res *http.Response) {
 		if r.Method != http.MethodGet {
-			s.Log.Info("change", "user", u.Name, "method", r.Method, "path", target, "status", res.StatusCode)
+			s.Log.Info(event, "user", u.Name, "method", r.Method, "path", target, "status", res.StatusCode)
 		}
 	})
 	return nil
+}
+
+// isDryRun reports whether a request only asks what a rollback or a restore would do.
+func isDryRun(target string, body []byte) bool {
+	var request struct{ DryRun bool }
+	return matches([]string{"/mesh/stacks/*/rollback", "/mesh/volumes/*/restore"}, target) && json.Unmarshal(body, &request) == nil && request.DryRun
 }
 
 // forward proxies a request to the API and streams the response. It first passes the response to answered, which may change the

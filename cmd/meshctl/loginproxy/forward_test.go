@@ -152,3 +152,15 @@ func (l *oneConn) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
 }
+
+func TestOnlyPreviewsAreDryRuns(t *testing.T) {
+	for request, want := range map[[2]string]bool{
+		{"/mesh/stacks/shop/rollback", `{"DryRun":true}`}: true,
+		{"/mesh/volumes/data/restore", `{"ID":"1"}`}:      false,
+		{"/services/web/update", `{"DryRun":true}`}:       false,
+	} {
+		if got := isDryRun(request[0], []byte(request[1])); got != want {
+			t.Errorf("%s: got %v, want %v", request, got, want)
+		}
+	}
+}
