@@ -343,6 +343,7 @@ func (d *Daemon) machineChanged() {
 // close stops the node and closes the data plane. The kernel keeps its state.
 func (d *Daemon) close() {
 	d.Close()
+	d.runner.Kept.Close() // after the agent, which removes containers
 	d.images.Close()
 	if err := errors.Join(d.balancer.Close(), d.policy.Close(), d.overlay.Close(), d.resolver.Close(), d.record.Save()); err != nil {
 		d.log.Warn("closing the data plane", "error", err)

@@ -159,6 +159,8 @@ func (h *hub) dispatch(m events.Message) {
 // followEvents keeps an event stream open. It reconnects after errors.
 func (r *Runner) followEvents(ctx context.Context) error {
 	backoff := tick.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
+	var copies sync.WaitGroup
+	defer copies.Wait()
 	for {
 		// The engine sends its response before it subscribes to events. Starting a moment
 		// earlier closes that gap, and duplicate events do no harm.
@@ -171,7 +173,10 @@ func (r *Runner) followEvents(ctx context.Context) error {
 			Filters: engine.TaskFilter().Add("type", string(events.ContainerEventType)).
 				Add("event", string(events.ActionDie), string(events.ActionDestroy), string(events.ActionUnPause), string(events.ActionHealthStatus)),
 		})
-		err := r.dispatchEvents(stream, backoff.Reset)
+		err := r.dispatchEvents(stream, func() {
+			backoff.Reset()
+			copies.Go(func() { r.Kept.CatchUp(ctx) })
+		})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 	"github.com/meshd/meshd/test/eventually"
 )
@@ -59,6 +62,29 @@ func TestEngineVersionChange(t *testing.T) {
 			return err == nil && r.engine.API().ClientVersion() == version && streamVersion.Load() == version
 		})
 	}
+}
+
+func TestLogIsKeptAfterMissedExit(t *testing.T) {
+	dir, now := t.TempDir(), time.Now().Format(time.RFC3339Nano)
+	r := onFakeEngine(t, Config{LogDir: dir}, func(w http.ResponseWriter, r *http.Request) {
+		switch w.Header().Set("Api-Version", "1.47"); strings.TrimPrefix(r.URL.Path, "/v1.47") {
+		case "/events":
+			_ = http.NewResponseController(w).Flush()
+			<-r.Context().Done()
+		case "/containers/json":
+			fmt.Fprintf(w, `[{"Id":"c","Names":["/db.1.t"],"Labels":{%q:"t",%q:"t",%q:"s"},"State":"exited"}]`, netopt.Task, engine.LabelTaskID, engine.LabelServiceID)
+		case "/containers/c/json":
+			fmt.Fprintf(w, `{"Config":{"Tty":true},"State":{"FinishedAt":%q}}`, now)
+		case "/containers/c/logs":
+			fmt.Fprintln(w, now, "", "panic")
+		}
+	})
+	defer r.Kept.Close()
+	go func() { _ = r.followEvents(t.Context()) }()
+	eventually.True(t, "the log is kept", func() bool {
+		files, _ := filepath.Glob(filepath.Join(dir, "s", "t.*.zst"))
+		return len(files) == 1
+	})
 }
 
 // Listing all containers is slow in the engine, so starting a task must not trigger it.

@@ -3,7 +3,7 @@
 // This package is internal to meshd. Other modules should not import it.
 //
 // A log is copied in the background as soon as its container has exited, because a user may prune that at any time. If the copy is missing
-// or incomplete when meshd removes the container, it is made again. A search reads either the container or the copy, never both.
+// or incomplete when meshd starts or removes the container, it is made again. A search reads the container or the copy, never both.
 //
 // Each service has a directory, with service.json and the files that file.go describes. There is no other state.
 package kept
@@ -18,6 +18,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/containerd/errdefs"
@@ -33,6 +34,8 @@ const (
 	maxLines = 1_000_000
 	// removalDelay is how long a removal waits for a copy that is under way. The engine goes on reading files that it has opened.
 	removalDelay = 2 * time.Second
+	// closeDelay is how long a shutdown waits for the copies of removed containers. It prolongs a restart of meshd.
+	closeDelay = 5 * time.Second
 	// engineTimeout limits the other waits for the engine.
 	engineTimeout = 20 * time.Second
 )
@@ -82,6 +85,8 @@ type copying struct {
 	cancel func()
 	// opened is closed when the first line has arrived, or none will.
 	opened, done chan struct{}
+	// complete says that nothing is left to copy, and removed that the container was given up before that.
+	complete, removed atomic.Bool
 }
 
 // New returns a Store. It creates dir with the first log, and keeps nothing if dir is empty.
@@ -121,13 +126,32 @@ func (s *Store) Keep(c Container) (wait func(context.Context)) {
 	job := s.copies[c.Task]
 	if job == nil {
 		ctx, cancel := context.WithCancel(context.Background())
-		job = &copying{c, cancel, make(chan struct{}), make(chan struct{})}
+		job = &copying{Container: c, cancel: cancel, opened: make(chan struct{}), done: make(chan struct{})}
 		s.copies[c.Task] = job
 		go s.run(ctx, job)
 	}
 	return func(ctx context.Context) {
 		await(ctx, job.opened, engineTimeout)
 		await(ctx, job.done, removalDelay)
+		if ctx.Err() == nil && !job.complete.Load() {
+			job.removed.Store(true)
+			// An empty file sorts first, and makes searches warn unless a final one follows. They also warn of a full disk.
+			_ = s.save(c, file{Origin: c.Origin, ended: time.Now().UnixNano()}, nil)
+		}
+	}
+}
+
+// CatchUp copies the logs of containers whose exit was missed, or whose copy was interrupted. It copies one at a time.
+func (s *Store) CatchUp(ctx context.Context) {
+	containers, _ := s.containers(ctx) // after an error, each log is still copied before its removal
+	for _, c := range containers {
+		if c.Running || ctx.Err() != nil {
+			continue
+		}
+		s.Keep(c)
+		if job := s.underWay()[c.Task]; job != nil {
+			await(ctx, job.done, engineTimeout)
+		}
 	}
 }
 
@@ -141,7 +165,9 @@ func await(ctx context.Context, c <-chan struct{}, limit time.Duration) {
 
 func (s *Store) run(ctx context.Context, job *copying) {
 	opened := sync.OnceFunc(func() { close(job.opened) })
-	if err := s.copy(ctx, job.Container, opened); err != nil && ctx.Err() == nil && !errdefs.IsNotImplemented(err) && !gone(err) {
+	if err := s.copy(ctx, job.Container, opened); err == nil || errdefs.IsNotImplemented(err) || gone(err) {
+		job.complete.Store(true)
+	} else if ctx.Err() == nil {
 		s.log.Warn("cannot keep log", "service", job.Service, "task", job.Task, "error", err)
 	}
 	s.mu.Lock()
@@ -216,6 +242,17 @@ func (s *Store) pause() {
 		job.cancel()
 		<-job.done
 	}
+}
+
+// Close ends all copies. Those of removed containers cannot be repeated, and get some time. Remove no containers afterwards.
+func (s *Store) Close() {
+	deadline := time.Now().Add(closeDelay)
+	for _, job := range s.underWay() {
+		if job.removed.Load() {
+			await(context.Background(), job.done, time.Until(deadline))
+		}
+	}
+	s.pause()
 }
 
 // Erase removes all logs, and keeps none while it calls remove. The next cluster of this node must not read them.

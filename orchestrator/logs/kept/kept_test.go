@@ -48,7 +48,7 @@ func (r *rig) open(dir string) {
 func (r *rig) Containers(context.Context) ([]Container, error)  { return r.listed, nil }
 func (r *rig) Ended(context.Context, string) (time.Time, error) { return r.began, nil }
 
-func (r *rig) Logs(_ context.Context, id string, o logs.Options, line func(logs.Line) error) error {
+func (r *rig) Logs(ctx context.Context, id string, o logs.Options, line func(logs.Line) error) error {
 	lines, ok := r.lines[id]
 	if !ok {
 		return errdefs.ErrNotFound
@@ -57,7 +57,7 @@ func (r *rig) Logs(_ context.Context, id string, o logs.Options, line func(logs.
 		lines = lines[max(len(lines)-o.Tail, 0):]
 	}
 	for _, l := range lines {
-		if err := errors.Join(line(l), r.after()); err != nil {
+		if err := errors.Join(line(l), r.after(), ctx.Err()); err != nil {
 			return err
 		}
 	}
@@ -181,6 +181,29 @@ func TestRemovalDoesNotWaitForLongLog(t *testing.T) {
 	})
 }
 
+func TestStopDuringCopyOfRemovedContainer(t *testing.T) {
+	for perLine, want := range map[time.Duration]string{time.Second: "1 2 3", time.Minute: "error 1"} {
+		synctest.Test(t, func(t *testing.T) {
+			r, afterCrash := newRig(t), newRig(t)
+			r.after = func() error { time.Sleep(perLine); return nil }
+			r.Keep(r.task("web", "a", 1, 2, 3))(t.Context())
+			afterCrash.open(r.dir)
+			afterCrash.want(shop, "error")
+			r.Close()
+			r.want(shop, want)
+		})
+	}
+}
+
+func TestLogsAreKeptUntilClose(t *testing.T) {
+	r := newRig(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	r.Run(ctx)
+	r.keep(r.task("web", "a", 1))
+	r.want(shop, "1")
+}
+
 func TestLogsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
@@ -212,8 +235,8 @@ func TestLongLogLosesOnlyItsBeginning(t *testing.T) {
 		t.Fatalf("%d lines, want %d", len(got), lines+2)
 	}
 	r.trim(0)
-	if got := r.search(shop); len(got) > lines || got[0].Task != "quiet" || string(got[len(got)-1].Data) != "3\n" {
-		t.Errorf("%d lines, want those of the other service and the last ones", len(got))
+	if got := r.search(shop); len(got) > lines || !got[0].Warning || got[1].Task != "quiet" || string(got[len(got)-1].Data) != "3\n" {
+		t.Errorf("%d lines, want a warning, those of the other service and the last ones", len(got))
 	}
 }
 
@@ -233,6 +256,8 @@ func TestLimitsOfNode(t *testing.T) {
 	fit = 0
 	r.keep(r.task("web", "g", 6))
 	r.want(shop, "")
+	fit = -1
+	r.want(shop, "error")
 }
 
 func TestErase(t *testing.T) {

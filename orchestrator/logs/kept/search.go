@@ -48,7 +48,7 @@ func (s *Store) Search(ctx context.Context, q logs.Query, found func([]logs.Serv
 			services = append(services, service)
 		}
 	}
-	if err := found(services); err != nil || len(services) == 0 || q.Tail == 0 {
+	if err := found(services); err != nil || q.Tail == 0 {
 		return cmp.Or(err, engineErr, dirErr)
 	}
 	r, err := newReader()
@@ -57,6 +57,9 @@ func (s *Store) Search(ctx context.Context, q logs.Query, found func([]logs.Serv
 	}
 	defer r.decoder.Close()
 	var streams []logs.Stream
+	if _, spare := s.room(); spare < 0 {
+		streams = append(streams, warning(logs.Origin{}, "its disk is too full to keep the logs of removed tasks"))
+	}
 	for _, service := range services {
 		streams = append(streams, scan{s, r, service, q.Options}.streams(ctx, containers, "")...)
 	}
@@ -99,12 +102,21 @@ func (s scan) streams(ctx context.Context, containers []Container, prefix string
 	}
 	var removed []file
 	for _, own := range byTask {
-		if f := own[len(own)-1]; !f.final && s.Overlaps(time.Unix(0, f.last), time.Unix(0, f.ended)) {
-			out = append(out, notice(logs.Entry{Origin: f.Origin, Warning: true, Error: "the end of the log could not be kept"}))
+		last := own[len(own)-1]
+		first := own[max(slices.IndexFunc(own, func(f file) bool { return f.lines > 0 }), 0)]
+		if (first.number > 0 || last.lines >= maxLines) && s.Tail < 0 && s.Since.Before(time.Unix(0, first.first)) {
+			out = append(out, warning(first.Origin, "the beginning of the log was dropped to save space"))
+		}
+		if !last.final && s.Overlaps(time.Unix(0, last.last), time.Unix(0, last.ended)) {
+			out = append(out, warning(last.Origin, "the end of the log could not be kept"))
 		}
 		removed = append(removed, own...)
 	}
 	return append(out, s.files(ctx, removed)...)
+}
+
+func warning(o logs.Origin, text string) logs.Stream {
+	return notice(logs.Entry{Origin: o, Warning: true, Error: text})
 }
 
 func notice(e logs.Entry) logs.Stream {

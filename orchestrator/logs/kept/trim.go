@@ -48,7 +48,6 @@ func (s *Store) diskRoom() (limit, spare int64) {
 
 // Run removes logs that are too old or take too much room, until ctx ends. Without logs, it has no timer.
 func (s *Store) Run(ctx context.Context) error {
-	defer s.pause()
 	for ctx.Err() == nil {
 		s.disk.Lock()
 		next := s.trim(0)
