@@ -254,3 +254,12 @@ func TestGlobalServiceLosesItsOnlyNode(t *testing.T) {
 		r.after(time.Minute)
 	})
 }
+
+func TestReplicasWithoutTasks(t *testing.T) {
+	withRig(t, func(r *rig) {
+		change(r, r.web, func(s *store.Service) { s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(2))} })
+		r.after(time.Minute, "replicas_missing|1 of 2")
+		r.task(r.web, 2, "running", "")
+		r.after(time.Second)
+	})
+}

@@ -138,9 +138,9 @@ func troubles() []trouble {
 		{6 * time.Minute, "move of volume db", objects{&store.VolumeOp{ID: "op", Action: store.MoveVolumes, Volumes: []string{"db"}, Service: "db", Phase: store.OpHolding, Since: time.Now()}}},
 		{time.Second, "error volume_missing|other lacks the data|release db", runs(db, runs(aService("other", "db"), with(aVolume("db", "n1", "db"), missing))...)},
 		{time.Second, "", objects{with(aVolume("db", "n1", "removed"), missing)}},
-		{time.Minute, "volume_split|--node n2", runs(db, aService("other", "db"), aVolume("db", "n1", "db"), aVolume("db", "n2", "other"))},
-		{time.Minute, "volume_split|not safe in a command", runs(db, aService("other", "db"), aVolume("db", "n1", "db"),
-			with(aVolume("db", "n2", "other"), func(c *store.Volume) { c.Hostname = "$(id)" }))},
+		{time.Minute, "volume_split|--node n2", runs(db, runs(aService("other", "db"), aVolume("db", "n1", "db"), aVolume("db", "n2", "other"))...)},
+		{time.Minute, "volume_split|not safe in a command", runs(db, runs(aService("other", "db"), aVolume("db", "n1", "db"),
+			with(aVolume("db", "n2", "other"), func(c *store.Volume) { c.Hostname = "$(id)" }))...)},
 		{time.Second, "options_ignored", runs(with(aService("db", "db"), func(s *store.Service) {
 			s.Spec.TaskTemplate.ContainerSpec.Mounts[0].VolumeOptions = &mount.VolumeOptions{DriverConfig: &mount.Driver{Options: map[string]string{"type": "nfs"}}}
 		}), aVolume("db", "n1"))},

@@ -66,7 +66,8 @@ func (sc *serviceCase) judge() {
 	update := sc.stoppedUpdate()
 	var f *Finding
 	for _, found := range []*Finding{
-		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update, sc.stuckHook(), sc.runsNowhere(),
+		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update,
+		sc.stuckHook(), sc.runsNowhere(), sc.uncreated(),
 	} {
 		if f == nil || found != nil && f.Severity == store.SeverityNote {
 			f = found
@@ -197,7 +198,7 @@ func (sc *serviceCase) emptySlot(s *slot) *Finding {
 		f.Cause, f.Advice = f.Cause+"; the restart policy allows no further attempt", f.Advice+". Then "+again
 	case failed && sc.Passed(s.last.UpdatedAt.Add(maxRecovery)):
 		f = sc.failed(s.last, "task_failed", sc.shortfall())
-	case sc.coming > 0, sc.finite, sc.service.Hold != nil, sc.heldForVolume(s.last), !sc.Passed(s.last.UpdatedAt.Add(maxRecovery)):
+	case sc.coming > 0, tasklife.IsJob(sc.service.Spec.Mode), sc.service.Hold != nil, sc.heldForVolume(s.last), !sc.Passed(s.last.UpdatedAt.Add(maxRecovery)):
 		return nil
 	default:
 		f = &Finding{Brief: sc.shortfall(), CausedBy: []string{NodeDown(s.last.NodeID)}, Problem: store.Problem{
@@ -224,6 +225,18 @@ func (sc *serviceCase) runsNowhere() *Finding {
 	}
 	slices.Sort(f.CausedBy)
 	return f
+}
+
+// uncreated reports replicas for which the leader creates no tasks.
+func (sc *serviceCase) uncreated() *Finding {
+	s := sc.service
+	if len(sc.slots) >= sc.wanted || sc.coming > 0 || sc.finite || s.Hold != nil || !sc.Passed(s.UpdatedAt.Add(maxRecovery)) {
+		return nil
+	}
+	return &Finding{Brief: sc.shortfall(), For: maxRecovery, Problem: store.Problem{
+		Reason: "replicas_missing", Severity: sc.severity(), Cause: sc.shortfall() + ": the leader creates no further ones",
+		Advice: "the swarm may be at its limit of tasks: scale services down, or use `meshctl swarm update --max-tasks NUMBER`",
+	}}
 }
 
 func (sc *serviceCase) heldForVolume(t *store.Task) bool {
