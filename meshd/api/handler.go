@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/nodes"
@@ -120,6 +121,9 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 	}
 	r.URL = &url.URL{Path: rest, RawQuery: r.URL.RawQuery}
 	if !versioned && nodes.ForNode(rest) {
+		if err := wire.Require(r, access.Administer); err != nil {
+			return err
+		}
 		return s.forwardToNode(w, r)
 	}
 	return s.stacks.Serve(w, r, connOf(r))

@@ -131,8 +131,11 @@ func TransactOnce(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error)
 func transact(ctx context.Context, s *Store, p Proposer, fn func(*Tx) error) (proposed bool, err error) {
 	tx := &Tx{}
 	s.View(func(v *View) {
-		tx.View = v
-		if err = fn(tx); err == nil {
+		tx.View = v.forTransaction()
+		if err = fn(tx); err == nil && s.scope != nil {
+			err = s.scope.Check(tx)
+		}
+		if err == nil {
 			err = tx.checkKinds()
 		}
 		tx.View = nil

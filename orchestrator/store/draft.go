@@ -8,8 +8,8 @@ import (
 // Draft returns a private copy of the store, to be changed through its Local proposer. It records the functions of its
 // transactions, so that they can be repeated on the original (TakeSteps). Only one goroutine may use it at a time.
 func (s *Store) Draft() *Store {
-	d := &Store{watchers: map[*Watcher]struct{}{}, draft: true}
-	s.View(func(v *View) { d.view = *v.copy() })
+	d := &Store{&replica{watchers: map[*Watcher]struct{}{}, draft: true}, s.scope}
+	s.View(func(v *View) { d.view = *v.Whole().copy() })
 	return d
 }
 

@@ -64,6 +64,8 @@ var (
 	silenceTable       = declare(LevelMarks, traits[*Silence]{})
 	conditionsTable    = declare(LevelMarks, traits[*Conditions]{})
 	channelTable       = declare(LevelMarks, traits[*Channel]{name: func(c *Channel) string { return c.Name }})
+	credentialTable    = declare(LevelMarks, traits[*Credential]{})
+	stackTable         = declare(LevelMarks, traits[*Stack]{})
 )
 
 // Indexes of volumes. Their operations and repositories have the first one.
@@ -164,7 +166,9 @@ func declare[S any, T interface {
 // tableRef finds the table of a kind in a view.
 type tableRef[T Object] struct{ slot int }
 
-func (r tableRef[T]) in(v *View) *table[T] { return v.tables[r.slot].(*table[T]) }
+func (r tableRef[T]) in(v *View) visibleRows[T] {
+	return visibleRows[T]{v.tables[r.slot].(*table[T]), v}
+}
 
 // declarationOf returns the row of a kind, or nil if there is none.
 func declarationOf(k Kind) *declaration {

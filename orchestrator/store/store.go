@@ -31,6 +31,11 @@ import (
 
 // Store is a replica of the cluster state.
 type Store struct {
+	*replica
+	scope Scope // nil unless the Store is from Within
+}
+
+type replica struct {
 	mu       sync.RWMutex
 	view     View
 	watchers map[*Watcher]struct{}
@@ -43,7 +48,7 @@ type Store struct {
 
 // New returns an empty store.
 func New() *Store {
-	return &Store{view: newView(), watchers: map[*Watcher]struct{}{}}
+	return &Store{replica: &replica{view: newView(), watchers: map[*Watcher]struct{}{}}}
 }
 
 // View calls fn with the current state. The state does not change during the call, so fn must
@@ -51,7 +56,7 @@ func New() *Store {
 func (s *Store) View(fn func(*View)) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	fn(&s.view)
+	fn(s.view.within(s.scope))
 }
 
 // Changed returns the raft index of the newest commit that watchers get.

@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"encoding/binary"
-	"iter"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -171,10 +170,6 @@ func (t *table[T]) unindex(o T) {
 	}
 }
 
-func (t *table[T]) get(key string) (o T) { return t.rows[key] }
-
-func (t *table[T]) byName(name string) (o T) { return t.rows[t.names[name]] }
-
 // all returns all objects, sorted by key. The caller may modify the slice.
 func (t *table[T]) all() []T {
 	list := t.list.Load()
@@ -187,11 +182,6 @@ func (t *table[T]) all() []T {
 }
 
 func (t *table[T]) by(ix int, value string) []T { return sorted(t.index(ix)[value]) }
-
-// each returns what by does, but in any order. It is for lookups that end early.
-func (t *table[T]) each(ix int, value string) iter.Seq[T] {
-	return maps.Values(t.index(ix)[value])
-}
 
 // sorted returns the objects sorted by key, so that the order is the same on all replicas.
 func sorted[T Object](rows map[string]T) []T {

@@ -49,7 +49,7 @@ func TestCopyOfTable(t *testing.T) {
 	if got := c.by(0, "worker"); len(got) != 1 || got[0].ID != "a" {
 		t.Errorf("workers in the copy: %v", got)
 	}
-	if len(c.all()) != 2 || c.get("b") == nil || len(nodes.by(0, "worker")) != 1 {
+	if len(c.all()) != 2 || c.rows["b"] == nil || len(nodes.by(0, "worker")) != 1 {
 		t.Errorf("the copy has %d objects", len(c.all()))
 	}
 }

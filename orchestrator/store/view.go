@@ -20,6 +20,10 @@ type View struct {
 	// unknown contains the fields with content that this version does not know.
 	unknown map[objectID]unknownFields
 	files   fileUsage
+
+	// whole is set if scope hides objects of this view. visible is set if this is the view of a transaction within a scope.
+	scope          Scope
+	whole, visible *View
 }
 
 func newView() View {
@@ -84,7 +88,7 @@ func (v *View) Task(id string) *Task { return taskTable.in(v).get(id) }
 func (v *View) Tasks() []*Task { return taskTable.in(v).all() }
 
 // EachTask returns the same tasks in any order, which takes much less time if there are many.
-func (v *View) EachTask() iter.Seq[*Task] { return maps.Values(taskTable.in(v).rows) }
+func (v *View) EachTask() iter.Seq[*Task] { return taskTable.in(v).filter(taskTable.in(v).rows) }
 
 // TasksOfService returns the tasks of a service, including those that have ended.
 func (v *View) TasksOfService(id string) []*Task { return taskTable.in(v).by(taskByService, id) }

@@ -71,3 +71,119 @@ func (v *View) VolumesNamed(name string) []*Volume { return volumeTable.in(v).by
 
 // VolumesOnNode returns the volumes of a node, sorted by name.
 func (v *View) VolumesOnNode(id string) []*Volume { return volumeTable.in(v).by(volumeByNode, id) }
+
+// KindVolumeOp is the kind of VolumeOp.
+const KindVolumeOp Kind = "volume-op"
+
+// VolumeAction is what an operation does with its volumes.
+type VolumeAction string
+
+// The actions.
+const (
+	MoveVolumes    VolumeAction = "move"
+	BackUpVolumes  VolumeAction = "backup"
+	RestoreVolumes VolumeAction = "restore"
+	ImportVolumes  VolumeAction = "import"
+)
+
+// VolumeCause is why an operation was created.
+type VolumeCause string
+
+// The causes.
+const (
+	ByRequest    VolumeCause = "request"
+	ByDrain      VolumeCause = "drain"
+	ByConstraint VolumeCause = "constraint"
+	BySchedule   VolumeCause = "schedule"
+)
+
+// VolumePhase says how far an operation has got, and so what the tasks with its volumes may do.
+type VolumePhase string
+
+// An operation passes through the phases in this order, and skips those that it does not need.
+const (
+	// OpQueued waits for its turn.
+	OpQueued VolumePhase = "queued"
+	// OpCopying copies while the tasks run. Their successors are prepared on the node To.
+	OpCopying VolumePhase = "copying"
+	// OpHolding stops the tasks and starts none, so that the rest can be copied.
+	OpHolding VolumePhase = "holding"
+	// OpStarting is stored together with the new owners of the volumes. Tasks may start, so there is no way back.
+	OpStarting VolumePhase = "starting"
+	// OpDone and OpFailed are the ends.
+	OpDone   VolumePhase = "done"
+	OpFailed VolumePhase = "failed"
+)
+
+// VolumeOp is an operation on volumes that the leader carries out, whether or not its client stays. A copy of a volume is in at most one
+// operation that has not ended.
+type VolumeOp struct {
+	swarm.Meta
+	ID     string
+	Action VolumeAction
+	Cause  VolumeCause
+	// Volumes are the names of the volumes, sorted. Those of one task belong together, such as a database's tables and its log.
+	Volumes []string
+	// Service is the name of the service whose labels apply, if there is one.
+	Service string `json:",omitempty"`
+	// From is the ID of the node with the valid copies. For a restore or an import it may be gone, empty, or the same as To.
+	From string `json:",omitempty"`
+	// Marks are those of the copies on From. The node reads no volume that has another.
+	Marks mark.Set `json:",omitempty"`
+	// To is the ID of the node that gets the data. It is empty for a backup, and until the scheduler has chosen one.
+	To string `json:",omitempty"`
+	// Rate limits the bytes per second while the tasks run. Zero means the default, and a negative value no limit.
+	Rate int64 `json:",omitempty"`
+	// Uploader is the ID of the manager to which a client sends the archive of an import.
+	Uploader string `json:",omitempty"`
+	// Backups are those to restore, or those that were made, by the name of the volume.
+	Backups map[string]VolumeBackup `json:",omitempty"`
+
+	// Phase has lasted since Since.
+	Phase VolumePhase
+	Since time.Time
+	// Installing is set during the hold, when the staging copies are complete. From then on, they may have replaced the volumes on To.
+	Installing bool `json:",omitempty"`
+	// Switched is set together with OpStarting. The copies on To are then the valid ones, even if the operation fails.
+	Switched bool `json:",omitempty"`
+	// Cancel is the reason why the operation should be given up, if that is still possible.
+	Cancel string `json:",omitempty"`
+	// Error is why the operation failed, or why its last attempt did.
+	Error string `json:",omitempty"`
+	// Bytes is the size of the data, and Held how long the tasks were stopped or paused.
+	Bytes int64         `json:",omitempty"`
+	Held  time.Duration `json:",omitempty"`
+	// Kept lists the volumes that have the former data.
+	Kept []KeptVolume `json:",omitempty"`
+	// Cleaned is set when the operation has ended and has left no work on any node.
+	Cleaned bool `json:",omitempty"`
+}
+
+// KeptVolume is former data under a new name, so that no task starts on it.
+type KeptVolume struct {
+	Name, NodeID string
+	// Until is when it is removed. It is zero while that is not decided, and for data that only the user removes.
+	Until time.Time `json:",omitzero"`
+}
+
+// Ended reports whether the operation is done or has failed.
+func (o *VolumeOp) Ended() bool { return o.Phase == OpDone || o.Phase == OpFailed }
+
+// Kind implements Object.
+func (*VolumeOp) Kind() Kind { return KindVolumeOp }
+
+// Key implements Object.
+func (o *VolumeOp) Key() string       { return o.ID }
+func (o *VolumeOp) meta() *swarm.Meta { return &o.Meta }
+func (o *VolumeOp) clone() Object     { c := *o; return &c }
+
+// VolumeOp returns the operation with an ID, or nil if there is none.
+func (v *View) VolumeOp(id string) *VolumeOp { return volumeOpTable.in(v).get(id) }
+
+// VolumeOps returns all operations, sorted by ID.
+func (v *View) VolumeOps() []*VolumeOp { return volumeOpTable.in(v).all() }
+
+// VolumeOpsOn returns the operations on all copies of a volume, sorted by ID. It includes those that have ended.
+func (v *View) VolumeOpsOn(name string) []*VolumeOp {
+	return volumeOpTable.in(v).by(volumeByName, name)
+}

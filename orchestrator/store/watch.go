@@ -77,7 +77,7 @@ func (s *Store) WatchCopy(fn func(*View)) *Watcher {
 	s.copying.Lock()
 	defer s.copying.Unlock()
 	var state *View
-	w := s.Watch(func(v *View) { state = v.copy() })
+	w := s.Watch(func(v *View) { state = v.Whole().copy().within(s.scope) })
 	defer func() {
 		if p := recover(); p != nil {
 			w.Close()
@@ -94,7 +94,7 @@ func (s *Store) watch(fn func(*View), buffer int) *Watcher {
 	c := make(chan Commit, buffer)
 	w := &Watcher{C: c, c: c, store: s}
 	if fn != nil {
-		fn(&s.view) // if it panics, there is no watcher that nobody closes
+		fn(s.view.within(s.scope)) // if it panics, there is no watcher that nobody closes
 	}
 	s.watchers[w] = struct{}{}
 	return w

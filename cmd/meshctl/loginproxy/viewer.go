@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/label/redact"
@@ -64,7 +65,7 @@ func matches(patterns []string, target string) bool {
 	segments := strings.Split(rest, "/")[1:]
 	read := &http.Request{Method: http.MethodGet}
 	for _, pattern := range patterns {
-		if wire.NewRoute(http.MethodGet, pattern, nil).Match(read, segments) {
+		if wire.NewRoute(http.MethodGet, pattern, nil, access.Administer).Match(read, segments) {
 			return true
 		}
 	}

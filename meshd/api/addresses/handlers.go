@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -34,10 +35,10 @@ func Routes(n member.Node) []wire.Route {
 				return err
 			}
 			return h(w, r, request{c, addr})
-		}))
+		}), access.Administer)
 	}
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.AddressesPath, member.Unsynced(n, list)),
+		wire.NewRoute(http.MethodGet, report.AddressesPath, member.Unsynced(n, list), access.Administer),
 		one(http.MethodPost, "/create", create), one(http.MethodPost, "/update", update), one(http.MethodPost, "/move", move),
 		one(http.MethodDelete, "", remove),
 	}

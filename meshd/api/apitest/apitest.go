@@ -18,6 +18,7 @@ import (
 
 	"github.com/containerd/errdefs"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/engine/enginetest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
@@ -61,6 +62,16 @@ func New(t testing.TB, change ...func(*api.Config)) *Rig {
 	enginetest.Serve(t, r.Socket, r.Server.Serve)
 	r.Client = ClientOf(r.Socket)
 	return r
+}
+
+// As returns the same rig with a socket whose clients are a user.
+func (r *Rig) As(u access.User) *Rig {
+	r.T.Helper()
+	as := *r
+	as.Socket = filepath.Join(r.T.TempDir(), "user.sock")
+	enginetest.Serve(r.T, as.Socket, func(ctx context.Context, l net.Listener) error { return r.Server.Serve(access.WithUser(ctx, u), l) })
+	as.Client = ClientOf(as.Socket)
+	return &as
 }
 
 // Create adds objects to the store.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -23,11 +24,11 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/mesh/backup", member.Streaming(h.Node, h.backup)),
-		wire.NewRoute(http.MethodPost, "/mesh/restore", h.restore),
-		wire.NewRoute(http.MethodGet, "/mesh/backups", member.OnManager(h.Node, listSchedules)),
-		wire.NewRoute(http.MethodPost, "/mesh/backups/create", member.OnManager(h.Node, createSchedule)),
-		wire.NewRoute(http.MethodDelete, "/mesh/backups/*", member.OnManager(h.Node, removeSchedule)),
+		wire.NewRoute(http.MethodGet, "/mesh/backup", member.Streaming(h.Node, h.backup), access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/restore", h.restore, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/backups", member.OnManager(h.Node, listSchedules), access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/backups/create", member.OnManager(h.Node, createSchedule), access.Administer),
+		wire.NewRoute(http.MethodDelete, "/mesh/backups/*", member.OnManager(h.Node, removeSchedule), access.Administer),
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -26,10 +27,10 @@ const maxChannels = 32
 // Routes returns the routes of the handlers.
 func Routes(n member.Node) []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.ChannelsPath, member.OnManager(n, list)),
-		wire.NewRoute(http.MethodPost, report.ChannelsPath, member.OnManager(n, add)),
-		wire.NewRoute(http.MethodPost, report.ChannelsPath+"/*/test", member.OnManager(n, test)),
-		wire.NewRoute(http.MethodDelete, report.ChannelsPath+"/*", member.OnManager(n, remove)),
+		wire.NewRoute(http.MethodGet, report.ChannelsPath, member.OnManager(n, list), access.Administer),
+		wire.NewRoute(http.MethodPost, report.ChannelsPath, member.OnManager(n, add), access.Administer),
+		wire.NewRoute(http.MethodPost, report.ChannelsPath+"/*/test", member.OnManager(n, test), access.Administer),
+		wire.NewRoute(http.MethodDelete, report.ChannelsPath+"/*", member.OnManager(n, remove), access.Administer),
 	}
 }
 

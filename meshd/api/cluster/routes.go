@@ -6,6 +6,7 @@ package cluster
 import (
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
@@ -16,14 +17,14 @@ type Handlers struct{ Node member.Node }
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/swarm", member.OnManager(h.Node, h.swarmInspect)),
-		wire.NewRoute(http.MethodPost, "/swarm/init", h.swarmInit),
-		wire.NewRoute(http.MethodPost, "/swarm/join", h.swarmJoin),
-		wire.NewRoute(http.MethodPost, "/swarm/leave", h.swarmLeave),
-		wire.NewRoute(http.MethodPost, "/swarm/update", member.OnManager(h.Node, h.swarmUpdate)),
-		wire.NewRoute(http.MethodGet, "/swarm/unlockkey", member.OnManager(h.Node, h.swarmUnlockKey)),
-		wire.NewRoute(http.MethodPost, "/swarm/unlock", h.swarmUnlock),
-		wire.NewRoute(http.MethodPost, "/mesh/keys/rotate", member.OnManager(h.Node, rotateKeys)),
-		wire.NewRoute(http.MethodGet, "/mesh/level", member.OnManager(h.Node, showLevel)),
+		wire.NewRoute(http.MethodGet, "/swarm", member.OnManager(h.Node, h.swarmInspect), access.Administer),
+		wire.NewRoute(http.MethodPost, "/swarm/init", h.swarmInit, access.Administer),
+		wire.NewRoute(http.MethodPost, "/swarm/join", h.swarmJoin, access.Administer),
+		wire.NewRoute(http.MethodPost, "/swarm/leave", h.swarmLeave, access.Administer),
+		wire.NewRoute(http.MethodPost, "/swarm/update", member.OnManager(h.Node, h.swarmUpdate), access.Administer),
+		wire.NewRoute(http.MethodGet, "/swarm/unlockkey", member.OnManager(h.Node, h.swarmUnlockKey), access.Administer),
+		wire.NewRoute(http.MethodPost, "/swarm/unlock", h.swarmUnlock, access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/keys/rotate", member.OnManager(h.Node, rotateKeys), access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/level", member.OnManager(h.Node, showLevel), access.Administer),
 	}
 }

@@ -3,6 +3,7 @@ package containers
 import (
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
@@ -10,8 +11,11 @@ import (
 func (h *Handlers) Routes() []wire.Route {
 	get, post := http.MethodGet, http.MethodPost
 	return []wire.Route{
-		wire.NewRoute(post, "/containers/create", h.create), wire.NewRoute(post, "/build", h.build),
-		wire.NewRoute(get, "/containers/json", h.list), wire.NewRoute(get, "/containers/*/json", h.inspect),
-		wire.NewRoute(post, "/networks/*/connect", h.networkConnect), wire.NewRoute(post, "/networks/*/disconnect", h.networkDisconnect),
+		wire.NewRoute(post, "/containers/create", h.create, access.Administer),
+		wire.NewRoute(post, "/build", h.build, access.Administer),
+		wire.NewRoute(get, "/containers/json", h.list, access.Administer),
+		wire.NewRoute(get, "/containers/*/json", h.inspect, access.Administer),
+		wire.NewRoute(post, "/networks/*/connect", h.networkConnect, access.Administer),
+		wire.NewRoute(post, "/networks/*/disconnect", h.networkDisconnect, access.Administer),
 	}
 }

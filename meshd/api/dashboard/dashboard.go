@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -45,10 +46,10 @@ func New(n member.Node, version string) *Handlers {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, dashboardPath+"/live", member.Unsynced(h.Node, h.limited(h.dashboardLive))),
-		wire.NewRoute(http.MethodGet, dashboardPath+"/activity", member.Unsynced(h.Node, h.limited(h.dashboardActivity))),
-		wire.NewRoute(http.MethodGet, dashboardPath, h.dashboardFile),
-		wire.NewRoute(http.MethodGet, dashboardPath+"/**", h.dashboardFile),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/live", member.Unsynced(h.Node, h.limited(h.dashboardLive)), access.Administer),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/activity", member.Unsynced(h.Node, h.limited(h.dashboardActivity)), access.Administer),
+		wire.NewRoute(http.MethodGet, dashboardPath, h.dashboardFile, access.Administer),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/**", h.dashboardFile, access.Administer),
 	}
 }
 

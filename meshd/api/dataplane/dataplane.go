@@ -7,6 +7,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/throttle"
@@ -39,13 +40,13 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/metrics", h.metrics),
-		wire.NewRoute(http.MethodGet, "/mesh/net/check", h.netCheck),
-		wire.NewRoute(http.MethodGet, "/mesh/net/checks", h.netChecks),
-		wire.NewRoute(http.MethodGet, "/mesh/net/flows", h.netFlows),
-		wire.NewRoute(http.MethodGet, "/mesh/net/trace", h.netTrace),
-		wire.NewRoute(http.MethodGet, "/mesh/net/activity", h.netActivity),
-		wire.NewRoute(http.MethodGet, "/mesh/net/lags", member.OnManager(h.Node, h.netLags)),
+		wire.NewRoute(http.MethodGet, "/metrics", h.metrics, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/net/check", h.netCheck, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/net/checks", h.netChecks, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/net/flows", h.netFlows, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/net/trace", h.netTrace, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/net/activity", h.netActivity, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/net/lags", member.OnManager(h.Node, h.netLags), access.Administer),
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/httpproxy"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -45,9 +46,9 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/mesh/doctor", h.examineAll),
-		wire.NewRoute(http.MethodGet, report.NetPath+"doctor", h.examineSelf),
-		wire.NewRoute(http.MethodGet, report.NetPath+"try", h.trySelf),
+		wire.NewRoute(http.MethodGet, "/mesh/doctor", h.examineAll, access.Administer),
+		wire.NewRoute(http.MethodGet, report.NetPath+"doctor", h.examineSelf, access.Administer),
+		wire.NewRoute(http.MethodGet, report.NetPath+"try", h.trySelf, access.Administer),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
@@ -67,7 +68,7 @@ func (e *Engine) TranslateQuery(r *http.Request, segments []string) error {
 		return nil
 	}
 	for _, o := range newQueryOptions {
-		if r.URL.Query().Get(o.name) == "" || !wire.NewRoute(o.method, o.route, nil).Match(r, segments) {
+		if r.URL.Query().Get(o.name) == "" || !wire.NewRoute(o.method, o.route, nil, access.Administer).Match(r, segments) {
 			continue
 		}
 		older, err := e.olderThan(r, o.since)

@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/web/duplex"
@@ -70,6 +71,9 @@ func (e *Engine) Close() { e.transport.CloseIdleConnections() }
 
 // Forward forwards a request to the engine and the response to the client.
 func (e *Engine) Forward(w http.ResponseWriter, r *http.Request) error {
+	if err := admit(r); err != nil {
+		return err
+	}
 	proxy := *e.proxy
 	proxy.ServeHTTP(w, duplex.Allow(&proxy, r))
 	return nil
@@ -77,6 +81,9 @@ func (e *Engine) Forward(w http.ResponseWriter, r *http.Request) error {
 
 // Fetch forwards a request to the engine and returns the response.
 func (e *Engine) Fetch(r *http.Request) (status int, header http.Header, body []byte, err error) {
+	if err := admit(r); err != nil {
+		return 0, nil, nil, err
+	}
 	out := r.Clone(r.Context())
 	out.RequestURI = ""
 	e.rewrite(out)
@@ -297,4 +304,18 @@ func (e *Engine) Builder(ctx context.Context) string {
 	}
 	_ = res.Body.Close()
 	return cmp.Or(res.Header.Get("Builder-Version"), "1")
+}
+
+type vettedKey struct{}
+
+// Vetted marks a request that a handler has found harmless. Forward and Fetch refuse all others, unless they are an admin's.
+func Vetted(r *http.Request) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), vettedKey{}, true))
+}
+
+func admit(r *http.Request) error {
+	if r.Context().Value(vettedKey{}) != nil {
+		return nil
+	}
+	return wire.Require(r, access.Administer)
 }

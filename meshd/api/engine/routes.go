@@ -3,6 +3,7 @@ package engine
 import (
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
@@ -10,8 +11,10 @@ import (
 func (e *Engine) Routes() []wire.Route {
 	get, post := http.MethodGet, http.MethodPost
 	return []wire.Route{
-		wire.NewRoute(get, "/system/df", e.systemDF),
-		wire.NewRoute(post, "/volumes/create", e.volumeCreate), wire.NewRoute(post, "/volumes/prune", e.volumePrune), wire.NewRoute(http.MethodPut, "/volumes/**", clusterVolume),
-		wire.NewRoute(http.MethodDelete, "/volumes/*", e.volumeRemove),
+		wire.NewRoute(get, "/system/df", e.systemDF, access.Administer),
+		wire.NewRoute(post, "/volumes/create", e.volumeCreate, access.Administer),
+		wire.NewRoute(post, "/volumes/prune", e.volumePrune, access.Administer),
+		wire.NewRoute(http.MethodPut, "/volumes/**", clusterVolume, access.Administer),
+		wire.NewRoute(http.MethodDelete, "/volumes/*", e.volumeRemove, access.Administer),
 	}
 }

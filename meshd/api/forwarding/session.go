@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -47,7 +48,7 @@ type Handlers struct {
 
 // Routes returns the route that starts a session.
 func (h *Handlers) Routes() []wire.Route {
-	return []wire.Route{wire.NewRoute(http.MethodPost, forward.Path, member.Unsynced(h.Node, h.serveSession))}
+	return []wire.Route{wire.NewRoute(http.MethodPost, forward.Path, member.Unsynced(h.Node, h.serveSession), access.Administer)}
 }
 
 func (h *Handlers) serveSession(w http.ResponseWriter, r *http.Request, _ member.Control) error {

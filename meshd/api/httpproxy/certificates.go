@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -37,5 +38,5 @@ func (h *Handlers) certificateRoute(command string) wire.Route {
 	if command == web.Renew { // it needs a node whose ports are free, which may be only a worker
 		handler = run
 	}
-	return wire.NewRoute(http.MethodPost, "/mesh/http/"+command, handler)
+	return wire.NewRoute(http.MethodPost, "/mesh/http/"+command, handler, access.Administer)
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
@@ -30,7 +31,7 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/mesh/http", h.httpRoutes),
+		wire.NewRoute(http.MethodGet, "/mesh/http", h.httpRoutes, access.Administer),
 		h.certificateRoute(web.Renew), h.certificateRoute(web.Import), h.certificateRoute(web.RotateRoot),
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -27,13 +28,13 @@ type Handlers struct {
 
 // Routes returns the routes of all handlers.
 func (h Handlers) Routes() []wire.Route {
-	routes := []wire.Route{wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin))}
+	routes := []wire.Route{wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin), access.Administer)}
 	if h.Store == nil {
 		return routes
 	}
 	return append(routes,
-		wire.NewRoute(http.MethodPost, report.OfferPath, member.Streaming(h.Node, h.offer)),
-		wire.NewRoute(http.MethodPost, report.UploadPath, member.Unsynced(h.Node, h.upload)))
+		wire.NewRoute(http.MethodPost, report.OfferPath, member.Streaming(h.Node, h.offer), access.Administer),
+		wire.NewRoute(http.MethodPost, report.UploadPath, member.Unsynced(h.Node, h.upload), access.Administer))
 }
 
 func (h Handlers) pin(w http.ResponseWriter, r *http.Request, c member.Control) error {

@@ -63,6 +63,7 @@ func Node(v *store.View, ref string) (*store.Node, error) {
 
 // Service finds a service by its ID, its name or the beginning of its ID.
 func Service(v *store.View, ref string) (*store.Service, error) {
+	v = v.Visible()
 	if s := v.Service(ref); s != nil {
 		return s, nil
 	}
@@ -74,6 +75,7 @@ func Service(v *store.View, ref string) (*store.Service, error) {
 
 // Task finds a task by its ID, its name (see TaskName) or the beginning of its ID.
 func Task(v *store.View, ref string) (*store.Task, error) {
+	v = v.Visible()
 	if t := v.Task(ref); t != nil {
 		return t, nil
 	}
@@ -82,7 +84,7 @@ func Task(v *store.View, ref string) (*store.Task, error) {
 
 // Network finds a network by its ID, its name or the beginning of its ID.
 func Network(v *store.View, ref string) (*store.Network, error) {
-	return Find("network", ref, v.Networks(), func(n *store.Network) string { return n.Spec.Name })
+	return Find("network", ref, v.Visible().Networks(), func(n *store.Network) string { return n.Spec.Name })
 }
 
 // View calls fn with a view of the store and returns its error.

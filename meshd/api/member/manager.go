@@ -10,6 +10,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -88,8 +90,21 @@ func ManagerOf(ctx context.Context, n Node) (Control, bool) {
 	if c, ok := ctx.Value(controlKey{}).(Control); ok {
 		return c, true
 	}
-	return n.Manager()
+	c, ok := n.Manager()
+	if u := access.UserOf(ctx); ok && u.Restricted() {
+		c = scoped{c, c.Store().Within(scope.Scope{User: u})}
+	}
+	return c, ok
 }
+
+// scoped is the control plane for a restricted user. Only its store is limited.
+type scoped struct {
+	Control
+	store *store.Store
+}
+
+// Store implements Control.
+func (s scoped) Store() *store.Store { return s.store }
 
 // Effect calls fn, which changes something outside of the store. If c is a draft, it calls fn only when it is about to be stored.
 func Effect(ctx context.Context, c Control, fn func(context.Context) error) error {

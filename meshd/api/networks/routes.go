@@ -3,6 +3,7 @@ package networks
 import (
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
@@ -10,7 +11,10 @@ import (
 func (h *Handlers) Routes() []wire.Route {
 	get, post := http.MethodGet, http.MethodPost
 	return []wire.Route{
-		wire.NewRoute(get, "/networks", h.list), wire.NewRoute(post, "/networks/create", h.create), wire.NewRoute(post, "/networks/prune", h.prune),
-		wire.NewRoute(get, "/networks/*", h.inspect), wire.NewRoute(http.MethodDelete, "/networks/*", h.remove),
+		wire.NewRoute(get, "/networks", h.list, access.Administer),
+		wire.NewRoute(post, "/networks/create", h.create, access.Administer),
+		wire.NewRoute(post, "/networks/prune", h.prune, access.Administer),
+		wire.NewRoute(get, "/networks/*", h.inspect, access.Administer),
+		wire.NewRoute(http.MethodDelete, "/networks/*", h.remove, access.Administer),
 	}
 }

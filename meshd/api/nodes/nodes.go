@@ -14,6 +14,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
@@ -34,12 +35,12 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/nodes", member.OnManager(h.Node, h.nodeList)),
-		wire.NewRoute(http.MethodGet, "/nodes/*", member.OnManager(h.Node, h.nodeInspect)),
-		wire.NewRoute(http.MethodDelete, "/nodes/*", member.OnManager(h.Node, h.nodeRemove)),
-		wire.NewRoute(http.MethodPost, "/nodes/*/update", member.OnManager(h.Node, h.nodeUpdate)),
-		wire.NewRoute(http.MethodPost, "/mesh/shutdown", h.shutDown),
-		wire.NewRoute(http.MethodPost, "/mesh/firewall/allow", h.allowNode),
+		wire.NewRoute(http.MethodGet, "/nodes", member.OnManager(h.Node, h.nodeList), access.Administer),
+		wire.NewRoute(http.MethodGet, "/nodes/*", member.OnManager(h.Node, h.nodeInspect), access.Administer),
+		wire.NewRoute(http.MethodDelete, "/nodes/*", member.OnManager(h.Node, h.nodeRemove), access.Administer),
+		wire.NewRoute(http.MethodPost, "/nodes/*/update", member.OnManager(h.Node, h.nodeUpdate), access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/shutdown", h.shutDown, access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/firewall/allow", h.allowNode, access.Administer),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/images/sources"
@@ -31,7 +32,7 @@ type choice struct {
 
 // Routes returns the route of lookups.
 func (p *Pinner) Routes() []wire.Route {
-	return []wire.Route{wire.NewRoute(http.MethodGet, "/distribution/**/json", p.lookup)}
+	return []wire.Route{wire.NewRoute(http.MethodGet, "/distribution/**/json", p.lookup, access.Administer)}
 }
 
 // lookup returns the digest and the platforms of an image. Clients treat an error as a warning and continue with the image's name.

@@ -6,6 +6,7 @@ package policies
 import (
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/throttle"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -23,12 +24,12 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.PolicyPath, member.OnManager(h.Node, listPolicy)),
-		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, setDefault(setStackDefault))),
-		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault))),
-		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, restrict)),
-		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy)),
-		wire.NewRoute(http.MethodGet, report.NetPath+"denials", h.netDenials),
-		wire.NewRoute(http.MethodGet, report.RevocationsPath, member.OnManager(h.Node, listRevocations)),
+		wire.NewRoute(http.MethodGet, report.PolicyPath, member.OnManager(h.Node, listPolicy), access.Administer),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, setDefault(setStackDefault)), access.Administer),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault)), access.Administer),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, restrict), access.Administer),
+		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy), access.Administer),
+		wire.NewRoute(http.MethodGet, report.NetPath+"denials", h.netDenials, access.Administer),
+		wire.NewRoute(http.MethodGet, report.RevocationsPath, member.OnManager(h.Node, listRevocations), access.Administer),
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/stacks"
@@ -21,11 +22,11 @@ import (
 // Routes returns the routes of the handlers.
 func Routes(n member.Node) []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.ProblemsPath, member.Unsynced(n, list)),
+		wire.NewRoute(http.MethodGet, report.ProblemsPath, member.Unsynced(n, list), access.Administer),
 		wire.NewRoute(http.MethodPost, report.ProblemsPath+"/*/silence", member.OnManager(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
 			return silence(w, r, c, stacks.Author(r, n, c))
-		})),
-		wire.NewRoute(http.MethodPost, report.ProblemsPath+"/*/unsilence", member.OnManager(n, unsilence)),
+		}), access.Administer),
+		wire.NewRoute(http.MethodPost, report.ProblemsPath+"/*/unsilence", member.OnManager(n, unsilence), access.Administer),
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -36,9 +37,9 @@ const (
 // Routes returns the routes of one-off commands.
 func Routes(n member.Node) []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", member.Streaming(n, run)),
-		wire.NewRoute(http.MethodPost, "/mesh/runs/*/start", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Attached = true }))),
-		wire.NewRoute(http.MethodPost, "/mesh/runs/*/renew", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Renewals++ }))),
+		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", member.Streaming(n, run), access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/runs/*/start", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Attached = true })), access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/runs/*/renew", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Renewals++ })), access.Administer),
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -29,9 +30,12 @@ func Routes(n member.Node) (table []wire.Route) {
 	for _, d := range []payloadHandlers{secretHandlers(), configHandlers()} {
 		base := "/" + d.kind + "s"
 		table = append(table,
-			wire.NewRoute(get, base, m(d.list)), wire.NewRoute(post, base+"/create", m(d.create)),
-			wire.NewRoute(get, base+"/*", m(d.inspect)), wire.NewRoute(del, base+"/*", m(d.remove)), wire.NewRoute(post, base+"/*/update", m(d.update)),
-			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData)))
+			wire.NewRoute(get, base, m(d.list), access.Administer),
+			wire.NewRoute(post, base+"/create", m(d.create), access.Administer),
+			wire.NewRoute(get, base+"/*", m(d.inspect), access.Administer),
+			wire.NewRoute(del, base+"/*", m(d.remove), access.Administer),
+			wire.NewRoute(post, base+"/*/update", m(d.update), access.Administer),
+			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData), access.Administer))
 	}
 	return table
 }

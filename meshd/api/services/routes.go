@@ -6,6 +6,7 @@ package services
 import (
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/pinning"
@@ -31,17 +32,17 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/services", member.OnManager(h.Node, h.serviceList)),
-		wire.NewRoute(http.MethodPost, "/services/create", member.OnManager(h.Node, h.serviceCreate)),
-		wire.NewRoute(http.MethodGet, "/services/*", member.OnManager(h.Node, h.serviceInspect)),
-		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove)),
-		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate)),
-		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs)),
-		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs)),
-		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage)),
-		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList)),
-		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect)),
-		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs)),
-		wire.NewRoute(http.MethodGet, "/mesh/tasks/*/explain", member.OnManager(h.Node, h.taskExplain)),
+		wire.NewRoute(http.MethodGet, "/services", member.OnManager(h.Node, h.serviceList), access.Administer),
+		wire.NewRoute(http.MethodPost, "/services/create", member.OnManager(h.Node, h.serviceCreate), access.Administer),
+		wire.NewRoute(http.MethodGet, "/services/*", member.OnManager(h.Node, h.serviceInspect), access.Administer),
+		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove), access.Administer),
+		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate), access.Administer),
+		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs), access.Administer),
+		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs), access.Administer),
+		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage), access.Administer),
+		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList), access.Administer),
+		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect), access.Administer),
+		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs), access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/tasks/*/explain", member.OnManager(h.Node, h.taskExplain), access.Administer),
 	}
 }

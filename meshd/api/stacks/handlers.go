@@ -21,6 +21,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -54,10 +55,10 @@ func New(c Config) *Handlers {
 // Routes returns the routes of all handlers, except for those below a draft.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, report.DraftsPath+"create", member.OnManager(h.Node, h.createDraft)),
-		wire.NewRoute(http.MethodDelete, report.DraftsPath+"*", h.removeDraft),
-		wire.NewRoute(http.MethodGet, report.StacksPath+"*/history", member.OnManager(h.Node, h.history)),
-		wire.NewRoute(http.MethodPost, report.StacksPath+"*/rollback", member.OnManager(h.Node, h.rollback)),
+		wire.NewRoute(http.MethodPost, report.DraftsPath+"create", member.OnManager(h.Node, h.createDraft), access.Administer),
+		wire.NewRoute(http.MethodDelete, report.DraftsPath+"*", h.removeDraft, access.Administer),
+		wire.NewRoute(http.MethodGet, report.StacksPath+"*/history", member.OnManager(h.Node, h.history), access.Administer),
+		wire.NewRoute(http.MethodPost, report.StacksPath+"*/rollback", member.OnManager(h.Node, h.rollback), access.Administer),
 	}
 }
 
@@ -65,6 +66,9 @@ func (h *Handlers) Routes() []wire.Route {
 func (h *Handlers) Serve(w http.ResponseWriter, r *http.Request, conn net.Conn) error {
 	after, drafted := strings.CutPrefix(r.URL.Path, report.DraftsPath)
 	if id, rest, below := strings.Cut(after, "/"); drafted && below {
+		if err := wire.Require(r, access.Administer); err != nil {
+			return err
+		}
 		return h.serveDraft(w, r, id, "/"+rest)
 	}
 	return h.sessions.serve(w, r, conn)

@@ -3,6 +3,7 @@ package system
 import (
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
@@ -10,7 +11,10 @@ import (
 func (h *Handlers) Routes() []wire.Route {
 	get := http.MethodGet
 	return []wire.Route{
-		wire.NewRoute(get, "/_ping", h.ping), wire.NewRoute(http.MethodHead, "/_ping", h.ping),
-		wire.NewRoute(get, "/version", h.getVersion), wire.NewRoute(get, "/info", h.info), wire.NewRoute(get, "/events", h.events),
+		wire.NewRoute(get, "/_ping", h.ping, access.Administer),
+		wire.NewRoute(http.MethodHead, "/_ping", h.ping, access.Administer),
+		wire.NewRoute(get, "/version", h.getVersion, access.Administer),
+		wire.NewRoute(get, "/info", h.info, access.Administer),
+		wire.NewRoute(get, "/events", h.events, access.Administer),
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/meshd/meshd/meshd/access"
 )
 
 // Handler handles a request. If it returns an error, the server sends it to the client.
@@ -13,13 +15,27 @@ type Handler func(w http.ResponseWriter, r *http.Request) error
 type Route struct {
 	method   string
 	segments []string
-	Serve    Handler
+	handler  Handler
+	Right    access.Right
 }
 
 // NewRoute returns a route. A segment "*" of the pattern matches the name or ID of an object, which the handler
 // gets as PathValue("id"). "**" does the same, but matches several segments, because names of images contain slashes.
-func NewRoute(method, pattern string, h Handler) Route {
-	return Route{method: method, segments: strings.Split(pattern, "/")[1:], Serve: h}
+func NewRoute(method, pattern string, h Handler, right access.Right) Route {
+	return Route{method: method, segments: strings.Split(pattern, "/")[1:], handler: h, Right: right}
+}
+
+// Serve calls the handler if the user has the route's right.
+func (rt Route) Serve(w http.ResponseWriter, r *http.Request) error {
+	if err := Require(r, rt.Right); err != nil {
+		return err
+	}
+	return rt.handler(w, r)
+}
+
+// Require returns an error unless the user of a request has a right.
+func Require(r *http.Request, right access.Right) error {
+	return access.UserOf(r.Context()).Require(right, r.Method+" "+r.URL.Path)
 }
 
 // Match reports whether the route matches a request whose path consists of segments. If so, it sets PathValue("id").

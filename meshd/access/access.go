@@ -1,0 +1,135 @@
+// Package access says who sends a request to the API, and which routes that user may call.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// A request of a restricted user passes three checks, each of which denies by default. No handler has to remember them.
+//
+//	route   each one declares a Right; paths without a route are for admins
+//	reads   the handler's store has only the objects of the user's stacks (scope, owner)
+//	writes  each transaction is checked, and a final spec against an allow list (scope, allow)
+package access
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/containerd/errdefs"
+)
+
+// Role is a fixed set of rights.
+type Role string
+
+// The roles. Each can do what those before it can.
+const (
+	Viewer   Role = "viewer"
+	Operator Role = "operator"
+	Deployer Role = "deployer"
+	Admin    Role = "admin"
+)
+
+func (r Role) rank() int { return slices.Index([]Role{Viewer, Operator, Deployer, Admin}, r) }
+
+// Valid reports whether r is one of the roles.
+func (r Role) Valid() bool { return r.rank() >= 0 }
+
+// Includes reports whether r can do all that another role can.
+func (r Role) Includes(other Role) bool { return other.Valid() && r.rank() >= other.rank() }
+
+// Right is what a route needs.
+type Right int
+
+// The rights. The zero value is the strictest.
+const (
+	// Administer is for admins.
+	Administer Right = iota
+	// Deploy creates, changes and enters what is in the user's stacks.
+	Deploy
+	// Operate restarts, scales and rolls back.
+	Operate
+	// ViewAll reads what cannot be divided by stacks. It is for users who are not limited to some.
+	ViewAll
+	// View reads what is in the user's stacks.
+	View
+	// Public needs no credential. It is for logging in.
+	Public
+)
+
+// User is the client of a request. The zero value has no credential, and only the right Public.
+type User struct {
+	// Name is empty for clients of the socket.
+	Name string
+	Role Role
+	// Stacks limits the role, unless it is empty.
+	Stacks []string
+	// Credential is the ID of the store.Credential, if the user has one.
+	Credential string
+}
+
+type userKey struct{}
+
+// WithUser returns a context for the requests of a user.
+func WithUser(ctx context.Context, u User) context.Context {
+	return context.WithValue(ctx, userKey{}, u)
+}
+
+// UserOf returns the user of a request. Without WithUser, that is an admin: a client of the socket or of --host, or a manager.
+func UserOf(ctx context.Context) User {
+	if u, found := ctx.Value(userKey{}).(User); found {
+		return u
+	}
+	return User{Role: Admin}
+}
+
+// Restricted reports whether the user is not an admin.
+func (u User) Restricted() bool { return u.Role != Admin }
+
+// Covers reports whether the user's role applies to a stack. "" stands for the objects outside of stacks.
+func (u User) Covers(stack string) bool {
+	return u.Role.Valid() && (len(u.Stacks) == 0 || stack != "" && slices.Contains(u.Stacks, stack))
+}
+
+// Require returns an error unless the user has a right. action names what needs it.
+func (u User) Require(right Right, action string) error {
+	needed := Admin
+	switch right {
+	case Public:
+		return nil
+	case View, ViewAll:
+		needed = Viewer
+	case Operate:
+		needed = Operator
+	case Deploy:
+		needed = Deployer
+	case Administer:
+	}
+	switch {
+	case !u.Role.Valid():
+		return errdefs.ErrUnauthenticated.WithMessage(`this request needs a credential: use "meshctl access login", or ask an admin for "meshctl access add"`)
+	case right == ViewAll && len(u.Stacks) > 0:
+		return u.Refusal(action, needed, nil)
+	case u.Role.Includes(needed):
+		return nil
+	case needed == Admin:
+		return u.Refusal(action, needed, nil)
+	}
+	return u.Refusal(action, needed, u.Stacks)
+}
+
+// Refusal returns the error for an action that needs a role for some stacks, or for all if there are none.
+func (u User) Refusal(action string, needed Role, stacks []string) error {
+	flags := strings.Join(append([]string{string(needed)}, stacks...), " --stack ")
+	return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("%s needs the role %s, and %s is %s. An admin grants that with: meshctl access add NAME --role %s",
+		action, describe(needed, stacks), u.Name, describe(u.Role, u.Stacks), flags))
+}
+
+func describe(r Role, stacks []string) string {
+	switch {
+	case r == Admin:
+		return string(r)
+	case len(stacks) == 0:
+		return string(r) + " of all stacks"
+	}
+	return string(r) + " of " + strings.Join(stacks, ", ")
+}

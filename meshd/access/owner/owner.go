@@ -1,0 +1,38 @@
+// Package owner says to which stack an object belongs.
+//
+// This package is internal to meshd. Other modules should not import it.
+package owner
+
+import "github.com/meshd/meshd/orchestrator/store"
+
+// Of returns the stack of a stored object, or "" if it belongs to none. v must have all objects.
+func Of(v *store.View, o store.Object) string {
+	switch o := o.(type) {
+	case *store.Service:
+		return o.Stack()
+	case *store.Task:
+		return ofService(v, o.ServiceID)
+	case *store.Spec:
+		return ofService(v, o.ServiceID)
+	case *store.Network:
+		return o.Spec.Labels[store.StackLabel]
+	case *store.Secret:
+		return o.Spec.Labels[store.StackLabel]
+	case *store.Config:
+		return o.Spec.Labels[store.StackLabel]
+	case *store.Deploy:
+		return o.Stack
+	case *store.Revision:
+		return o.Spec.Labels[store.StackLabel]
+	case *store.Stack:
+		return o.Name
+	}
+	return ""
+}
+
+func ofService(v *store.View, id string) string {
+	if s := v.Service(id); s != nil {
+		return Of(v, s)
+	}
+	return ""
+}

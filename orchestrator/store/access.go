@@ -1,0 +1,63 @@
+package store
+
+import (
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+)
+
+// Kinds of Credential and Stack.
+const (
+	KindCredential Kind = "credential"
+	KindStack      Kind = "stack"
+)
+
+// Credential lets a person or a program use the API. A certificate or a token is only valid while its Credential exists.
+type Credential struct {
+	swarm.Meta
+	ID string
+	// Name is the user. Several credentials may have the same.
+	Name string
+	// Role is an access.Role. Stacks limits it, unless it is empty.
+	Role    string
+	Stacks  []string `json:",omitempty"`
+	Expires time.Time
+	// Parent is the ID of what has issued the credential at a login, or "". It ends with that.
+	Parent string `json:",omitempty"`
+}
+
+// Kind implements Object.
+func (*Credential) Kind() Kind { return KindCredential }
+
+// Key implements Object.
+func (o *Credential) Key() string       { return o.ID }
+func (o *Credential) meta() *swarm.Meta { return &o.Meta }
+func (o *Credential) clone() Object     { c := *o; return &c }
+
+// Credential returns a credential, or nil if there is none.
+func (v *View) Credential(id string) *Credential { return credentialTable.in(v).get(id) }
+
+// Credentials returns all credentials.
+func (v *View) Credentials() []*Credential { return credentialTable.in(v).all() }
+
+// Stack has what the deployers of a stack may use beyond it.
+type Stack struct {
+	swarm.Meta
+	Name string
+	// Networks has the IDs of shared networks.
+	Networks []string `json:",omitempty"`
+}
+
+// Kind implements Object.
+func (*Stack) Kind() Kind { return KindStack }
+
+// Key implements Object.
+func (o *Stack) Key() string       { return o.Name }
+func (o *Stack) meta() *swarm.Meta { return &o.Meta }
+func (o *Stack) clone() Object     { c := *o; return &c }
+
+// Stack returns the grants of a stack, or nil if it has none.
+func (v *View) Stack(name string) *Stack { return stackTable.in(v).get(name) }
+
+// Stacks returns the grants of all stacks.
+func (v *View) Stacks() []*Stack { return stackTable.in(v).all() }

@@ -1,0 +1,108 @@
+package store
+
+import (
+	"iter"
+	"slices"
+)
+
+// Scope limits what a user of the API reads and writes.
+type Scope interface {
+	// Sees reports whether an object exists for the user. v has all objects.
+	Sees(v *View, o Object) bool
+	// Check returns an error unless the user may make all changes of a transaction. It may add further ones.
+	Check(tx *Tx) error
+}
+
+// Within returns the same store for a user. Its views lack the objects that the user does not see, and its transactions are checked. The
+// same holds for its drafts. Files, snapshots and the events of watchers are not filtered.
+//
+// A transaction sees all objects, since it must notice conflicts with them. What a user has named must be looked up in View.Visible.
+func (s *Store) Within(scope Scope) *Store { return &Store{s.replica, scope} }
+
+// Whole returns the store without its scope.
+func (s *Store) Whole() *Store { return s.Within(nil) }
+
+func (v *View) within(scope Scope) *View {
+	if scope == nil {
+		return v
+	}
+	part := *v
+	part.scope, part.whole = scope, v
+	return &part
+}
+
+func (v *View) forTransaction() *View {
+	if v.whole == nil {
+		return v
+	}
+	all := *v.whole
+	all.visible = v
+	return &all
+}
+
+// Whole returns the view with all objects.
+func (v *View) Whole() *View {
+	if v.whole != nil {
+		return v.whole
+	}
+	return v
+}
+
+// Visible returns the part of a transaction's view that its user sees. It returns other views as they are.
+func (v *View) Visible() *View {
+	if v.visible != nil {
+		return v.visible
+	}
+	return v
+}
+
+// Sees reports whether the view would have an object, such as that of an event.
+func (v *View) Sees(o Object) bool { return v.whole == nil || v.scope.Sees(v.whole, o) }
+
+// Changes returns what the transaction would change so far.
+func (t *Tx) Changes() []Event {
+	events := make([]Event, len(t.changes))
+	for i, c := range t.changes {
+		events[i] = Event{Action: c.Action, Old: t.lookup(c.Kind, c.Key), New: c.Object}
+	}
+	return events
+}
+
+// visibleRows reads a table through the scope of a view.
+type visibleRows[T Object] struct {
+	*table[T]
+	view *View
+}
+
+func (r visibleRows[T]) get(key string) (none T) {
+	if o, found := r.rows[key]; found && (r.view.whole == nil || r.view.Sees(o)) {
+		return o
+	}
+	return none
+}
+
+func (r visibleRows[T]) byName(name string) T        { return r.get(r.names[name]) }
+func (r visibleRows[T]) all() []T                    { return r.keep(r.table.all()) }
+func (r visibleRows[T]) by(ix int, value string) []T { return r.keep(r.table.by(ix, value)) }
+
+// each returns what by does, but in any order. It is for lookups that end early.
+func (r visibleRows[T]) each(ix int, value string) iter.Seq[T] {
+	return r.filter(r.index(ix)[value])
+}
+
+func (r visibleRows[T]) keep(all []T) []T {
+	if r.view.whole == nil {
+		return all
+	}
+	return slices.DeleteFunc(all, func(o T) bool { return !r.view.Sees(o) })
+}
+
+func (r visibleRows[T]) filter(rows map[string]T) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		for _, o := range rows {
+			if (r.view.whole == nil || r.view.Sees(o)) && !yield(o) {
+				return
+			}
+		}
+	}
+}
