@@ -40,6 +40,60 @@ func (v *View) Credential(id string) *Credential { return credentialTable.in(v).
 // Credentials returns all credentials.
 func (v *View) Credentials() []*Credential { return credentialTable.in(v).all() }
 
+// Kinds of Trust and Login.
+const (
+	KindTrust Kind = "trust"
+	KindLogin Kind = "login"
+)
+
+// Trust gives a role to the holders of certain ID tokens. It is the Parent of their credentials. report.AddTrust explains the fields.
+type Trust struct {
+	swarm.Meta
+	ID, Name, Type, Issuer     string
+	CA, ClientID, ClientSecret string   `json:",omitempty"`
+	Scopes                     []string `json:",omitempty"`
+	// Claims also gets the numeric IDs of a repository, at the first login.
+	Claims   map[string][]string
+	Role     string
+	Stacks   []string `json:",omitempty"`
+	Lifetime time.Duration
+	// Logins counts them. Each one changes the trust, so that it conflicts with a removal and with other logins.
+	Logins uint64 `json:",omitempty"`
+}
+
+// Kind implements Object.
+func (*Trust) Kind() Kind { return KindTrust }
+
+// Key implements Object.
+func (o *Trust) Key() string       { return o.ID }
+func (o *Trust) meta() *swarm.Meta { return &o.Meta }
+func (o *Trust) clone() Object     { c := *o; return &c }
+
+// TrustByName returns a trust, or nil if there is none.
+func (v *View) TrustByName(name string) *Trust { return trustTable.in(v).byName(name) }
+
+// Trusts returns all trusts.
+func (v *View) Trusts() []*Trust { return trustTable.in(v).all() }
+
+// Login records that an ID token was used. It stays until the token and its credential have expired, even without its trust.
+type Login struct {
+	swarm.Meta
+	// ID is a hash that identifies the token.
+	ID, TrustID, User string
+	Expires           time.Time
+}
+
+// Kind implements Object.
+func (*Login) Kind() Kind { return KindLogin }
+
+// Key implements Object.
+func (o *Login) Key() string       { return o.ID }
+func (o *Login) meta() *swarm.Meta { return &o.Meta }
+func (o *Login) clone() Object     { c := *o; return &c }
+
+// Logins returns all logins.
+func (v *View) Logins() []*Login { return loginTable.in(v).all() }
+
 // Stack has what the deployers of a stack may use beyond it.
 type Stack struct {
 	swarm.Meta

@@ -66,6 +66,8 @@ var (
 	channelTable       = declare(LevelMarks, traits[*Channel]{name: func(c *Channel) string { return c.Name }})
 	credentialTable    = declare(LevelMarks, traits[*Credential]{})
 	stackTable         = declare(LevelMarks, traits[*Stack]{})
+	trustTable         = declare(LevelMarks, traits[*Trust]{name: func(t *Trust) string { return t.Name }})
+	loginTable         = declare(LevelMarks, traits[*Login]{})
 )
 
 // Indexes of volumes. Their operations and repositories have the first one.
