@@ -16,6 +16,8 @@ var (
 		"Lists devices, CDI names or GPUs (`gpus=all`, `gpus=2` or `gpu=0 gpu=2`, then optionally `driver=`, `capability=`, `option=`). Needs `--allow-privileged`, and a constraint if nodes differ.")
 	EngineSocket = containers.declare("mesh.engine-socket", "=true", Label{Parser: "placement"},
 		"A mount of `/var/run/docker.sock` gets the engine's socket, not meshd's.")
+	API = containers.declare("mesh.api", "=viewer", Label{Parser: "placement"},
+		"A mount of `/var/run/docker.sock` gets only this role. If a deployer has changed the service, the role covers only its stack.")
 	Files  = containers.declare("mesh.files", "", Label{}, "meshd records the versions of changed secrets and configs here.")
 	OneOff = containers.declare("mesh.one-off", "", Label{}, // The value is the first size of the terminal, such as 80x24, or 0x0.
 		"meshd sets it on one-off commands.")
