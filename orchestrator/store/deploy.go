@@ -71,11 +71,14 @@ func (o *Revision) Key() string       { return o.Digest }
 func (o *Revision) meta() *swarm.Meta { return &o.Meta }
 func (o *Revision) clone() Object     { c := *o; return &c }
 
-// byStack is the only index of deploys and of revisions.
+// byStack is the only index of services, of deploys and of revisions.
 const byStack = 0
 
 // Stack returns the name of the service's stack, or "" if it has none.
 func (o *Service) Stack() string { return o.Spec.Labels[StackLabel] }
+
+// ServicesOf returns the services of a stack, sorted by ID.
+func (v *View) ServicesOf(stack string) []*Service { return serviceTable.in(v).by(byStack, stack) }
 
 // Deploy returns a deploy, or nil if there is none.
 func (v *View) Deploy(id string) *Deploy { return deployTable.in(v).get(id) }

@@ -12,8 +12,9 @@ var (
 	clusterTable = declare(LevelFirst, traits[*Cluster]{edited: []string{"Spec", "JoinTokens"}})
 	nodeTable    = declare(LevelFirst, traits[*Node]{edited: []string{"Spec"}})
 	serviceTable = declare(LevelFirst, traits[*Service]{
-		name:   func(s *Service) string { return s.Spec.Name },
-		edited: []string{"Spec", "PreviousSpec"},
+		name:    func(s *Service) string { return s.Spec.Name },
+		edited:  []string{"Spec", "PreviousSpec"},
+		indexes: []func(*Service) []string{byStack: func(s *Service) []string { return one(s.Stack()) }},
 	})
 	specTable = declare(LevelFirst, traits[*Spec]{indexes: []func(*Spec) []string{
 		specByService: func(s *Spec) []string { return one(s.ServiceID) },
@@ -64,6 +65,7 @@ var (
 	silenceTable       = declare(LevelMarks, traits[*Silence]{})
 	conditionsTable    = declare(LevelMarks, traits[*Conditions]{})
 	channelTable       = declare(LevelMarks, traits[*Channel]{name: func(c *Channel) string { return c.Name }})
+	claimsTable        = declare(LevelMarks, traits[*Claims]{})
 	credentialTable    = declare(LevelMarks, traits[*Credential]{})
 	stackTable         = declare(LevelMarks, traits[*Stack]{})
 	trustTable         = declare(LevelMarks, traits[*Trust]{name: func(t *Trust) string { return t.Name }})

@@ -187,3 +187,26 @@ func (v *View) VolumeOps() []*VolumeOp { return volumeOpTable.in(v).all() }
 func (v *View) VolumeOpsOn(name string) []*VolumeOp {
 	return volumeOpTable.in(v).by(volumeByName, name)
 }
+
+// KindClaims is the kind of Claims.
+const KindClaims Kind = "claims"
+
+// Claims records which stacks own the names of volumes, since these outlast their services. Only requests of restricted users write it.
+type Claims struct {
+	swarm.Meta
+	// Prefix is what precedes the first underscore. Stacks whose names can collide thus write to the same object.
+	Prefix string
+	// Volumes has the stack for each name or pattern (package owner).
+	Volumes map[string]string
+}
+
+// Kind implements Object.
+func (*Claims) Kind() Kind { return KindClaims }
+
+// Key implements Object.
+func (o *Claims) Key() string       { return o.Prefix }
+func (o *Claims) meta() *swarm.Meta { return &o.Meta }
+func (o *Claims) clone() Object     { c := *o; return &c }
+
+// Claims returns the claims to the names with a prefix, or nil if there are none.
+func (v *View) Claims(prefix string) *Claims { return claimsTable.in(v).get(prefix) }

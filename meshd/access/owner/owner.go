@@ -1,6 +1,9 @@
 // Package owner says to which stack an object belongs.
 //
 // This package is internal to meshd. Other modules should not import it.
+//
+// The stored label of a service, network, secret or config counts, because restricted users can only give a new object one of their own
+// stacks, and can never change it. Volumes have no stored label; see OfVolume.
 package owner
 
 import "github.com/meshd/meshd/orchestrator/store"
@@ -24,6 +27,15 @@ func Of(v *store.View, o store.Object) string {
 		return o.Stack
 	case *store.Revision:
 		return o.Spec.Labels[store.StackLabel]
+	case *store.Content:
+		file, _ := v.Payload(o.ObjectID)
+		return Of(v, file)
+	case *store.Volume:
+		return OfVolume(v, o.Name)
+	case *store.Repository:
+		return OfVolume(v, o.Volume)
+	case *store.VolumeOp:
+		return ofVolumes(v, o.Volumes)
 	case *store.Stack:
 		return o.Name
 	}
