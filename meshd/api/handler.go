@@ -12,6 +12,7 @@ import (
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/hide"
 	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
@@ -120,6 +121,10 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	r.URL = &url.URL{Path: rest, RawQuery: r.URL.RawQuery}
+	w, err := hide.Passwords(w, r)
+	if err != nil {
+		return err
+	}
 	if !versioned && nodes.ForNode(rest) {
 		if err := wire.Require(r, access.Administer); err != nil {
 			return err

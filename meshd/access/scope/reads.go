@@ -4,6 +4,8 @@
 package scope
 
 import (
+	"slices"
+
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/owner"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -12,13 +14,51 @@ import (
 // Scope implements store.Scope for a user.
 type Scope struct{ access.User }
 
+// audience says which restricted users see the objects of a kind.
+type audience int
+
+const (
+	nobody    audience = iota
+	allStacks          // users who are not limited to some stacks
+	itsStack           // these, and the users of the object's stack
+	everybody
+)
+
+// audiences has a decision for each kind. Handlers need the cluster's level; the routes that show its secrets are for admins.
+var audiences = map[store.Kind]audience{
+	store.KindCluster: everybody, store.KindNode: everybody,
+
+	store.KindService: itsStack, store.KindSpec: itsStack, store.KindTask: itsStack, store.KindNetwork: itsStack,
+	store.KindSecret: itsStack, store.KindConfig: itsStack, store.KindContent: itsStack, store.KindImage: itsStack,
+	store.KindDeploy: itsStack, store.KindRevision: itsStack, store.KindStack: itsStack,
+	store.KindVolume: itsStack, store.KindVolumeOp: itsStack, store.KindRepository: itsStack,
+	store.KindProblem: itsStack, store.KindSilence: itsStack,
+
+	store.KindAddress: allStacks, store.KindAddressReport: allStacks, store.KindConditions: allStacks,
+
+	store.KindFile: nobody, store.KindBlock: nobody, store.KindChannel: nobody,
+	store.KindCredential: nobody, store.KindTrust: nobody, store.KindLogin: nobody,
+}
+
 // Sees implements store.Scope.
 func (s Scope) Sees(v *store.View, o store.Object) bool {
-	switch o.(type) {
-	case *store.Cluster, *store.Node: // handlers need the level and the nodes; the routes that show their secrets are for admins
+	switch audiences[o.Kind()] {
+	case everybody:
 		return true
-	case *store.Service, *store.Task, *store.Spec, *store.Network, *store.Secret, *store.Config, *store.Deploy, *store.Revision, *store.Stack:
-		return s.Covers(owner.Of(v, o))
+	case itsStack:
+		return s.Covers("") || s.Covers(owner.Of(v, o)) || s.shares(v, o)
+	case allStacks:
+		return s.Covers("")
+	default:
+		return false
 	}
-	return false
+}
+
+// shares reports whether the user's stacks may use an object that is not theirs.
+func (s Scope) shares(v *store.View, o store.Object) bool {
+	n, ok := o.(*store.Network)
+	return ok && slices.ContainsFunc(s.Stacks, func(name string) bool {
+		grants := v.Stack(name)
+		return n.Spec.Ingress || grants != nil && slices.Contains(grants.Networks, n.ID)
+	})
 }

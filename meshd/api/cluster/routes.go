@@ -25,6 +25,6 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, "/swarm/unlockkey", member.OnManager(h.Node, h.swarmUnlockKey), access.Administer),
 		wire.NewRoute(http.MethodPost, "/swarm/unlock", h.swarmUnlock, access.Administer),
 		wire.NewRoute(http.MethodPost, "/mesh/keys/rotate", member.OnManager(h.Node, rotateKeys), access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/level", member.OnManager(h.Node, showLevel), access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/level", member.OnManager(h.Node, showLevel), access.View),
 	}
 }

@@ -14,8 +14,10 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/api/view"
@@ -34,12 +36,16 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if scope != "" && scope != "swarm" {
-		return h.Engine.Forward(w, r)
-	}
 	if scope == "swarm" && spec.Predefined[ref] {
 		wire.Reply(w, http.StatusOK, view.PredefinedNetwork(ref))
 		return nil
+	}
+	if !access.UserOf(r.Context()).Covers("") {
+		return member.OnManager(h.Node, inspectStored)(w, r)
+	}
+	r = engine.Vetted(r)
+	if scope != "" && scope != "swarm" {
+		return h.Engine.Forward(w, r)
 	}
 	n, storeErr := member.Network(r.Context(), h.Node, ref)
 	if storeErr != nil && fault.Of(storeErr).Status == http.StatusBadRequest {
@@ -72,15 +78,7 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 			}
 		}
 		if c, ok := h.Node.Manager(); ok {
-			c.Store().View(func(v *store.View) {
-				out.Peers = view.PeersOn(v, n)
-				if version, ok := wire.RequestVersion(r.Context()); !ok || !version.Less(statusVersion) {
-					out.Status = view.Usage(v, n)
-				}
-				if verbose {
-					out.Services = view.ServicesOn(v, n)
-				}
-			})
+			c.Store().View(func(v *store.View) { addUse(&out, r, v, n) })
 		}
 		hideIPv4(out)
 		wire.Reply(w, http.StatusOK, out)
@@ -106,6 +104,34 @@ func (h *Handlers) inspect(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return nil
+}
+
+// inspectStored responds without the engine, whose networks and containers are those of all stacks.
+func inspectStored(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	out := network.Inspect{Containers: map[string]network.EndpointResource{}}
+	err := lookup.View(c.Store(), func(v *store.View) error {
+		n, err := lookup.Network(v, r.PathValue("id"))
+		if err == nil {
+			out.Network = view.Network(n)
+			addUse(&out, r, v, n)
+		}
+		return err
+	})
+	if err == nil {
+		wire.Reply(w, http.StatusOK, out)
+	}
+	return err
+}
+
+// addUse adds the nodes, the addresses and the services of a network.
+func addUse(out *network.Inspect, r *http.Request, v *store.View, n *store.Network) {
+	out.Peers = view.PeersOn(v, n)
+	if version, ok := wire.RequestVersion(r.Context()); !ok || !version.Less(statusVersion) {
+		out.Status = view.Usage(v.Whole(), n)
+	}
+	if verbose, _ := wire.ParseBool(r, "verbose"); verbose {
+		out.Services = view.ServicesOn(v, n)
+	}
 }
 
 // visibleContainers returns the containers on a network. On the ingress network, it leaves out all but tasks with ports in
@@ -147,6 +173,10 @@ func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 	if ctx.Err() != nil {
 		return fault.New(http.StatusServiceUnavailable, "could not apply the filter to all networks within %v", member.ManagerTimeout)
 	}
+	if !access.UserOf(ctx).Covers("") {
+		wire.ReplyList(w, out)
+		return nil
+	}
 	var local []map[string]any
 	query := ""
 	if q := r.URL.Query().Get("filters"); q != "" {
@@ -170,7 +200,7 @@ func (h *Handlers) list(w http.ResponseWriter, r *http.Request) error {
 // eachSwarmNetwork calls fn for each network of the swarm. On workers, these are only the networks that the engine has. used
 // tells whether services or tasks use the network.
 func (h *Handlers) eachSwarmNetwork(ctx context.Context, fn func(n network.Network, used bool)) error {
-	c, ok := h.Node.Manager()
+	c, ok := member.ManagerOf(ctx, h.Node)
 	if ok {
 		if err := member.Barrier(ctx, c); err != nil {
 			// Without a quorum, the list may be outdated, but it still contains the engine's networks.
@@ -192,6 +222,9 @@ func (h *Handlers) eachSwarmNetwork(ctx context.Context, fn func(n network.Netwo
 	}
 	if h.Node.Status().State != swarm.LocalNodeStateActive {
 		return nil
+	}
+	if !access.UserOf(ctx).Covers("") {
+		return member.WorkerError(h.Node)
 	}
 	var local []network.Network
 	if err := h.Engine.Get(ctx, "/networks?filters="+url.QueryEscape(`{"label":["`+netopt.Network+`"]}`), &local); err != nil {

@@ -35,8 +35,8 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/nodes", member.OnManager(h.Node, h.nodeList), access.Administer),
-		wire.NewRoute(http.MethodGet, "/nodes/*", member.OnManager(h.Node, h.nodeInspect), access.Administer),
+		wire.NewRoute(http.MethodGet, "/nodes", member.OnManager(h.Node, h.nodeList), access.View),
+		wire.NewRoute(http.MethodGet, "/nodes/*", member.OnManager(h.Node, h.nodeInspect), access.View),
 		wire.NewRoute(http.MethodDelete, "/nodes/*", member.OnManager(h.Node, h.nodeRemove), access.Administer),
 		wire.NewRoute(http.MethodPost, "/nodes/*/update", member.OnManager(h.Node, h.nodeUpdate), access.Administer),
 		wire.NewRoute(http.MethodPost, "/mesh/shutdown", h.shutDown, access.Administer),

@@ -30,9 +30,9 @@ func Routes(n member.Node) (table []wire.Route) {
 	for _, d := range []payloadHandlers{secretHandlers(), configHandlers()} {
 		base := "/" + d.kind + "s"
 		table = append(table,
-			wire.NewRoute(get, base, m(d.list), access.Administer),
+			wire.NewRoute(get, base, m(d.list), access.View),
 			wire.NewRoute(post, base+"/create", m(d.create), access.Administer),
-			wire.NewRoute(get, base+"/*", m(d.inspect), access.Administer),
+			wire.NewRoute(get, base+"/*", m(d.inspect), access.View),
 			wire.NewRoute(del, base+"/*", m(d.remove), access.Administer),
 			wire.NewRoute(post, base+"/*/update", m(d.update), access.Administer),
 			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData), access.Administer))
@@ -128,7 +128,10 @@ func (h payloadHandlers) find(v *store.View, ref string) (payload, error) {
 	return all[slices.Index(objects, o)], nil
 }
 
-func (h payloadHandlers) viewWithLabels(p payload) any {
+func (h payloadHandlers) viewFor(r *http.Request, p payload) any {
+	if !access.UserOf(r.Context()).Role.Includes(access.Deployer) {
+		p.spec.Data = nil
+	}
 	p.spec.Labels = wire.OrEmpty(p.spec.Labels)
 	return h.view(p)
 }
@@ -142,7 +145,7 @@ func (h payloadHandlers) list(w http.ResponseWriter, r *http.Request, c member.C
 	c.Store().View(func(v *store.View) {
 		for _, p := range h.all(v) {
 			if f.MatchPrefix("id", p.id) && f.MatchPrefix("name", p.spec.Name) && f.Match("names", p.spec.Name) && f.MatchLabels("label", p.spec.Labels) {
-				out = append(out, h.viewWithLabels(p))
+				out = append(out, h.viewFor(r, p))
 			}
 		}
 	})
@@ -155,7 +158,7 @@ func (h payloadHandlers) inspect(w http.ResponseWriter, r *http.Request, c membe
 	err := lookup.View(c.Store(), func(v *store.View) error {
 		p, err := h.find(v, r.PathValue("id"))
 		if err == nil {
-			out = h.viewWithLabels(p)
+			out = h.viewFor(r, p)
 		}
 		return err
 	})

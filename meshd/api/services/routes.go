@@ -32,17 +32,17 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/services", member.OnManager(h.Node, h.serviceList), access.Administer),
+		wire.NewRoute(http.MethodGet, "/services", member.OnManager(h.Node, h.serviceList), access.View),
 		wire.NewRoute(http.MethodPost, "/services/create", member.OnManager(h.Node, h.serviceCreate), access.Administer),
-		wire.NewRoute(http.MethodGet, "/services/*", member.OnManager(h.Node, h.serviceInspect), access.Administer),
+		wire.NewRoute(http.MethodGet, "/services/*", member.OnManager(h.Node, h.serviceInspect), access.View),
 		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove), access.Administer),
 		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate), access.Administer),
-		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs), access.Administer),
+		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs), access.View),
 		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs), access.Administer),
-		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage), access.Administer),
-		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList), access.Administer),
-		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect), access.Administer),
-		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs), access.Administer),
+		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage), access.View),
+		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList), access.View),
+		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect), access.View),
+		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs), access.View),
 		wire.NewRoute(http.MethodGet, "/mesh/tasks/*/explain", member.OnManager(h.Node, h.taskExplain), access.Administer),
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/api/hide"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/spec"
@@ -36,13 +37,14 @@ func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.
 				!f.Match("mode", deploy.ModeName(o.Spec.Mode)) || !f.Match("runtime", "container") {
 				continue
 			}
-			item := view.Service(v, o)
+			item := view.Service(v.Whole(), o)
 			if status {
 				item.ServiceStatus = view.ServiceStatus(o, v.TasksOfService(o.ID))
 			}
 			out = append(out, item)
 		}
 	})
+	hide.CloseMiddlewares(r, out)
 	wire.ReplyList(w, out)
 	return nil
 }
@@ -64,7 +66,7 @@ func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c memb
 	err = lookup.View(c.Store(), func(v *store.View) error {
 		o, err := lookup.Service(v, r.PathValue("id"))
 		if err == nil {
-			out = scheduledService{view.Service(v, o), o.Schedule, localImageOf(v, o)}
+			out = scheduledService{view.Service(v.Whole(), o), o.Schedule, localImageOf(v.Whole(), o)}
 		}
 		return err
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"runtime"
@@ -13,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/api/types/system"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/view"
@@ -83,6 +85,9 @@ func (h *Handlers) info(w http.ResponseWriter, r *http.Request) error {
 		info = h.infoWithoutEngine(err)
 	}
 	swarmInfo := h.swarmInfo(r.Context())
+	if access.UserOf(r.Context()).Restricted() {
+		limitInfo(info, &swarmInfo)
+	}
 	body, err := json.Marshal(swarmInfo)
 	if err != nil {
 		return err
@@ -93,6 +98,22 @@ func (h *Handlers) info(w http.ResponseWriter, r *http.Request) error {
 	}
 	wire.Reply(w, http.StatusOK, info)
 	return nil
+}
+
+// publicInfo are the fields of the engine's information that all users get. Those about proxies and registries may have passwords.
+var publicInfo = []string{
+	"ID", "Name", "ServerVersion", "OSType", "OSVersion", "OperatingSystem", "KernelVersion", "Architecture", "NCPU", "MemTotal", "SystemTime",
+	"Driver", "DriverStatus", "LoggingDriver", "CgroupDriver", "CgroupVersion", "Plugins", "SecurityOptions", "IndexServerAddress",
+	"MemoryLimit", "SwapLimit", "CpuCfsPeriod", "CpuCfsQuota", "CPUShares", "CPUSet", "PidsLimit", "OomKillDisable", "IPv4Forwarding",
+}
+
+// limitInfo removes what is only for admins. The labels of the swarm and the warnings name stacks and outside services.
+func limitInfo(info map[string]json.RawMessage, s *swarm.Info) {
+	maps.DeleteFunc(info, func(field string, _ json.RawMessage) bool { return !slices.Contains(publicInfo, field) })
+	s.Warnings = nil
+	if c := s.Cluster; c != nil {
+		c.Spec.Labels, c.Spec.CAConfig.ExternalCAs, c.Spec.TaskDefaults = map[string]string{}, nil, swarm.TaskDefaults{}
+	}
 }
 
 // addWarnings adds warnings to those of the engine. Clients do not print the warnings in the Swarm object.

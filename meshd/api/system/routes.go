@@ -11,10 +11,10 @@ import (
 func (h *Handlers) Routes() []wire.Route {
 	get := http.MethodGet
 	return []wire.Route{
-		wire.NewRoute(get, "/_ping", h.ping, access.Administer),
-		wire.NewRoute(http.MethodHead, "/_ping", h.ping, access.Administer),
-		wire.NewRoute(get, "/version", h.getVersion, access.Administer),
-		wire.NewRoute(get, "/info", h.info, access.Administer),
+		wire.NewRoute(get, "/_ping", h.ping, access.View),
+		wire.NewRoute(http.MethodHead, "/_ping", h.ping, access.View),
+		wire.NewRoute(get, "/version", h.getVersion, access.View),
+		wire.NewRoute(get, "/info", h.info, access.View),
 		wire.NewRoute(get, "/events", h.events, access.Administer),
 	}
 }

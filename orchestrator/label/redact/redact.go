@@ -41,7 +41,7 @@ func Option(key, value string) string {
 
 // Text hides the logins in URLs and the passwords in mount options. The engine quotes both in its errors.
 func Text(text string) string {
-	if !strings.ContainsAny(text, "@=") {
+	if !strings.Contains(text, "=") && !strings.Contains(text, "://") {
 		return text
 	}
 	return assignment.ReplaceAllString(userInfo.ReplaceAllString(text, "://"+Hidden+"@"), "${1}"+Hidden)
