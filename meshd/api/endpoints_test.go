@@ -114,6 +114,8 @@ func allCalls() []call {
 
 		{"POST /containers/create", `{"Image":"i"}`, 201, "newid"}, {"GET /containers/json", "", 200, "c1"}, {"GET /containers/c1/json", "", 200, "ingressid"},
 		{"POST /build?networkmode=host", "", 404, "page not found"}, // the fake engine does not support builds
+		{"POST /session", "", 404, "page not found"}, {"GET /images/i/json", "", 404, "No such image"},
+		{"POST /images/i/tag?repo=j", "", 404, "No such image"}, {"DELETE /images/i", "", 404, "No such image"},
 		{"POST /volumes/create", `{"Name":"v"}`, 201, "/volumes/create 12"}, {"POST /volumes/create", `{"Name":"v","ClusterVolumeSpec":{}}`, 501, "cluster volumes"},
 		{"PUT /volumes/v?version=1", `{}`, 501, "cluster volumes"}, {"POST /volumes/prune", "", 200, "SpaceReclaimed"}, {"DELETE /volumes/v", "", 204, ""},
 

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/addresses"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/backups"
+	"github.com/meshd/meshd/meshd/api/builds"
 	"github.com/meshd/meshd/meshd/api/channels"
 	"github.com/meshd/meshd/meshd/api/cluster"
 	"github.com/meshd/meshd/meshd/api/containers"
@@ -168,6 +169,7 @@ func New(c Config) *Server {
 		runs.Routes(c.Node),
 		(&forwarding.Handlers{Node: c.Node, Audit: s.audit, Log: c.Logger}).Routes(),
 		pins.Routes(),
+		builds.Handlers{Node: c.Node, Engine: e}.Routes(),
 		problems.Routes(c.Node),
 		channels.Routes(c.Node),
 		addresses.Routes(c.Node),

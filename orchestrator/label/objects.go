@@ -41,11 +41,12 @@ var (
 
 // Labels that meshd adds to those of a node's engine.
 var (
-	_               = engines.declare(DiskFull, "", Label{}, "What the disk is short of: `space` or `inodes`.")
-	Networks        = engines.declare("mesh.networks", "", Label{}, "The parts of `10.0.0.0/8` that the machine uses.")
-	Version         = engines.declare("mesh.version", "", Label{}, "The version of meshd.")
-	Capability      = engines.declare("mesh.capability", "", Label{}, "The highest cluster level that it supports.")
-	AllowPrivileged = engines.declare("mesh.allow-privileged", "", Label{}, "Whether it runs with `--allow-privileged`.")
+	_                 = engines.declare(DiskFull, "", Label{}, "What the disk is short of: `space` or `inodes`.")
+	Networks          = engines.declare("mesh.networks", "", Label{}, "The parts of `10.0.0.0/8` that the machine uses.")
+	Version           = engines.declare("mesh.version", "", Label{}, "The version of meshd.")
+	Capability        = engines.declare("mesh.capability", "", Label{}, "The highest cluster level that it supports.")
+	AllowPrivileged   = engines.declare("mesh.allow-privileged", "", Label{}, "Whether it runs with `--allow-privileged`.")
+	CredentialHelpers = engines.declare("mesh.credential-helpers", "", Label{}, "The registries of its `--credential-helper` flags.")
 )
 
 // Labels of the cluster.

@@ -100,6 +100,8 @@ type Stack struct {
 	Name string
 	// Networks has the IDs of shared networks.
 	Networks []string `json:",omitempty"`
+	// Images has repositories in their short form. A final * makes one a prefix.
+	Images []string `json:",omitempty"`
 }
 
 // Kind implements Object.

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/cli/cli/command"
@@ -23,24 +24,33 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	"github.com/meshd/meshd/meshd/access"
 )
 
 // Builder is a connection to BuildKit.
 type Builder struct {
 	cli    command.Cli
 	client *buildkit.Client
+	// restricted is set if the user is no admin, and so cannot use client.
+	restricted bool
 }
 
 // New returns a builder that uses the connection and the registry logins of cli. The caller closes it.
 func New(ctx context.Context, cli command.Cli) (*Builder, error) {
-	conn, err := buildkit.New(ctx, "",
+	var user access.User
+	err := meshapi.New(cli.Client()).Get(ctx, "/mesh/access/self", nil, &user)
+	b := &Builder{cli: cli, restricted: err == nil && user.Restricted()} // earlier versions lack the route, and have only admins
+	b.client, err = buildkit.New(ctx, "", buildkit.WithSessionDialer(b.dialSession),
 		buildkit.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return cli.Client().DialHijack(ctx, "/grpc", "h2c", nil)
-		}),
-		buildkit.WithSessionDialer(func(ctx context.Context, protocol string, header map[string][]string) (net.Conn, error) {
-			return cli.Client().DialHijack(ctx, "/session", protocol, header)
 		}))
-	return &Builder{cli, conn}, err
+	return b, err
+}
+
+func (b *Builder) dialSession(ctx context.Context, protocol string, header map[string][]string) (net.Conn, error) {
+	return b.cli.Client().DialHijack(ctx, "/session", protocol, header)
 }
 
 // Close closes the connection.
@@ -61,17 +71,17 @@ func (b *Builder) Build(ctx context.Context, image Image, progress io.Writer) (i
 		AuthConfigProvider: authprovider.LoadAuthConfig(b.cli.ConfigFile()),
 	}))
 	b.addProxies(request.FrontendAttrs)
-	if err := b.resolveHostGateway(ctx, request.FrontendAttrs); err != nil {
-		return "", err
-	}
-	for name, local := range image.Local {
-		if err := b.addLocal(ctx, &request, name, local); err != nil {
+	solve, notes := b.solveRestricted, &strings.Builder{}
+	if !b.restricted {
+		solve = b.solve
+		if err := b.resolveHostGateway(ctx, request.FrontendAttrs); err != nil {
 			return "", err
 		}
-	}
-	offline := request.FrontendAttrs[NetworkOption] == "" && b.lacksBridge(ctx)
-	if offline {
-		request.FrontendAttrs[NetworkOption] = "none"
+		for name, local := range image.Local {
+			if err := b.addLocal(ctx, &request, name, local); err != nil {
+				return "", err
+			}
+		}
 	}
 	display, err := progressui.NewDisplay(progress, progressui.AutoMode)
 	if err != nil {
@@ -83,17 +93,30 @@ func (b *Builder) Build(ctx context.Context, image Image, progress io.Writer) (i
 		_, err := display.UpdateFrom(context.WithoutCancel(ctx), steps) // Solve blocks unless all steps are read
 		return err
 	})
-	result, err := b.client.Solve(ctx, nil, request, steps)
+	id, err = solve(ctx, request, steps, notes)
 	if err := errors.Join(err, showing.Wait()); err != nil {
-		if offline && ctx.Err() == nil {
-			fmt.Fprintln(progress, `RUN steps have no network, because the engine has no default bridge. If they need one, add "network: host" to the build.`)
+		if ctx.Err() == nil {
+			fmt.Fprint(progress, notes)
 		}
 		return "", err
 	}
-	if id = result.ExporterResponse[exptypes.ExporterImageDigestKey]; id == "" {
+	if id == "" {
 		return "", errors.New("the engine has not reported the ID of the image")
 	}
 	return id, nil
+}
+
+// solve builds with BuildKit's own API. It closes steps, and writes to notes what may explain a failure.
+func (b *Builder) solve(ctx context.Context, request buildkit.SolveOpt, steps chan *buildkit.SolveStatus, notes io.Writer) (string, error) {
+	if request.FrontendAttrs[NetworkOption] == "" && b.lacksBridge(ctx) {
+		request.FrontendAttrs[NetworkOption] = "none"
+		fmt.Fprintln(notes, `RUN steps have no network, because the engine has no default bridge. If they need one, add "network: host" to the build.`)
+	}
+	result, err := b.client.Solve(ctx, nil, request, steps)
+	if err != nil {
+		return "", err
+	}
+	return result.ExporterResponse[exptypes.ExporterImageDigestKey], nil
 }
 
 // lacksBridge reports whether the engine runs without its default network. BuildKit would then fail at each RUN.

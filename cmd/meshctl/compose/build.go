@@ -198,7 +198,7 @@ func (b *stackBuild) removeOwnTags(ctx context.Context) {
 	defer cancel()
 	for _, one := range b.builds {
 		tag := b.ownTag(one.name)
-		if _, err := b.cli.Client().ImageRemove(ctx, tag, client.ImageRemoveOptions{}); err != nil && !errdefs.IsNotFound(err) {
+		if _, err := b.cli.Client().ImageRemove(ctx, tag, client.ImageRemoveOptions{}); err != nil && !errdefs.IsNotFound(err) && !errdefs.IsPermissionDenied(err) {
 			fmt.Fprintf(b.cli.Err(), "Warning: cannot remove the temporary tag %s: %v\n", tag, err)
 		}
 	}

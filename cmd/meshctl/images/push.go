@@ -134,7 +134,7 @@ func (u *upload) finish(ctx context.Context, cli command.Cli, name string) error
 	if err != nil {
 		return err
 	}
-	if _, err := cli.Client().ImageTag(ctx, client.ImageTagOptions{Source: loaded.ID, Target: name}); err != nil {
+	if _, err := cli.Client().ImageTag(ctx, client.ImageTagOptions{Source: alias, Target: name}); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(cli.Out(), terminal.Printable(refs[name]))

@@ -28,13 +28,23 @@ type Handlers struct {
 
 // Routes returns the routes of all handlers.
 func (h Handlers) Routes() []wire.Route {
-	routes := []wire.Route{wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin), access.Administer)}
+	routes := []wire.Route{wire.NewRoute(http.MethodPost, report.PinPath, member.OnManager(h.Node, h.pin), access.Deploy)}
 	if h.Store == nil {
 		return routes
 	}
 	return append(routes,
-		wire.NewRoute(http.MethodPost, report.OfferPath, member.Streaming(h.Node, h.offer), access.Administer),
-		wire.NewRoute(http.MethodPost, report.UploadPath, member.Unsynced(h.Node, h.upload), access.Administer))
+		wire.NewRoute(http.MethodPost, report.OfferPath, member.Streaming(h.Node, named(h.offer)), access.Deploy),
+		wire.NewRoute(http.MethodPost, report.UploadPath, member.Unsynced(h.Node, named(h.upload)), access.Deploy))
+}
+
+// named calls next if the user may give an image the name in the query.
+func named(next member.ManagerHandler) member.ManagerHandler {
+	return func(w http.ResponseWriter, r *http.Request, c member.Control) error {
+		if err := pinning.CheckName(r.Context(), c, r.URL.Query().Get("name")); err != nil {
+			return err
+		}
+		return next(w, r, c)
+	}
 }
 
 func (h Handlers) pin(w http.ResponseWriter, r *http.Request, c member.Control) error {

@@ -25,7 +25,7 @@ type ownImage struct {
 	ID, Created               string
 	Os, Architecture, Variant string
 	Config, RootFS            json.RawMessage
-	RepoDigests               []string
+	RepoTags, RepoDigests     []string
 	Identity                  struct{ Pull, Build []struct{ Repository string } }
 	// knowsPulls is set if the engine reports Identity.
 	knowsPulls bool
@@ -73,6 +73,10 @@ func (i *ownImage) content() string {
 // hasDigest reports whether the image is the one with a registry's digest.
 func (i *ownImage) hasDigest(digest string) bool {
 	return slices.ContainsFunc(i.RepoDigests, func(ref string) bool { return sources.Parse(ref).Digest == digest })
+}
+
+func (i *ownImage) hasTagIn(repository string) bool {
+	return slices.ContainsFunc(i.RepoTags, func(ref string) bool { return sources.Parse(ref).Repository == repository })
 }
 
 // fromRegistry reports whether the image was pulled from a repository or pushed to it, and whether the engine tells that at all.

@@ -24,6 +24,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/allow"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
@@ -45,14 +47,14 @@ type Pinner struct {
 	log    *slog.Logger
 
 	mu      sync.Mutex
-	choices map[sources.Name]choice
+	choices map[choiceKey]choice
 	// declared has the volumes of inspected images, by digest.
 	declared map[string]map[string]struct{}
 }
 
 // New returns a Pinner.
 func New(node member.Node, e *engine.Engine, log *slog.Logger) *Pinner {
-	return &Pinner{node: node, engine: e, log: log, choices: map[sources.Name]choice{}}
+	return &Pinner{node: node, engine: e, log: log, choices: map[choiceKey]choice{}}
 }
 
 // Image is what a service needs to know of a pinned image.
@@ -75,7 +77,7 @@ func (p *Pinner) Pin(ctx context.Context, c member.Control, name, id string) (Im
 func (p *Pinner) Preview(ctx context.Context, c member.Control, name, id string) (Image, error) {
 	image, o, err := p.describe(ctx, c, name, id)
 	if err == nil {
-		p.remember(sources.Parse(image.Ref), choice{local: o})
+		p.remember(ctx, sources.Parse(image.Ref), choice{local: o})
 	}
 	return image, err
 }
@@ -85,7 +87,13 @@ func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string
 	if n.Tag == "" || n.Digest != "" {
 		return Image{}, nil, fault.Invalid("invalid name of an image: %.200q; use NAME or NAME:TAG", name)
 	}
+	if err := CheckName(ctx, c, name); err != nil {
+		return Image{}, nil, err
+	}
 	own, err := p.inspect(ctx, cmp.Or(id, n.Tagged()))
+	if err == nil && access.UserOf(ctx).Restricted() && !own.hasTagIn(n.Repository) {
+		err = fault.New(http.StatusNotFound, "No such image: %s", id)
+	}
 	if err == nil {
 		err = p.findTwin(ctx, c.Store(), n, own)
 	}
@@ -99,11 +107,19 @@ func (p *Pinner) describe(ctx context.Context, c member.Control, name, id string
 	return Image{Ref: n.Tagged() + "@" + o.Digest, Platforms: sources.Platforms(o)}, o, err
 }
 
+// CheckName returns an error unless the user may give an image a name.
+func CheckName(ctx context.Context, c member.Control, name string) (err error) {
+	if u := access.UserOf(ctx); u.Restricted() {
+		c.Store().View(func(v *store.View) { _, err = allow.ImageName(v, u, name) })
+	}
+	return err
+}
+
 // Prepare records the image of a spec that is about to be stored, if a lookup has chosen one that no registry has. It returns
 // notes for the user about the choice.
 func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.ServiceSpec) ([]string, error) {
 	n := sources.Parse(sources.ImageOf(&s.TaskTemplate))
-	ch := p.recall(n)
+	ch := p.recall(ctx, n)
 	var err error
 	switch {
 	case ch.local != nil:
@@ -121,7 +137,7 @@ func (p *Pinner) Prepare(ctx context.Context, c member.Control, s *swarm.Service
 	if err != nil {
 		return nil, err
 	}
-	p.consume(n)
+	p.consume(ctx, n)
 	if ch.note == "" || n.Digest == "" && p.engine.FailedLookup(n.Tagged()) == nil { // the latter note is for an earlier command
 		return nil, nil
 	}

@@ -76,6 +76,8 @@ type Config struct {
 	Version string
 	// AllowPrivileged allows tasks to request devices and all capabilities.
 	AllowPrivileged bool
+	// HelpedRegistries are those for which this node has a credential helper.
+	HelpedRegistries []string
 	// Networks returns the value of label.Networks. It is optional.
 	Networks func() string
 	// CanEnforce returns nil if the node can enforce network policy. Without it, the node cannot.
@@ -122,7 +124,7 @@ func New(cfg Config) (*Runtime, error) {
 	}
 	info := nodeinfo.New(e, nodeinfo.Config{
 		Version: cfg.Version, Driver: driver, SubIDDir: cmp.Or(cfg.SubIDDir, "/etc"),
-		AllowPrivileged: cfg.AllowPrivileged, Networks: cfg.Networks, CanEnforce: cfg.CanEnforce,
+		AllowPrivileged: cfg.AllowPrivileged, HelpedRegistries: cfg.HelpedRegistries, Networks: cfg.Networks, CanEnforce: cfg.CanEnforce,
 	}, r.description, log)
 	r.Engine, r.Describer = e, info
 	r.Puller = pull.New(e, info, pull.Config{ImageDir: cfg.ImageDir, Cluster: cfg.Cluster, PreferOffline: cfg.PreferOffline}, log)

@@ -12,7 +12,9 @@ package credentials
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -61,6 +63,9 @@ func New(settings []string) (*Helpers, error) {
 	}
 	return h, nil
 }
+
+// Registries returns the hosts that have a helper, in order.
+func (h *Helpers) Registries() []string { return slices.Sorted(maps.Keys(h.programs)) }
 
 // Get returns the header X-Registry-Auth for an image, or "" if its registry has no helper.
 func (h *Helpers) Get(ctx context.Context, image string) (string, error) {

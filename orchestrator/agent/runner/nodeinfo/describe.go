@@ -32,6 +32,7 @@ import (
 type Config struct {
 	Version, Driver, SubIDDir string
 	AllowPrivileged           bool
+	HelpedRegistries          []string
 	Networks                  func() string
 	CanEnforce                func() error
 }
@@ -95,6 +96,9 @@ func (n *Describer) Describe(ctx context.Context) (swarm.NodeDescription, error)
 	}
 	if _, err := os.Stat(filepath.Join(res.Info.DockerRootDir, "volumes")); err == nil { // meshd may run in a container without them
 		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.VolumeOps))
+	}
+	if len(n.cfg.HelpedRegistries) > 0 {
+		d.Engine.Labels[label.CredentialHelpers] = strings.Join(n.cfg.HelpedRegistries, ",")
 	}
 	delete(d.Engine.Labels, label.AllowPrivileged) // only meshd may set this label
 	if n.cfg.AllowPrivileged {
