@@ -33,7 +33,10 @@ type CA struct {
 }
 
 // NewCA creates a self-signed root.
-func NewCA() (*CA, error) {
+func NewCA() (*CA, error) { return NewNamedCA("swarm-ca") }
+
+// NewNamedCA is like NewCA, with another common name.
+func NewNamedCA(name string) (*CA, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("certs: generate root key: %w", err)
@@ -45,7 +48,7 @@ func NewCA() (*CA, error) {
 	now := time.Now()
 	template := &x509.Certificate{
 		SerialNumber:          serial,
-		Subject:               pkix.Name{CommonName: "swarm-ca"},
+		Subject:               pkix.Name{CommonName: name},
 		NotBefore:             now.Add(-clockSkew),
 		NotAfter:              now.Add(rootLifetime),
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,

@@ -33,6 +33,7 @@ import (
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/forwarding"
 	"github.com/meshd/meshd/meshd/api/nodes"
+	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/meshd/doctor/portcheck"
@@ -91,6 +92,7 @@ type Daemon struct {
 	recorder *recorder.Recorder
 	record   *connections.Recorder
 	api      *api.Server
+	users    *users.Port
 
 	credentials *credentials.Helpers
 }
@@ -229,6 +231,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if d.api, err = d.newAPI(cfg, engine); err != nil {
 		return nil, err
 	}
+	d.users = &users.Port{Serve: d.api.Serve, Open: d.firewall.SetPublic, Log: cfg.Logger}
 	d.registerHandlers(calls, engine)
 	d.registerSnapshots(cfg)
 	return d, nil
@@ -304,6 +307,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	forwarding.Register(calls, engine.Dial)
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
+	calls.Handle("GET "+users.NodePath, d.users)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
 	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
@@ -328,8 +332,11 @@ func (d *Daemon) serveAddresses(w http.ResponseWriter, _ *http.Request) {
 // monitor returns node.Config.Monitor.
 func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 	return func(ctx context.Context, n *node.Node) {
+		if n.Manager != nil {
+			defer d.users.Attach(n.Manager, n.Record().NodeID)()
+		}
 		conditions.Run(ctx, conditions.Sources{
-			Dirs: func() []string { return append(d.runner.EngineDirs(), cfg.StateDir) }, Statfs: unix.Statfs,
+			Dirs: func() []string { return append(d.runner.EngineDirs(), cfg.StateDir) }, Statfs: unix.Statfs, API: d.users.Look,
 			Ping: d.runner.Engine.Ping, Vitals: d.proxy.Vitals, Maps: d.observer.Maps, Dataplane: d.data, Certificate: n.Keeper, Manager: n.Manager != nil,
 		}, n.Agent, n.Client, d.log)
 	}
@@ -345,6 +352,7 @@ func (d *Daemon) machineChanged() {
 func (d *Daemon) close() {
 	d.Close()
 	d.runner.Kept.Close() // after the agent, which removes containers
+	d.users.Wait()
 	d.images.Close()
 	if err := errors.Join(d.balancer.Close(), d.policy.Close(), d.overlay.Close(), d.resolver.Close(), d.record.Save()); err != nil {
 		d.log.Warn("closing the data plane", "error", err)

@@ -136,6 +136,8 @@ type NodePorts struct {
 	Ports []string
 	// From are the addresses of the other nodes.
 	From []netip.Addr
+	// Public is a further TCP port that is open for all addresses, or zero.
+	Public uint16
 }
 
 // empty reports whether s asks for nothing, because the node is in no cluster.

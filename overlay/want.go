@@ -123,6 +123,9 @@ func wantNodePorts(w object.Set, host hostInfo) {
 	for _, k := range host.keys {
 		ports = append(ports, fmt.Sprintf("%d/udp", k.Port))
 	}
+	if p := host.nodePorts.Public; p != 0 {
+		ports = append(ports, fmt.Sprint(p, "/", firewall.PublicTCP))
+	}
 	w[object.NodePorts{}] = firewall.NodePorts(strings.Join(ports, " "))
 	for _, a := range host.nodePorts.From {
 		w[object.OpenFor{Addr: a.Unmap().WithZone("")}] = object.Present{}

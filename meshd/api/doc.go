@@ -20,6 +20,7 @@
 //	containers  containers, also on networks of the swarm
 //	volumes     lists, moves, backups, exports and imports of volumes
 //	channels    where messages about problems go
+//	users       credentials, and the port for their owners
 //	addresses   floating addresses
 //	forwarding  connections of "meshctl forward"
 //	system      ping, version, info, events

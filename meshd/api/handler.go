@@ -19,7 +19,7 @@ import (
 
 // ServeHTTP implements http.Handler. Each request has an ID, which is in the log, in the
 // audit log and in the response.
-func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.serve(w, r, s.handle) }
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.authenticate(w, r) }
 
 // serve calls handler with a clean path, and writes the request to the audit log if necessary.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request, handler http.HandlerFunc) {

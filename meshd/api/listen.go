@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 )
@@ -63,7 +64,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		}
 	}()
 	err := srv.Serve(l)
-	if !errors.Is(err, http.ErrServerClosed) {
+	if !errors.Is(err, http.ErrServerClosed) && ctx.Err() == nil {
 		return fmt.Errorf("api: serve: %w", err)
 	}
 	<-stopped
@@ -85,7 +86,7 @@ func connOf(r *http.Request) net.Conn {
 // client connected. During a long request, such as an exec or events, serveTrusted checks the certificate repeatedly and
 // closes the connection when it is no longer trusted.
 func (s *Server) serveTrusted(w http.ResponseWriter, r *http.Request) {
-	if s.trusts == nil || r.TLS == nil {
+	if s.trusts == nil || r.TLS == nil || !access.UserOf(r.Context()).Role.Valid() { // the port for users has another authority
 		s.ServeHTTP(w, r)
 		return
 	}

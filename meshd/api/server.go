@@ -38,6 +38,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/stacks"
 	"github.com/meshd/meshd/meshd/api/system"
 	"github.com/meshd/meshd/meshd/api/throttle"
+	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/api/volumes"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/host/ports"
@@ -118,6 +119,7 @@ type Server struct {
 	log     *slog.Logger
 	routes  []wire.Route
 	stacks  *stacks.Handlers
+	guard   *users.Guard
 	// forwardToNode forwards requests to other nodes.
 	forwardToNode wire.Handler
 	// bodyTimeout is the time limit for the rest of a body that the handler has not read.
@@ -144,6 +146,7 @@ func New(c Config) *Server {
 		engine: e, version: c.Version, log: c.Logger, bodyTimeout: wire.BodyTimeout, anyOrigin: c.AnyOrigin, trusts: c.Trusts, trustInterval: trustInterval,
 		forwardToNode: member.Streaming(c.Node, nodes.Forward),
 	}
+	s.guard = users.NewGuard(c.Node)
 	if c.Audit != nil {
 		s.audit = audit.New(c.Audit, c.Logger)
 	}
@@ -172,6 +175,7 @@ func New(c Config) *Server {
 		builds.Handlers{Node: c.Node, Engine: e}.Routes(),
 		problems.Routes(c.Node),
 		channels.Routes(c.Node),
+		users.Handlers{Node: c.Node, Ports: ports}.Routes(),
 		addresses.Routes(c.Node),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),

@@ -24,6 +24,19 @@ type Credential struct {
 	Expires time.Time
 	// Parent is the ID of what has issued the credential at a login, or "". It ends with that.
 	Parent string `json:",omitempty"`
+	// Digest is the SHA-256 of the certificate or, if Token is set, of the bearer token.
+	Digest []byte `json:",omitempty"`
+	Token  bool   `json:",omitempty"`
+}
+
+// Lasting reports whether an admin has issued the credential for about a week or more, and has to replace it.
+func (o *Credential) Lasting() bool {
+	return !o.Token && o.Parent == "" && o.Expires.Sub(o.CreatedAt) > 6*24*time.Hour
+}
+
+// InForce reports whether a credential, which may be nil, is valid at a time. Its Parent is a trust or another credential.
+func (v *View) InForce(c *Credential, at time.Time) bool {
+	return c != nil && at.Before(c.Expires) && (c.Parent == "" || v.lookup("trust", c.Parent) != nil || v.InForce(v.Credential(c.Parent), at))
 }
 
 // Kind implements Object.

@@ -57,6 +57,18 @@ type Cluster struct {
 	FormerTargets []string `json:",omitempty"`
 	// Restored is when the cluster was restored from a backup, or zero if it was not.
 	Restored time.Time `json:",omitzero"`
+	// API needs LevelMarks.
+	API API `json:",omitzero"`
+}
+
+// API has the settings of the managers' port for users.
+type API struct {
+	// Port is zero while it is off.
+	Port uint16 `json:",omitempty"`
+	// Names are further DNS names and addresses in the managers' certificates.
+	Names []string `json:",omitempty"`
+	// Cert and Key are the users' CA in PEM. Nodes do not trust it.
+	Cert, Key []byte `json:",omitempty"`
 }
 
 // Kind implements Object.

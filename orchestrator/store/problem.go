@@ -126,6 +126,7 @@ type ConditionType string
 const (
 	EngineSilent       ConditionType = "engine_silent"
 	ProxySilent        ConditionType = "proxy_silent"
+	APIClosed          ConditionType = "api_closed"          // the Error of a manager's port for users
 	DiskLow            ConditionType = "disk_low"            // the directory Name
 	InodesLow          ConditionType = "inodes_low"          // the directory Name
 	DiskFilling        ConditionType = "disk_filling"        // the directory Name

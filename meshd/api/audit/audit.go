@@ -17,6 +17,9 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/orchestrator/label/redact"
 )
@@ -28,10 +31,14 @@ type Log struct {
 	mu     sync.Mutex
 	out    io.Writer
 	errors *slog.Logger
+	// strangers limits the lines about refused clients without a valid credential.
+	strangers *rate.Limiter
 }
 
 // New returns an audit log that writes to out. It reports write errors to log.
-func New(out io.Writer, log *slog.Logger) *Log { return &Log{out: out, errors: log} }
+func New(out io.Writer, log *slog.Logger) *Log {
+	return &Log{out: out, errors: log, strangers: rate.NewLimiter(rate.Every(time.Minute), 20)}
+}
 
 // Entry is a line of the audit log.
 type Entry struct {
@@ -97,13 +104,15 @@ func (a *Log) Record(w http.ResponseWriter, r *http.Request, serve http.HandlerF
 		if e.Status >= http.StatusBadRequest {
 			e.Error = response.message()
 		}
-		a.write(e)
+		if e.Status < http.StatusBadRequest || access.UserOf(r.Context()).Role.Valid() || a.strangers.Allow() {
+			a.write(e)
+		}
 	}()
 	serve(response, r)
 }
 
 func (a *Log) write(e Entry) {
-	e.Path, e.Name, e.Error = clip(e.Path), clip(e.Name), clip(redact.Text(e.Error))
+	e.Method, e.Path, e.Name, e.Error = clip(e.Method), clip(e.Path), clip(e.Name), clip(redact.Text(e.Error))
 	line, err := json.Marshal(e)
 	if err == nil {
 		a.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/base/proc"
 )
 
@@ -13,8 +14,11 @@ import (
 type Peer struct {
 	UID *uint32 `json:"uid,omitempty"`
 	PID int32   `json:"pid,omitempty"`
-	// Name is the client certificate's common name.
+	// Name is the user, or the common name of a certificate for --tlsverify.
 	Name string `json:"name,omitempty"`
+	// Role and Credential are those of a user.
+	Role       access.Role `json:"role,omitempty"`
+	Credential string      `json:"credential,omitempty"`
 	// Addr is the client's address if it uses TCP.
 	Addr string `json:"addr,omitempty"`
 	// Cluster is set for requests that managers send through this node's tunnel.
@@ -41,7 +45,9 @@ func WithPeer(ctx context.Context, c net.Conn) context.Context {
 func PeerOf(r *http.Request) Peer {
 	p, ok := r.Context().Value(peerKey{}).(Peer)
 	p.Cluster = !ok
-	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+	if u := access.UserOf(r.Context()); u.Name != "" || u.Restricted() { // a stranger's certificate may have any name
+		p.Name, p.Role, p.Credential = u.Name, u.Role, u.Credential
+	} else if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		p.Name = r.TLS.PeerCertificates[0].Subject.CommonName
 	}
 	return p

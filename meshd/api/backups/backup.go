@@ -6,6 +6,8 @@ package backups
 import (
 	"errors"
 	"net/http"
+	"slices"
+	"time"
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -63,6 +65,11 @@ func (h *Handlers) restore(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	state.View(func(v *store.View) {
+		for _, c := range v.Credentials() {
+			if v.InForce(c, time.Now()) && !slices.Contains(restored.Users, c.Name) {
+				restored.Users = append(restored.Users, c.Name)
+			}
+		}
 		for _, c := range v.Channels() {
 			restored.Channels = append(restored.Channels, c.Name)
 		}

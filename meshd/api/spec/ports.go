@@ -210,6 +210,25 @@ func CheckEncryption(v *store.View, n *store.Network, ports NodePorts) error {
 	return nil
 }
 
+const forUsers = "the API (meshctl swarm update --api)"
+
+// CheckAPIPort returns an error if the swarm or a service uses a TCP port, or may take it without asking.
+func CheckAPIPort(v *store.View, port uint32, ports NodePorts) error {
+	want := hostPort{port, network.TCP}
+	switch purpose := reservedPorts(v, uint32(ports.In(v).Gossip))[want]; {
+	case purpose != "" && purpose != forUsers:
+		return fault.Invalid("port %d is already in use by the swarm itself, for %s", port, purpose)
+	case port == 80 || port == 443 || port >= limits.FirstDynamicPort && port <= limits.LastDynamicPort:
+		return fault.Invalid("ports 80, 443 and %d to %d are reserved for services", limits.FirstDynamicPort, limits.LastDynamicPort)
+	}
+	for _, s := range v.Services() {
+		if slices.ContainsFunc(s.PossiblePorts(), func(p swarm.PortConfig) bool { return publishedPortOf(p).hostPort == want }) {
+			return fault.Invalid("port %d is already in use by service '%s'", port, s.Spec.Name)
+		}
+	}
+	return nil
+}
+
 // reservedPorts returns the ports that the swarm always uses, with their purposes.
 func reservedPorts(v *store.View, gossip uint32) map[hostPort]string {
 	out := map[hostPort]string{
@@ -218,6 +237,7 @@ func reservedPorts(v *store.View, gossip uint32) map[hostPort]string {
 	}
 	if c := v.Cluster(); c != nil {
 		out[hostPort{c.DataPathPort, network.UDP}] = "overlay networks"
+		out[hostPort{uint32(c.API.Port), network.TCP}] = forUsers
 	}
 	for _, n := range v.Nodes() {
 		if n.ManagerStatus == nil {

@@ -19,11 +19,11 @@ func (cfg Config) newDeploy(r *http.Request, c member.Control, stack string) sto
 	return store.Deploy{ID: store.NewID(), Stack: stack, Author: Author(r, cfg.Node, c)}
 }
 
-// Author names the client of a request: by the name in its certificate, its address, or its user and this node.
+// Author names the client of a request: by the name in its credential, its address, or its user and this node.
 func Author(r *http.Request, node member.Node, c member.Control) string {
 	p, self := audit.PeerOf(r), node.Status().NodeID
 	name := cmp.Or(p.Name, hostOf(p), "unknown")
-	if p.UID != nil {
+	if p.UID != nil && p.Name == "" {
 		name = userOf(p)
 		c.Store().View(func(v *store.View) {
 			if n := v.Node(self); n != nil {

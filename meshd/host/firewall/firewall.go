@@ -52,6 +52,7 @@ type Firewall struct {
 	// ports is empty outside of a swarm.
 	ports           []string
 	nodes, managers []netip.Addr
+	public          uint16
 	// allowed holds when each address of Allow expires.
 	allowed map[netip.Addr]time.Time
 }
@@ -141,6 +142,14 @@ func (f *Firewall) Allow(addrs []netip.Addr) error {
 	return f.apply()
 }
 
+// SetPublic opens a TCP port for everybody, in place of the previous one. Zero opens none.
+func (f *Firewall) SetPublic(port uint16) error {
+	f.mu.Lock()
+	f.public = port
+	f.mu.Unlock()
+	return f.apply()
+}
+
 func (f *Firewall) updateSoon() { tick.Wake(f.wake) }
 
 // Run applies changes until ctx ends.
@@ -167,7 +176,7 @@ func (f *Firewall) apply() error {
 	f.mu.Lock()
 	maps.DeleteFunc(f.allowed, func(_ netip.Addr, until time.Time) bool { return !time.Now().Before(until) })
 	nodes := f.nodes
-	want := overlay.NodePorts{Ports: f.ports, From: slices.AppendSeq(slices.Concat(f.managers, nodes), maps.Keys(f.allowed))}
+	want := overlay.NodePorts{Ports: f.ports, Public: f.public, From: slices.AppendSeq(slices.Concat(f.managers, nodes), maps.Keys(f.allowed))}
 	f.mu.Unlock()
 	return errors.Join(f.cfg.Open(want), f.save(nodes))
 }

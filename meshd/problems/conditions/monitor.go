@@ -40,6 +40,8 @@ type Sources struct {
 		RenewAt() time.Time
 		NotAfter() time.Time
 	}
+	// API returns why the port for users is closed. It is optional.
+	API func(context.Context) error
 	// Manager is set on managers. Only they report the certificates for HTTPS, which are the same on all nodes.
 	Manager bool
 }
@@ -67,6 +69,7 @@ func (m *monitor) look(ctx context.Context, stored []store.Condition) []store.Co
 		m.inherited = m.had(store.NetworkBehind, store.MapFilling)
 	}
 	m.found = nil
+	m.lookAtAPI(ctx)
 	m.lookAtEngine(ctx)
 	m.lookAtProxy(ctx)
 	m.lookAtDisks()
@@ -93,6 +96,17 @@ func (m *monitor) had(types ...store.ConditionType) []store.Condition {
 // was reports whether the previous look has found a condition.
 func (m *monitor) was(t store.ConditionType, name string) bool {
 	return slices.ContainsFunc(m.before, func(c store.Condition) bool { return c.Type == t && c.Name == name })
+}
+
+func (m *monitor) lookAtAPI(ctx context.Context) {
+	if m.API == nil || !m.Manager {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if err := m.API(ctx); err != nil {
+		m.add(store.Condition{Type: store.APIClosed, Error: err.Error()})
+	}
 }
 
 func (m *monitor) lookAtEngine(ctx context.Context) {

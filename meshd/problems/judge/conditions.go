@@ -78,6 +78,9 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 	case store.ProxySilent:
 		f.Check, f.Severity, f.For = "proxy", store.SeverityError, threeLooks
 		f.Cause, f.Advice = "the HTTP proxy of node "+node+" does not respond", "on "+node+", see `journalctl -u meshd`. If meshd-http hangs, kill it, and meshd starts a new one"
+	case store.APIClosed:
+		f.Check, f.For, f.Cause = "access", 0, "manager "+node+" does not serve the API to users"
+		f.Advice = "free the port on " + node + ", or choose another one with `meshctl swarm update --api :PORT`"
 	case store.DiskLow, store.InodesLow, store.DiskFilling:
 		if placement.FullDisk(n) != "" {
 			return Finding{}

@@ -40,6 +40,7 @@ func All() []Judge {
 		wholeTopic(nil, judgeSize),
 		wholeTopic(nil, judgeLevel),
 		wholeTopic(nil, judgeRoot),
+		wholeTopic(nil, judgeCredentials),
 		wholeTopic(nil, judgeSchedules),
 		wholeTopic(keepsBackups, judgeVolumeHealth),
 		wholeTopic(hasVolumes, judgeData),

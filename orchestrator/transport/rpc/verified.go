@@ -16,6 +16,7 @@ import (
 type verifiedListener struct {
 	*listener
 	tls        *tls.Config
+	public     bool
 	ready      chan acceptResult
 	ctx        context.Context //nolint:containedctx // cancelled by Close
 	end        context.CancelFunc
@@ -30,7 +31,37 @@ type acceptResult struct {
 // ListenVerified returns a listener for connections of l that have passed the TLS handshake with
 // cfg. Until then, callers have the same limits as on the control port.
 func ListenVerified(l net.Listener, cfg *tls.Config, log *slog.Logger) net.Listener {
-	v := &verifiedListener{listener: newListener(l, log), tls: withTurns(cfg), ready: make(chan acceptResult)}
+	return listenTLS(l, cfg, log, false)
+}
+
+// publicBytes and publicTime limit a connection of ListenPublic until its client is authenticated.
+const publicBytes, publicTime = 96 << 10, 30 * time.Second
+
+// ListenPublic is like ListenVerified for a port where anybody passes the handshake. A connection stays limited, and has to make room for
+// new ones, until Authenticated is called for it.
+func ListenPublic(l net.Listener, cfg *tls.Config, log *slog.Logger) net.Listener {
+	return listenTLS(l, cfg, log, true)
+}
+
+// Authenticated ends the limits of a connection of ListenPublic. It ignores other connections.
+func Authenticated(c net.Conn) {
+	if t, ok := c.(*tls.Conn); ok {
+		if below, ok := t.NetConn().(*conn); ok && !below.authenticated.Load() {
+			below.handshakeDone()
+		}
+	}
+}
+
+// SourceOf returns the key by which the client of a connection is counted. c may be nil.
+func SourceOf(c net.Conn) string {
+	if c == nil || c.RemoteAddr() == nil {
+		return ""
+	}
+	return sourceOf(c.RemoteAddr())
+}
+
+func listenTLS(l net.Listener, cfg *tls.Config, log *slog.Logger, public bool) net.Listener {
+	v := &verifiedListener{public: public, listener: newListener(l, log), tls: withTurns(cfg), ready: make(chan acceptResult)}
 	v.ctx, v.end = context.WithCancel(context.Background())
 	v.handshakes.Go(v.accept)
 	return v
@@ -57,7 +88,17 @@ func (v *verifiedListener) verify(raw net.Conn) {
 		raw.Close()
 		return
 	}
-	connOf(c).handshakeDone()
+	if below := connOf(c); v.public {
+		below.handshake.end()
+		below.bytesLeft.Store(publicBytes)
+		time.AfterFunc(publicTime, func() {
+			if !below.authenticated.Load() {
+				below.Close()
+			}
+		})
+	} else {
+		below.handshakeDone()
+	}
 	if !v.deliver(acceptResult{conn: c}) {
 		raw.Close()
 	}

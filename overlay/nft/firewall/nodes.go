@@ -24,6 +24,9 @@ const nodesPorts = "ports"
 // NodePorts lists ports as firewalls write them, with spaces between them: "2377/tcp 4789/udp".
 type NodePorts string
 
+// PublicTCP stands in place of the protocol for a TCP port that is open for all addresses.
+const PublicTCP = "public"
+
 func nodesTable() *nftables.Table {
 	return &nftables.Table{Name: NodesTable, Family: nftables.TableFamilyINet}
 }
@@ -52,6 +55,22 @@ func putNodePorts(p NodePorts, reversePath []expr.Any) error {
 		for _, ch := range []*nftables.Chain{mark, unmark, ports} {
 			c.FlushChain(ch)
 		}
+		for port := range strings.FieldsSeq(string(p)) {
+			text, network, _ := strings.Cut(port, "/")
+			number, err := strconv.ParseUint(text, 10, 16)
+			if err != nil {
+				return fmt.Errorf("port %s: %w", port, err)
+			}
+			if network == PublicTCP {
+				table.AddRule(c, mark, string(p), rule.PortOf(unix.IPPROTO_TCP, rule.DestinationPort, uint16(number)), setMark(openMark), rule.Accept())
+				continue
+			}
+			protocol := byte(unix.IPPROTO_UDP)
+			if network == "tcp" {
+				protocol = unix.IPPROTO_TCP
+			}
+			table.AddRule(c, ports, string(p), rule.PortOf(protocol, rule.DestinationPort, uint16(number)), reversePath, setMark(openMark), rule.Accept())
+		}
 		for _, v6 := range []bool{false, true} {
 			set := nodesSet(v6)
 			if err := c.AddSet(set, nil); err != nil {
@@ -60,18 +79,6 @@ func putNodePorts(p NodePorts, reversePath []expr.Any) error {
 			table.AddRule(c, mark, string(p), rule.IsFamily(v6), rule.IsIn(rule.Source.Load(v6), set.Name), rule.GoTo(nodesPorts))
 		}
 		table.AddRule(c, mark, string(p), rule.From(rule.WireGuardDevices), rule.GoTo(nodesPorts))
-		for port := range strings.FieldsSeq(string(p)) {
-			text, network, _ := strings.Cut(port, "/")
-			number, err := strconv.ParseUint(text, 10, 16)
-			if err != nil {
-				return fmt.Errorf("port %s: %w", port, err)
-			}
-			protocol := byte(unix.IPPROTO_UDP)
-			if network == "tcp" {
-				protocol = unix.IPPROTO_TCP
-			}
-			table.AddRule(c, ports, string(p), rule.PortOf(protocol, rule.DestinationPort, uint16(number)), reversePath, setMark(openMark), rule.Accept())
-		}
 		table.AddRule(c, unmark, string(p), clearMark())
 		return nil
 	})

@@ -1,0 +1,59 @@
+package api
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/users"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// endsManager has the requests that stop this manager, and with it the requests of its users. They would be canceled halfway.
+var endsManager = map[string]bool{"/swarm/leave": true, "/swarm/init": true, "/mesh/restore": true}
+
+// authenticate serves a request as the user whose credential it has, or else as the user of its listener.
+func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
+	proof, found := users.TakeProof(r)
+	if !found && access.UserOf(r.Context()).Role.Valid() {
+		s.serve(w, r, s.handle)
+		return
+	}
+	var u access.User
+	var err error
+	if found {
+		u, err = s.guard.Identify(r.Context(), connOf(r), proof)
+	}
+	if u.Role.Valid() {
+		var done func()
+		r, done = s.guard.While(r, connOf(r), u, func(v *store.View) bool { return proof.Find(v) != nil })
+		defer done()
+	} else {
+		r = r.WithContext(access.WithUser(r.Context(), u))
+		w.Header().Set("Connection", "close")
+	}
+	s.serve(w, r, func(w http.ResponseWriter, r *http.Request) {
+		switch _, path, _ := wire.SplitVersion(r.URL.Path); {
+		case !u.Restricted() && endsManager[path]:
+			err = fault.New(http.StatusForbidden, "this request stops the manager that checks your credential: send it to its socket, for example through ssh")
+		case u.Role.Valid():
+		case s.isPublic(r, path): // also for an expired certificate, whose owner wants to log in again
+			err = nil
+		case err == nil:
+			err = wire.Require(r, access.View)
+		}
+		if err != nil {
+			s.replyError(w, r, err)
+			return
+		}
+		s.handle(w, r)
+	})
+}
+
+func (s *Server) isPublic(r *http.Request, path string) bool {
+	segments := strings.Split(path, "/")[1:]
+	return slices.ContainsFunc(s.routes, func(rt wire.Route) bool { return rt.Right == access.Public && rt.Match(r, segments) })
+}

@@ -1,0 +1,173 @@
+// Package users lets people and programs reach the API with credentials. It has their port, recognizes them, and handles the requests
+// that manage both.
+//
+// This package is internal to meshd. Other modules should not import it.
+package users
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/credential"
+	"github.com/meshd/meshd/meshd/api/audit"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/spec"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// Handlers handles the requests about credentials and the port for users.
+type Handlers struct {
+	Node  member.Node
+	Ports spec.NodePorts
+}
+
+// Routes returns the routes of the handlers.
+func (h Handlers) Routes() []wire.Route {
+	return []wire.Route{
+		wire.NewRoute(http.MethodGet, report.SelfPath, h.self, access.View),
+		wire.NewRoute(http.MethodGet, report.CredentialsPath, member.OnManager(h.Node, list), access.Administer),
+		wire.NewRoute(http.MethodPost, report.CredentialsPath, member.OnManager(h.Node, add), access.Administer),
+		wire.NewRoute(http.MethodDelete, report.CredentialsPath, member.OnManager(h.Node, h.remove), access.Administer),
+		wire.NewRoute(http.MethodGet, report.APIPath, member.OnManager(h.Node, showAPI), access.Administer),
+		wire.NewRoute(http.MethodPost, report.APIPath, member.OnManager(h.Node, h.updateAPI), access.Administer),
+	}
+}
+
+func (h Handlers) self(w http.ResponseWriter, r *http.Request) error {
+	u := access.UserOf(r.Context())
+	out := report.Credential{ID: u.Credential, Name: audit.PeerOf(r).Name, Role: string(u.Role), Stacks: u.Stacks}
+	if c, ok := h.Node.Manager(); ok {
+		c.Store().View(func(v *store.View) { out.Expires = cmp.Or(v.Credential(u.Credential), &store.Credential{}).Expires })
+	}
+	wire.Reply(w, http.StatusOK, out)
+	return nil
+}
+
+func list(w http.ResponseWriter, _ *http.Request, c member.Control) error {
+	var all []report.Credential
+	c.Store().View(func(v *store.View) {
+		for _, o := range v.Credentials() {
+			if !obsolete(v, o) {
+				all = append(all, credential.Describe(o))
+			}
+		}
+	})
+	slices.SortFunc(all, func(a, b report.Credential) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), a.Expires.Compare(b.Expires))
+	})
+	wire.ReplyList(w, all)
+	return nil
+}
+
+// plainName matches names that are safe in the commands that meshd suggests.
+var plainName = regexp.MustCompile(`^[a-zA-Z0-9][\w.@+-]*$`)
+
+func add(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var req report.AddCredential
+	if err := wire.DecodeBody(w, r, &req); err != nil {
+		return err
+	}
+	want := store.Credential{Name: req.Name, Role: req.Role, Stacks: req.Stacks, Expires: time.Now().Add(req.Life)}
+	if req.CSR == "" {
+		want.Parent = access.UserOf(r.Context()).Credential
+	} else if !plainName.MatchString(req.Name) {
+		return fault.Invalid("invalid name %q: use letters and digits, and after the first also . _ @ + -", req.Name)
+	}
+	var out report.Issued
+	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) (err error) {
+		if out, err = credential.Issue(tx, want, req.CSR); err == nil {
+			out.Warnings = warnings(tx.View, out.Credential)
+		}
+		return err
+	})
+	if err == nil {
+		w.Header().Set(audit.Object, req.Name)
+		wire.Reply(w, http.StatusCreated, out)
+	}
+	return err
+}
+
+func warnings(v *store.View, c report.Credential) (all []string) {
+	if n := len(named(v, c.Name)); n > 0 {
+		all = append(all, fmt.Sprintf(`%s keeps %s; see "meshctl access ls", and remove one with "meshctl access rm ID"`, c.Name, phrase.Count(n, "other credential")))
+	}
+	services := v.Services()
+	for _, stack := range c.Stacks {
+		if !slices.ContainsFunc(services, func(s *store.Service) bool { return s.Stack() == stack }) {
+			all = append(all, "there is no stack "+stack+" yet")
+		}
+	}
+	return all
+}
+
+// named returns the credentials with a name or an ID.
+func named(v *store.View, ref string) []*store.Credential {
+	return slices.DeleteFunc(v.Credentials(), func(c *store.Credential) bool { return c.Name != ref && c.ID != ref })
+}
+
+func (h Handlers) remove(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	var out report.RemovedCredentials
+	ref := r.URL.Query().Get("name")
+	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
+		out.IDs = nil
+		for _, o := range named(tx.View, ref) {
+			tx.Remove(o)
+			out.IDs = append(out.IDs, o.ID)
+		}
+		if out.IDs == nil {
+			return fault.NotFound("credential", ref)
+		}
+		return nil
+	})
+	if err == nil {
+		out.Silent, err = Settle(r.Context(), h.Node, c)
+	}
+	if err == nil {
+		wire.Reply(w, http.StatusOK, out)
+	}
+	return err
+}
+
+// Settle waits until no manager serves the users who have lost access before the call. It returns the names of the managers that did not
+// confirm that, and whose leases it has waited for instead. The request of ctx continues even if its own user is among those.
+func Settle(ctx context.Context, n member.Node, c member.Control) (silent []string, _ error) {
+	if release, ok := ctx.Value(releaseKey{}).(context.CancelFunc); ok {
+		release()
+	}
+	end := time.Now().Add(streamLease)
+	if _, failed := askManagers(ctx, c, NodePath, n.Status().NodeID); len(failed) > 0 {
+		silent = slices.Sorted(maps.Keys(failed))
+		tick.Sleep(ctx, time.Until(end))
+	}
+	if !tick.Sleep(ctx, checkEvery) {
+		return nil, fault.New(http.StatusServiceUnavailable, "the removal is stored, but may take %v to be in force on all managers", streamLease)
+	}
+	return silent, nil
+}
+
+// obsolete reports whether a credential can be forgotten. A lasting one stays for a day, so that the list of problems tells of its end.
+func obsolete(v *store.View, c *store.Credential) bool {
+	return !v.InForce(c, time.Now()) && (!c.Lasting() || time.Since(c.Expires) > 24*time.Hour)
+}
+
+func removeObsolete(tx *store.Tx) error {
+	for _, c := range tx.Credentials() {
+		if obsolete(tx.View, c) && tx.Len() < control.MaxBatch {
+			tx.Remove(c)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,26 @@
+package judge
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// judgeCredentials reports the lasting credentials that are in the last quarter of their life, but at most two weeks before its end.
+func judgeCredentials(q *inquiry) {
+	q.reads(store.KindCredential)
+	for _, c := range q.Credentials() {
+		if !c.Lasting() || !q.Passed(c.Expires.Add(-min(c.Expires.Sub(c.CreatedAt)/4, 14*24*time.Hour))) {
+			continue
+		}
+		verb, role := "expires", strings.Join(append([]string{c.Role}, c.Stacks...), " --stack ")
+		if q.Passed(c.Expires) {
+			verb = "expired"
+		}
+		q.warn(store.Subject{Kind: store.KindCredential, ID: c.ID, Name: c.Name}, "access", "credential_expires",
+			fmt.Sprintf("the credential of %s %s on %s", c.Name, verb, c.Expires.UTC().Format(expiryLayout)),
+			fmt.Sprintf("make a new one with `meshctl access add %s --role %s --certs DIR`, and then remove this one with `meshctl access rm %s`", c.Name, role, c.ID))
+	}
+}

@@ -1,0 +1,54 @@
+package report
+
+import "time"
+
+// Paths of the credentials, of the client's own one, and of the port for users.
+const (
+	CredentialsPath = "/mesh/access/credentials"
+	SelfPath        = "/mesh/access/self"
+	APIPath         = "/mesh/access/api"
+)
+
+// UsersCA is the common name of the authority for users.
+const UsersCA = "meshd users"
+
+// Credential describes a user. Clients of the socket have only a Role.
+type Credential struct {
+	ID, Name, Role string
+	Stacks         []string  `json:",omitempty"`
+	Expires        time.Time `json:",omitzero"`
+}
+
+// AddCredential asks for a certificate for the key in CSR, or else for a bearer token. A token ends with the sender's own credential.
+type AddCredential struct {
+	Name, Role string
+	Stacks     []string
+	Life       time.Duration
+	CSR        string
+}
+
+// Issued is a new credential. It has either Token, or Certificate and API.
+type Issued struct {
+	Credential
+	API
+	Certificate, Token string   `json:",omitempty"`
+	Warnings           []string `json:",omitempty"`
+}
+
+// API says how users reach the managers. Hosts have the form of DOCKER_HOST, and are missing while the port is off. CA is in PEM.
+type API struct {
+	Hosts []string `json:",omitempty"`
+	CA    string   `json:",omitempty"`
+}
+
+// UpdateAPI changes the fields that are not nil. Listen is ":PORT" or "off". Names are added to the managers' certificates.
+type UpdateAPI struct {
+	Listen *string
+	Names  *[]string
+}
+
+// RemovedCredentials lists what was removed. Silent names the managers that have not confirmed it.
+type RemovedCredentials struct {
+	IDs    []string
+	Silent []string `json:",omitempty"`
+}
