@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe"
@@ -15,6 +16,21 @@ type Activity struct {
 	Nodes    map[string]Load `json:"nodes"`
 	Edges    []Edge          `json:"edges"`
 	Refusals []Refusal       `json:"refusals,omitempty"`
+}
+
+// VisibleIn returns a copy without the connections from and to services and containers that a user's view lacks.
+func (a Activity) VisibleIn(v *store.View) Activity {
+	if v.SeesStack("") {
+		return a
+	}
+	own := func(k string) bool { return v.Service(strings.TrimPrefix(k, key(kindService, ""))) != nil }
+	known := func(k string) bool {
+		return own(k) || k == fromOutside || k == fromHTTP || strings.HasPrefix(k, kindNode)
+	}
+	visible := func(from, to string) bool { return own(from) && known(to) || own(to) && known(from) }
+	a.Edges = slices.DeleteFunc(slices.Clone(a.Edges), func(e Edge) bool { return !visible(e.From, e.To) })
+	a.Refusals = slices.DeleteFunc(slices.Clone(a.Refusals), func(r Refusal) bool { return !visible(r.From, r.To) })
+	return a
 }
 
 // Load is the resource usage of a node. Sizes are in bytes.

@@ -15,12 +15,15 @@ import (
 func Show(v *store.View, hasLeader bool, stack string) report.Problems {
 	out, now := report.Problems{}, time.Now()
 	if v.Cluster() != nil { // a manager that has restarted without a quorum has not applied its log
-		for _, p := range Current(v, now) {
+		for _, p := range Current(v.Whole(), now) {
 			if stack != "" {
 				p = InStack(p, stack)
 			}
+			if p != nil && !v.SeesStack("") {
+				p = visiblePart(v, p)
+			}
 			if p != nil {
-				out = append(out, shown(v, p, now))
+				out = append(out, shown(v.Whole(), p, now))
 			}
 		}
 	}
@@ -41,6 +44,18 @@ func Show(v *store.View, hasLeader bool, stack string) report.Problems {
 			oneLine(cmp.Or(v.LevelObstacle(store.LevelMarks), "it is about to rise"), maxText)))
 	}
 	return out
+}
+
+// visiblePart returns what a user of some stacks sees of a problem, or nil. The text of a cause elsewhere may name other stacks.
+func visiblePart(v *store.View, p *store.Problem) *store.Problem {
+	if p = inStacks(p, v.SeesStack); p == nil || v.SeesStack(p.Subject.Stack) {
+		return p
+	}
+	p.Advice = "ask an admin about problem " + p.ID
+	if p.Cause = "node " + p.Subject.Name + " has a problem (" + p.Reason + ")"; p.Subject.Kind != store.KindNode {
+		p.Subject, p.Cause = judge.OfCluster(), "something outside of your stacks has a problem"
+	}
+	return p
 }
 
 func shown(v *store.View, p *store.Problem, now time.Time) report.OpenProblem {

@@ -25,7 +25,7 @@ func addressEntries(e store.Event, index uint64, at time.Time) []Entry {
 	case old.Witness == a.Witness && old.HookTimeout == a.HookTimeout && slices.Equal(old.Constraints, a.Constraints):
 		return nil
 	}
-	return []Entry{{index, events.Message{
+	return []Entry{{Index: index, Message: events.Message{
 		Type: "address", Action: action, Actor: events.Actor{ID: a.Key(), Attributes: attributes}, Scope: Scope, Time: at.Unix(), TimeNano: at.UnixNano(),
 	}}}
 }

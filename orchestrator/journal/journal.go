@@ -18,6 +18,8 @@ const maxEntries = 2048
 // Entry is an event with the raft index of its commit.
 type Entry struct {
 	Index uint64
+	// Stack is that of a service, a network, a secret or a config at the time of the event.
+	Stack string
 	events.Message
 }
 
@@ -109,7 +111,7 @@ func (j *Journal) record(c store.Commit) {
 		if j.objects[keyOf(o)] = o; e.Action == store.Remove {
 			delete(j.objects, keyOf(o))
 		}
-		entries = append(entries, Entry{c.Index, m})
+		entries = append(entries, Entry{c.Index, stackOf(o), m})
 	}
 	j.add(entries, c.Index)
 }
@@ -144,7 +146,7 @@ func (j *Journal) catchUp() {
 	var entries []Entry
 	for _, e := range missed {
 		if m, ok := newMessage(e, time.Now()); ok {
-			entries = append(entries, Entry{index, m})
+			entries = append(entries, Entry{index, stackOf(e.Object()), m})
 		}
 	}
 	slices.SortFunc(entries, func(a, b Entry) int { return cmp.Compare(a.TimeNano, b.TimeNano) })

@@ -44,6 +44,20 @@ func newMessage(e store.Event, at time.Time) (events.Message, bool) {
 	return m, true
 }
 
+func stackOf(o store.Object) string {
+	switch o := o.(type) {
+	case *store.Service:
+		return o.Stack()
+	case *store.Network:
+		return o.Spec.Labels[store.StackLabel]
+	case *store.Secret:
+		return o.Spec.Labels[store.StackLabel]
+	case *store.Config:
+		return o.Spec.Labels[store.StackLabel]
+	}
+	return ""
+}
+
 // addChange adds the old and the new value of an attribute if they differ.
 func addChange(attributes map[string]string, name, was, is string) {
 	if was != is {

@@ -50,7 +50,7 @@ func lossEntries(e store.Event, index uint64, at time.Time) []Entry {
 }
 
 func volumeEntry(action events.Action, attributes map[string]string, index uint64, at time.Time) Entry {
-	return Entry{index, events.Message{
+	return Entry{Index: index, Message: events.Message{
 		Type: events.VolumeEventType, Action: action, Actor: events.Actor{ID: attributes["name"], Attributes: attributes},
 		Scope: Scope, Time: at.Unix(), TimeNano: at.UnixNano(),
 	}}

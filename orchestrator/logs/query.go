@@ -33,6 +33,8 @@ func ServiceOf(id string, a swarm.Annotations) Service {
 type Query struct {
 	// Stack, if set, excludes the services of all other stacks, and those without one.
 	Stack string
+	// Within does the same for the stacks of a user.
+	Within []string `json:",omitempty"`
 	// IDs and Names, if there are any, exclude all other services. A name also stands for the removed services that had it.
 	IDs, Names []string
 	Options
@@ -42,6 +44,9 @@ type Query struct {
 
 // Selects reports whether the query is about a service.
 func (q Query) Selects(s Service) bool {
+	if len(q.Within) > 0 && !slices.Contains(q.Within, s.Stack) {
+		return false
+	}
 	if len(q.IDs)+len(q.Names) == 0 {
 		return q.Stack != "" && q.Stack == s.Stack
 	}

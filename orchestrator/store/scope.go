@@ -59,6 +59,9 @@ func (v *View) Visible() *View {
 // Sees reports whether the view would have an object, such as that of an event.
 func (v *View) Sees(o Object) bool { return v.whole == nil || v.scope.Sees(v.whole, o) }
 
+// SeesStack reports whether the view has the objects of a stack. For "", it reports whether it has those of all.
+func (v *View) SeesStack(name string) bool { return v.Sees(&Stack{Name: name}) }
+
 // Changes returns what the transaction would change so far.
 func (t *Tx) Changes() []Event {
 	events := make([]Event, len(t.changes))

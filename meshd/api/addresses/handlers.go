@@ -38,7 +38,7 @@ func Routes(n member.Node) []wire.Route {
 		}), access.Administer)
 	}
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.AddressesPath, member.Unsynced(n, list), access.Administer),
+		wire.NewRoute(http.MethodGet, report.AddressesPath, member.Unsynced(n, list), access.ViewAll),
 		one(http.MethodPost, "/create", create), one(http.MethodPost, "/update", update), one(http.MethodPost, "/move", move),
 		one(http.MethodDelete, "", remove),
 	}

@@ -46,10 +46,10 @@ func New(n member.Node, version string) *Handlers {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, dashboardPath+"/live", member.Unsynced(h.Node, h.limited(h.dashboardLive)), access.Administer),
-		wire.NewRoute(http.MethodGet, dashboardPath+"/activity", member.Unsynced(h.Node, h.limited(h.dashboardActivity)), access.Administer),
-		wire.NewRoute(http.MethodGet, dashboardPath, h.dashboardFile, access.Administer),
-		wire.NewRoute(http.MethodGet, dashboardPath+"/**", h.dashboardFile, access.Administer),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/live", member.Unsynced(h.Node, h.limited(h.dashboardLive)), access.View),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/activity", member.Unsynced(h.Node, h.limited(h.dashboardActivity)), access.View),
+		wire.NewRoute(http.MethodGet, dashboardPath, h.dashboardFile, access.View),
+		wire.NewRoute(http.MethodGet, dashboardPath+"/**", h.dashboardFile, access.View),
 	}
 }
 
@@ -84,7 +84,7 @@ func (h *Handlers) limited(handler member.ManagerHandler) member.ManagerHandler 
 // isCurrent reports whether this node still has the control plane c. It loses it when it leaves the swarm or becomes a worker.
 func (h *Handlers) isCurrent(c member.Control) bool {
 	now, manager := h.Node.Manager()
-	return manager && now == c
+	return manager && now.Journal() == c.Journal() // c may be wrapped for a user
 }
 
 // dashboardLive sends the cluster's state, and then what changes, until the client disconnects. With the parameter service or node, it sends
@@ -93,6 +93,9 @@ func (h *Handlers) dashboardLive(w http.ResponseWriter, r *http.Request, c membe
 	topic, err := topicOf(r, c.Store())
 	if err != nil {
 		return err
+	}
+	if whole, ok := h.Node.Manager(); ok && access.UserOf(r.Context()).Covers("") {
+		c = whole // these users see the same, so they share a feed
 	}
 	stream := h.live.Follow(c, topic)
 	defer stream.Close()
@@ -125,8 +128,9 @@ func (h *Handlers) dashboardActivity(w http.ResponseWriter, r *http.Request, c m
 	}
 	for h.isCurrent(c) {
 		activity, err := h.activity.Do(r.Context(), func(ctx context.Context) (dashboard.Activity, error) {
-			return h.meter.Next(ctx, c.Store(), tunnel.Ask[observe.Activity](c.Nodes(), report.NetPath+"activity"))
+			return h.meter.Next(ctx, c.Store().Whole(), tunnel.Ask[observe.Activity](c.Nodes(), report.NetPath+"activity"))
 		})
+		c.Store().View(func(v *store.View) { activity = activity.VisibleIn(v) })
 		if err != nil || out.send("activity", activity) != nil {
 			return nil // the client has disconnected
 		}

@@ -8,6 +8,9 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/hide"
 )
 
 const (
@@ -37,6 +40,7 @@ func newEventStream(w http.ResponseWriter, r *http.Request) *eventStream {
 		s.gzip, _ = gzip.NewWriterLevel(w, gzip.BestSpeed) // the level is valid
 		s.to = s.gzip
 	}
+	s.to = hide.JSON(s.to, access.UserOf(r.Context()))
 	w.WriteHeader(http.StatusOK)
 	return s
 }

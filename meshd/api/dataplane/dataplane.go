@@ -40,13 +40,13 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/metrics", h.metrics, access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/net/check", h.netCheck, access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/net/checks", h.netChecks, access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/net/flows", h.netFlows, access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/net/trace", h.netTrace, access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/net/activity", h.netActivity, access.Administer),
-		wire.NewRoute(http.MethodGet, "/mesh/net/lags", member.OnManager(h.Node, h.netLags), access.Administer),
+		wire.NewRoute(http.MethodGet, "/metrics", h.metrics, access.ViewAll),
+		wire.NewRoute(http.MethodGet, "/mesh/net/check", h.netCheck, access.ViewAll),
+		wire.NewRoute(http.MethodGet, "/mesh/net/checks", h.netChecks, access.ViewAll),
+		wire.NewRoute(http.MethodGet, "/mesh/net/flows", h.netFlows, access.ViewAll),
+		wire.NewRoute(http.MethodGet, "/mesh/net/trace", h.netTrace, access.ViewAll),
+		wire.NewRoute(http.MethodGet, "/mesh/net/activity", h.netActivity, access.ViewAll),
+		wire.NewRoute(http.MethodGet, "/mesh/net/lags", member.OnManager(h.Node, h.netLags), access.ViewAll),
 	}
 }
 

@@ -31,7 +31,7 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, "/mesh/http", h.httpRoutes, access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/http", h.httpRoutes, access.View),
 		h.certificateRoute(web.Renew), h.certificateRoute(web.Import), h.certificateRoute(web.RotateRoot),
 	}
 }
@@ -58,6 +58,16 @@ func (h *Handlers) httpRoutes(w http.ResponseWriter, r *http.Request) error {
 	}
 	if c, manages := h.Node.Manager(); manages && of == nil { // only managers have the labels for Traefik
 		c.Store().View(func(v *store.View) { status.Problems = slices.Concat(status.Problems, spec.TraefikProblems(v)) })
+	}
+	if !access.UserOf(r.Context()).Covers("") {
+		c, manages := member.ManagerOf(r.Context(), h.Node)
+		if !manages {
+			return member.WorkerError(h.Node)
+		}
+		c.Store().View(func(v *store.View) {
+			status.Routes = slices.DeleteFunc(slices.Clone(status.Routes), func(r web.Route) bool { return v.Service(r.Service) == nil })
+			status.Problems = slices.DeleteFunc(slices.Clone(status.Problems), func(p web.Problem) bool { return v.Service(p.Service) == nil })
+		})
 	}
 	wire.Reply(w, http.StatusOK, status)
 	return nil

@@ -49,12 +49,13 @@ func listPolicy(w http.ResponseWriter, r *http.Request, c member.Control) error 
 func List(ctx context.Context, c member.Control, q Query) (out report.Policy, _ error) {
 	var ids []string
 	err := lookup.View(c.Store(), func(v *store.View) error {
-		review := netpolicy.NewReview(v)
-		members, err := q.selectFrom(v, review.Members)
+		review := netpolicy.NewReview(v.Whole()) // rules may name peers in other stacks
+		hidden := func(m *netpolicy.Member) bool { return v.Service(m.ID) == nil && v.Task(m.ID) == nil }
+		members, err := q.selectFrom(v, slices.DeleteFunc(slices.Clone(review.Members), hidden))
 		out = swarmPolicy(v)
 		for _, m := range members {
 			ids = append(ids, m.ID)
-			addMember(&out, v, review, m)
+			addMember(&out, v.Whole(), review, m)
 		}
 		if len(out.Workloads)+len(out.Restricted) > 0 {
 			out.Warnings = append(out.Warnings, unsupportedNodes(v)...)
@@ -103,7 +104,7 @@ func selector(v *store.View, text string) (matches func(*netpolicy.Member) bool,
 	matches = func(m *netpolicy.Member) bool {
 		return is(policy.Stack) && m.Stack == name || is(m.Kind) && (m.Name == name || m.ID == name)
 	}
-	return matches, is(policy.Stack) && swarmLabels(v)[label.PolicyOfStack+name] != ""
+	return matches, is(policy.Stack) && v.SeesStack(name) && swarmLabels(v)[label.PolicyOfStack+name] != ""
 }
 
 func swarmLabels(v *store.View) map[string]string {
@@ -117,7 +118,7 @@ func swarmLabels(v *store.View) map[string]string {
 func swarmPolicy(v *store.View) report.Policy {
 	out := report.Policy{Workloads: []report.WorkloadPolicy{}, Defaults: map[string]string{}}
 	for l, mode := range swarmLabels(v) {
-		if stack, found := strings.CutPrefix(l, label.PolicyOfStack); found {
+		if stack, found := strings.CutPrefix(l, label.PolicyOfStack); found && v.SeesStack(stack) {
 			out.Defaults["stack "+stack] = mode
 		}
 	}
@@ -129,7 +130,7 @@ func swarmPolicy(v *store.View) report.Policy {
 	for _, r := range netpolicy.Restricted(v) {
 		out.Restricted = append(out.Restricted, r.String())
 	}
-	if err := netpolicy.CheckSwarmLabels(swarmLabels(v)); err != nil {
+	if err := netpolicy.CheckSwarmLabels(swarmLabels(v)); err != nil && v.SeesStack("") {
 		out.Warnings = append(out.Warnings, "an invalid setting of the swarm allows nothing: "+err.Error())
 	}
 	return out

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/report"
@@ -31,17 +32,25 @@ func Revocations(ctx context.Context, c member.Control, names []string) ([]repor
 			return name == own || name == short || kind == "id" && strings.HasPrefix(own, name)
 		})
 	}
+	u := access.UserOf(ctx)
+	visible := func(own string) bool {
+		stack, found := strings.CutPrefix(own, "stack/")
+		return u.Covers("") || own == "swarm" || found && u.Covers(stack)
+	}
+	wanted := func(own []string) bool {
+		return len(own) == 0 || slices.ContainsFunc(own, visible) && (len(names) == 0 || slices.ContainsFunc(own, selected))
+	}
 	out, at := []report.LateNode{}, map[string]int{}
 	c.Store().View(func(v *store.View) { // first, since the end of a hold is a revocation
-		for _, own := range revocation.Held(v) {
-			if len(names) == 0 || slices.ContainsFunc(own, selected) {
+		for _, own := range revocation.Held(v.Whole()) {
+			if wanted(own) {
 				out = append(out, report.LateNode{MissingNode: report.MissingNode{Reason: report.LateHeld}, Changes: own[:1]})
 			}
 		}
 	})
 	all, err := c.Revocations(ctx)
 	for _, r := range slices.Backward(all) {
-		if len(names) > 0 && len(r.Names) > 0 && !slices.ContainsFunc(r.Names, selected) {
+		if !wanted(r.Names) {
 			continue
 		}
 		for _, n := range r.Missing {

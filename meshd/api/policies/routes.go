@@ -24,12 +24,12 @@ type Handlers struct {
 // Routes returns the routes of all handlers.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.PolicyPath, member.OnManager(h.Node, listPolicy), access.Administer),
+		wire.NewRoute(http.MethodGet, report.PolicyPath, member.OnManager(h.Node, listPolicy), access.View),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, setDefault(setStackDefault)), access.Administer),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault)), access.Administer),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, restrict), access.Administer),
-		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy), access.Administer),
-		wire.NewRoute(http.MethodGet, report.NetPath+"denials", h.netDenials, access.Administer),
-		wire.NewRoute(http.MethodGet, report.RevocationsPath, member.OnManager(h.Node, listRevocations), access.Administer),
+		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy), access.ViewAll),
+		wire.NewRoute(http.MethodGet, report.NetPath+"denials", h.netDenials, access.ViewAll),
+		wire.NewRoute(http.MethodGet, report.RevocationsPath, member.OnManager(h.Node, listRevocations), access.View),
 	}
 }

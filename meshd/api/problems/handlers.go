@@ -22,7 +22,7 @@ import (
 // Routes returns the routes of the handlers.
 func Routes(n member.Node) []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodGet, report.ProblemsPath, member.Unsynced(n, list), access.Administer),
+		wire.NewRoute(http.MethodGet, report.ProblemsPath, member.Unsynced(n, list), access.View),
 		wire.NewRoute(http.MethodPost, report.ProblemsPath+"/*/silence", member.OnManager(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
 			return silence(w, r, c, stacks.Author(r, n, c))
 		}), access.Administer),

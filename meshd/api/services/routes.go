@@ -38,11 +38,11 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove), access.Administer),
 		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate), access.Administer),
 		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs), access.View),
-		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs), access.Administer),
+		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs), access.View),
 		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs), access.View),
-		wire.NewRoute(http.MethodGet, "/mesh/tasks/*/explain", member.OnManager(h.Node, h.taskExplain), access.Administer),
+		wire.NewRoute(http.MethodGet, "/mesh/tasks/*/explain", member.OnManager(h.Node, h.taskExplain), access.View),
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -70,6 +71,7 @@ func (h *Handlers) searchLogs(w http.ResponseWriter, r *http.Request, c member.C
 
 func logQuery(r *http.Request, st *store.Store) (q logs.Query, err error) {
 	values := r.URL.Query()
+	q.Within = access.UserOf(r.Context()).Stacks
 	if q.Options, err = logRange(r); err != nil {
 		return q, err
 	}

@@ -57,7 +57,7 @@ func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(http.MethodPost, report.DraftsPath+"create", member.OnManager(h.Node, h.createDraft), access.Administer),
 		wire.NewRoute(http.MethodDelete, report.DraftsPath+"*", h.removeDraft, access.Administer),
-		wire.NewRoute(http.MethodGet, report.StacksPath+"*/history", member.OnManager(h.Node, h.history), access.Administer),
+		wire.NewRoute(http.MethodGet, report.StacksPath+"*/history", member.OnManager(h.Node, h.history), access.View),
 		wire.NewRoute(http.MethodPost, report.StacksPath+"*/rollback", member.OnManager(h.Node, h.rollback), access.Administer),
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -42,6 +43,10 @@ func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Cont
 	diff, err := strconv.ParseUint(cmp.Or(r.URL.Query().Get("diff"), "0"), 10, 64)
 	if err != nil {
 		return fault.Invalid("the parameter diff must be the number of a deploy")
+	}
+	// A diff has the options of drivers in a form that package hide does not know, and the data of configs.
+	if err := access.UserOf(r.Context()).Require(access.Deploy, "the diff of a deploy"); diff > 0 && err != nil {
+		return err
 	}
 	awaitClosed(r.Context(), c, stack)
 	var out []report.Deploy

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -61,6 +62,7 @@ type eventStream struct {
 	out       *http.ResponseController
 	filters   wire.Filters
 	requested timeRange
+	user      access.User
 }
 
 // events streams the events of the engine and those of the swarm, which are in the journal. If the client requests
@@ -71,7 +73,7 @@ func (h *Handlers) events(w http.ResponseWriter, r *http.Request) error {
 	if !ok {
 		return h.Engine.Forward(w, r)
 	}
-	e := eventStream{w: w, out: http.NewResponseController(w)}
+	e := eventStream{w: w, out: http.NewResponseController(w), user: access.UserOf(r.Context())}
 	var err error
 	if e.filters, err = wire.DecodeFilters(r.URL.Query().Get("filters")); err != nil {
 		return err
@@ -96,7 +98,7 @@ func (h *Handlers) events(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	// Open the engine's stream before the client gets the headers, so that the client misses no event after them.
-	body, err := h.engineEvents(r.Context(), next.query(r.URL.Query()))
+	body, err := h.engineEvents(r.Context(), next, r.URL.Query())
 	if err != nil {
 		return err
 	}
@@ -110,9 +112,18 @@ func (h *Handlers) events(w http.ResponseWriter, r *http.Request) error {
 }
 
 // engineEvents opens the engine's stream in the client's version of the API. Events have the fields "status", "id" and
-// "from" only up to version 1.51.
-func (h *Handlers) engineEvents(ctx context.Context, query string) (io.ReadCloser, error) {
-	return h.Engine.Open(ctx, h.Engine.VersionPrefix(ctx)+"/events?"+query)
+// "from" only up to version 1.51. They contain the commands that run in all containers, so restricted users get an empty stream that lasts
+// as long.
+func (h *Handlers) engineEvents(ctx context.Context, t timeRange, client url.Values) (io.ReadCloser, error) {
+	if !access.UserOf(ctx).Restricted() {
+		return h.Engine.Open(ctx, h.Engine.VersionPrefix(ctx)+"/events?"+t.query(client))
+	}
+	r, w := io.Pipe()
+	if !t.until.IsZero() {
+		ctx, cancel := context.WithDeadline(ctx, t.until)
+		context.AfterFunc(ctx, func() { cancel(); _ = w.Close() })
+	}
+	return r, nil
 }
 
 // overlap is the time by which the stream of new events overlaps the past events. The engine stores an event a moment
@@ -134,7 +145,7 @@ func (h *Handlers) pastEvents(r *http.Request, j *journal.Journal, e eventStream
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), engine.Timeout)
 	defer cancel()
-	body, err := h.engineEvents(ctx, period.query(r.URL.Query()))
+	body, err := h.engineEvents(ctx, period, r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -160,9 +171,9 @@ func (h *Handlers) pastEvents(r *http.Request, j *journal.Journal, e eventStream
 	return out, nil
 }
 
-// encode returns the line for an event, or nil if the event does not match the client's filters.
+// encode returns the line for an event, or nil if the event is not for the user or does not match the filters.
 func (e eventStream) encode(entry journal.Entry) []eventLine {
-	if !matchEvent(e.filters, entry.Message) {
+	if entry.Type != events.NodeEventType && !e.user.Covers(entry.Stack) || !matchEvent(e.filters, entry.Message) {
 		return nil
 	}
 	line, err := json.Marshal(entry.Message)

@@ -15,6 +15,6 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodHead, "/_ping", h.ping, access.View),
 		wire.NewRoute(get, "/version", h.getVersion, access.View),
 		wire.NewRoute(get, "/info", h.info, access.View),
-		wire.NewRoute(get, "/events", h.events, access.Administer),
+		wire.NewRoute(get, "/events", h.events, access.View),
 	}
 }

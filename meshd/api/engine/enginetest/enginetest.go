@@ -117,7 +117,7 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		wire.Reply(w, http.StatusOK, map[string]any{"Version": "20.10.24", "ApiVersion": latest.String(), "MinAPIVersion": cmp.Or(e.Oldest, wire.V(1, 25)).String(), "Os": "linux", "Arch": "amd64",
 			"Components": []map[string]any{{"Name": "Engine", "Version": "20.10.24"}}})
 	case path == "/info":
-		wire.Reply(w, http.StatusOK, map[string]any{"ID": "ENGINE", "Name": "node1", "Containers": 3, "DockerRootDir": "/var/lib/docker", "Swarm": map[string]any{"LocalNodeState": "inactive"}})
+		wire.Reply(w, http.StatusOK, map[string]any{"ID": "ENGINE", "Name": "node1", "Containers": 3, "HttpProxy": "http://me:sesame@proxy.example", "DockerRootDir": "/var/lib/docker", "Swarm": map[string]any{"LocalNodeState": "inactive"}})
 	case path == "/networks":
 		wire.Reply(w, http.StatusOK, e.list(r))
 	case strings.HasPrefix(path, "/networks/") && r.Method == http.MethodGet:
