@@ -30,7 +30,7 @@ func groupCommands(root *cobra.Command) {
 	const own = "Set up this client"
 	groupOf := map[string]string{}
 	for _, group := range []struct{ title, commands string }{
-		{"Build a cluster", "setup swarm node import lab shutdown"},
+		{"Build a cluster", "setup swarm node access import lab shutdown"},
 		{"Run applications", "compose stack service secret config volume"},
 		{"Connect and protect them", "network http address policy forward"},
 		{"See what happens", "dashboard problem doctor notify task net events inspect info system"},

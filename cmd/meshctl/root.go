@@ -126,7 +126,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.AddCommand(dashboardCommand(dockerCLI), doctorCommand(dockerCLI), httpCommand(dockerCLI), compose.Command(deploying), manualCommand(), netCommand(dockerCLI), policyCommand(dockerCLI), shutdownCommand(dockerCLI), taskCommand(dockerCLI))
 	root.AddCommand(addressCommand(dockerCLI), composeCommand(dockerCLI))
 	root.AddCommand(linuxCommands(dockerCLI)...)
-	root.AddCommand(notifyCommand(dockerCLI))
+	root.AddCommand(accessCommand(dockerCLI), notifyCommand(dockerCLI))
 	dockercmd.AwaitResults(deploying, root.Commands())
 	extendStack(dockerCLI, root.Commands())
 	dockercmd.ShowAddresses(dockerCLI, root.Commands())

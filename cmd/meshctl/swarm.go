@@ -89,6 +89,7 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 		}
 		return run(cmd, args)
 	}
+	addAPIFlags(dockerCLI, cmd)
 	return cmd
 }
 

@@ -36,7 +36,7 @@ func (o *Credential) Lasting() bool {
 
 // InForce reports whether a credential, which may be nil, is valid at a time. Its Parent is a trust or another credential.
 func (v *View) InForce(c *Credential, at time.Time) bool {
-	return c != nil && at.Before(c.Expires) && (c.Parent == "" || v.lookup("trust", c.Parent) != nil || v.InForce(v.Credential(c.Parent), at))
+	return c != nil && at.Before(c.Expires) && (c.Parent == "" || v.lookup(KindTrust, c.Parent) != nil || v.InForce(v.Credential(c.Parent), at))
 }
 
 // Kind implements Object.

@@ -5,6 +5,8 @@ package connect
 
 import (
 	"context"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"io/fs"
 	"net"
@@ -18,6 +20,8 @@ import (
 	"github.com/docker/cli/cli/context/docker"
 	"github.com/docker/cli/cli/flags"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/meshd/report"
 )
 
 const defaultSocket = "/run/meshd/meshd.sock"
@@ -50,8 +54,15 @@ func Select(opts *flags.ClientOptions, local bool) command.CLIOption {
 	})
 }
 
-// IsMeshd reports whether a context names the socket of meshd. Others may be for an engine, such as that of Docker Desktop.
+// IsMeshd reports whether a context names the socket of meshd, or has the authority of its users. Others may be for an engine, such as
+// that of Docker Desktop.
 func IsMeshd(cli command.Cli, name string) bool {
+	text, _ := cli.ContextStore().GetTLSData(name, docker.DockerEndpoint, flags.DefaultCaFile) // most contexts have none
+	if block, _ := pem.Decode(text); block != nil {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && ca.Subject.CommonName == report.UsersCA {
+			return true
+		}
+	}
 	return path.Base(hostOf(cli, name)) == path.Base(defaultSocket)
 }
 

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"errors"
+
+	"github.com/docker/cli/cli"
+	"github.com/docker/cli/cli/command"
+	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/cmd/meshctl/users"
+	"github.com/meshd/meshd/meshd/report"
+)
+
+func accessCommand(dockerCLI command.Cli) *cobra.Command {
+	root := &cobra.Command{Use: "access", Short: "Manage who may use the cluster", Args: cli.NoArgs, RunE: command.ShowHelp(dockerCLI.Err())}
+	ls := &cobra.Command{Use: "ls [OPTIONS]", Aliases: []string{"list"}, Short: "List the credentials", Args: cli.NoArgs}
+	format := ls.Flags().String("format", "table", formatUsage)
+	ls.RunE = func(cmd *cobra.Command, _ []string) error { return users.List(cmd.Context(), dockerCLI, *format) }
+	whoami := &cobra.Command{Use: "whoami [OPTIONS]", Short: "Show your name and role", Args: cli.NoArgs}
+	whoami.Flags().StringVar(format, "format", "table", formatUsage)
+	whoami.RunE = func(cmd *cobra.Command, _ []string) error { return users.ShowSelf(cmd.Context(), dockerCLI, *format) }
+	root.AddCommand(accessAdd(dockerCLI), ls, whoami, &cobra.Command{
+		Use: "rm NAME|ID [NAME|ID...]", Aliases: []string{"remove"}, Args: cli.RequiresMinArgs(1),
+		Short: "Remove all credentials of a user, or one, and end their requests",
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			for _, name := range args {
+				err = errors.Join(err, users.Remove(cmd.Context(), dockerCLI, name))
+			}
+			return err
+		},
+	}, &cobra.Command{
+		Use: "ca", Short: "Print the certificate with which users verify the managers", Args: cli.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return users.ShowCA(cmd.Context(), dockerCLI) },
+	})
+	return root
+}
+
+func accessAdd(dockerCLI command.Cli) *cobra.Command {
+	var req report.AddCredential
+	cmd := &cobra.Command{
+		Use: "add [OPTIONS] NAME --role ROLE --certs DIR", Short: "Create a credential for a person or a program", Args: cli.ExactArgs(1),
+		Long: `Create a credential for a person or a program. It works with docker, meshctl and Docker's SDKs, at the port that
+"meshctl swarm update --api" opens. The key is created on this machine, and the cluster never gets it. The roles are:
+
+  viewer    reads
+  operator  also restarts, scales and rolls back
+  deployer  does everything inside its stacks
+  admin     is root on all nodes`,
+	}
+	cmd.Flags().StringVar(&req.Role, "role", "", "viewer, operator, deployer or admin")
+	cmd.Flags().StringArrayVar(&req.Stacks, "stack", nil, "Limit the role to this `stack`; repeat it for several (default all)")
+	expires := cmd.Flags().String("expires", "90d", "Time until the credential expires, such as 12h or 365d")
+	dir := cmd.Flags().String("certs", "", "The `directory` for ca.pem, cert.pem and key.pem")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if req.Name = args[0]; req.Role == "" || *dir == "" {
+			return errors.New("give a role and a directory, such as: --role viewer --certs ./certs")
+		}
+		if req.Life, err = users.ParseLife(*expires); err != nil {
+			return err
+		}
+		return users.Add(cmd.Context(), dockerCLI, req, *dir)
+	}
+	return cmd
+}
+
+// addAPIFlags adds --api and --api-name to `swarm update`. They have a request of their own.
+func addAPIFlags(dockerCLI command.Cli, cmd *cobra.Command) {
+	listen := cmd.Flags().String("api", "", `Port at which all managers serve the users of "meshctl access" over TLS, such as ":2376", or "off"`)
+	names := cmd.Flags().StringSlice("api-name", nil, "All further DNS names and addresses under which users reach the managers")
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		var req report.UpdateAPI
+		others := cmd.Flags().NFlag()
+		if cmd.Flags().Changed("api") {
+			req.Listen, others = listen, others-1
+		}
+		if cmd.Flags().Changed("api-name") {
+			req.Names, others = names, others-1
+		}
+		switch {
+		case req == report.UpdateAPI{}:
+			return run(cmd, args)
+		case others > 0:
+			return errors.New("--api and --api-name cannot be combined with other options: use two commands")
+		}
+		return users.UpdateAPI(cmd.Context(), dockerCLI, req)
+	}
+}

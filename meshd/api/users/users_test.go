@@ -1,0 +1,277 @@
+package users_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/certs"
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/credential"
+	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/api/users"
+	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// rig is a manager with an open port for users.
+type rig struct {
+	*apitest.Rig
+	port, audit string
+	roots       *x509.CertPool
+}
+
+func portOf(l net.Listener) string { return fmt.Sprint(l.Addr().(*net.TCPAddr).Port) }
+
+func newRig(t *testing.T) *rig {
+	r := &rig{audit: filepath.Join(t.TempDir(), "audit"), roots: x509.NewCertPool()}
+	log := must(os.Create(r.audit))
+	r.Rig = apitest.New(t, func(c *api.Config) {
+		c.Audit, c.Trusts = log, func([]*x509.Certificate) error { return io.EOF } // --tlsverify has no say
+	})
+	r.Control.Upgrade(t)
+	p := &users.Port{Host: "127.0.0.1", Serve: r.Server.Serve, Open: func(uint16) error { return nil }, Log: slog.New(slog.DiscardHandler)}
+	detach, node := p.Attach(r.Control, "node1id"), httptest.NewServer(p)
+	t.Cleanup(func() { node.Close(); detach(); p.Wait(); log.Close() })
+	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}
+	free := must(net.Listen("tcp", "127.0.0.1:0"))
+	free.Close()
+	r.port = portOf(free)
+	opened := r.Do("POST", report.APIPath, report.UpdateAPI{Listen: &r.port, Names: &[]string{"api.example.com"}}).Want(200, r.port)
+	r.roots.AppendCertsFromPEM([]byte(apitest.Decode[report.API](opened).CA))
+	return r
+}
+
+func (r *rig) add(name, role string) tls.Certificate {
+	key, csr, _ := certs.NewRequest()
+	res := r.Do("POST", report.CredentialsPath, report.AddCredential{Name: name, Role: role, Life: time.Hour, CSR: string(csr)}).Want(201, name)
+	return must(tls.X509KeyPair([]byte(apitest.Decode[report.Issued](res).Certificate), key))
+}
+
+func (r *rig) dial(name string, cert ...tls.Certificate) (net.Conn, error) {
+	return tls.Dial("tcp", "127.0.0.1:"+r.port, &tls.Config{RootCAs: r.roots, ServerName: name, Certificates: cert})
+}
+
+func (r *rig) with(cert ...tls.Certificate) *apitest.Rig {
+	as := *r.Rig
+	as.Client = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
+		return r.dial("node1", cert...)
+	}}}
+	return &as
+}
+
+func TestSetting(t *testing.T) {
+	r := newRig(t)
+	ann := r.with(r.add("ann", "admin"))
+	publish := func(port string) apitest.Response {
+		return r.Do("POST", "/services/create", `{"Name":"s`+port+`","TaskTemplate":{"ContainerSpec":{"Image":"a"}},"EndpointSpec":{"Ports":[{"TargetPort":1,"PublishedPort":`+port+`}]}}`)
+	}
+	publish(r.port).Want(400, "--api")
+	publish("8080").Want(201, "")
+	for listen, want := range map[string]string{"": "takes", ":0": "takes", ":65536": "takes", "node1:1": "takes", ":2377": "managers", ":7946": "gossip", ":443": "reserved", ":30001": "reserved", ":8080": "s8080"} {
+		r.Do("POST", report.APIPath, report.UpdateAPI{Listen: &listen}).Want(400, want)
+	}
+	r.Do("POST", report.APIPath, `{"Names":["a:1"]}`).Want(400, "without a port")
+	busy := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer busy.Close()
+	r.Do("POST", report.APIPath, report.UpdateAPI{Listen: new(portOf(busy))}).Want(409, "in use")
+	for name, want := range map[string]bool{"api.example.com": true, "192.0.2.1": true, "other.example.com": false} {
+		if c, err := r.dial(name); (err == nil) != want {
+			t.Errorf("%s: %v, want success: %v", name, err, want)
+		} else if want {
+			c.Close()
+		}
+	}
+	ann.Do("POST", "/swarm/leave?force=1", nil).Want(403, "socket")
+	r.Do("POST", report.APIPath, `{"Listen":"off"}`).Want(200, "{}")
+	if _, err := r.dial("node1"); err == nil {
+		t.Error("the port is still open")
+	}
+	r.Do("POST", report.APIPath, report.UpdateAPI{Listen: &r.port}).Want(200, "")
+	ann.Do("DELETE", report.CredentialsPath+"?name=ann", nil).Want(200, "IDs")
+	ann.Do("GET", report.SelfPath, nil).Want(401, "removed")
+}
+
+func TestAuthorities(t *testing.T) {
+	r := newRig(t)
+	user, nodes := r.add("node1", "admin"), must(certs.NewCA())
+	r.Change(func(tx *store.Tx) error {
+		c := *tx.Cluster()
+		c.RootCert, c.RootKey = nodes.CertPEM(), nodes.KeyPEM()
+		tx.Update(&c)
+		return nil
+	})
+	var own *certs.CA
+	r.Control.Store().View(func(v *store.View) { own = must(certs.ParseCA(v.Cluster().API.Cert, v.Cluster().API.Key)) })
+	key, csr, _ := certs.NewRequest()
+	for _, cert := range [][]byte{
+		must(nodes.Sign(csr, certs.Identity{NodeID: "node1id", ClusterID: "clusterid", Role: certs.RoleManager}, 0)),
+		must(own.SignClient(csr, pkix.Name{SerialNumber: user.Leaf.Subject.SerialNumber}, user.Leaf.NotAfter)), // a former manager has this key
+	} {
+		r.with(must(tls.X509KeyPair(cert, key))).Do("GET", "/services", nil).Want(401, "not from this cluster")
+	}
+	root := must(tls.X509KeyPair(nodes.CertPEM(), nodes.KeyPEM())).Leaf
+	if certs.VerifyChain([]*x509.Certificate{root}, []*x509.Certificate{r.add("node1id", "admin").Leaf}, time.Now(), x509.ExtKeyUsageAny) == nil {
+		t.Error("nodes trust a user's certificate")
+	}
+	if _, err := user.Leaf.Verify(x509.VerifyOptions{Roots: r.roots}); err == nil {
+		t.Error("clients trust a user's certificate as a server's")
+	}
+}
+
+func TestTokensAndStrangers(t *testing.T) {
+	r := newRig(t)
+	ann := r.with(r.add("ann", "admin"))
+	token := "Bearer " + apitest.Decode[report.Issued](ann.Do("POST", report.CredentialsPath, report.AddCredential{Name: "vic", Role: "viewer", Life: time.Hour})).Token
+	for range 30 {
+		r.with().Do("POST", "/services/create", nil).Want(401, "needs a credential")
+	}
+	for _, at := range []*apitest.Rig{r.Rig, r.with(), ann} {
+		at.Do("GET", report.CredentialsPath, nil, "Authorization", token).Want(403, "vic is viewer")
+		at.Do("GET", report.SelfPath, nil, "Authorization", token+"x").Want(401, "")
+	}
+	r.Do("GET", report.SelfPath, nil, "Authorization", "Bearer other").Want(200, "admin")
+	r.Do("DELETE", report.CredentialsPath+"?name=ann", nil).Want(200, "")
+	r.Do("GET", report.SelfPath, nil, "Authorization", token).Want(401, "")
+	if log := string(must(os.ReadFile(r.audit))); strings.Count(log, "/services/create") != 20 || !strings.Contains(log, `"name":"ann","role":"admin"`) {
+		t.Errorf("want ann and 20 strangers in the audit log:\n%s", log)
+	}
+	for _, bad := range []string{`"Role":"root"`, `"Stacks":[""]`, `"Stacks":["a,b"]`, `"Role":"admin","Stacks":["a"]`, `"Life":0`, `"Name":"a\nb"`, `"CSR":"x"`} {
+		r.Do("POST", report.CredentialsPath, `{"Name":"a","Role":"viewer","Life":1000000000000,`+bad+"}").Want(400, "")
+	}
+}
+
+// replica is a manager that can be cut off, and that gets a change only at its next barrier.
+type replica struct {
+	*membertest.Control
+	cut     atomic.Bool
+	pending func(*store.Tx) error
+}
+
+func (c *replica) Barrier(ctx context.Context) error {
+	if c.cut.Load() {
+		<-ctx.Done()
+	} else if change := c.pending; change != nil {
+		c.pending = nil
+		return store.Transact(ctx, c.Store(), c, change)
+	}
+	return ctx.Err()
+}
+
+func TestLossOfAccess(t *testing.T) {
+	for why, limit := range map[string]time.Duration{"removed": time.Second, "expired": time.Minute, "cut off": 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			node, control := membertest.New(t)
+			control.Upgrade(t)
+			c, g := &replica{Control: control}, users.NewGuard(node)
+			node.SetState(swarm.LocalNodeStateActive, c)
+			var err error
+			for range 40 {
+				_, err = g.Identify(t.Context(), nil, credential.OfToken("meshd_"))
+			}
+			if fault.Of(err).Status != http.StatusTooManyRequests {
+				t.Errorf("got %v, want a limit on attempts", err)
+			}
+			var proof credential.Proof
+			control.Store().View(func(v *store.View) {
+				other := &store.Tx{View: v}
+				proof = credential.OfToken(must(credential.Issue(other, store.Credential{Name: "ann", Role: "viewer", Expires: time.Now().Add(time.Minute)}, "")).Token)
+				issued := other.Changes()[0].New
+				c.pending = func(tx *store.Tx) error { tx.Create(issued); return nil }
+			})
+			time.Sleep(time.Millisecond)
+			u := must(g.Identify(t.Context(), nil, proof))
+			client, server := net.Pipe()
+			r, done := g.While(&http.Request{}, server, u, func(v *store.View) bool { return proof.Find(v) != nil })
+			defer done()
+			if time.Sleep(10 * time.Second); r.Context().Err() != nil || access.UserOf(r.Context()).Name != "ann" {
+				t.Fatal("ann's request does not continue")
+			}
+			if c.cut.Store(why == "cut off"); why == "removed" {
+				control.Change(t, func(tx *store.Tx) error { tx.Remove(tx.Credential(u.Credential)); return nil })
+			}
+			client.SetDeadline(time.Now().Add(limit))
+			if _, err := client.Read(make([]byte, 1)); err != io.EOF {
+				t.Errorf("%s: the stream is still open: %v", why, err)
+			}
+			if _, err := g.Identify(t.Context(), nil, proof); err == nil {
+				t.Errorf("%s: a new request is accepted", why)
+			}
+		})
+	}
+}
+
+func TestExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		_, c := membertest.New(t)
+		c.Upgrade(t)
+		c.Create(t, &store.Credential{ID: "a", Name: "ci", Expires: time.Now().Add(90 * day)}, &store.Credential{ID: "b", Expires: time.Now().Add(day)})
+		p := &users.Port{}
+		defer p.Attach(c, "node1id")()
+		for _, step := range []struct {
+			after time.Duration
+			want  string
+		}{{75 * day, "1"}, {2 * day, "1 expires"}, {13 * day, "1 expired"}, {2 * day, "0"}} {
+			time.Sleep(step.after)
+			p.Look(t.Context())
+			c.Store().View(func(v *store.View) {
+				got, all := fmt.Sprint(len(v.Credentials())), &judge.Case{View: v, Now: time.Now()}
+				for _, j := range judge.All() {
+					j.Find(all, "")
+				}
+				for _, f := range all.Findings {
+					if rest, ok := strings.CutPrefix(f.Cause, "the credential of ci "); ok {
+						got += " " + strings.Fields(rest)[0]
+					}
+				}
+				if got != step.want {
+					t.Errorf("credentials and problems are %q, want %q", got, step.want)
+				}
+			})
+		}
+	})
+}
+
+func FuzzToken(f *testing.F) {
+	_, c := membertest.New(f)
+	c.Upgrade(f)
+	c.Create(f, &store.Credential{ID: "a", Expires: time.Now().Add(time.Hour)})
+	f.Add("a.")
+	f.Fuzz(func(t *testing.T, text string) {
+		r := &http.Request{Header: http.Header{"Authorization": {"Bearer meshd_" + text}}}
+		proof, found := users.TakeProof(r)
+		c.Store().View(func(v *store.View) {
+			if !found || len(r.Header) > 0 || proof.Find(v) != nil {
+				t.Error("a malformed token is ignored, passed on or accepted")
+			}
+		})
+	})
+}
