@@ -22,9 +22,11 @@ import (
 // simulationTime limits the work for one plan.
 const simulationTime = 20 * time.Second
 
-// Plan is Compare with the consequences: for other services, and for tasks. It changes after.
+// Plan is Compare with the consequences: for other services, and for tasks. It changes after. The simulation has all objects, and the
+// result only those in the scope of the stores.
 func Plan(ctx context.Context, before, after *store.Store) (p report.Plan, _ error) {
-	if err := settle(ctx, after, rotation.NewLoop(after, after.Local(), quiet), stored.NewLoop(after, after.Local(), quiet)); err != nil {
+	all := after.Whole()
+	if err := settle(ctx, all, rotation.NewLoop(all, all.Local(), quiet), stored.NewLoop(all, all.Local(), quiet)); err != nil {
 		return p, err
 	}
 	var ids []string // of the services in p.Objects, which come last
@@ -38,12 +40,12 @@ func Plan(ctx context.Context, before, after *store.Store) (p report.Plan, _ err
 	})
 	ctx, cancel := context.WithTimeout(ctx, simulationTime)
 	defer cancel()
-	if err := simulate(ctx, after, ids); errors.Is(err, context.DeadlineExceeded) {
+	if err := simulate(ctx, all, ids); errors.Is(err, context.DeadlineExceeded) {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("the lists of tasks are incomplete, because their simulation was stopped after %v", simulationTime))
 	} else if err != nil {
 		return p, err
 	}
-	both(before, after, func(s states) {
+	both(before.Whole(), all, func(s states) {
 		for i, id := range ids {
 			s.tasks(&p.Objects[len(p.Objects)-len(ids)+i], id)
 		}

@@ -101,6 +101,7 @@ func (s Stack) gone(ctx context.Context, engine client.APIClient, t *swarm.Task)
 	}
 	if c := t.Status.ContainerStatus; errdefs.IsNotFound(err) && c != nil && c.ContainerID != "" {
 		_, err = engine.ContainerInspect(ctx, c.ContainerID, client.ContainerInspectOptions{})
+		return errdefs.IsNotFound(err) || errdefs.IsPermissionDenied(err) // only admins can ask for a container without a task
 	}
 	return errdefs.IsNotFound(err)
 }

@@ -3,6 +3,7 @@ package owner
 import (
 	"iter"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/moby/moby/api/types/mount"
@@ -78,4 +79,11 @@ func overlap(a, b string) bool {
 		return covers(a, b) || covers(b, a)
 	}
 	return (strings.HasPrefix(headA, headB) || strings.HasPrefix(headB, headA)) && (strings.HasSuffix(tailA, tailB) || strings.HasSuffix(tailB, tailA))
+}
+
+// Mounts reports whether a spec may mount one of some volumes.
+func Mounts(spec *swarm.ServiceSpec, names []string) bool {
+	return slices.ContainsFunc(Mounted(&store.Service{Service: swarm.Service{Spec: *spec}}), func(pattern string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return covers(pattern, original(name)) })
+	})
 }

@@ -49,7 +49,7 @@ func Streaming(n Node, h ManagerHandler) wire.Handler {
 		if err := Barrier(r.Context(), c); err != nil {
 			return err
 		}
-		return h(w, r, c)
+		return hideRivals(r.Context(), c, h(w, r, c))
 	}
 }
 
@@ -92,7 +92,7 @@ func ManagerOf(ctx context.Context, n Node) (Control, bool) {
 	}
 	c, ok := n.Manager()
 	if u := access.UserOf(ctx); ok && u.Restricted() {
-		c = scoped{c, c.Store().Within(scope.Scope{User: u})}
+		c = Scoped(c, u)
 	}
 	return c, ok
 }
@@ -105,6 +105,19 @@ type scoped struct {
 
 // Store implements Control.
 func (s scoped) Store() *store.Store { return s.store }
+
+// Scoped returns the part of a control plane that a restricted user has.
+func Scoped(c Control, u access.User) Control {
+	return scoped{Unscoped(c), c.Store().Within(scope.Scope{User: u})}
+}
+
+// Unscoped returns the control plane of which c may be a user's part.
+func Unscoped(c Control) Control {
+	if s, ok := c.(scoped); ok {
+		return s.Control
+	}
+	return c
+}
 
 // Effect calls fn, which changes something outside of the store. If c is a draft, it calls fn only when it is about to be stored.
 func Effect(ctx context.Context, c Control, fn func(context.Context) error) error {

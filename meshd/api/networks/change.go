@@ -12,6 +12,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
@@ -34,6 +35,9 @@ func (h *Handlers) create(w http.ResponseWriter, r *http.Request) error {
 	var kind struct{ Name, Driver, Scope string }
 	if err := json.Unmarshal(body, &kind); err != nil {
 		return fault.Invalid("invalid JSON: %v", err)
+	}
+	if u := access.UserOf(r.Context()); u.Restricted() && kind.Driver != store.DriverOverlay {
+		return u.Refusal("a network without the driver overlay", access.Admin, nil)
 	}
 	if kind.Driver == store.DriverOverlay || kind.Scope == "swarm" {
 		var req network.CreateRequest
@@ -168,6 +172,9 @@ func removeUnallocated(ctx context.Context, c member.Control, id, reason string)
 func (h *Handlers) remove(w http.ResponseWriter, r *http.Request) error {
 	ref := r.PathValue("id")
 	n, err := member.Network(r.Context(), h.Node, ref)
+	if n == nil && access.UserOf(r.Context()).Restricted() {
+		return cmp.Or[error](err, fault.NotFound("network", ref))
+	}
 	if n == nil {
 		local, localErr := h.Engine.Network(r.Context(), ref)
 		_, manager := h.Node.Manager()

@@ -12,9 +12,9 @@ func (h *Handlers) Routes() []wire.Route {
 	get, post := http.MethodGet, http.MethodPost
 	return []wire.Route{
 		wire.NewRoute(get, "/networks", h.list, access.View),
-		wire.NewRoute(post, "/networks/create", h.create, access.Administer),
+		wire.NewRoute(post, "/networks/create", h.create, access.Deploy),
 		wire.NewRoute(post, "/networks/prune", h.prune, access.Administer),
 		wire.NewRoute(get, "/networks/*", h.inspect, access.View),
-		wire.NewRoute(http.MethodDelete, "/networks/*", h.remove, access.Administer),
+		wire.NewRoute(http.MethodDelete, "/networks/*", h.remove, access.Deploy),
 	}
 }

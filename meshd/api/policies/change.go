@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -37,6 +39,14 @@ func setDefault(set func(tx *store.Tx, name string, mode netpolicy.Mode) error) 
 		}
 		return wire.ReplyOK(w)
 	}
+}
+
+// stackDefault refuses a foreign stack at once, because the result would reveal its default.
+func stackDefault(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	if err := scope.Need(access.UserOf(r.Context()), access.Deployer, r.URL.Query().Get("name"), "setting a default policy"); err != nil {
+		return err
+	}
+	return setDefault(setStackDefault)(w, r, c)
 }
 
 func setStackDefault(tx *store.Tx, name string, mode netpolicy.Mode) error {

@@ -25,7 +25,7 @@ type Handlers struct {
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(http.MethodGet, report.PolicyPath, member.OnManager(h.Node, listPolicy), access.View),
-		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, setDefault(setStackDefault)), access.Administer),
+		wire.NewRoute(http.MethodPost, report.PolicyPath+"/stack/*", member.OnManager(h.Node, stackDefault), access.Deploy),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/network/*", member.OnManager(h.Node, setDefault(setNetworkDefault)), access.Administer),
 		wire.NewRoute(http.MethodPost, report.PolicyPath+"/restrict", member.OnManager(h.Node, restrict), access.Administer),
 		wire.NewRoute(http.MethodGet, report.PolicyPath+"/suggest", member.OnManager(h.Node, h.suggestPolicy), access.ViewAll),

@@ -25,8 +25,8 @@ func Routes(n member.Node) []wire.Route {
 		wire.NewRoute(http.MethodGet, report.ProblemsPath, member.Unsynced(n, list), access.View),
 		wire.NewRoute(http.MethodPost, report.ProblemsPath+"/*/silence", member.OnManager(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
 			return silence(w, r, c, stacks.Author(r, n, c))
-		}), access.Administer),
-		wire.NewRoute(http.MethodPost, report.ProblemsPath+"/*/unsilence", member.OnManager(n, unsilence), access.Administer),
+		}), access.Operate),
+		wire.NewRoute(http.MethodPost, report.ProblemsPath+"/*/unsilence", member.OnManager(n, unsilence), access.Operate),
 	}
 }
 
@@ -59,7 +59,7 @@ func silence(w http.ResponseWriter, r *http.Request, c member.Control, by string
 		if err := tx.Require("silencing a problem", store.Need{Level: store.LevelMarks}); err != nil {
 			return err
 		}
-		p, err := byPrefix(tx.Problems(), "open problem", r.PathValue("id"))
+		p, err := byPrefix(tx.Visible().Problems(), "open problem", r.PathValue("id"))
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func silence(w http.ResponseWriter, r *http.Request, c member.Control, by string
 
 func unsilence(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	if err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		s, err := byPrefix(tx.Silences(), "silenced problem", r.PathValue("id"))
+		s, err := byPrefix(tx.Visible().Silences(), "silenced problem", r.PathValue("id"))
 		if err == nil {
 			tx.Remove(s)
 		}

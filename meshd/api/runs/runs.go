@@ -37,9 +37,9 @@ const (
 // Routes returns the routes of one-off commands.
 func Routes(n member.Node) []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", member.Streaming(n, run), access.Administer),
-		wire.NewRoute(http.MethodPost, "/mesh/runs/*/start", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Attached = true })), access.Administer),
-		wire.NewRoute(http.MethodPost, "/mesh/runs/*/renew", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Renewals++ })), access.Administer),
+		wire.NewRoute(http.MethodPost, "/mesh/services/*/run", member.Streaming(n, run), access.Deploy),
+		wire.NewRoute(http.MethodPost, "/mesh/runs/*/start", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Attached = true })), access.Deploy),
+		wire.NewRoute(http.MethodPost, "/mesh/runs/*/renew", member.OnManager(n, changing(func(t *store.Task) { t.OneOff.Renewals++ })), access.Deploy),
 	}
 }
 
@@ -54,7 +54,7 @@ func changing(edit func(*store.Task)) member.ManagerHandler {
 
 func change(ctx context.Context, c member.Control, id string, edit func(*store.Task)) error {
 	return store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
-		t := tx.Task(id)
+		t := tx.Visible().Task(id)
 		if t == nil || t.OneOff == nil {
 			return fault.New(http.StatusNotFound, "no such one-off command: %.64s", id)
 		}
@@ -76,7 +76,8 @@ func run(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), removeTimeout)
 		defer cancel()
-		_ = change(ctx, c, id, func(t *store.Task) { t.DesiredState = swarm.TaskStateRemove }) // see removeTimeout
+		// The credential may have ended.
+		_ = change(ctx, member.Unscoped(c), id, func(t *store.Task) { t.DesiredState = swarm.TaskStateRemove }) // see removeTimeout
 	}()
 	ctx, cancel := context.WithTimeout(r.Context(), member.ManagerTimeout)
 	defer cancel()

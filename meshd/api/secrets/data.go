@@ -73,11 +73,11 @@ func (h payloadHandlers) updateData(w http.ResponseWriter, r *http.Request, c me
 	var p payload
 	var out report.DataUpdate
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) (err error) {
-		if p, err = h.find(tx.View, r.PathValue("id")); err != nil {
+		if p, err = h.findOwn(tx, r); err != nil {
 			return err
 		}
 		p.spec.Data = want.Data
-		out = affectedBy(tx.View, store.ContentOf(h.object(p)))
+		out = affectedBy(tx.Visible(), store.ContentOf(h.object(p)))
 		if out.Changed = h.changed(p); !out.Changed {
 			return nil
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -31,11 +32,11 @@ func Routes(n member.Node) (table []wire.Route) {
 		base := "/" + d.kind + "s"
 		table = append(table,
 			wire.NewRoute(get, base, m(d.list), access.View),
-			wire.NewRoute(post, base+"/create", m(d.create), access.Administer),
+			wire.NewRoute(post, base+"/create", m(d.create), access.Deploy),
 			wire.NewRoute(get, base+"/*", m(d.inspect), access.View),
-			wire.NewRoute(del, base+"/*", m(d.remove), access.Administer),
-			wire.NewRoute(post, base+"/*/update", m(d.update), access.Administer),
-			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData), access.Administer))
+			wire.NewRoute(del, base+"/*", m(d.remove), access.Deploy),
+			wire.NewRoute(post, base+"/*/update", m(d.update), access.Deploy),
+			wire.NewRoute(post, "/mesh"+base+"/*/data", m(d.updateData), access.Deploy))
 	}
 	return table
 }
@@ -169,6 +170,12 @@ func (h payloadHandlers) inspect(w http.ResponseWriter, r *http.Request, c membe
 	return nil
 }
 
+// findOwn finds the payload that a request changes. It refuses before any data is compared, so that no response confirms a guess.
+func (h payloadHandlers) findOwn(tx *store.Tx, r *http.Request) (payload, error) {
+	p, err := h.find(tx.Visible(), r.PathValue("id"))
+	return p, cmp.Or(err, scope.Need(access.UserOf(r.Context()), access.Deployer, p.spec.Labels[store.StackLabel], "changing "+h.kind+" "+p.spec.Name))
+}
+
 func (h payloadHandlers) create(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var want swarm.SecretSpec
 	if err := wire.DecodeBody(w, r, &want); err != nil {
@@ -210,7 +217,7 @@ func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member
 		return err
 	}
 	err = store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		p, err := h.find(tx.View, r.PathValue("id"))
+		p, err := h.findOwn(tx, r)
 		if err != nil {
 			return err
 		}
@@ -226,6 +233,8 @@ func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member
 		case want.Data == nil, tx.Level() < store.LevelKinds && slices.Equal(want.Data, p.spec.Data):
 		case stack != "" && stack == want.Labels[store.StackLabel]:
 			p.spec.Data, p.spec.Templating = want.Data, want.Templating
+		case stack != "" && want.Labels[store.StackLabel] != "" && !slices.Equal(want.Data, p.spec.Data):
+			return fault.Invalid("only updates to Labels are allowed: %s %s belongs to stack %s, so choose another name", h.kind, p.spec.Name, stack)
 		case !slices.Equal(want.Data, p.spec.Data):
 			return fault.Invalid(`only updates to Labels are allowed: to change the data, run "meshctl %s update %s FILE"`, h.kind, p.spec.Name)
 		}
@@ -240,11 +249,11 @@ func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member
 
 func (h payloadHandlers) remove(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		p, err := h.find(tx.View, r.PathValue("id"))
+		p, err := h.findOwn(tx, r)
 		if err != nil {
 			return err
 		}
-		if users := h.users(tx.View, p.id); len(users) > 0 {
+		if users := h.users(tx.Visible(), p.id); len(users) > 0 { // the scope refuses for hidden ones
 			word := "service"
 			if len(users) > 1 {
 				word = "services"

@@ -33,10 +33,10 @@ type Handlers struct {
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
 		wire.NewRoute(http.MethodGet, "/services", member.OnManager(h.Node, h.serviceList), access.View),
-		wire.NewRoute(http.MethodPost, "/services/create", member.OnManager(h.Node, h.serviceCreate), access.Administer),
+		wire.NewRoute(http.MethodPost, "/services/create", member.OnManager(h.Node, h.serviceCreate), access.Deploy),
 		wire.NewRoute(http.MethodGet, "/services/*", member.OnManager(h.Node, h.serviceInspect), access.View),
-		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove), access.Administer),
-		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate), access.Administer),
+		wire.NewRoute(http.MethodDelete, "/services/*", member.OnManager(h.Node, h.serviceRemove), access.Deploy),
+		wire.NewRoute(http.MethodPost, "/services/*/update", member.OnManager(h.Node, h.serviceUpdate), access.Operate),
 		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs), access.View),
 		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs), access.View),
 		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage), access.View),

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -96,7 +97,7 @@ func serviceBody(w http.ResponseWriter, r *http.Request) (swarm.ServiceSpec, err
 // by the names and IDs that the swarm uses.
 func (h *Handlers) checkLocalNetworks(ctx context.Context, c member.Control, want *swarm.ServiceSpec) error {
 	for i, a := range want.TaskTemplate.Networks {
-		if spec.Predefined[a.Target] {
+		if spec.Predefined[a.Target] || access.UserOf(ctx).Restricted() {
 			continue
 		}
 		err := lookup.View(c.Store(), func(v *store.View) error {

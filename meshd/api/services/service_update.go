@@ -60,8 +60,12 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
+	operated, err := ch.operate(r, c)
+	if err != nil {
+		return err
+	}
 	var notes, lifted []string
-	if !ch.Rollback {
+	if !ch.Rollback && !operated {
 		if err := h.checkLocalNetworks(r.Context(), c, &ch.Spec); err != nil {
 			return err
 		}
@@ -94,7 +98,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	if err != nil {
 		return err
 	}
-	if !ch.Rollback {
+	if !ch.Rollback && !operated {
 		notes = append(notes, h.Images.MountWarnings(r.Context(), c, &ch.Spec)...)
 	}
 	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})

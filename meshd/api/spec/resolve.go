@@ -6,6 +6,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access/owner"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/orchestrator/label/egress"
@@ -18,6 +19,9 @@ import (
 
 // Admit is the deploy.Admit for specs that ValidateService or ValidateUpdate has accepted.
 func Admit(v *store.View, spec *swarm.ServiceSpec, old *store.Service) error {
+	if err := owner.CheckCollision(v, spec, old); err != nil {
+		return err
+	}
 	if old == nil {
 		if err := CheckObjectCount("service", len(v.Services()), limits.Services); err != nil {
 			return err
@@ -39,7 +43,7 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 	nets := make([]swarm.NetworkAttachmentConfig, 0, len(spec.TaskTemplate.Networks))
 	seen := map[string]bool{}
 	for _, n := range spec.TaskTemplate.Networks {
-		if !Predefined[n.Target] {
+		if !Predefined[n.Target] && !attached(v, selfID, n.Target) {
 			found, err := lookup.Network(v, n.Target)
 			if err != nil {
 				return err
@@ -96,6 +100,13 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		return err
 	}
 	return checkPorts(v, spec, selfID)
+}
+
+// attached reports whether a stored service has a network, which its user may not see.
+func attached(v *store.View, serviceID, networkID string) bool {
+	s := v.Service(serviceID)
+	return s != nil && v.Network(networkID) != nil &&
+		slices.ContainsFunc(s.Spec.TaskTemplate.Networks, func(a swarm.NetworkAttachmentConfig) bool { return a.Target == networkID })
 }
 
 // checkEngineNetwork returns an error if a service on network host or none also uses other networks or the routing mesh.

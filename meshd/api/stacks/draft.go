@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/preview"
@@ -18,6 +19,7 @@ import (
 type draft struct {
 	member.Control // the real one
 	deploy         store.Deploy
+	user           access.User // the creator
 	before, state  *store.Store
 	// networks are the transactions that create networks, and steps all others.
 	networks, steps []func(*store.Tx) error
@@ -30,7 +32,7 @@ type draft struct {
 // newDraft returns a draft in which a deploy is open.
 func newDraft(ctx context.Context, c member.Control, deploy store.Deploy) (*draft, error) {
 	before := c.Store().Draft()
-	d := &draft{Control: c, deploy: deploy, before: before, state: before.Draft()}
+	d := &draft{Control: c, deploy: deploy, user: access.UserOf(ctx), before: before, state: before.Draft()}
 	defer d.state.TakeSteps() // apply opens the real deploy
 	return d, bookOf(d).Open(ctx, deploy)
 }
@@ -45,7 +47,7 @@ func (d *draft) Barrier(context.Context) error { return nil }
 func (d *draft) Propose(ctx context.Context, b store.Batch) (uint64, error) {
 	index, err := d.state.Local().Propose(ctx, b)
 	if err == nil && slices.ContainsFunc(b.Changes, func(c store.Change) bool { return c.Kind == store.KindNetwork }) {
-		err = preview.Allocate(ctx, d.state)
+		err = preview.Allocate(ctx, d.state.Whole())
 		d.state.TakeSteps() // only the leader allocates in the real store
 	}
 	return index, err

@@ -3,10 +3,13 @@ package stacks
 import (
 	"net/http"
 	"net/url"
+	"reflect"
 	"regexp"
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -32,6 +35,9 @@ func (s *drafts) add(d *draft) error {
 	if len(s.all) >= maxDrafts {
 		return errTooMany(maxDrafts)
 	}
+	if count, _ := s.usedBy(d.user); count >= maxDrafts/userShare {
+		return fault.New(http.StatusServiceUnavailable, "%s already has %d unfinished deploys on this manager: try again later", d.user.Name, count)
+	}
 	s.all[d.deploy.ID] = d
 	return nil
 }
@@ -42,6 +48,14 @@ func (s *drafts) put(d *draft) {
 	if id := d.deploy.ID; s.all[id] == d {
 		d.expiry = time.AfterFunc(draftLife, func() { s.remove(id) })
 	}
+}
+
+// open reports whether a draft exists for the user of a request. Admins share theirs.
+func (s *drafts) open(r *http.Request, id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, u := s.all[id], access.UserOf(r.Context())
+	return d != nil && (!u.Restricted() && !d.user.Restricted() || reflect.DeepEqual(u, d.user))
 }
 
 // take returns a draft, or nil if there is none or another request has it.
@@ -72,6 +86,13 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 	case stack.Name == "":
 		return fault.Invalid("the name of the stack is missing")
 	}
+	if u := access.UserOf(r.Context()); u.Restricted() {
+		if err := scope.Need(u, access.Deployer, stack.Name, "a deploy"); err != nil {
+			return err
+		}
+		u.Stacks = []string{stack.Name}
+		c = member.Scoped(c, u)
+	}
 	awaitClosed(r.Context(), c, stack.Name)
 	d, err := newDraft(r.Context(), c, h.newDeploy(r, c, stack.Name))
 	if err == nil {
@@ -89,7 +110,9 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 }
 
 func (h *Handlers) removeDraft(w http.ResponseWriter, r *http.Request) error {
-	h.drafts.remove(r.PathValue("id"))
+	if id := r.PathValue("id"); h.drafts.open(r, id) {
+		h.drafts.remove(id)
+	}
 	return wire.ReplyOK(w)
 }
 
@@ -99,7 +122,10 @@ var draftable = regexp.MustCompile(`^(GET /(info|nodes|distribution/.+|(networks
 
 // serveDraft handles a request below a draft. A plan or a commit is its last one.
 func (h *Handlers) serveDraft(w http.ResponseWriter, r *http.Request, id, path string) error {
-	d := h.drafts.take(id)
+	var d *draft
+	if h.drafts.open(r, id) {
+		d = h.drafts.take(id)
+	}
 	if d == nil { // not 404, which clients take for a missing object
 		return fault.New(http.StatusGone, "the manager no longer has this deploy, because it has restarted or waited for %v: try again", draftLife)
 	}

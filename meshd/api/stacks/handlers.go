@@ -55,10 +55,10 @@ func New(c Config) *Handlers {
 // Routes returns the routes of all handlers, except for those below a draft.
 func (h *Handlers) Routes() []wire.Route {
 	return []wire.Route{
-		wire.NewRoute(http.MethodPost, report.DraftsPath+"create", member.OnManager(h.Node, h.createDraft), access.Administer),
-		wire.NewRoute(http.MethodDelete, report.DraftsPath+"*", h.removeDraft, access.Administer),
+		wire.NewRoute(http.MethodPost, report.DraftsPath+"create", member.OnManager(h.Node, h.createDraft), access.Deploy),
+		wire.NewRoute(http.MethodDelete, report.DraftsPath+"*", h.removeDraft, access.Deploy),
 		wire.NewRoute(http.MethodGet, report.StacksPath+"*/history", member.OnManager(h.Node, h.history), access.View),
-		wire.NewRoute(http.MethodPost, report.StacksPath+"*/rollback", member.OnManager(h.Node, h.rollback), access.Administer),
+		wire.NewRoute(http.MethodPost, report.StacksPath+"*/rollback", member.OnManager(h.Node, h.rollback), access.Operate),
 	}
 }
 
@@ -66,7 +66,7 @@ func (h *Handlers) Routes() []wire.Route {
 func (h *Handlers) Serve(w http.ResponseWriter, r *http.Request, conn net.Conn) error {
 	after, drafted := strings.CutPrefix(r.URL.Path, report.DraftsPath)
 	if id, rest, below := strings.Cut(after, "/"); drafted && below {
-		if err := wire.Require(r, access.Administer); err != nil {
+		if err := wire.Require(r, access.Deploy); err != nil {
 			return err
 		}
 		return h.serveDraft(w, r, id, "/"+rest)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access"
@@ -120,7 +121,11 @@ func (h *Handlers) draftRollback(ctx context.Context, c member.Control, deploy s
 		return nil, err
 	}
 	if err := bookOf(d).Restore(ctx, to, h.admit); err != nil {
-		return nil, fault.New(http.StatusConflict, "cannot return to deploy %d, so nothing was changed: %v", to.Number, err)
+		status := http.StatusConflict
+		if errdefs.IsPermissionDenied(err) {
+			status = http.StatusForbidden
+		}
+		return nil, fault.New(status, "cannot return to deploy %d, so nothing was changed: %v", to.Number, err)
 	}
 	d.steps = d.state.TakeSteps()
 	return d, d.finish(ctx)

@@ -6,6 +6,7 @@ import (
 	"net/http/httputil"
 	"slices"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 )
 
@@ -20,6 +21,8 @@ const (
 	maxSteps = 10_000
 	// maxDraftBytes limits the size of these requests, for all drafts together.
 	maxDraftBytes = 512 << 20
+	// userShare divides maxDrafts and maxDraftBytes for one restricted user.
+	userShare = 10
 )
 
 func errTooMany(deploys int) error {
@@ -49,6 +52,16 @@ func (t *sessions) makeRoom(key sessionKey) error {
 	return nil
 }
 
+// usedBy returns the number and the size of a restricted user's drafts. The caller holds s.mu.
+func (s *drafts) usedBy(u access.User) (count int, size int64) {
+	for _, d := range s.all {
+		if u.Restricted() && d.user.Name == u.Name {
+			count, size = count+1, size+d.size
+		}
+	}
+	return count, size
+}
+
 // charge counts a request that a draft will keep. It drops a draft that exceeds a limit, so that a part of a stack is never committed.
 func (s *drafts) charge(d *draft, r *http.Request) error {
 	header, _ := httputil.DumpRequest(r, false) // only reading a body can fail
@@ -60,12 +73,16 @@ func (s *drafts) charge(d *draft, r *http.Request) error {
 	for _, other := range s.all {
 		total += other.size
 	}
-	if d.requests <= maxSteps && total <= maxDraftBytes {
+	limit := int64(maxDraftBytes)
+	if _, own := s.usedBy(d.user); own > limit/userShare {
+		total, limit = own, limit/userShare
+	}
+	if d.requests <= maxSteps && total <= limit {
 		return nil
 	}
 	delete(s.all, d.deploy.ID)
 	if d.requests > maxSteps {
 		return fault.Invalid("a deploy can change at most %d objects: split the stack", maxSteps)
 	}
-	return fault.New(http.StatusServiceUnavailable, "the unfinished deploys on this manager exceed %d MiB: try again later, or split the stack", maxDraftBytes>>20)
+	return fault.New(http.StatusServiceUnavailable, "the unfinished deploys on this manager exceed %d MiB: try again later, or split the stack", limit>>20)
 }

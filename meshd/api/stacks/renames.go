@@ -41,7 +41,7 @@ func (d *draft) checkRenames() (warnings []string, err error) {
 			if s.SentIn != d.deploy.ID {
 				continue
 			}
-			if all := renames.Conflicts(v, s); len(all) > 0 {
+			if all := renames.Conflicts(v.Whole(), s); len(all) > 0 {
 				return d.refuse(all[0])
 			}
 			var before *swarm.ServiceSpec

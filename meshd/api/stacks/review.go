@@ -15,7 +15,7 @@ func (d *draft) review() ([]string, error) {
 	warnings, err := d.checkRenames()
 	d.before.View(func(before *store.View) {
 		d.state.View(func(after *store.View) {
-			err = cmp.Or(err, spec.CheckSharedRoutes(before, after))
+			err = cmp.Or(err, spec.CheckSharedRoutes(before.Whole(), after.Whole()))
 			for _, s := range history.Services(after, d.deploy.Stack) {
 				if old := before.Service(s.ID); old != nil {
 					warnings = append(warnings, netpolicy.Lifted(s.Spec.Name, netpolicy.Service(old).Policy(before), netpolicy.Spec(&s.Spec).Policy(after))...)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -48,13 +49,13 @@ const (
 
 // client identifies a process, or another machine.
 type client struct {
-	pid        int32
-	name, host string
+	pid                    int32
+	name, host, credential string
 }
 
 func clientOf(r *http.Request) client {
 	p := audit.PeerOf(r)
-	return client{p.PID, p.Name, hostOf(p)}
+	return client{p.PID, p.Name, hostOf(p), access.UserOf(r.Context()).Credential}
 }
 
 type sessionKey struct {
@@ -136,6 +137,9 @@ func (t *sessions) begin(r *http.Request, conn net.Conn) (err error) {
 	filters, _ := wire.DecodeFilters(r.URL.Query().Get("filters")) // the handler reports errors
 	stack, found := strings.CutPrefix(strings.Join(filters["label"], ","), store.StackLabel+"=")
 	if c, manager := t.Node.Manager(); !found || stack == "" || len(stack) > maxName || !manager || supported(c, "") != nil {
+		return nil
+	}
+	if u := access.UserOf(r.Context()); !u.Role.Includes(access.Deployer) || !u.Covers(stack) {
 		return nil
 	}
 	s := &session{sessionKey: sessionKey{clientOf(r), stack}, conn: conn, written: time.Now()}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -74,7 +75,7 @@ func knownRepositories(ctx context.Context, c member.Control, name string) (out 
 		}
 		return nil
 	}
-	if err := lookup.View(c.Store(), read); err != nil || len(out) > 0 {
+	if err := lookup.View(c.Store(), read); err != nil || len(out) > 0 || access.UserOf(ctx).Restricted() {
 		return out, err
 	}
 	if err := c.Vault().Refresh(ctx); err != nil {

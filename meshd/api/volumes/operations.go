@@ -47,7 +47,7 @@ type progressReader interface {
 
 // withProgress adds the progress to the operations that have not ended.
 func withProgress(ctx context.Context, c member.Control, ops ...report.VolumeOp) []report.VolumeOp {
-	reader, ok := c.(progressReader)
+	reader, ok := member.Unscoped(c).(progressReader)
 	if !ok || !slices.ContainsFunc(ops, func(op report.VolumeOp) bool { return !op.Ended() }) {
 		return ops
 	}
@@ -120,7 +120,7 @@ func inspectOperation(w http.ResponseWriter, r *http.Request, c member.Control) 
 func cancelOperation(w http.ResponseWriter, r *http.Request, c member.Control) error {
 	var out report.VolumeOp
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
-		op, err := findOperation(tx.View, r.PathValue("id"))
+		op, err := findOperation(tx.Visible(), r.PathValue("id"))
 		if err != nil {
 			return err
 		}

@@ -1,10 +1,12 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -58,6 +60,12 @@ func (x *restoration) choose(ctx context.Context, c member.Control, name string)
 		var owned []string
 		c.Store().View(func(v *store.View) { owned = backups.Lineages(v, name) })
 		x.group, err = backups.Choose(ctx, c.Vault().List, repositories, x.request, owned...)
+	}
+	for _, b := range x.group {
+		// Claims say nothing about who had the name in another cluster.
+		if u := access.UserOf(ctx); u.Restricted() && (b.Foreign || !owns(ctx, c, b.Volume) || !owns(ctx, c, cmp.Or(x.body.As, name))) {
+			return u.Refusal("restoring another cluster's backup, or to a volume that the stack does not have,", access.Admin, nil)
+		}
 	}
 	return err
 }
