@@ -23,6 +23,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/doctor"
 	"github.com/meshd/meshd/meshd/api/engine"
 	"github.com/meshd/meshd/meshd/api/forwarding"
+	"github.com/meshd/meshd/meshd/api/grants"
 	"github.com/meshd/meshd/meshd/api/httpproxy"
 	"github.com/meshd/meshd/meshd/api/images"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -174,6 +175,7 @@ func New(c Config) *Server {
 		pins.Routes(),
 		builds.Handlers{Node: c.Node, Engine: e}.Routes(),
 		problems.Routes(c.Node),
+		grants.Routes(c.Node),
 		channels.Routes(c.Node),
 		users.Handlers{Node: c.Node, Ports: ports}.Routes(),
 		addresses.Routes(c.Node),

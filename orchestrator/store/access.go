@@ -113,6 +113,10 @@ type Stack struct {
 	Name string
 	// Networks has the IDs of shared networks.
 	Networks []string `json:",omitempty"`
+	// Hosts has names and wildcards, and Ports entries such as "80/tcp", "5000-5010/udp" and "auto". Paths may end in ":ro".
+	Hosts, Ports, Paths []string `json:",omitempty"`
+	// MaxReplicas and MaxMemory, in bytes, limit the sum of the stack's services, unless they are zero.
+	MaxReplicas, MaxMemory int64 `json:",omitempty"`
 	// Images has repositories in their short form. A final * makes one a prefix.
 	Images []string `json:",omitempty"`
 }

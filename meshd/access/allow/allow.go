@@ -1,34 +1,191 @@
 // Package allow decides what a deployer may write into the specs of a stack.
 //
 // This package is internal to meshd. Other modules should not import it.
+//
+// fields.go and labels.go have a decision for each field and label, and refuse what they do not list. An admin may have put more into a
+// service. If that gives power to the service's code, as a capability does, deployers can neither change nor enter the service (Confined).
+// If it only concerns what meshd does around the tasks, as a log driver does, they may keep it as it is.
 package allow
 
 import (
+	"cmp"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access/owner"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-var errAdmins = errdefs.ErrPermissionDenied.WithMessage("this change needs the role admin")
-
 // Service returns an error unless a deployer may replace old, which is nil for a new service, with next. It includes Confined for old,
-// Limits and Image.
-func Service(v *store.View, stack string, old, next *store.Service) error { return errAdmins }
+// Limits and Image. v must have the networks, secrets and configs of next.
+func Service(v *store.View, stack string, old, next *store.Service) error {
+	c := newCheck(v, stack, next)
+	if old != nil {
+		// It is not enough that next is confined. Labels such as mesh.backup.before also act on the tasks of old.
+		if err := Confined(v, old); err != nil {
+			return err
+		}
+		c.before = &old.Spec
+	}
+	c.spec(&next.Spec)
+	c.ports(&next.Spec)
+	c.routes(&next.Spec)
+	c.names(&next.Spec)
+	c.image(containerOf(&next.Spec.TaskTemplate).Image)
+	for _, h := range order.Hooks(next) {
+		c.image(h.Image)
+	}
+	c.limits(old, next)
+	return c.result("service " + next.Spec.Name)
+}
 
-// Confined returns an error if an admin has given a service more than its deployers could. They must not control its code then.
-func Confined(v *store.View, s *store.Service) error { return errAdmins }
+// Confined returns an error if an admin has given the code of a service more power than its deployers could. They must not control that
+// code, by an update, a command or a config. Earlier versions count while they have tasks.
+func Confined(v *store.View, s *store.Service) error {
+	c := newCheck(v, owner.Of(v.Whole(), s), s)
+	c.stored = true
+	for _, spec := range s.PossibleSpecs() {
+		c.before = spec
+		c.spec(spec)
+	}
+	seen := map[uint64]bool{s.SpecVersion: true}
+	for t := range c.v.EachTaskOfService(s.ID) {
+		if seen[t.SpecVersion] || tasklife.Ended(t) {
+			continue
+		}
+		seen[t.SpecVersion] = true
+		if version := c.v.Spec(s.ID, t.SpecVersion); version != nil {
+			c.before, c.hook = &swarm.ServiceSpec{TaskTemplate: version.Template}, version.Hook
+			c.template(&version.Template)
+		}
+	}
+	return c.result("service " + s.Spec.Name + " reaches beyond its stack, so only an admin can change or enter it")
+}
 
 // Template returns an error unless a deployer may run a hook or a one-off command of a service. It includes Confined.
 func Template(v *store.View, stack string, s *store.Service, t *swarm.TaskSpec) error {
-	return errAdmins
+	c := newCheck(v, stack, s)
+	c.before, c.hook = &s.Spec, true
+	c.template(t)
+	c.image(containerOf(t).Image)
+	if containerOf(t).Labels[label.OneOff] != "" {
+		c.roomForCommand(t)
+	}
+	return cmp.Or(Confined(v, s), c.result("command of service "+s.Spec.Name))
 }
 
 // Network returns an error unless a deployer may create a network.
-func Network(v *store.View, stack string, n *store.Network) error { return errAdmins }
+func Network(v *store.View, stack string, n *store.Network) error {
+	c := newCheck(v, stack, nil)
+	c.network(n)
+	return c.result("network " + n.Spec.Name)
+}
 
-// File returns an error unless a deployer may write a secret or a config.
-func File(o store.Object) error { return errAdmins }
+// File returns an error unless a deployer may write a secret or a config. The caller checks to which stack it belongs.
+func File(o store.Object) error {
+	var c check
+	var a swarm.Annotations
+	switch o := o.(type) {
+	case *store.Secret:
+		a = o.Spec.Annotations
+		c.fields(reflect.ValueOf(o.Spec))
+	case *store.Config:
+		a = o.Spec.Annotations
+		c.fields(reflect.ValueOf(o.Spec))
+	default:
+		c.forAdmins("this kind of object")
+	}
+	c.stack = a.Labels[store.StackLabel]
+	c.labels(label.Place("a "+o.Kind()), a.Labels, nil)
+	return c.result(string(o.Kind()) + " " + a.Name)
+}
 
-// Limits returns an error if the change of a service takes its stack beyond its limits.
-func Limits(v *store.View, stack string, old, next *store.Service) error { return errAdmins }
+// Limits returns an error if the change of a service takes its stack beyond its limits. v must have the other services as they will be.
+func Limits(v *store.View, stack string, old, next *store.Service) error {
+	c := newCheck(v, stack, next)
+	c.limits(old, next)
+	return c.result("service " + next.Spec.Name)
+}
+
+// check collects the refusals for one object, so that a user can ask for all grants at once.
+type check struct {
+	v       *store.View
+	stack   string
+	granted *store.Stack
+	service *store.Service
+	// before has the values that may be kept.
+	before *swarm.ServiceSpec
+	// stored is set if the spec is in effect already, and hook if meshd has derived the template.
+	stored, hook bool
+
+	refusals, flags []string
+}
+
+func newCheck(v *store.View, stack string, s *store.Service) *check {
+	v = v.Whole()
+	return &check{v: v, stack: stack, granted: cmp.Or(v.Stack(stack), &store.Stack{}), service: s, before: &swarm.ServiceSpec{}}
+}
+
+func (c *check) owns(o store.Object) bool { return c.stack != "" && owner.Of(c.v, o) == c.stack }
+
+// maxRefusals limits the length of an error.
+const maxRefusals = 10
+
+func note(list *[]string, text string) {
+	if len(*list) < maxRefusals && !slices.Contains(*list, text) {
+		*list = append(*list, text)
+	}
+}
+
+func (c *check) refuse(format string, args ...any) { note(&c.refusals, fmt.Sprintf(format, args...)) }
+
+func (c *check) forAdmins(format string, args ...any) {
+	c.refuse("%s needs the role admin", fmt.Sprintf(format, args...))
+}
+
+var shellWord = regexp.MustCompile(`^[\w./:-]+$`)
+
+// quote keeps the text of a deployer from becoming a command in an admin's shell.
+func quote(text string) string {
+	if shellWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// ungranted refuses the value of a field that a flag of "meshctl access grant" would allow.
+func (c *check) ungranted(field, flag, value string) {
+	c.refuse("%s: %s %q is not granted", field, flag, value)
+	note(&c.flags, "--"+flag+" "+quote(value))
+}
+
+func (c *check) result(subject string) error {
+	if len(c.refusals) == 0 {
+		return nil
+	}
+	slices.Sort(c.refusals)
+	text := subject + ": " + strings.Join(c.refusals, "; ")
+	if len(c.flags) > 0 && c.stack != "" {
+		text += ". An admin grants that with: meshctl access grant " + quote(c.stack) + " " + strings.Join(c.flags, " ")
+	}
+	return errdefs.ErrPermissionDenied.WithMessage(text)
+}
+
+// among reports whether a list that is separated by spaces has a word.
+func among(word, list string) bool {
+	for w := range strings.FieldsSeq(list) {
+		if w == word {
+			return true
+		}
+	}
+	return false
+}
