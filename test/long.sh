@@ -88,6 +88,11 @@ step_messages() {
 	conda mailpit build/mailpit
 	tests ./meshd/notify/send
 }
+# people log in at a real OpenID Connect issuer
+step_sso() {
+	need build/glewlwyd/usr/bin/glewlwyd
+	tests ./meshd/access/sso -run TestGlewlwyd -glewlwyd "$PWD/build/glewlwyd"
+}
 # the HTTP proxy passes each case of h2spec that Go's own server passes
 step_h2spec() {
 	need build/h2spec/h2spec

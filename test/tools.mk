@@ -46,6 +46,12 @@ build/ntfy/usr/bin/ntfy: test/unpack.sh
 	@test/suite.sh trixie test/unpack.sh build/ntfy ntfy
 	@touch $@
 
+# An OpenID Connect issuer, with all its libraries.
+build/glewlwyd/usr/bin/glewlwyd: test/unpack.sh
+	@echo "unpacking Glewlwyd below build/glewlwyd"
+	@test/suite.sh bookworm sh -c 'test/unpack.sh build/glewlwyd glewlwyd sqlite3 $$(apt-get -s --no-install-recommends install glewlwyd sqlite3 | grep -oP "^Inst \Kz?lib\S+")'
+	@touch $@
+
 # A server with the S3 protocol for tests of backups, from its source.
 build/s3/versitygw: | go-is-there
 	@echo "building versitygw, $@ (the first time takes a minute or two)"
