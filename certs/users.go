@@ -33,7 +33,7 @@ func (c *CA) NewServer(hosts []string, until time.Time) (tls.Certificate, error)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(cert, key)
+	return tls.X509KeyPair(append(cert, c.CertPEM()...), key) // a client may know only the fingerprint of the CA
 }
 
 func (c *CA) signLeaf(csrPEM []byte, t *x509.Certificate, usage x509.ExtKeyUsage) ([]byte, error) {

@@ -178,6 +178,7 @@ func New(c Config) *Server {
 		grants.Routes(c.Node),
 		channels.Routes(c.Node),
 		users.Handlers{Node: c.Node, Ports: ports}.Routes(),
+		users.LoginRoutes(c.Node, connOf),
 		addresses.Routes(c.Node),
 		volumes.Handlers{Node: c.Node, Archives: cmp.Or(c.Archives, &archive.Streams{}), Engine: e}.Routes(),
 		images.Handlers{Node: c.Node, Pins: pins, Store: c.Images}.Routes(),

@@ -41,8 +41,8 @@ type AddTrust struct {
 type AddedTrust struct {
 	// Cluster is the audience of jobs' tokens.
 	Cluster string
-	// CA verifies the managers, in PEM. Host is the address of one. Both are empty if they do not serve the API to users.
-	CA, Host string
+	API
+	Warnings []string `json:",omitempty"`
 }
 
 // Issuers says where users can log in.

@@ -17,6 +17,8 @@ type Credential struct {
 	ID, Name, Role string
 	Stacks         []string  `json:",omitempty"`
 	Expires        time.Time `json:",omitzero"`
+	// Trust has the issuer and the claims if this is a trust, which does not expire.
+	Trust string `json:",omitempty"`
 }
 
 // AddCredential asks for a certificate for the key in CSR, or else for a bearer token. A token ends with the sender's own credential.

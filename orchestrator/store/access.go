@@ -91,7 +91,7 @@ func (v *View) Trusts() []*Trust { return trustTable.in(v).all() }
 // Login records that an ID token was used. It stays until the token and its credential have expired, even without its trust.
 type Login struct {
 	swarm.Meta
-	// ID is a hash that identifies the token.
+	// ID is a hash that identifies the token. User is its subject.
 	ID, TrustID, User string
 	Expires           time.Time
 }

@@ -59,6 +59,9 @@ func (h Handlers) self(w http.ResponseWriter, r *http.Request) error {
 func list(w http.ResponseWriter, _ *http.Request, c member.Control) error {
 	var all []report.Credential
 	c.Store().View(func(v *store.View) {
+		for _, t := range v.Trusts() {
+			all = append(all, describeTrust(t))
+		}
 		for _, o := range v.Credentials() {
 			if !obsolete(v, o) {
 				all = append(all, credential.Describe(o))
@@ -127,6 +130,12 @@ func (h Handlers) remove(w http.ResponseWriter, r *http.Request, c member.Contro
 			tx.Remove(o)
 			out.IDs = append(out.IDs, o.ID)
 		}
+		for _, t := range tx.Trusts() {
+			if t.Name == ref || t.ID == ref {
+				tx.Remove(t)
+				out.IDs = append(out.IDs, t.ID)
+			}
+		}
 		if out.IDs == nil {
 			return fault.NotFound("credential", ref)
 		}
@@ -167,6 +176,11 @@ func removeObsolete(tx *store.Tx) error {
 	for _, c := range tx.Credentials() {
 		if obsolete(tx.View, c) && tx.Len() < control.MaxBatch {
 			tx.Remove(c)
+		}
+	}
+	for _, l := range tx.Logins() {
+		if time.Now().After(l.Expires) && tx.Len() < control.MaxBatch {
+			tx.Remove(l)
 		}
 	}
 	return nil

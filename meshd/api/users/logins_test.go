@@ -1,0 +1,209 @@
+package users_test
+
+import (
+	"encoding/pem"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/sso/ssotest"
+	"github.com/meshd/meshd/meshd/api"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+type (
+	claims = ssotest.Claims
+	rules  = map[string][]string
+)
+
+// signOn is a cluster with an issuer.
+type signOn struct {
+	*ssotest.Issuer
+	admin, stranger *apitest.Rig
+	cluster         string
+}
+
+func newSignOn(t *testing.T) signOn {
+	r := apitest.New(t)
+	r.Change(func(tx *store.Tx) error {
+		c := *tx.Cluster()
+		c.Level = store.LevelMarks
+		tx.Update(&c)
+		return nil
+	})
+	s := signOn{Issuer: ssotest.Start(t), admin: r, stranger: r.As(access.User{})}
+	s.cluster = apitest.Decode[report.Issuers](s.stranger.Do("GET", report.IssuersPath, nil).Want(200, "")).Cluster
+	return s
+}
+
+func (s signOn) trust(name, kind string, r rules, change ...func(*report.AddTrust)) apitest.Response {
+	req := report.AddTrust{Name: name, Type: kind, Issuer: s.URL, Claims: r, Role: "deployer", Stacks: []string{"shop"}}
+	if kind == report.TrustOIDC {
+		req.ClientID = "meshd"
+	}
+	for _, f := range change {
+		f(&req)
+	}
+	return s.admin.Do("POST", report.TrustsPath, req)
+}
+
+func (s signOn) login(token string) apitest.Response {
+	return s.stranger.Do("POST", report.LoginPath, report.Login{IDToken: token})
+}
+
+var mainOfShop = rules{"repository": {"Acme/Shop"}, "ref": {"refs/heads/main"}, "ref_type": {"branch"}}
+
+func TestJobsOfGitHub(t *testing.T) {
+	s := newSignOn(t)
+	s.trust("ci", "github", mainOfShop).Want(201, s.cluster)
+	s.trust("tags", "github", rules{"repository": {"acme/shop"}, "ref": {"refs/tags/v*"}, "ref_type": {"tag"}}).Want(201, "")
+	job := func(c ...claims) string { return s.Token(s.cluster, append([]claims{ssotest.GitHub()}, c...)...) }
+	s.login(job(claims{"repository_id": nil})).Want(401, "repository_id")
+	in := apitest.Decode[report.LoggedIn](s.login(job(claims{"jti": "first"})).Want(200, `"ci:ada"`))
+	if left := time.Until(in.Expires); left > 30*time.Minute {
+		t.Errorf("the credential lasts %v, want 30m", left)
+	}
+	s.stranger.Do("GET", report.SelfPath, nil, "Authorization", "Bearer "+in.Token).Want(200, `"Role":"deployer","Stacks":["shop"]`)
+	s.admin.Do("GET", report.CredentialsPath, nil).Want(200, "repository_id=71 repository_owner_id=7")
+	for name, value := range map[string]string{
+		"aud": "other", "repository": "acme/blog", "repository_id": "72", "repository_owner_id": "8", "ref": "refs/heads/main2", "event_name": "pull_request_target",
+	} {
+		if res := s.login(job(claims{name: value})).Want(401, fmt.Sprintf("%s=%q", name, value)); strings.Contains(string(res.Body), "hop") {
+			t.Errorf("the refusal tells a rule: %s", res.Body)
+		}
+	}
+	s.login(job(claims{"repository": "a/b", "event_name": "issues", "ref": "x"})).Want(401, `repository="a/b"`)
+	tag := claims{"ref": "refs/tags/v1", "ref_type": "tag"}
+	s.login(job(tag, claims{"repository_id": "72"})).Want(401, "repository_id")
+	s.login(job(tag)).Want(200, "tags:ada")
+	s.login(job(claims{"exp": 1})).Want(401, "expired")
+
+	s.admin.Do("DELETE", report.CredentialsPath+"?name=ci", nil).Want(200, "")
+	s.login(job()).Want(401, "no trust")
+	s.trust("ci", "github", mainOfShop).Want(201, "")
+	s.stranger.Do("GET", report.SelfPath, nil, "Authorization", "Bearer "+in.Token).Want(401, "removed")
+	s.login(job(claims{"jti": "first"})).Want(401, "already used")
+}
+
+func TestOwnGitLab(t *testing.T) {
+	s := newSignOn(t)
+	server := httptest.NewTLSServer(s.Issuer)
+	defer server.Close()
+	s.URL = server.URL
+	r := rules{"project_path": {"acme/shop"}, "ref": {"main"}, "ref_type": {"branch"}}
+	s.trust("ci", "gitlab", r).Want(400, "certificate")
+	s.trust("ci", "gitlab", r, func(a *report.AddTrust) {
+		a.CA = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
+	}).Want(201, "")
+	s.login(s.Token(s.cluster, ssotest.GitLab())).Want(200, "ci:ada")
+	for name, value := range map[string]string{"project_id": "72", "ref_type": "tag", "ref_protected": "false"} {
+		s.login(s.Token(s.cluster, ssotest.GitLab(), claims{name: value})).Want(401, name)
+	}
+}
+
+func TestTokenWorksOnceOnAllManagers(t *testing.T) {
+	s := newSignOn(t)
+	s.trust("ci", "github", mainOfShop).Want(201, "")
+	req := report.Login{IDToken: s.Token(s.cluster, ssotest.GitHub())}
+	var accepted atomic.Int32
+	var all sync.WaitGroup
+	for range 5 {
+		manager := apitest.New(t, func(c *api.Config) { c.Node = s.admin.Node })
+		all.Go(func() {
+			if manager.Do("POST", report.LoginPath, req).Status == 200 {
+				accepted.Add(1)
+			}
+		})
+	}
+	if all.Wait(); accepted.Load() != 1 {
+		t.Errorf("%d managers accepted the token, want 1", accepted.Load())
+	}
+}
+
+func TestPeopleLogIn(t *testing.T) {
+	s := newSignOn(t)
+	s.Secret = "new secret"
+	s.trust("all", "oidc", rules{"email": {"*@example.com"}}, func(a *report.AddTrust) { a.Role, a.ClientSecret = "viewer", "old" }).Want(201, "")
+	s.login(s.Token("meshd", s.Person, claims{"email_verified": false})).Want(401, `email_verified="false"`)
+	s.login(s.Token("meshd", s.Person, claims{"email": "ada@example.com.example"})).Want(401, "email=")
+	s.login(s.Token("", s.Person, claims{"aud": []string{"meshd", "wiki"}, "azp": "wiki"})).Want(401, "aud")
+	s.trust("dev", "oidc", rules{"groups": {"developers"}}, func(a *report.AddTrust) { a.ClientID, a.ClientSecret = "", s.Secret }).Want(201, "")
+	browse := func(trust string) apitest.Response {
+		started := apitest.Decode[report.StartedLogin](s.stranger.Do("POST", report.StartLoginPath, report.StartLogin{Issuer: s.URL, RedirectURL: s.URL + "/back"}).Want(200, "groups"))
+		res, err := http.Get(started.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		started.Login.Code, started.Login.Trust = res.Request.FormValue("code"), trust
+		return s.stranger.Do("POST", report.LoginPath, started.Login)
+	}
+	browse("").Want(200, `"Name":"ada@example.com","Role":"deployer"`).Want(200, `"Others":["all"]`)
+	browse("all").Want(200, "viewer")
+	browse("admins").Want(400, "--trust")
+	if list := s.admin.Do("GET", report.CredentialsPath, nil).Body; strings.Contains(string(list), "secret") {
+		t.Errorf("the list has the secret: %s", list)
+	}
+	withoutID := claims{"jti": nil, "exp": time.Now().Unix() + 600}
+	s.login(s.Token("meshd", s.Person, withoutID)).Want(200, "")
+	s.login(s.Token("meshd", s.Person, withoutID)).Want(401, "already used")
+	s.Person["nonce"] = "other"
+	browse("").Want(401, "another login")
+}
+
+func TestInvalidTrusts(t *testing.T) {
+	s := newSignOn(t)
+	for _, r := range []rules{nil, {"groups": {"a", "*"}}, {"email_verified": {"true"}}} {
+		s.trust("x", "oidc", r).Want(400, "every account")
+	}
+	s.trust("x", "oidc", rules{"email": {"*example.com"}}).Want(400, "*@example.com")
+	s.trust("x", "github", rules{"repository": {"acme/*"}}).Want(400, "--repository")
+	s.trust("x", "github", rules{"repository": {"acme/shop"}}).Want(400, "--branch")
+	group := rules{"groups": {"a"}}
+	s.trust("dev", "oidc", group).Want(201, "")
+	s.trust("dev", "oidc", group).Want(409, "taken")
+	for want, change := range map[string]func(*report.AddTrust){
+		"--issuer":   func(a *report.AddTrust) { a.Issuer = "127.0.0.1" },
+		"404":        func(a *report.AddTrust) { a.Issuer += "/typo" },
+		"one client": func(a *report.AddTrust) { a.ClientID = "other" },
+		"--lifetime": func(a *report.AddTrust) { a.Lifetime = -1 },
+		"no role":    func(a *report.AddTrust) { a.Role = "" },
+	} {
+		s.trust("x", "oidc", group, change).Want(400, want)
+	}
+	s.stranger.Do("POST", report.TrustsPath, "{}").Want(401, "")
+}
+
+func TestLoginsAreBounded(t *testing.T) {
+	s, unknown := newSignOn(t), ssotest.Start(t)
+	s.trust("ci", "github", mainOfShop).Want(201, "")
+	s.login(unknown.Token(s.cluster)).Want(401, "does not trust")
+	s.stranger.Do("POST", report.StartLoginPath, report.StartLogin{Issuer: unknown.URL}).Want(401, "does not trust")
+	s.login(strings.Repeat("a", 70<<10)).Want(413, "")
+	s.admin.Change(func(tx *store.Tx) error {
+		for i := range 300 {
+			tx.Create(&store.Login{ID: fmt.Sprint(i), TrustID: tx.TrustByName("ci").ID, User: "1"})
+		}
+		return nil
+	})
+	s.login(s.Token(s.cluster, ssotest.GitHub())).Want(429, "too many logins")
+	s.login(s.Token(s.cluster, ssotest.GitHub(), claims{"sub": "2"})).Want(200, "")
+	wrongKey := unknown.Token(s.cluster, ssotest.GitHub(), claims{"iss": s.URL})
+	s.login(wrongKey).Want(401, "signature")
+	for i := 0; s.login(wrongKey).Status != 429; i++ {
+		if i > 1000 {
+			t.Fatal("attempts are not limited")
+		}
+	}
+	if a, b := s.Requests.Load(), unknown.Requests.Load(); a > 20 || b > 0 {
+		t.Errorf("the trusted issuer got %d requests and the other %d, want a few and none", a, b)
+	}
+}
