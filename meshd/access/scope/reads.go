@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/allow"
 	"github.com/meshd/meshd/meshd/access/owner"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -56,6 +57,9 @@ func (s Scope) Sees(v *store.View, o store.Object) bool {
 
 // shares reports whether the user's stacks may use an object that is not theirs.
 func (s Scope) shares(v *store.View, o store.Object) bool {
+	if image, ok := o.(*store.Image); ok {
+		return allow.HasRepository(v, s.User, image.Repository)
+	}
 	n, ok := o.(*store.Network)
 	return ok && slices.ContainsFunc(s.Stacks, func(name string) bool {
 		grants := v.Stack(name)
