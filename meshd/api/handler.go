@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
+	"github.com/meshd/meshd/meshd/api/builds"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/hide"
 	"github.com/meshd/meshd/meshd/api/nodes"
@@ -138,6 +139,9 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) route(w http.ResponseWriter, r *http.Request) error {
 	segments := strings.Split(r.URL.Path, "/")[1:]
 	if err := s.engine.TranslateQuery(r, segments); err != nil {
+		return err
+	}
+	if err := builds.RefuseBuildx(r); err != nil {
 		return err
 	}
 	for _, rt := range s.routes {

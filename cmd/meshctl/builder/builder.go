@@ -27,6 +27,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Builder is a connection to BuildKit.
@@ -40,7 +41,7 @@ type Builder struct {
 // New returns a builder that uses the connection and the registry logins of cli. The caller closes it.
 func New(ctx context.Context, cli command.Cli) (*Builder, error) {
 	var user access.User
-	err := meshapi.New(cli.Client()).Get(ctx, "/mesh/access/self", nil, &user)
+	err := meshapi.New(cli.Client()).Get(ctx, report.SelfPath, nil, &user)
 	b := &Builder{cli: cli, restricted: err == nil && user.Restricted()} // earlier versions lack the route, and have only admins
 	b.client, err = buildkit.New(ctx, "", buildkit.WithSessionDialer(b.dialSession),
 		buildkit.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {

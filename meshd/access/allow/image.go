@@ -45,6 +45,21 @@ func Image(v *store.View, stack, ref string) error {
 	return nil
 }
 
+// storedLogin returns an error if a service would pull from another repository with the login that it has. That may be an admin's.
+func storedLogin(v *store.View, stack, serviceID, ref string) error {
+	n, old := sources.Parse(ref), v.Service(serviceID)
+	if old == nil || serviceRuns(old, inRepository(n.Repository)) || hasImages(v, stack, n.Repository) {
+		return nil
+	}
+	for _, version := range v.SpecsOf(serviceID) {
+		image := sources.ImageOf(&version.Template)
+		if hasLogin(version, n.Repository) && registries.Of(image) == registries.Of(ref) && sources.Parse(image).Repository != n.Repository {
+			return imageRefusal(stack, n, "the service has a stored login for another image of that registry")
+		}
+	}
+	return nil
+}
+
 func imageRefusal(stack string, n sources.Name, reason string) error {
 	return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf(
 		"stack %[1]s may not use the image %[2]s, because %[3]s. An admin grants that with: meshctl access grant %[1]s --image %[2]s", stack, n.Repository, reason))

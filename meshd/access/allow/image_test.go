@@ -14,6 +14,17 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
+func TestParseImage(t *testing.T) {
+	for text, want := range map[string]string{
+		"*": "*", "docker.io/library/redis": "redis", "r.test:5000/*": "r.test:5000/*", "blog_*": "blog_*",
+		"": "", "redis:7": "", "redis:*": "", "a*b": "", "docker.io/*": "", "r.test/": "",
+	} {
+		if got, err := allow.ParseImage(text); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
 func TestImages(t *testing.T) {
 	digest := func(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
 	s, p := storetest.New()
@@ -40,6 +51,13 @@ func TestImages(t *testing.T) {
 		} {
 			if err := allow.Image(v, "shop", ref); (err == nil) != want {
 				t.Errorf("run %s: got %v, want it allowed: %v", ref, err, want)
+			}
+		}
+		for _, o := range v.Services() {
+			err := allow.Template(v, "blog", o, &swarm.TaskSpec{ContainerSpec: &swarm.ContainerSpec{Image: "r.test/secret"}})
+			own := o.Spec.TaskTemplate.ContainerSpec.Image
+			if want := strings.HasPrefix(own, "r.test/blog"); (err != nil && strings.Contains(err.Error(), "stored login")) != want {
+				t.Errorf("another image instead of %s: got %v, want a refusal of the login: %v", own, err, want)
 			}
 		}
 		for pair, want := range map[string]bool{

@@ -44,6 +44,14 @@ func (h Handlers) Routes() []wire.Route {
 	}
 }
 
+// RefuseBuildx tells deployers how to build without buildx. It hides the error of /grpc, and then looks for a container of its own.
+func RefuseBuildx(r *http.Request) error {
+	if access.UserOf(r.Context()).Role == access.Deployer && (r.URL.Path == "/grpc" || strings.HasPrefix(r.URL.Path, "/containers/buildx_buildkit_")) {
+		return fault.New(http.StatusForbidden, `buildx needs the role admin. Set DOCKER_BUILDKIT=0 for "docker build", or use "meshctl stack deploy --build", which has BuildKit`)
+	}
+	return nil
+}
+
 func (h Handlers) byRole(admin wire.Handler, restricted member.ManagerHandler) wire.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if !access.UserOf(r.Context()).Restricted() {

@@ -72,6 +72,7 @@ func TestRefusals(t *testing.T) {
 		r.Do("POST", "/mesh/images/"+step+"?name=blog_web@sha256:"+hex, "{}").Want(403, "shop_web")
 		r.Do("POST", "/mesh/images/"+step+"?name=shop_web@sha256:"+hex, "{}").Want(400, "no image")
 	}
+	r.Do("GET", "/containers/buildx_buildkit_default/json", nil).Want(403, "DOCKER_BUILDKIT=0")
 	admin.As(access.User{Role: access.Operator}).Do("POST", "/build?t=shop_web", nil).Want(403, "deployer")
 }
 
