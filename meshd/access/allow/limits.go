@@ -35,7 +35,11 @@ func (c *check) count(u *usage, s *store.Service) {
 		return
 	}
 	var most usage
-	for _, spec := range []*swarm.ServiceSpec{&s.Spec, s.Active()} { // the earlier version runs for as long as the new one is held
+	updating := *s
+	if s.UpdateStatus == nil && s.SpecVersion > 1 && s.SpecVersion != s.UpdateVersion { // the leader is about to begin
+		updating.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateUpdating}
+	}
+	for _, spec := range updating.PossibleSpecs() { // the earlier version runs while the new one is held, or returns if that fails
 		n := services.Tasks(spec.Mode, c.v.NodeCount())
 		if j := spec.Mode.ReplicatedJob; j != nil && j.MaxConcurrent != nil && *j.MaxConcurrent > 0 {
 			n = int(min(uint64(n), *j.MaxConcurrent))

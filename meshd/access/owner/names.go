@@ -108,7 +108,7 @@ func CheckPrefix(v *store.View, stack, name string) error {
 // CheckName is CheckPrefix for a volume. It also returns an error if others have data under the name, or are going to.
 func CheckName(v *store.View, stack, name string) error {
 	v, name = v.Whole(), original(name)
-	if err := CheckPrefix(v, stack, name); err != nil {
+	if err := CheckPrefix(v, stack, name); err != nil && (stack == "" || OfVolume(v, name) != stack) { // a later stack takes nothing away
 		return err
 	}
 	for other, user := range namesInUse(v) {

@@ -6,7 +6,11 @@
 // stacks, and can never change it. Volumes have no stored label; see OfVolume.
 package owner
 
-import "github.com/meshd/meshd/orchestrator/store"
+import (
+	"cmp"
+
+	"github.com/meshd/meshd/orchestrator/store"
+)
 
 // Of returns the stack of a stored object, or "" if it belongs to none. v must have all objects.
 func Of(v *store.View, o store.Object) string {
@@ -36,6 +40,10 @@ func Of(v *store.View, o store.Object) string {
 		return OfVolume(v, o.Volume)
 	case *store.VolumeOp:
 		return ofVolumes(v, o.Volumes)
+	case *store.Problem:
+		return o.Subject.Stack
+	case *store.Silence:
+		return cmp.Or(v.Problem(o.ProblemID), &store.Problem{}).Subject.Stack
 	case *store.Stack:
 		return o.Name
 	}

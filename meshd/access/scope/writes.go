@@ -77,7 +77,7 @@ func (w write) check(e store.Event) error {
 			return w.user.Require(access.Deploy, "recording an image")
 		}
 	case *store.Silence:
-		return Need(w.user, access.Operator, cmp.Or(w.v.Problem(o.ProblemID), &store.Problem{}).Subject.Stack, "silencing this problem")
+		return Need(w.user, access.Operator, owner.Of(w.v, o), "silencing this problem")
 	case *store.VolumeOp:
 		return w.operation(e, o)
 	case *store.Volume, *store.Node: // volumes.Create writes them unchanged

@@ -1,0 +1,201 @@
+package main
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/store"
+)
+
+// become sends further commands as a user, and returns that user's rig.
+func (s shop) become(role access.Role, stacks ...string) *apitest.Rig {
+	as := s.As(access.User{Name: string(role), Role: role, Stacks: stacks})
+	s.t.Setenv(client.EnvOverrideHost, "unix://"+as.Socket)
+	return as
+}
+
+// savePlain writes a stack that needs no grant.
+func (s shop) savePlain(version, more string) {
+	s.saveFiles("key", "secret-"+version, "stack.yaml", `
+version: "3.9"
+volumes: {b_c: {}, zz: {}}
+secrets: {key: {file: key}}
+services:
+  web: {image: "web:`+version+`", secrets: [key], volumes: ["zz:/z", "b_c:/data"], environment: [B=1, A=2], extra_hosts: ["h:192.0.2.9"]}
+  `+more)
+}
+
+func TestRolesWithDockersClients(t *testing.T) {
+	for name, binary := range apitest.Clients() {
+		t.Run(name, func(t *testing.T) {
+			docker, s := apitest.NewCLI(t, binary), upgradedShop(t)
+			deploy := []string{"stack", "deploy", "-c", "stack.yaml", "shop"}
+			docker.Rig = s.become(access.Deployer, "shop")
+			for _, version := range []string{"1", "2"} {
+				s.savePlain(version, "")
+				docker.Run(0, deploy...)
+			}
+			docker.Want(1, "--role deployer --stack other", "stack", "deploy", "-c", "stack.yaml", "other")
+			docker.Rig = s.become(access.Operator, "shop")
+			docker.Run(0, "service", "rollback", "-d", "shop_web")
+			docker.Run(0, "service", "scale", "-d", "shop_web=3")
+			docker.Run(0, "service", "update", "-d", "--force", "shop_web")
+			if got := s.Control.Service("shop_web").Spec; *got.Mode.Replicated.Replicas != 3 || got.TaskTemplate.ForceUpdate != 1 {
+				t.Errorf("the service was not scaled and restarted: %+v", got)
+			}
+			docker.Want(1, "role deployer", "service", "update", "-d", "--force", "--env-add", "C=3", "shop_web")
+			docker.Want(1, "role deployer", "stack", "rm", "shop")
+			docker.Rig = s.become(access.Deployer, "shop")
+			docker.Want(0, "Removing network shop_default", "stack", "rm", "shop")
+		})
+	}
+}
+
+func TestRolesWithDrafts(t *testing.T) {
+	s := upgradedShop(t)
+	s.become(access.Deployer, "shop")
+	s.savePlain("1", "cache: {image: cache}")
+	s.want(2, "diff", "shop_default", "shop_cache")
+	s.want(0, "deploy")
+	s.Create(membertest.RunningTask(s.Control.Service("shop_cache"), 1))
+	s.savePlain("2", "")
+	s.want(2, "diff --prune", "shop_cache.1")
+	s.want(0, "deploy --prune")
+	unchanged := s.frozen()
+	s.savePlain("3", "root: {image: cache, cap_add: [SYS_ADMIN]}")
+	s.want(1, "deploy", "was not changed")
+	s.become(access.Deployer, "other")
+	s.want(1, "rollback shop", "not found")
+	s.wantOf(1, "secret update shop_key key", "not found")
+	s.wantOf(1, "service rm shop_web", "not found")
+	s.become(access.Viewer, "shop")
+	s.want(0, "history shop", "shop_web")
+	s.want(1, "rollback shop", "role operator")
+	unchanged()
+	s.become(access.Operator, "shop")
+	s.want(0, "rollback --detach shop", "shop_cache")
+	s.become(access.Deployer, "shop")
+	s.want(0, "rm shop")
+	s.saveProject(`db: {volumes: ["data:/data"]}`)
+	s.wantOf(0, "compose up -d")
+	s.wantOf(0, "compose down", "shop_db")
+}
+
+func TestDeployerCannotReachWhatAnAdminHasAdded(t *testing.T) {
+	s := upgradedShop(t)
+	s.savePlain("1", "root: {image: cache, cap_add: [SYS_ADMIN], secrets: [key]}")
+	s.want(0, "deploy")
+	s.become(access.Deployer, "shop")
+	s.wantOf(0, "service update -d --force shop_root")
+	s.wantOf(1, "service update -d --args sh shop_root", "admin")
+	s.wantOf(1, "secret update shop_key stack.yaml", "shop_root")
+	s.become(access.Admin)
+	s.savePlain("1", "root: {image: cache}")
+	s.want(0, "deploy")
+	s.wantOf(0, "service create -d --name hidden --secret shop_key cache")
+	as := s.become(access.Deployer, "shop", "other")
+	as.Do("POST", "/mesh/policy/stack/deny?name=other", nil).Want(http.StatusOK, "")
+	defer s.frozen()()
+	as.Do("POST", "/mesh/policy/stack/allow?name=other", nil).Want(http.StatusForbidden, "loosening")
+	as.Do("POST", "/mesh/policy/stack/deny?name=third", nil).Want(http.StatusForbidden, "--stack third")
+	s.wantOf(1, "service rollback -d shop_root", "admin")
+	s.want(1, "rollback shop", "admin")
+	s.wantOf(1, "secret update shop_key stack.yaml", "admin", "!hidden")
+	s.wantOf(1, "service update -d --label-add "+store.StackLabel+"=other shop_web", "changing the label")
+	s.wantOf(1, "secret create shop_new key", "without the label")
+	s.wantOf(1, "secret create -l "+store.StackLabel+"=shop new key", "must begin with shop_")
+	s.wantOf(1, "service create -d --name hidden cache", "another stack's service")
+	as.Do("POST", "/networks/create", `{"Name":"shop_x"}`).Want(http.StatusForbidden, "overlay")
+	as.Do("DELETE", "/networks/bridge", nil).Want(http.StatusNotFound, "")
+	as.Do("DELETE", "/networks/ingress", nil).Want(http.StatusForbidden, "")
+	s.As(access.User{Role: access.Deployer, Credential: "removed"}).Do("DELETE", "/services/shop_web", nil).Want(http.StatusUnauthorized, "")
+}
+
+func TestVolumeStaysWithTheFirstStack(t *testing.T) {
+	s := upgradedShop(t)
+	create := func(status int, stack, volume string) {
+		t.Helper()
+		s.wantOf(status, "service create -d --name "+stack+"_"+store.NewID()+" -l "+store.StackLabel+"="+stack+" --mount dst=/v,src="+volume+" cache")
+	}
+	s.savePlain("1", "")
+	s.want(0, "deploy") // by an admin, as before the upgrade
+	s.Create(&store.Volume{Name: "shop_b_c", NodeID: "node1id"}, &store.Volume{Name: "shop_byhand1", NodeID: "node1id"},
+		&store.Repository{Path: "p", Volume: "shop_saved"})
+	as := s.become(access.Deployer, "shop")
+	create(0, "shop", "shop_b_slot{{.Task.Slot}}")
+	s.want(0, "rm shop")
+	for _, taken := range []string{"shop_byhand1", "shop_byhand{{.Task.Slot}}", "shop_saved", "other_x"} {
+		create(1, "shop", taken)
+	}
+	s.wantOf(0, "volume ls --all-nodes", "shop_b_c", "!byhand")
+	as.Do("POST", "/mesh/volumes/shop_b_c/import?dry-run=1", nil).Want(http.StatusOK, "node1")
+	for _, action := range []string{"export", "import", "backup", "restore"} {
+		as.Do("POST", "/mesh/volumes/shop_byhand1/"+action+"?node=node1", "{}").Want(http.StatusNotFound, "in your stacks")
+	}
+	s.Change(func(tx *store.Tx) error {
+		next := *tx.Cluster()
+		next.BackupTarget = &store.BackupTarget{Folder: t.TempDir()}
+		tx.Update(&next)
+		return nil
+	})
+	op := apitest.Decode[report.VolumeOp](as.Do("POST", "/mesh/volumes/shop_b_c/backup", nil).Want(http.StatusCreated, ""))
+	s.become(access.Deployer, "shop_b").Do("POST", report.VolumeOpsPath+"/"+op.ID+"/cancel", nil).Want(http.StatusNotFound, "")
+	as.Do("POST", report.VolumeOpsPath+"/"+op.ID+"/cancel", nil).Want(http.StatusOK, "")
+	for _, role := range []access.Role{access.Deployer, access.Admin} {
+		s.become(role)
+		for _, taken := range []string{"shop_b_c", "shop_b_c.old-1", "shop_b_slot7"} {
+			create(1, "shop_b", taken)
+		}
+		create(0, "shop_b", "shop_b_d")
+	}
+	s.become(access.Deployer, "shop")
+	create(1, "shop", "shop_b_d")
+	create(0, "shop", "shop_b_slot{{.Task.Slot}}")
+	s.want(0, "deploy")
+}
+
+func TestRolesWithLimitsCommandsAndProblems(t *testing.T) {
+	s := upgradedShop(t)
+	s.Create(&store.Stack{Name: "shop", MaxReplicas: 3}, &store.Problem{ID: "own", Subject: store.Subject{Stack: "shop"}}, &store.Problem{ID: "other"})
+	as := s.become(access.Deployer, "shop")
+	s.savePlain("1", "cache: {image: cache}")
+	s.want(0, "deploy")
+	res, err := as.Client.Post("http://docker/mesh/services/shop_web/run", "application/json", strings.NewReader("{}"))
+	if err != nil || res.StatusCode != http.StatusOK {
+		t.Fatalf("a one-off command got %v, %v", res, err)
+	}
+	defer res.Body.Close()
+	s.wantOf(0, "service update -d --replicas 0 --force --update-failure-action rollback shop_cache")
+	as = s.become(access.Operator, "shop")
+	s.wantOf(1, "service scale -d shop_web=2", "would have 4") // with the command, and the cache after a rollback
+	as.Do("POST", "/mesh/services/shop_web/run", "{}").Want(http.StatusForbidden, "")
+	for _, action := range []string{"silence", "unsilence"} {
+		as.Do("POST", report.ProblemsPath+"/own/"+action, `{"For":"1h"}`).Want(http.StatusOK, "")
+		as.Do("POST", report.ProblemsPath+"/other/"+action, `{"For":"1h"}`).Want(http.StatusNotFound, "")
+	}
+}
+
+func TestDraftBelongsToItsCreatorAndStack(t *testing.T) {
+	s := upgradedShop(t)
+	own, other := s.become(access.Deployer), s.As(access.User{Name: "other", Role: access.Deployer})
+	create := func(r *apitest.Rig) apitest.Response {
+		return r.Do("POST", report.DraftsPath+"create", report.DraftRequest{Name: "shop"})
+	}
+	var path string
+	for range 10 {
+		path = report.DraftsPath + apitest.Decode[report.Draft](create(own).Want(http.StatusCreated, "")).ID
+	}
+	create(own).Want(http.StatusServiceUnavailable, "unfinished")
+	create(other).Want(http.StatusCreated, "")
+	other.Do("DELETE", path, nil)
+	other.Do("POST", path+"/commit", nil).Want(http.StatusGone, "")
+	own.Do("POST", path+"/secrets/create", `{"Name":"x_y","Data":"eA==","Labels":{"`+store.StackLabel+`":"x"}}`).Want(http.StatusForbidden, "")
+	own.Do("POST", path+"/commit", nil).Want(http.StatusOK, "")
+}
