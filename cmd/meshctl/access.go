@@ -7,6 +7,7 @@ import (
 	"github.com/docker/cli/cli/command"
 	"github.com/spf13/cobra"
 
+	"github.com/meshd/meshd/cmd/meshctl/grants"
 	"github.com/meshd/meshd/cmd/meshctl/users"
 	"github.com/meshd/meshd/meshd/report"
 )
@@ -19,7 +20,7 @@ func accessCommand(dockerCLI command.Cli) *cobra.Command {
 	whoami := &cobra.Command{Use: "whoami [OPTIONS]", Short: "Show your name and role", Args: cli.NoArgs}
 	whoami.Flags().StringVar(format, "format", "table", formatUsage)
 	whoami.RunE = func(cmd *cobra.Command, _ []string) error { return users.ShowSelf(cmd.Context(), dockerCLI, *format) }
-	root.AddCommand(accessAdd(dockerCLI), ls, whoami, &cobra.Command{
+	root.AddCommand(accessAdd(dockerCLI), grants.Command(dockerCLI), ls, whoami, &cobra.Command{
 		Use: "rm NAME|ID [NAME|ID...]", Aliases: []string{"remove"}, Args: cli.RequiresMinArgs(1),
 		Short: "Remove all credentials of a user, or one, and end their requests",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

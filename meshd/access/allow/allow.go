@@ -26,7 +26,7 @@ import (
 )
 
 // Service returns an error unless a deployer may replace old, which is nil for a new service, with next. It includes Confined for old,
-// Limits and Image. v must have the networks, secrets and configs of next.
+// Limits and Image. v must not have next yet.
 func Service(v *store.View, stack string, old, next *store.Service) error {
 	c := newCheck(v, stack, next)
 	if old != nil {
@@ -64,7 +64,7 @@ func Confined(v *store.View, s *store.Service) error {
 		}
 		seen[t.SpecVersion] = true
 		if version := c.v.Spec(s.ID, t.SpecVersion); version != nil {
-			c.before, c.hook = &swarm.ServiceSpec{TaskTemplate: version.Template}, version.Hook
+			c.before = &swarm.ServiceSpec{TaskTemplate: version.Template}
 			c.template(&version.Template)
 		}
 	}

@@ -84,7 +84,7 @@ func (c *check) labels(on label.Place, labels, before map[string]string) {
 			if !same {
 				c.serviceLabel(key, value)
 			}
-		case slices.Contains(row.checked, name) && (key == label.API && value == string(access.Viewer) || key != label.API && c.hook):
+		case slices.Contains(row.checked, name) && (key == label.API && value == string(access.Viewer) || key != label.API && (c.hook || c.stored)):
 		case strings.HasPrefix(lower, "mesh.") && on.Find(name) == nil:
 			c.refuse("%.80q is not a label of %s", key, on)
 		default:
