@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/builds"
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -127,10 +126,7 @@ func (s *Server) dispatch(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if !versioned && nodes.ForNode(rest) {
-		if err := wire.Require(r, access.Administer); err != nil {
-			return err
-		}
-		return s.forwardToNode(w, r)
+		return s.route(w, nodes.WithoutVersion(r))
 	}
 	return s.stacks.Serve(w, r, connOf(r))
 }

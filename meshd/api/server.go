@@ -26,7 +26,6 @@ import (
 	"github.com/meshd/meshd/meshd/api/grants"
 	"github.com/meshd/meshd/meshd/api/httpproxy"
 	"github.com/meshd/meshd/meshd/api/images"
-	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/networks"
 	"github.com/meshd/meshd/meshd/api/nodes"
 	"github.com/meshd/meshd/meshd/api/pinning"
@@ -121,8 +120,6 @@ type Server struct {
 	routes  []wire.Route
 	stacks  *stacks.Handlers
 	guard   *users.Guard
-	// forwardToNode forwards requests to other nodes.
-	forwardToNode wire.Handler
 	// bodyTimeout is the time limit for the rest of a body that the handler has not read.
 	bodyTimeout time.Duration
 	audit       *audit.Log // may be nil
@@ -145,7 +142,6 @@ func New(c Config) *Server {
 	e.Custodian = c.Custodian
 	s := &Server{
 		engine: e, version: c.Version, log: c.Logger, bodyTimeout: wire.BodyTimeout, anyOrigin: c.AnyOrigin, trusts: c.Trusts, trustInterval: trustInterval,
-		forwardToNode: member.Streaming(c.Node, nodes.Forward),
 	}
 	s.guard = users.NewGuard(c.Node)
 	if c.Audit != nil {
@@ -170,6 +166,7 @@ func New(c Config) *Server {
 		}).Routes(),
 		ch.Routes(),
 		e.Routes(),
+		nodes.ForwardRoutes(c.Node),
 		runs.Routes(c.Node),
 		(&forwarding.Handlers{Node: c.Node, Audit: s.audit, Log: c.Logger}).Routes(),
 		pins.Routes(),

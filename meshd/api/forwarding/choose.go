@@ -14,6 +14,8 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/allow"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -81,15 +83,18 @@ func dialAny(ctx context.Context, nodes http.RoundTripper, tasks []task, port ui
 
 // find returns the healthy tasks of SERVICE or SERVICE.SLOT by slot. It returns an error if there is no such service or slot.
 func find(ctx context.Context, c member.Control, name string) (tasks []task, err error) {
-	look := func(v *store.View) { tasks, err = healthyTasks(v, name) }
+	look := func(v *store.View) { tasks, err = healthyTasks(v, name, access.UserOf(ctx)) }
 	if c.Store().View(look); err != nil && member.Barrier(ctx, c) == nil { // this manager may lag, or may have just started
 		c.Store().View(look)
 	}
 	return tasks, err
 }
 
-func healthyTasks(v *store.View, name string) ([]task, error) {
+func healthyTasks(v *store.View, name string, u access.User) ([]task, error) {
 	s, slot, err := resolve(v, name)
+	if err == nil && u.Restricted() {
+		err = allow.Confined(v, s)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -48,7 +48,7 @@ type Handlers struct {
 
 // Routes returns the route that starts a session.
 func (h *Handlers) Routes() []wire.Route {
-	return []wire.Route{wire.NewRoute(http.MethodPost, forward.Path, member.Unsynced(h.Node, h.serveSession), access.Administer)}
+	return []wire.Route{wire.NewRoute(http.MethodPost, forward.Path, member.Unsynced(h.Node, h.serveSession), access.Deploy)}
 }
 
 func (h *Handlers) serveSession(w http.ResponseWriter, r *http.Request, _ member.Control) error {

@@ -6,7 +6,9 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/audit"
+	"github.com/meshd/meshd/meshd/api/enter"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -19,7 +21,7 @@ import (
 // nodesPrefix is the path prefix of requests to other nodes. It is followed by a node's name or ID.
 //
 // To run a command in a task on another node, meshctl sends requests of Docker's exec API to a manager, with this prefix. The
-// manager forwards them through the node's tunnel (Forward). On the node, api.Server.TaskEngine forwards them to the
+// manager forwards them through the node's tunnel. On the node, api.Server.TaskEngine forwards them to the
 // engine if they are for the container of a task. Requests for reports about a node's data plane have /net/ behind the ID.
 const nodesPrefix = "/mesh/nodes/"
 
@@ -39,15 +41,94 @@ func ForNode(path string) bool {
 	return ok
 }
 
-// Forward forwards a request to another node. It supports upgraded connections.
-func Forward(w http.ResponseWriter, r *http.Request, c member.Control) error {
-	ref, rest, _ := cutNode(r.URL.Path)
-	var node *store.Node
-	err := lookup.View(c.Store(), func(v *store.View) (err error) { node, err = lookup.Node(v, ref); return err })
-	if err != nil {
-		return err
+// WithoutVersion moves the version that follows the node in a request's path to its context, so that routes match.
+func WithoutVersion(r *http.Request) *http.Request {
+	node, rest, _ := cutNode(r.URL.Path)
+	if v, rest, found := wire.SplitVersion(rest); found {
+		r = wire.AtVersion(r, v)
+		r.URL = &url.URL{Path: nodesPrefix + node + rest, RawQuery: r.URL.RawQuery}
 	}
+	return r
+}
+
+// ForwardRoutes returns the routes of requests to other nodes.
+func ForwardRoutes(n member.Node) []wire.Route {
+	get, post := http.MethodGet, http.MethodPost
+	pass := func(check enter.Check) wire.Handler { return checked(n, check, forward) }
+	withoutTarget := pass(func(enter.Request) (any, error) { return nil, nil })
+	return []wire.Route{
+		wire.NewRoute(get, nodesPrefix+"*/net/check", withoutTarget, access.ViewAll),
+		wire.NewRoute(get, nodesPrefix+"*/net/flows", withoutTarget, access.ViewAll),
+		wire.NewRoute(get, nodesPrefix+"*/net/trace", withoutTarget, access.ViewAll),
+		wire.NewRoute(get, nodesPrefix+"*/containers/*/json", checked(n, enter.Container, inspectContainer), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/exec", pass(enter.CreateExec), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/attach", pass(enter.OneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/wait", pass(enter.OneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/resize", pass(enter.OneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/containers/*/kill", pass(enter.OneOff), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/exec/*/start", pass(enter.StartExec), access.Deploy),
+		wire.NewRoute(post, nodesPrefix+"*/exec/*/resize", pass(enter.Exec), access.Deploy),
+		wire.NewRoute(get, nodesPrefix+"*/exec/*/json", pass(enter.Exec), access.Deploy),
+		wire.NewRoute(get, nodesPrefix+"*/**", withoutTarget, access.Administer),
+		wire.NewRoute(post, nodesPrefix+"*/**", withoutTarget, access.Administer),
+		wire.NewRoute(http.MethodDelete, nodesPrefix+"*/**", withoutTarget, access.Administer),
+	}
+}
+
+// checked returns a handler that calls serve. Of a restricted user's request, serve gets only the URL, an upgrade, and the body from check.
+func checked(n member.Node, check enter.Check, serve func(http.ResponseWriter, *http.Request, member.Control, *store.Node)) wire.Handler {
+	return member.Streaming(n, func(w http.ResponseWriter, r *http.Request, c member.Control) error {
+		if member.InDeploy(r.Context()) { // a draft does not say what runs
+			return fault.New(http.StatusNotFound, "page not found")
+		}
+		ref, _, _ := cutNode(r.URL.Path)
+		var node *store.Node
+		err := lookup.View(c.Store(), func(v *store.View) (err error) { node, err = lookup.Node(v, ref); return err })
+		if err != nil {
+			return err
+		}
+		if access.UserOf(r.Context()).Restricted() {
+			body, err := check(enter.Request{Request: r, Writer: w, Control: c, Engine: url.URL{Scheme: "http", Host: node.ID, Path: EnginePath}})
+			if err != nil {
+				return err
+			}
+			r = rebuilt(r, body)
+		}
+		serve(w, r, c, node)
+		return nil
+	})
+}
+
+func rebuilt(r *http.Request, body any) *http.Request {
+	out := r.Clone(r.Context())
+	out.Header, out.Trailer, out.TransferEncoding, out.Body, out.ContentLength = http.Header{}, nil, nil, http.NoBody, 0
+	if strings.EqualFold(r.Header.Get("Upgrade"), "tcp") {
+		out.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"tcp"}}
+	}
+	if body == nil {
+		return out
+	}
+	out.Header.Set("Content-Type", "application/json")
+	return wire.WithBody(out, wire.Encoded(body))
+}
+
+// inspectContainer tells a restricted user only that the container exists, which Docker's client asks before an exec. The engine would add
+// its own settings, such as the token of a log driver.
+func inspectContainer(w http.ResponseWriter, r *http.Request, c member.Control, node *store.Node) {
+	if access.UserOf(r.Context()).Restricted() {
+		wire.Reply(w, http.StatusOK, map[string]string{"Id": r.PathValue("id")})
+		return
+	}
+	forward(w, r, c, node)
+}
+
+// forward forwards a request to another node. It supports upgraded connections.
+func forward(w http.ResponseWriter, r *http.Request, c member.Control, node *store.Node) {
+	_, rest, _ := cutNode(r.URL.Path)
 	path := EnginePath + rest
+	if v, found := wire.RequestVersion(r.Context()); found {
+		path = EnginePath + "/v" + v.String() + rest
+	}
 	if after, ok := strings.CutPrefix(rest, "/net/"); ok {
 		path = report.NetPath + after
 	}
@@ -68,5 +149,4 @@ func Forward(w http.ResponseWriter, r *http.Request, c member.Control) error {
 		},
 	}
 	proxy.ServeHTTP(w, duplex.Allow(&proxy, r))
-	return nil
 }

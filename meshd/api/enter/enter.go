@@ -1,0 +1,140 @@
+// Package enter checks the requests by which deployers reach into tasks. A node sees only the manager that passes a request on, and may be
+// of an earlier version, so the manager checks each target.
+//
+// This package is internal to meshd. Other modules should not import it.
+package enter
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/url"
+
+	"github.com/moby/moby/api/types/container"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/allow"
+	"github.com/meshd/meshd/meshd/api/fault"
+	"github.com/meshd/meshd/meshd/api/member"
+	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+	"github.com/meshd/meshd/orchestrator/transport/tunnel"
+)
+
+// Request is a restricted user's request for the container or the exec in PathValue("id").
+type Request struct {
+	*http.Request
+	Writer  http.ResponseWriter
+	Control member.Control
+	// Engine is the address of the node's engine in Control.Nodes. Its host is the node's ID.
+	Engine url.URL
+}
+
+// Check returns an error unless a request may go to its node. It returns the body to send in place of the client's, or nil for none.
+type Check func(Request) (body any, err error)
+
+// Container is the Check for any container that the user may enter.
+func Container(r Request) (any, error) {
+	_, err := r.taskOf(r.PathValue("id"))
+	return nil, err
+}
+
+// OneOff is the Check for the container of a one-off command.
+func OneOff(r Request) (any, error) {
+	t, err := r.taskOf(r.PathValue("id"))
+	if err == nil && t.OneOff == nil {
+		err = fault.New(http.StatusForbidden, "container %s does not run a one-off command", r.PathValue("id"))
+	}
+	return nil, err
+}
+
+// CreateExec is the Check for a new exec.
+func CreateExec(r Request) (any, error) {
+	var body container.ExecCreateRequest
+	if err := wire.DecodeBody(r.Writer, r.Request, &body); err != nil {
+		return nil, err
+	}
+	if body.Privileged {
+		return nil, r.refusePrivileged()
+	}
+	_, err := Container(r)
+	return body, err
+}
+
+// StartExec is the Check for the start of an exec.
+func StartExec(r Request) (any, error) {
+	var body container.ExecStartRequest
+	if err := wire.DecodeBody(r.Writer, r.Request, &body); err != nil {
+		return nil, err
+	}
+	_, err := Exec(r)
+	return body, err
+}
+
+// Exec is the Check for an existing exec. Only the node knows its container, and another manager or an admin may have created it.
+func Exec(r Request) (any, error) {
+	exec, err := r.inspectExec()
+	if err != nil {
+		return nil, fault.New(http.StatusServiceUnavailable, "node %s: %v", r.Engine.Host, err)
+	}
+	t, err := r.taskOf(exec.ContainerID)
+	switch {
+	case t == nil:
+		err = fault.New(http.StatusNotFound, "No such exec instance: %.64s", r.PathValue("id"))
+	case exec.ProcessConfig.Privileged:
+		err = r.refusePrivileged()
+	}
+	return nil, err
+}
+
+// taskOf returns the task of a container if the user sees it, and an error unless the user may enter it. Only the whole ID counts, since
+// the engine could take a name or a prefix for another container. allow.Confined does not look at tasks that have ended.
+func (r Request) taskOf(id string) (found *store.Task, err error) {
+	err = fault.New(http.StatusNotFound, "No such container: %.64s", id)
+	r.Control.Store().View(func(v *store.View) {
+		for t := range v.EachTaskOnNode(r.Engine.Host) {
+			c, s := t.Status.ContainerStatus, v.Service(t.ServiceID)
+			if c != nil && id != "" && c.ContainerID == id && s != nil && !tasklife.Ended(t) {
+				found, err = t, allow.Confined(v, s)
+				return
+			}
+		}
+	})
+	return found, err
+}
+
+func (r Request) refusePrivileged() error {
+	return access.UserOf(r.Context()).Refusal("a privileged exec", access.Admin, nil)
+}
+
+type execInfo struct {
+	ContainerID   string
+	ProcessConfig struct{ Privileged bool }
+}
+
+// inspectExec returns the zero value if no task of the node has the exec.
+func (r Request) inspectExec() (exec execInfo, _ error) {
+	ctx, cancel := context.WithTimeout(r.Context(), member.ManagerTimeout)
+	defer cancel()
+	target := r.Engine
+	target.Path += "/exec/" + r.PathValue("id") + "/json"
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target.String(), nil)
+	if err != nil {
+		return exec, err
+	}
+	res, err := r.Control.Nodes().RoundTrip(req)
+	if err != nil {
+		return exec, err
+	}
+	defer res.Body.Close()
+	switch res.StatusCode {
+	case http.StatusOK:
+		err = json.NewDecoder(io.LimitReader(res.Body, wire.MaxBody)).Decode(&exec)
+	case http.StatusNotFound, http.StatusForbidden:
+	default:
+		err = tunnel.StatusError(res)
+	}
+	return exec, err
+}
