@@ -172,6 +172,7 @@ func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.js
 func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating.json") }
 func (c Config) movesFile() string    { return filepath.Join(c.RunDir, "moves.json") }
 func (c Config) fenceDir() string     { return filepath.Join(c.RunDir, "fence") }
+func (c Config) viewersDir() string   { return filepath.Join(c.RunDir, "viewers") }
 func (c Config) tasksDir() string     { return filepath.Join(c.RunDir, "tasks") }
 func (c Config) pluginSocket() string { return filepath.Join(c.PluginDir, "meshd.sock") }
 

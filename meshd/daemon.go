@@ -92,6 +92,7 @@ type Daemon struct {
 	recorder *recorder.Recorder
 	record   *connections.Recorder
 	api      *api.Server
+	viewers  *sockets.Viewers
 	users    *users.Port
 
 	credentials *credentials.Helpers
@@ -155,6 +156,7 @@ func Run(ctx context.Context, cfg Config) error {
 		d.log.Warn("cannot notify systemd that meshd is ready", "error", err)
 	}
 	failure := d.Resume()
+	d.viewers.Resume(ctx)
 	g.Go(func() error { return d.Membership.Run(ctx, failure) })
 	for _, f := range arrival.Default(cfg.PublishOn, d.data.Interfaces()) {
 		d.log.Warn("address for published ports not found yet", "reason", f.Says)
@@ -183,6 +185,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
 		ImageDir: cfg.imagesDir(), LogDir: cfg.logsDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported,
+		ViewerAPI:       func(stack string) (string, error) { return d.viewers.Open(ctx, stack) },
 		OnRunning:       d.recorder.Track,
 		AllowPrivileged: cfg.AllowPrivileged, HelpedRegistries: helpers.Registries(),
 		Networks: machine.Networks, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
@@ -232,6 +235,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 		return nil, err
 	}
 	d.users = &users.Port{Serve: d.api.Serve, Open: d.firewall.SetPublic, Log: cfg.Logger}
+	d.viewers = &sockets.Viewers{Dir: cfg.viewersDir(), Serve: d.api.ServeViewers, Logger: cfg.Logger}
 	d.registerHandlers(calls, engine)
 	d.registerSnapshots(cfg)
 	return d, nil
@@ -310,7 +314,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	calls.Handle("GET "+users.NodePath, d.users)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
-	for _, path := range []string{"check", "trace", "doctor", "try", "activity", "volumes", "containers"} {
+	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers"} {
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
 	calls.Handle("GET "+usage.NodePath, d.recorder)
@@ -353,6 +357,7 @@ func (d *Daemon) close() {
 	d.Close()
 	d.runner.Kept.Close() // after the agent, which removes containers
 	d.users.Wait()
+	d.viewers.Wait()
 	d.images.Close()
 	if err := errors.Join(d.balancer.Close(), d.policy.Close(), d.overlay.Close(), d.resolver.Close(), d.record.Save()); err != nil {
 		d.log.Warn("closing the data plane", "error", err)

@@ -17,7 +17,7 @@ var (
 	EngineSocket = containers.declare("mesh.engine-socket", "=true", Label{Parser: "placement"},
 		"A mount of `/var/run/docker.sock` gets the engine's socket, not meshd's.")
 	API = containers.declare("mesh.api", "=viewer", Label{Parser: "placement"},
-		"A mount of `/var/run/docker.sock` gets only this role. If a deployer has changed the service, the role covers only its stack.")
+		"A mount of `/var/run/docker.sock` gets only this role. In a stack that has ever had its own deployer, it covers only that stack.")
 	Files  = containers.declare("mesh.files", "", Label{}, "meshd records the versions of changed secrets and configs here.")
 	OneOff = containers.declare("mesh.one-off", "", Label{}, // The value is the first size of the terminal, such as 80x24, or 0x0.
 		"meshd sets it on one-off commands.")

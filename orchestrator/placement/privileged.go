@@ -67,6 +67,9 @@ func PowerOf(c *swarm.ContainerSpec) (Power, error) {
 	if p.EngineSocket, err = boolLabel(c, label.EngineSocket); err != nil {
 		return p, err
 	}
+	if err = p.checkViewer(c); err != nil {
+		return p, err
+	}
 	v, ok := c.Labels[label.Devices]
 	if !ok {
 		return p, nil

@@ -30,6 +30,8 @@ type Cluster struct {
 	// UnlockKey is the key that managers need to start (certs.UnlockKey). It is empty if
 	// autolock is off.
 	UnlockKey string `json:",omitempty"`
+	// Delegated lists the stacks to which a deployer has ever been limited. It needs LevelMarks.
+	Delegated []string `json:",omitempty"`
 	// LastVNI is the last VXLAN network identifier that was allocated. Released ones are not
 	// reused until the end of the range was reached.
 	LastVNI uint32

@@ -80,7 +80,20 @@ func Issue(tx *store.Tx, c store.Credential, csr string) (out report.Issued, _ e
 		out.Certificate, out.API, c.Digest = string(cert), API(tx.View), digest(block.Bytes)
 	}
 	tx.Create(&c)
+	if access.Role(c.Role) == access.Deployer {
+		delegate(tx, c.Stacks)
+	}
 	return out, nil
+}
+
+// delegate records that stacks have a deployer of their own. Their tasks with the label mesh.api see no other stack from then on.
+func delegate(tx *store.Tx, stacks []string) {
+	next := *tx.Cluster()
+	added := slices.DeleteFunc(slices.Clone(stacks), func(s string) bool { return slices.Contains(next.Delegated, s) })
+	if len(added) > 0 {
+		next.Delegated = slices.Concat(next.Delegated, added)
+		tx.Update(&next)
+	}
 }
 
 func sign(api store.API, c *store.Credential, csr string) ([]byte, error) {

@@ -30,6 +30,9 @@ func validateLabels(s *swarm.ServiceSpec) error {
 		errorOf(reaper.KeepsFor(s)), plan.CheckPublish(s.Labels, ports)); err != nil {
 		return fault.Invalid("%v", err)
 	}
+	if _, found := s.Labels[label.API]; found && !placement.Viewer(s.TaskTemplate.ContainerSpec) {
+		return fault.Invalid("label %s is for containers: use --container-label, or labels instead of deploy.labels in a stack file", label.API)
+	}
 	for _, l := range []string{label.Privileged, label.Devices} {
 		if _, found := s.Labels[l]; found {
 			return fault.Invalid("label %s is for containers: use --container-label", l)
@@ -54,6 +57,11 @@ func errorOf[T any](_ T, err error) error { return err }
 // requireFeatures returns an error that names the nodes to upgrade if a service begins to use a label that they would ignore. old is nil
 // for a new service.
 func requireFeatures(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
+	if placement.Viewer(s.TaskTemplate.ContainerSpec) { // the scheduler avoids earlier workers, and the level rules out earlier managers
+		if err := v.Require("container label "+label.API, store.Need{Level: store.LevelMarks}); err != nil {
+			return err
+		}
+	}
 	for _, l := range label.Needing(s.Labels) {
 		if l.Parser != "" || old != nil && l.UsedBy(old.Spec.Labels) {
 			continue

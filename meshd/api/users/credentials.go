@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -111,6 +112,11 @@ func warnings(v *store.View, c report.Credential) (all []string) {
 	for _, stack := range c.Stacks {
 		if !slices.ContainsFunc(services, func(s *store.Service) bool { return s.Stack() == stack }) {
 			all = append(all, "there is no stack "+stack+" yet")
+		}
+		for _, s := range v.ServicesOf(stack) {
+			if access.Role(c.Role) == access.Deployer && placement.Viewer(s.Spec.TaskTemplate.ContainerSpec) && !slices.Contains(v.Cluster().Delegated, stack) {
+				all = append(all, "service "+s.Spec.Name+" will see only its own stack through the API; if it needs all, deploy it in a stack without deployers")
+			}
 		}
 	}
 	return all

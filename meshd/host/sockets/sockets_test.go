@@ -167,7 +167,7 @@ func serve(t *testing.T, name string, listeners ...net.Listener) (end func()) {
 }
 
 // killKeepers ends the keepers of a path, which would otherwise wait for the next daemon.
-func killKeepers(t *testing.T, path string) {
+func killKeepers(t *testing.T, path string, want int) {
 	t.Helper()
 	processes, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
@@ -183,15 +183,15 @@ func killKeepers(t *testing.T, path string) {
 			killed++
 		}
 	}
-	if killed != 2 { // one for each socket file that the test created
-		t.Errorf("%d keepers ran, want 2", killed)
+	if killed != want { // one for each socket file that the test created
+		t.Errorf("%d keepers ran, want %d", killed, want)
 	}
 }
 
 // A hard link refers to the same file as the socket, like a container's mount.
 func TestFileSurvivesRestarts(t *testing.T) {
 	c := Config{Path: filepath.Join(t.TempDir(), "s"), Logger: slog.New(slog.NewTextHandler(t.Output(), nil))}
-	t.Cleanup(func() { killKeepers(t, c.Path) })
+	t.Cleanup(func() { killKeepers(t, c.Path, 2) })
 	open := func() net.Listener {
 		t.Helper()
 		l, err := Open(c)
@@ -289,6 +289,39 @@ func TestAbandonedKeeperEnds(t *testing.T) {
 	for _, file := range []string{path, keeperSocket(path)} {
 		if _, err := os.Stat(file); !os.IsNotExist(err) {
 			t.Errorf("%s is left over: %v", file, err)
+		}
+	}
+}
+
+func TestViewersResume(t *testing.T) {
+	dir, mounts := t.TempDir(), map[string]string{"": t.TempDir() + "/m", "../shop": t.TempDir() + "/m"}
+	start := func() (*Viewers, context.Context, func()) {
+		ctx, cancel := context.WithCancel(t.Context())
+		v := &Viewers{Dir: dir, Logger: slog.Default(), Serve: func(ctx context.Context, l net.Listener, stack string) error {
+			defer serve(t, "stack="+stack, l)()
+			<-ctx.Done()
+			return nil
+		}}
+		v.Resume(ctx)
+		return v, ctx, func() { cancel(); v.Wait() }
+	}
+	v, ctx, stop := start()
+	for stack, mounted := range mounts {
+		path, err := v.Open(ctx, stack)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { killKeepers(t, path, 1) })
+		if err := os.Link(path, mounted); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stop()
+	_, _, stop = start()
+	defer stop()
+	for stack, mounted := range mounts {
+		if got := ask(t, mounted); got != "200 stack="+stack {
+			t.Errorf("got %s, want the stack %q", got, stack)
 		}
 	}
 }

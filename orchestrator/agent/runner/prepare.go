@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/containerspec"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/placement"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
@@ -31,7 +34,7 @@ func (cr creator) prepare(ctx context.Context, t agent.Task) (string, error) {
 	if err := cr.networks.CheckDefaultRoute(ctx, t); err != nil {
 		return "", err
 	}
-	if err := containerspec.ReplaceEngineSocket(t, p.Create.HostConfig, strings.TrimPrefix(cr.cfg.Socket, "unix://"), cr.cfg.API); err != nil {
+	if err := cr.mountAPI(t, p.Create.HostConfig); err != nil {
 		return "", err
 	}
 	if err := cr.files.Add(ctx, t, &p); err != nil {
@@ -53,6 +56,22 @@ func (cr creator) prepare(ctx context.Context, t agent.Task) (string, error) {
 		return cr.createEarly(ctx, p, t)
 	}
 	return cr.createWithImage(ctx, p, t)
+}
+
+// mountAPI chooses the socket for a task that mounts the engine's.
+func (cr creator) mountAPI(t agent.Task, h *container.HostConfig) error {
+	own := strings.TrimPrefix(cr.cfg.Socket, "unix://")
+	if !placement.Viewer(t.Task.Spec.ContainerSpec) {
+		return containerspec.ReplaceEngineSocket(t, h, own, cr.cfg.API)
+	}
+	if t.ServiceName == "" { // without its stack, the task would see all
+		return errors.New("the service was removed")
+	}
+	viewer, err := cr.cfg.ViewerAPI(t.Service.Labels[store.StackLabel])
+	if err != nil {
+		return fmt.Errorf("open the API's socket for viewers: %w", err)
+	}
+	return containerspec.LimitEngineSocket(h, own, cr.cfg.API, viewer)
 }
 
 // createWithImage creates the container of a plan, and pulls its image if necessary.

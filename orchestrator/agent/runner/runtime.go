@@ -55,6 +55,8 @@ type Config struct {
 	// API is the path of meshd's own socket, which tasks get instead of the engine's. If it is
 	// empty, they get the engine's.
 	API string
+	// ViewerAPI returns the path of the socket for a stack's tasks with label.API.
+	ViewerAPI func(stack string) (string, error)
 	// TaskDir is the directory for files of individual tasks. The engine must have access to
 	// it.
 	TaskDir string

@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
+	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -35,6 +36,9 @@ func (l *Loop) needsOf(v version, template *swarm.TaskSpec) (out []need) {
 	}
 	if l.underPolicy[v] {
 		out = append(out, needPolicy)
+	}
+	if placement.Viewer(template.ContainerSpec) {
+		out = append(out, need{label.API, feature.ViewerTasks})
 	}
 	for _, used := range l.labels[v.service] {
 		out = append(out, need{used.Name, used.Needs})

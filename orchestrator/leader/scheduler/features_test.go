@@ -26,3 +26,16 @@ func TestLabelsNeedSupport(t *testing.T) {
 		})
 	}
 }
+
+func TestViewersAvoidEarlierNodes(t *testing.T) {
+	runCluster(t, func(cl *testCluster) {
+		cl.nodes(1, 2, nil)
+		cl.service("web", func(s *swarm.ServiceSpec) {
+			s.TaskTemplate.ContainerSpec = &swarm.ContainerSpec{Labels: map[string]string{label.API: "viewer"}}
+		})
+		cl.tasks("web", 1, 2)
+		cl.expectPending("web.001", "no suitable node (mesh.api not supported by the meshd version on 2 nodes)")
+		cl.changeNode("n2", func(n *store.Node) { n.Description.Engine.Labels = map[string]string{label.Capability: "3"} })
+		cl.expectSpread("web", map[string]int{"n2": 2})
+	})
+}

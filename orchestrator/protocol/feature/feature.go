@@ -34,5 +34,6 @@ var (
 	HookTimeout = Feature{Level: 3} // a floating address sets the timeout of its hook
 	HostAccess  = Feature{Level: 3} // GPUs, CDI devices and namespaces of the host
 	OneOff      = Feature{Level: 3} // one-off commands
+	ViewerTasks = Feature{Level: 3} // a task gets a socket of the API that only reads
 	VolumeMarks = Feature{Level: 3} // each copy of a volume has a mark
 )

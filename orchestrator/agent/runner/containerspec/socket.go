@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -47,6 +48,30 @@ func ReplaceEngineSocket(t agent.Task, h *container.HostConfig, engine, api stri
 		return nil
 	}
 	return addSocketGroup(t.Task.Spec.ContainerSpec.User, h, engine, source)
+}
+
+// LimitEngineSocket replaces the engine's socket in a task's mounts, under any name, with the socket for viewers. It returns an error if
+// another mount leads to the engine's socket, to meshd's, or to those of other stacks.
+func LimitEngineSocket(h *container.HostConfig, engine, api, viewer string) error {
+	var others []mount.Mount
+	h.Mounts = slices.Clone(h.Mounts)
+	for i, m := range h.Mounts {
+		m.Source = resolve(m.Source)
+		if isEngineSocket(h.Mounts[i]) || isEngineSocket(m) || m.Type == mount.TypeBind && m.Source == resolve(engine) {
+			h.Mounts[i].Source = viewer
+		} else {
+			others = append(others, h.Mounts[i])
+		}
+	}
+	return placement.CheckViewerMounts(others, resolve, engine, api, viewer, enginePaths[0])
+}
+
+// resolve follows the symbolic links in a path, if it exists.
+func resolve(name string) string {
+	if target, err := filepath.EvalSymlinks(name); err == nil {
+		return target
+	}
+	return path.Clean(name)
 }
 
 func isEngineSocket(m mount.Mount) bool {

@@ -1,6 +1,7 @@
 package containerspec
 
 import (
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -67,5 +68,23 @@ func TestReplaceEngineSocket(t *testing.T) {
 	}
 	if got, err := groupOf(api); err != nil || got != strconv.Itoa(apiGroup) {
 		t.Error(got, err)
+	}
+}
+
+func TestLimitEngineSocket(t *testing.T) {
+	dir := t.TempDir()
+	engine, api, viewer := dir+"/engine/sock", dir+"/api/sock", dir+"/viewers/shop"
+	if err := errors.Join(os.Mkdir(dir+"/engine", 0o700), os.WriteFile(engine, nil, 0o600), os.Symlink("engine", dir+"/link")); err != nil {
+		t.Fatal(err)
+	}
+	const refused = ""
+	for source, want := range map[string]string{
+		"/var/run/docker.sock": viewer, "/run/./docker.sock/": viewer, engine: viewer, dir + "/link/sock": viewer, dir + "/eng": dir + "/eng",
+		dir: refused, dir + "/link": refused, api: refused, dir + "/viewers": refused,
+	} {
+		h := &container.HostConfig{Mounts: []mount.Mount{{Type: mount.TypeBind, Source: source}}}
+		if err := LimitEngineSocket(h, engine, api, viewer); (err != nil) != (want == refused) || err == nil && h.Mounts[0].Source != want {
+			t.Errorf("%s: got %s and error %v, want %q", source, h.Mounts[0].Source, err, want)
+		}
 	}
 }
