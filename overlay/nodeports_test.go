@@ -60,6 +60,12 @@ func TestPortsOpenForNodesOnly(t *testing.T) {
 			t.Error("the port does not follow the list of nodes")
 		}
 
+		n.ask(request{Op: "ports", NodePorts: NodePorts{Ports: []string{"4789/udp"}, Public: 7}})
+		eventually.True(t, "another machine reaches the public port", func() bool {
+			c, err := dial(l.world, "tcp", "192.0.2.1:7", absence)
+			return err == nil && c.Close() == nil
+		})
+
 		n.ask(request{Op: "ports"})
 		if left := l.sh("ip", "netns", "exec", n.ns, "nft", "list", "tables"); strings.Contains(left, "meshd_nodes") {
 			t.Errorf("left behind:\n%s", left)

@@ -53,4 +53,6 @@ type UpdateAPI struct {
 type RemovedCredentials struct {
 	IDs    []string
 	Silent []string `json:",omitempty"`
+	// Login is set if one was from a login, which the user can repeat.
+	Login bool `json:",omitempty"`
 }

@@ -62,6 +62,9 @@ func Remove(ctx context.Context, dockerCLI command.Cli, name string) error {
 	if err = cmp.Or(err, json.Unmarshal(body, &out)); err != nil {
 		return meshapi.Explain(err)
 	}
+	if out.Login {
+		fmt.Fprintln(dockerCLI.Err(), "WARNING: this user can log in again while the identity provider or the dashboard allows it.")
+	}
 	for _, manager := range out.Silent {
 		fmt.Fprintf(dockerCLI.Err(), "WARNING: manager %s did not confirm the removal. It serves no users until it has caught up.\n", terminal.Printable(manager))
 	}

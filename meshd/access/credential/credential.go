@@ -18,12 +18,12 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/report"
-	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -59,7 +59,7 @@ func Issue(tx *store.Tx, c store.Credential, csr string) (out report.Issued, _ e
 	switch err := CheckRole(c.Role, c.Stacks); {
 	case err != nil:
 		return out, err
-	case c.Name == "" || len(c.Name) > maxName || protocol.Printable(c.Name) != c.Name:
+	case c.Name == "" || len(c.Name) > maxName || strings.ContainsFunc(c.Name, func(r rune) bool { return !unicode.IsGraphic(r) }):
 		return out, fault.Invalid("the name of a user has 1 to %d printable characters", maxName)
 	case time.Until(c.Expires) <= 0 || time.Until(c.Expires) > maxLife:
 		return out, fault.Invalid("a credential must expire in the future, and within ten years")

@@ -134,7 +134,7 @@ func (h Handlers) remove(w http.ResponseWriter, r *http.Request, c member.Contro
 		out.IDs = nil
 		for _, o := range named(tx.View, ref) {
 			tx.Remove(o)
-			out.IDs = append(out.IDs, o.ID)
+			out.IDs, out.Login = append(out.IDs, o.ID), out.Login || o.Token || o.Parent != ""
 		}
 		for _, t := range tx.Trusts() {
 			if t.Name == ref || t.ID == ref {

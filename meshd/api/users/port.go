@@ -1,6 +1,7 @@
 package users
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -111,7 +112,7 @@ func (p *Port) try(port string) error {
 }
 
 func (p *Port) listen(port string) (net.Listener, error) {
-	l, err := net.Listen("tcp", net.JoinHostPort(p.Host, port))
+	l, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(p.Host, "0.0.0.0"), port)) // also for IPv6
 	if used, ok := errors.AsType[*machine.PortInUseError](machine.ExplainPortInUse(err, "")); ok {
 		return nil, errors.New(used.Fact())
 	}
