@@ -128,6 +128,7 @@ func newRoot(docker *command.DockerCli) (*cobra.Command, *cliflags.ClientOptions
 	root.AddCommand(linuxCommands(dockerCLI)...)
 	root.AddCommand(accessCommand(dockerCLI), notifyCommand(dockerCLI))
 	dockercmd.AwaitResults(deploying, root.Commands())
+	addAPIFlags(dockerCLI, dockercmd.Find(dockercmd.Find(root.Commands(), "swarm").Commands(), "update")) // without that wait: the port may be gone
 	extendStack(dockerCLI, root.Commands())
 	dockercmd.ShowAddresses(dockerCLI, root.Commands())
 	groupCommands(root)

@@ -89,7 +89,6 @@ func updateCommand(dockerCLI command.Cli) *cobra.Command {
 		}
 		return run(cmd, args)
 	}
-	addAPIFlags(dockerCLI, cmd)
 	return cmd
 }
 
