@@ -45,8 +45,8 @@ func (h *Handlers) history(w http.ResponseWriter, r *http.Request, c member.Cont
 	if err != nil {
 		return fault.Invalid("the parameter diff must be the number of a deploy")
 	}
-	// A diff has the options of drivers in a form that package hide does not know, and the data of configs.
-	if err := access.UserOf(r.Context()).Require(access.Deploy, "the diff of a deploy"); diff > 0 && err != nil {
+	// A diff has the options of drivers in a form that package hide does not know.
+	if err := access.UserOf(r.Context()).Require(access.Operate, "the diff of a deploy"); diff > 0 && err != nil {
 		return err
 	}
 	awaitClosed(r.Context(), c, stack)
