@@ -7,7 +7,7 @@ import (
 
 // Scope limits what a user of the API reads and writes.
 type Scope interface {
-	// Sees reports whether an object exists for the user. v has all objects.
+	// Sees reports whether an object exists for the user. v has all objects. For a user of all stacks, only the kind may matter.
 	Sees(v *View, o Object) bool
 	// Check returns an error unless the user may make all changes of a transaction. It may add further ones.
 	Check(tx *Tx) error
@@ -94,7 +94,7 @@ func (r visibleRows[T]) each(ix int, value string) iter.Seq[T] {
 }
 
 func (r visibleRows[T]) keep(all []T) []T {
-	if r.view.whole == nil {
+	if r.view.whole == nil || len(all) > 1 && r.view.SeesStack("") && r.view.Sees(all[0]) {
 		return all
 	}
 	return slices.DeleteFunc(all, func(o T) bool { return !r.view.Sees(o) })
