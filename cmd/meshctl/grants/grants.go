@@ -36,7 +36,7 @@ Grants outlast "stack rm". Taking one back does not change the services that use
 	flags.StringSliceVar(&req.Ports, "port", nil, "Published `port`, such as 8080 or 5000-5010/udp, or auto for those that meshd chooses")
 	flags.StringSliceVar(&req.Networks, "network", nil, "Shared `network`")
 	flags.StringArrayVar(&req.Paths, "path", nil, "Exact `path` of the nodes for bind mounts; append :ro to allow only reading")
-	flags.StringSliceVar(&req.Images, "image", nil, "Private `repository`, or a prefix such as 'registry.example.com/shop/*'")
+	flags.StringSliceVar(&req.Images, "image", nil, "Private or local `repository`, or a prefix such as 'registry.example.com/shop/*'; '*' also allows local base images in builds")
 	replicas := flags.Int64("max-replicas", 0, "Limit for the replicas of all services together (0 for none)")
 	flags.Var(&memory, "max-memory", "Limit for the memory of all replicas together (0 for none)")
 	flags.BoolVar(&req.Remove, "rm", false, "Take the given grants back")

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/distribution/reference"
 	"github.com/moby/moby/api/types/network"
 
 	"github.com/meshd/meshd/meshd/web/route"
@@ -32,6 +33,19 @@ func ParsePort(text string) (string, error) {
 		return "", fmt.Errorf("%.80q is not a port such as 8080, 5000-5010/udp or %s", text, autoPort)
 	}
 	return r.String(), nil
+}
+
+// ParseImage returns a repository, or a prefix that ends in "*", as store.Stack has it.
+func ParseImage(text string) (string, error) {
+	name, open := strings.CutSuffix(text, "*")
+	if open {
+		name += "x"
+	}
+	named, err := reference.ParseNormalizedNamed(name)
+	if err != nil || !reference.IsNameOnly(named) || reference.FamiliarName(named) != name {
+		return "", fmt.Errorf("%.80q is not a repository such as acme/web or registry.example.com/shop/*, without a tag and docker.io/", text)
+	}
+	return text, nil
 }
 
 // ParsePath returns a path, which may end in ":ro", as store.Stack has it.

@@ -59,22 +59,6 @@ func hasImages(v *store.View, stack, repository string) bool {
 	}) || ownsImages(v, stack, repository)
 }
 
-// ParseImage returns a repository, or a prefix that ends in *, as store.Stack has it.
-func ParseImage(text string) (string, error) {
-	name, open := strings.CutSuffix(text, "*")
-	if open {
-		name += "x"
-	}
-	repository := sources.Parse(name + ":tag").Repository
-	if open {
-		repository = strings.TrimSuffix(repository, "x") + "*"
-	}
-	if repository == "" || repository == "*" && text != "*" { // docker.io/* must not stand for all registries
-		return "", fmt.Errorf("%.80q is not the name of an image without a tag, or a prefix such as registry.example.com/shop/*", text)
-	}
-	return repository, nil
-}
-
 // HasAllImages reports whether a stack may use every image that a node has.
 func HasAllImages(v *store.View, stack string) bool {
 	grants := v.Whole().Stack(stack)

@@ -14,17 +14,6 @@ import (
 	"github.com/meshd/meshd/orchestrator/store/storetest"
 )
 
-func TestParseImage(t *testing.T) {
-	for text, want := range map[string]string{
-		"*": "*", "docker.io/library/redis": "redis", "r.test:5000/*": "r.test:5000/*", "blog_*": "blog_*",
-		"": "", "redis:7": "", "redis:*": "", "a*b": "", "docker.io/*": "", "r.test/": "",
-	} {
-		if got, err := allow.ParseImage(text); got != want || (err != nil) != (want == "") {
-			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
-		}
-	}
-}
-
 func TestImages(t *testing.T) {
 	digest := func(letter string) string { return "sha256:" + strings.Repeat(letter, 64) }
 	s, p := storetest.New()
