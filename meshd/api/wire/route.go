@@ -43,11 +43,11 @@ func (rt Route) Match(r *http.Request, segments []string) bool {
 	if rt.method != r.Method {
 		return false
 	}
+	var id string
 	if i := slices.Index(rt.segments, "**"); i >= 0 && len(segments) >= len(rt.segments) {
 		end := i + 1 + len(segments) - len(rt.segments)
-		name := strings.Join(segments[i:end], "/")
+		id = strings.Join(segments[i:end], "/")
 		segments = slices.Concat(segments[:i], []string{"**"}, segments[end:])
-		r.SetPathValue("id", name)
 	}
 	if len(rt.segments) != len(segments) {
 		return false
@@ -57,9 +57,10 @@ func (rt Route) Match(r *http.Request, segments []string) bool {
 			return false
 		}
 		if want == "*" {
-			r.SetPathValue("id", segments[i])
+			id = segments[i]
 		}
 	}
+	r.SetPathValue("id", id)
 	return true
 }
 
