@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/member/membertest"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/protocol/feature"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -76,7 +77,7 @@ func TestRolesWithDrafts(t *testing.T) {
 	s.wantOf(1, "secret update shop_key key", "not found")
 	s.wantOf(1, "service rm shop_web", "not found")
 	s.become(access.Viewer, "shop")
-	s.want(0, "history shop", "shop_web")
+	s.want(0, "history shop", "deployer")
 	s.want(1, "rollback shop", "role operator")
 	unchanged()
 	s.become(access.Operator, "shop")
@@ -135,7 +136,6 @@ func TestVolumeStaysWithTheFirstStack(t *testing.T) {
 		create(1, "shop", taken)
 	}
 	s.wantOf(0, "volume ls --all-nodes", "shop_b_c", "!byhand")
-	as.Do("POST", "/mesh/volumes/shop_b_c/import?dry-run=1", nil).Want(http.StatusOK, "node1")
 	for _, action := range []string{"export", "import", "backup", "restore"} {
 		as.Do("POST", "/mesh/volumes/shop_byhand1/"+action+"?node=node1", "{}").Want(http.StatusNotFound, "in your stacks")
 	}
@@ -143,8 +143,12 @@ func TestVolumeStaysWithTheFirstStack(t *testing.T) {
 		next := *tx.Cluster()
 		next.BackupTarget = &store.BackupTarget{Folder: t.TempDir()}
 		tx.Update(&next)
+		n := *tx.Node("node1id")
+		n.Description.Engine.Plugins = append(n.Description.Engine.Plugins, store.Plugin(feature.VolumeOps))
+		tx.Update(&n)
 		return nil
 	})
+	as.Do("POST", "/mesh/volumes/shop_b_c/import?dry-run=1", nil).Want(http.StatusOK, "node1")
 	op := apitest.Decode[report.VolumeOp](as.Do("POST", "/mesh/volumes/shop_b_c/backup", nil).Want(http.StatusCreated, ""))
 	s.become(access.Deployer, "shop_b").Do("POST", report.VolumeOpsPath+"/"+op.ID+"/cancel", nil).Want(http.StatusNotFound, "")
 	as.Do("POST", report.VolumeOpsPath+"/"+op.ID+"/cancel", nil).Want(http.StatusOK, "")
