@@ -27,7 +27,7 @@ func TestTarget(t *testing.T) {
 	r.Do(post, path, set).Want(http.StatusOK, "")
 	r.Do(post, path+"/check", nil).Want(http.StatusNotFound, "no volume")
 	for _, read := range []string{path, path + "/password", "/swarm", "/info"} {
-		if strings.Contains(string(r.Do(http.MethodGet, read, nil).Body), "sesame") {
+		if strings.Contains(string(r.Do(http.MethodGet, read, nil).Body), set.Password) {
 			t.Errorf("%s shows the password", read)
 		}
 	}
