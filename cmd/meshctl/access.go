@@ -14,7 +14,7 @@ import (
 
 func accessCommand(dockerCLI command.Cli) *cobra.Command {
 	root := &cobra.Command{Use: "access", Short: "Manage who may use the cluster", Args: cli.NoArgs, RunE: command.ShowHelp(dockerCLI.Err())}
-	ls := &cobra.Command{Use: "ls [OPTIONS]", Aliases: []string{"list"}, Short: "List the credentials", Args: cli.NoArgs}
+	ls := &cobra.Command{Use: "ls [OPTIONS]", Aliases: []string{"list"}, Short: "List the credentials and trusts", Args: cli.NoArgs}
 	format := ls.Flags().String("format", "table", formatUsage)
 	ls.RunE = func(cmd *cobra.Command, _ []string) error { return users.List(cmd.Context(), dockerCLI, *format) }
 	whoami := &cobra.Command{Use: "whoami [OPTIONS]", Short: "Show your name and role", Args: cli.NoArgs}
@@ -22,7 +22,7 @@ func accessCommand(dockerCLI command.Cli) *cobra.Command {
 	whoami.RunE = func(cmd *cobra.Command, _ []string) error { return users.ShowSelf(cmd.Context(), dockerCLI, *format) }
 	root.AddCommand(accessAdd(dockerCLI), grants.Command(dockerCLI), ls, whoami, &cobra.Command{
 		Use: "rm NAME|ID [NAME|ID...]", Aliases: []string{"remove"}, Args: cli.RequiresMinArgs(1),
-		Short: "Remove all credentials of a user, or one, and end their requests",
+		Short: "Remove a credential, all of a user, or a trust with its logins, and end their requests",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			for _, name := range args {
 				err = errors.Join(err, users.Remove(cmd.Context(), dockerCLI, name))
@@ -33,6 +33,7 @@ func accessCommand(dockerCLI command.Cli) *cobra.Command {
 		Use: "ca", Short: "Print the certificate with which users verify the managers", Args: cli.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return users.ShowCA(cmd.Context(), dockerCLI) },
 	})
+	root.AddCommand(users.TrustCommand(dockerCLI), users.LoginCommand(dockerCLI))
 	return root
 }
 

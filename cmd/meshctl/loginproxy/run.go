@@ -13,13 +13,12 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"runtime"
 
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
-	desktop "github.com/pkg/browser"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
+	desktop "github.com/meshd/meshd/cmd/meshctl/terminal"
 )
 
 // Options contains the flags of dashboard.
@@ -92,16 +91,10 @@ func serveSingleUser(ctx context.Context, dockerCLI command.Cli, c Config, noBro
 	link := "http://" + l.Addr().String() + "/" + server.Link()
 	fmt.Fprintln(dockerCLI.Out(), link)
 	fmt.Fprintln(dockerCLI.Err(), "The link works once. Ctrl+C stops the dashboard.")
-	if !noBrowser && hasBrowser() {
-		desktop.Stdout, desktop.Stderr = dockerCLI.Err(), dockerCLI.Err()
-		go desktop.OpenURL(link) //nolint:errcheck // the user has the link; some browsers run until they are closed
+	if !noBrowser && desktop.HasBrowser() {
+		desktop.OpenBrowser(link, dockerCLI.Err())
 	}
 	return server.Serve(ctx, l)
-}
-
-// hasBrowser reports whether a browser could open a window. Browsers refuse to work as root.
-func hasBrowser() bool {
-	return os.Geteuid() != 0 && (runtime.GOOS != "linux" || cmp.Or(os.Getenv("WAYLAND_DISPLAY"), os.Getenv("DISPLAY")) != "")
 }
 
 // serveMultiUser serves the users in the directory.

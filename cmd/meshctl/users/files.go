@@ -80,7 +80,6 @@ func printUsage(w io.Writer, dir string, hosts []string) error {
 	if err != nil || len(hosts) == 0 {
 		return err
 	}
-	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 	_, err = fmt.Fprintf(w, `Keep key.pem secret. To use the files with docker and meshctl, run:
 
   export DOCKER_HOST=%s DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=%s
@@ -89,3 +88,5 @@ After that, "meshctl context create NAME" saves them as a context.
 `, quote(hosts[0]), quote(dir))
 	return err
 }
+
+func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }

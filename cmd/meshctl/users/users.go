@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -92,11 +93,11 @@ func ShowSelf(ctx context.Context, dockerCLI command.Cli, format string) error {
 
 type row struct {
 	terminal.NoHeader
-	ID, Name, Role, Stacks, Expires string
+	ID, Name, Role, Stacks, Expires, Trust string
 }
 
 func rowOf(c report.Credential) *row {
-	r := &row{ID: c.ID, Name: cmp.Or(c.Name, "(socket)"), Role: c.Role, Stacks: cmp.Or(strings.Join(c.Stacks, ","), "all stacks"), Expires: "never"}
+	r := &row{ID: c.ID, Name: cmp.Or(c.Name, "(socket)"), Role: c.Role, Stacks: cmp.Or(strings.Join(c.Stacks, ","), "all stacks"), Expires: "never", Trust: terminal.Printable(c.Trust)}
 	if !c.Expires.IsZero() {
 		r.Expires = c.Expires.UTC().Format("2006-01-02 15:04 UTC")
 	}
@@ -108,8 +109,12 @@ func printRows(dockerCLI command.Cli, format string, all ...report.Credential) e
 	for _, c := range all {
 		rows = append(rows, rowOf(c))
 	}
-	header := formatter.SubHeaderContext{"ID": "ID", "Name": "NAME", "Role": "ROLE", "Stacks": "STACKS", "Expires": "EXPIRES"}
-	return terminal.WriteRows(dockerCLI.Out(), format, "table {{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Expires}}\t{{.ID}}", header, rows)
+	table := "table {{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Expires}}\t{{.ID}}"
+	if slices.ContainsFunc(all, func(c report.Credential) bool { return c.Trust != "" }) {
+		table += "\t{{.Trust}}"
+	}
+	header := formatter.SubHeaderContext{"ID": "ID", "Name": "NAME", "Role": "ROLE", "Stacks": "STACKS", "Expires": "EXPIRES", "Trust": "TRUST"}
+	return terminal.WriteRows(dockerCLI.Out(), format, table, header, rows)
 }
 
 // UpdateAPI changes the managers' port for users.

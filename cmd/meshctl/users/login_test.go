@@ -1,0 +1,122 @@
+package users
+
+import (
+	"crypto/tls"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/docker/cli/cli/command"
+	"github.com/docker/cli/cli/flags"
+	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/cmd/meshctl/clitest"
+	"github.com/meshd/meshd/meshd/access/sso/ssotest"
+	"github.com/meshd/meshd/meshd/api/apitest"
+	"github.com/meshd/meshd/meshd/api/member/membertest"
+	"github.com/meshd/meshd/meshd/api/users"
+	"github.com/meshd/meshd/meshd/report"
+)
+
+// person opens the links that meshctl prints.
+type person struct{ io.Writer }
+
+func (p person) Write(b []byte) (int, error) {
+	if words := strings.Fields(string(b)); len(words) > 1 && words[0] == "Open" {
+		if res, err := http.Get(words[1]); err == nil {
+			res.Body.Close()
+		}
+	}
+	return p.Writer.Write(b)
+}
+
+// openPort returns the address of a rig's new port for users.
+func openPort(t *testing.T, r *apitest.Rig) string {
+	r.Control.Upgrade(t)
+	p := &users.Port{Host: "127.0.0.1", Serve: r.Server.Serve, Open: func(uint16) error { return nil }, Log: slog.New(slog.DiscardHandler)}
+	detach, node := p.Attach(r.Control, "node1id"), httptest.NewServer(p)
+	t.Cleanup(func() { node.Close(); detach(); p.Wait() })
+	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}
+	free := httptest.NewServer(nil)
+	free.Close()
+	_, port, _ := net.SplitHostPort(free.Listener.Addr().String())
+	r.Do("POST", report.APIPath, report.UpdateAPI{Listen: &port}).Want(200, "")
+	return "127.0.0.1:" + port
+}
+
+func TestTrustAndLogin(t *testing.T) {
+	for _, name := range []string{"GITHUB_ACTIONS", "GITHUB_ENV", "GITLAB_CI", "ACTIONS_ID_TOKEN_REQUEST_URL", "ACTIONS_ID_TOKEN_REQUEST_TOKEN", tokenVariable} {
+		t.Setenv(name, "")
+	}
+	r, issuer, home, stdin := apitest.New(t), ssotest.Start(t), t.TempDir(), "secret\n"
+	host := openPort(t, r)
+	run := func(newCommand func(command.Cli) *cobra.Command, args, want string) []string {
+		t.Helper()
+		var out strings.Builder
+		c := clitest.NewCLI(t, command.WithCombinedStreams(person{&out}), command.WithInputStream(io.NopCloser(strings.NewReader(stdin))))
+		if err := c.Initialize(&flags.ClientOptions{Hosts: []string{"unix://" + r.Socket}, ConfigDir: home}); err != nil {
+			t.Fatal(err)
+		}
+		cmd := newCommand(c)
+		cmd.SilenceUsage, cmd.SilenceErrors = true, true
+		cmd.SetArgs(strings.Fields(args))
+		fmt.Fprint(&out, cmd.ExecuteContext(t.Context()))
+		found := regexp.MustCompile("(?s)" + want).FindStringSubmatch(out.String())
+		if found == nil {
+			t.Fatalf("%s printed %q, want %s", args, &out, want)
+		}
+		return found
+	}
+	issuer.Secret = "secret"
+	role := " --role deployer --stack shop --issuer " + issuer.URL
+	pinned := host + run(TrustCommand, "oidc --client-id meshd --client-secret-file - --group developers"+role, ` --fingerprint sha256:\w+`)[0]
+	run(TrustCommand, "gitlab --repository acme/shop --branch main --role viewer --issuer=", "cannot be empty")
+	run(TrustCommand, "github --repository acme/shop --branch main"+role, "Added github-shop")
+	cluster := run(TrustCommand, "gitlab --repository acme/shop --branch main"+role, `aud: ([^}]+)`)[1]
+
+	run(LoginCommand, host, "^false\ncannot verify")
+	run(LoginCommand, pinned+"0", "not the cluster")
+	dir := run(LoginCommand, pinned+" --no-browser --callback-port 0", `as ada@example.com, deployer of shop.*DOCKER_CERT_PATH='(.*)'`)[1]
+	run(LoginCommand, host+" --device --certs "+dir, "1234-5678.*Logged in")
+	run(LoginCommand, openPort(t, apitest.New(t))+" --ca "+dir+"/ca.pem", "unknown authority")
+	os.WriteFile(home+"/key.pem", []byte("mine"), 0o600)
+	run(LoginCommand, pinned+" --certs "+home, "would be lost")
+
+	stdin = issuer.Token(cluster, ssotest.GitLab())
+	run(LoginCommand, host+" --token-stdin", "as gitlab-shop:ada")
+	t.Setenv(tokenVariable, stdin)
+	run(LoginCommand, host, "already used")
+	if _, err := tls.LoadX509KeyPair(dir+"/cert.pem", dir+"/key.pem"); err != nil {
+		t.Errorf("a failed login has damaged the files: %v", err)
+	}
+
+	t.Setenv(tokenVariable, "")
+	t.Setenv("GITHUB_ACTIONS", "true")
+	t.Setenv("RUNNER_TEMP", home)
+	t.Setenv("GITHUB_ENV", home+"/env")
+	run(LoginCommand, pinned, "id-token: write")
+	t.Setenv("ACTIONS_ID_TOKEN_REQUEST_URL", issuer.URL+"/github?api-version=2")
+	run(LoginCommand, pinned+" --audience other", `aud="other"`)
+	dir = run(LoginCommand, pinned, `as github-shop:ada.*DOCKER_CERT_PATH='(.*)'`)[1]
+	if env, _ := os.ReadFile(home + "/env"); !strings.Contains(string(env), "\n"+dir+"\n") {
+		t.Errorf("later steps get %q, want %s in it", env, dir)
+	}
+	for _, docker := range apitest.Clients() {
+		if _, err := os.Stat(docker); err != nil {
+			t.Skipf("no Docker client at %s; make tools unpacks it", docker)
+		}
+		cmd := exec.Command(docker, "service", "ls")
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + home, "DOCKER_HOST=tcp://" + host, "DOCKER_TLS_VERIFY=1", "DOCKER_CERT_PATH=" + dir}
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("%s with the files: %v: %s", docker, err, out)
+		}
+	}
+}
