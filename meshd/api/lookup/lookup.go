@@ -84,7 +84,11 @@ func Task(v *store.View, ref string) (*store.Task, error) {
 
 // Network finds a network by its ID, its name or the beginning of its ID.
 func Network(v *store.View, ref string) (*store.Network, error) {
-	return Find("network", ref, v.Visible().Networks(), func(n *store.Network) string { return n.Spec.Name })
+	v = v.Visible()
+	if n := cmp.Or(v.Network(ref), v.NetworkByName(ref)); n != nil {
+		return n, nil
+	}
+	return Find("network", ref, v.Networks(), func(n *store.Network) string { return n.Spec.Name })
 }
 
 // View calls fn with a view of the store and returns its error.
