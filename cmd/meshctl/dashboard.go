@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"text/tabwriter"
 
 	"github.com/docker/cli/cli"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/loginproxy"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/access"
 )
 
 // dashboardCommand returns the command that serves the dashboard, and those for its users.
@@ -23,7 +25,8 @@ func dashboardCommand(dockerCLI command.Cli) *cobra.Command {
 		Long: "Open the cluster's dashboard in a browser, or print its URL if there is no browser. Only you can use it, until you stop the\n" +
 			"command. Connect to a manager, for example with --host ssh://root@manager.\n\n" +
 			"With --listen it is there for a team, with a login: add users with \"meshctl dashboard user add\" before. Without --tls-cert\n" +
-			"it makes its own certificate and prints the fingerprint. On a loopback address it serves HTTP, for a proxy in front.",
+			"it makes its own certificate and prints the fingerprint. On a loopback address it serves HTTP, for a proxy in front.\n" +
+			"People can also sign in with the issuers of \"meshctl access trust oidc\".",
 		RunE: func(cmd *cobra.Command, _ []string) error { return loginproxy.Run(cmd.Context(), dockerCLI, o) },
 	}
 	flags := cmd.Flags()
@@ -55,6 +58,7 @@ func dashboardUserCommand(dockerCLI command.Cli, dir *string) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	var role, passwordFile string
+	var stacks []string
 	add := &cobra.Command{
 		Use: "add [OPTIONS] USER", Short: "Add a user, or change role and password of an existing one", Args: cli.ExactArgs(1),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -63,10 +67,11 @@ func dashboardUserCommand(dockerCLI command.Cli, dir *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return loginproxy.UsersIn(*dir).Set(args[0], loginproxy.Role(role), password)
+			return loginproxy.UsersIn(*dir).Set(args[0], access.Role(role), password, stacks...)
 		},
 	}
-	add.Flags().StringVar(&role, "role", string(loginproxy.Viewer), `What the user may do: "viewer" sees the cluster, "admin" also changes it`)
+	add.Flags().StringVar(&role, "role", string(access.Viewer), `What the user may do: "viewer", "operator", "deployer" or "admin"`)
+	add.Flags().StringArrayVar(&stacks, "stack", nil, "Limit the role to this stack; repeat it for several")
 	add.Flags().StringVar(&passwordFile, "password-file", "", `Read the password from a file, or from standard input if it is "-", instead of asking for it`)
 	remove := &cobra.Command{
 		Use: "rm USER [USER...]", Aliases: []string{"remove"}, Short: "Remove users", Args: cli.RequiresMinArgs(1),
@@ -89,7 +94,7 @@ func dashboardUserCommand(dockerCLI command.Cli, dir *string) *cobra.Command {
 			t := tabwriter.NewWriter(dockerCLI.Out(), 0, 0, 3, ' ', 0)
 			fmt.Fprintln(t, "USER\tROLE")
 			for _, u := range all {
-				fmt.Fprintf(t, "%s\t%s\n", terminal.Printable(u.Name), u.Role)
+				fmt.Fprintf(t, "%s\t%s\n", terminal.Printable(u.Name), strings.TrimSuffix(string(u.Role)+" of "+u.Stacks, " of "))
 			}
 			return t.Flush()
 		},

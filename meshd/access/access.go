@@ -65,6 +65,8 @@ type User struct {
 	Stacks []string
 	// Credential is the ID of the store.Credential, if the user has one.
 	Credential string
+	// Via names the admin who acts for the user, and to whom Credential then belongs. It is empty for a client of the socket.
+	Via string
 	// Task is set if the client is a task with the label mesh.api. It gets the labels that configure proxies with their passwords.
 	Task bool
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -22,8 +23,9 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
 		s.serveViewer(w, r, stack)
 		return
 	}
+	r = users.CutPrefix(w, r, found)
 	if !found && access.UserOf(r.Context()).Role.Valid() {
-		s.serve(w, r, s.handle)
+		s.serveDeclared(w, r, s.handle)
 		return
 	}
 	var u access.User
@@ -38,8 +40,9 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
 	} else {
 		r = r.WithContext(access.WithUser(r.Context(), u))
 		w.Header().Set("Connection", "close")
+		r.Header.Del(report.UserHeader) // the client must learn what is wrong with its own credential
 	}
-	s.serve(w, r, func(w http.ResponseWriter, r *http.Request) {
+	s.serveDeclared(w, r, func(w http.ResponseWriter, r *http.Request) {
 		switch _, path, _ := wire.SplitVersion(r.URL.Path); {
 		case !u.Restricted() && endsManager[path]:
 			err = fault.New(http.StatusForbidden, "this request stops the manager that checks your credential: send it to its socket, for example through ssh")
@@ -55,6 +58,16 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request) {
 		}
 		s.handle(w, r)
 	})
+}
+
+// serveDeclared is like serve, but lets an admin act for another user.
+func (s *Server) serveDeclared(w http.ResponseWriter, r *http.Request, handler http.HandlerFunc) {
+	r, done, err := s.guard.Declared(r, connOf(r))
+	defer done()
+	if err != nil {
+		handler = func(w http.ResponseWriter, r *http.Request) { s.replyError(w, r, err) }
+	}
+	s.serve(w, r, handler)
 }
 
 func (s *Server) isPublic(r *http.Request, path string) bool {

@@ -15,9 +15,6 @@ const (
 	StacksPath = "/mesh/stacks/"
 )
 
-// UserHeader names the user for whom a client acts. The history shows that name beside the client's own, and grants nothing for it.
-const UserHeader = "X-Meshd-User"
-
 // DraftRequest asks for a new draft.
 type DraftRequest struct {
 	// Name is that of the stack.

@@ -9,6 +9,23 @@ const (
 	APIPath         = "/mesh/access/api"
 )
 
+// A team's dashboard connects as an admin, and acts for its users.
+const (
+	// UserHeader has a Credential as JSON. It makes an admin's request that of this user.
+	UserHeader = "X-Meshd-User"
+	// AsUserPath goes before the path of a request with UserHeader or a token. Older managers would ignore both, but refuse unknown paths
+	// below /swarm. Newer ones put UserHeader into the response.
+	AsUserPath = "/swarm/as-user"
+	// DashboardUsersPath takes DashboardUsers.
+	DashboardUsersPath = "/mesh/access/dashboard-users"
+)
+
+// DashboardUsers lists all users whose passwords a dashboard checks.
+type DashboardUsers struct {
+	Dashboard string
+	Users     []Credential
+}
+
 // UsersCA is the common name of the authority for users.
 const UsersCA = "meshd users"
 

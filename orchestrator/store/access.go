@@ -27,6 +27,9 @@ type Credential struct {
 	// Digest is the SHA-256 of the certificate or, if Token is set, of the bearer token.
 	Digest []byte `json:",omitempty"`
 	Token  bool   `json:",omitempty"`
+	// Dashboard is set for a user whose password that dashboard checks. The entry is never in force, and bars the user once it is Removed.
+	Dashboard string `json:",omitempty"`
+	Removed   bool   `json:",omitempty"`
 }
 
 // Lasting reports whether an admin has issued the credential for about a week or more, and has to replace it.

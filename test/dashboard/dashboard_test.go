@@ -38,6 +38,10 @@ func TestDashboard(t *testing.T) {
 		t.Run("stack", func(t *testing.T) { testStack(s, p.sub(t)) })
 		t.Run("backups", func(t *testing.T) { testBackups(s, p.sub(t)) })
 		t.Run("phone", func(t *testing.T) { testPhone(p.sub(t)) })
+		t.Run("roles", func(t *testing.T) {
+			testOneStack(s, p.sub(t))
+			testSignOn(s, p.sub(t))
+		})
 	})
 	t.Run("a manager restarts", func(t *testing.T) { testLostConnection(s, p.sub(t)) })
 	t.Run("a node fails", func(t *testing.T) { testNodeFails(s, p.sub(t)) })

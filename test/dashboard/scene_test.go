@@ -196,7 +196,7 @@ func (s *scene) dashboard(args ...string) string {
 	return strings.TrimSpace(url)
 }
 
-// team starts a dashboard with the users ann, an admin, and vic, a viewer.
+// team starts a dashboard with the users ann, an admin, vic, a viewer, and dan, a deployer.
 func (s *scene) team() string {
 	s.t.Helper()
 	dir := s.t.TempDir()
@@ -206,5 +206,6 @@ func (s *scene) team() string {
 	}
 	s.meshctl("dashboard", "--dir", dir, "user", "add", "--role", "admin", "--password-file", file, "ann")
 	s.meshctl("dashboard", "--dir", dir, "user", "add", "--password-file", file, "vic")
+	s.meshctl("dashboard", "--dir", dir, "user", "add", "--role", "deployer", "--stack", "office", "--password-file", file, "dan")
 	return s.dashboard("--dir", dir, "--listen", "127.0.0.1:0")
 }

@@ -22,7 +22,7 @@ func testStack(s *scene, p *page) {
 	p.ask("Return to 1", "meshctl stack rollback blog 1")
 	p.match("dialog ins", "migrate:5432")
 	p.confirm("Roll back")
-	p.see("Deploy 3", `for "ann" · rollback to 1`)
+	p.see("Deploy 3", "by ann · rollback to 1")
 	p.click("Policy")
 	p.see("blog_db · in force", "blog_migrate:5432")
 

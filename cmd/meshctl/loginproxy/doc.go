@@ -4,8 +4,8 @@
 // This package is internal to meshd. Other modules should not import it.
 //
 //	/            the page, from /mesh/dashboard/ of the API (forward.go)
-//	/session     login and logout (login.go, sessions.go, users.go, attempts.go)
-//	/api/...     the API, with the rights of the user's role (viewer.go)
+//	/session     login and logout (login.go, sessions.go, users.go, attempts.go, signon.go)
+//	/api/...     the API, as the user, whose rights the manager checks (cluster.go)
 //	/shell       a terminal in a task, over a WebSocket (shell.go)
 //
 // The API socket grants full access to all nodes, so each request must first pass the checks in guard.go. There are two modes:

@@ -14,8 +14,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/moby/moby/client"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 const password = "correct horse battery"
@@ -37,6 +39,10 @@ func newAPI(t *testing.T) *api {
 		w.Header().Set("Api-Version", "1.52")
 		body, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "%s %s %s%s", r.Method, r.URL.Path, r.URL.RawQuery, body)
+	})
+	a.HandleFunc(report.AsUserPath+"/", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(report.UserHeader, "checked")
+		http.StripPrefix(report.AsUserPath, a).ServeHTTP(w, r)
 	})
 	l, err := net.Listen("unix", a.socket)
 	if err != nil {
@@ -67,11 +73,7 @@ func (a *api) serve(t *testing.T, change func(*Config)) (*Server, string) {
 	t.Helper()
 	c := Config{
 		Dial:    func(context.Context) (net.Conn, error) { return net.Dial("unix", a.socket) },
-		Cluster: "node1", Owner: "me", Log: slog.New(slog.DiscardHandler),
-		FindTask: func(_ context.Context, ref string) (client.APIClient, string, error) {
-			engine, err := client.New(client.WithHost("unix://"+a.socket), client.WithAPIVersion("1.52"))
-			return engine, ref + "-container", err
-		},
+		Cluster: "node1", APIVersion: "1.52", Owner: User{Name: "me", Role: access.Admin, own: true}, Log: slog.New(slog.DiscardHandler),
 	}
 	change(&c)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -95,7 +97,7 @@ func (a *api) serve(t *testing.T, change func(*Config)) (*Server, string) {
 	return s, url
 }
 
-// team returns users with the same password: ann is an admin, and vic a viewer.
+// team returns users with the same password: ann is an admin, vic a viewer, and dan a deployer of shop.
 func team(t *testing.T) *Users {
 	t.Helper()
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
@@ -103,7 +105,7 @@ func team(t *testing.T) *Users {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "users")
-	if err := os.WriteFile(file, fmt.Appendf(nil, "# the team\nann:admin:%[1]s\nvic:viewer:%[1]s\n", hash), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, "# the team\nann:admin:%[1]s\nvic:viewer:%[1]s\ndan:deployer:%[1]s:shop\n", hash), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return NewUsers(file)
@@ -148,7 +150,7 @@ func (b *browser) send(method, path, body string, headers ...string) *http.Respo
 		b.t.Fatal(err)
 	}
 	if cookies := res.Cookies(); len(cookies) > 0 {
-		b.cookie = cookies[0]
+		b.cookie = cookies[len(cookies)-1]
 	}
 	return res
 }
@@ -170,4 +172,24 @@ func (b *browser) login(name, password string) int {
 	ask, _ := json.Marshal(map[string]string{"user": name, "password": password})
 	status, _ := b.call("POST", "/session", string(ask))
 	return status
+}
+
+func loggedIn(t *testing.T, address, name string) *browser {
+	t.Helper()
+	b := newBrowser(t, address)
+	if status := b.login(name, password); status != 200 {
+		t.Fatalf("the login of %s has status %d", name, status)
+	}
+	return b
+}
+
+// want sends a request such as "GET /", and returns the response, which must have a status and contain a text.
+func (b *browser) want(request, body string, status int, text string, headers ...string) string {
+	b.t.Helper()
+	method, path, _ := strings.Cut(request, " ")
+	code, got := b.call(method, path, body, append(headers, "Content-Type", "application/json")...)
+	if code != status || !strings.Contains(got, text) {
+		b.t.Errorf("%s: got %d %s, want %d with %q", request, code, got, status, text)
+	}
+	return got
 }

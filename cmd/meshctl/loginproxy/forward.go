@@ -6,18 +6,25 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"path"
+	"regexp"
 	"strings"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
-	"github.com/meshd/meshd/meshd/report"
 )
 
 // PagePath is the path of the page in the API.
 const PagePath = "/mesh/dashboard/"
 
 // requestHeaders are the browser headers that are forwarded to the API. All others, such as Cookie and Origin, are dropped.
-var requestHeaders = []string{"Accept", "Accept-Encoding", "Content-Type", "If-Modified-Since", "If-None-Match", "Last-Event-Id", "User-Agent", "X-Registry-Auth", report.UserHeader}
+var requestHeaders = []string{"Accept", "Accept-Encoding", "Content-Type", "If-Modified-Since", "If-None-Match", "Last-Event-Id", "User-Agent", "X-Registry-Auth"}
+
+// Paths of responses that stay open, and of requests that can be dry runs.
+var (
+	streams  = regexp.MustCompile(`/(events|logs|dashboard/(live|activity))$`)
+	previews = regexp.MustCompile(`^(/v[\d.]+)?/mesh/(stacks/[^/]+/rollback|volumes/[^/]+/restore)$`)
+)
 
 // servePage serves the page's static files, which need no login. It requires a file extension, which excludes the data endpoints
 // under PagePath.
@@ -30,7 +37,7 @@ func (s *Server) servePage(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer end()
-	s.forward(w, r, &url.URL{Path: PagePath + r.URL.Path[1:]}, func(res *http.Response) {
+	s.forward(w, r, User{own: true}, &url.URL{Path: PagePath + r.URL.Path[1:]}, func(res *http.Response) {
 		if res.Header.Get("Content-Security-Policy") != "" {
 			w.Header().Del("Content-Security-Policy")
 		}
@@ -47,23 +54,12 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target
 	if _, rest, _ := wire.SplitVersion(target); strings.HasPrefix(rest, "/mesh/") && path.Base(rest) == "export" {
 		return fault.New(http.StatusForbidden, "the dashboard does not export volumes: use meshctl volume export")
 	}
-	if s.Users != nil {
-		r.Header.Set(report.UserHeader, u.Name)
-	}
-	if u.Role != Admin {
-		if err := limitViewer(r, to); err != nil {
+	if u.Role != access.Admin && (r.Method != http.MethodGet || !streams.MatchString(target)) {
+		end, err := s.reads.take(r.Context(), u.Name)
+		if err != nil {
 			return err
 		}
-		if !isStream(to.Path) {
-			end, err := s.reads.take(r.Context(), u.Name)
-			if err != nil {
-				return err
-			}
-			defer end()
-			r.Header.Del("Accept-Encoding")
-			s.forward(w, r, to, hidePasswords)
-			return nil
-		}
+		defer end()
 	}
 	event := "change"
 	if r.Method != http.MethodGet {
@@ -76,7 +72,7 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target
 			event = "dry run"
 		}
 	}
-	s.forward(w, r, to, func(res *http.Response) {
+	s.forward(w, r, u, to, func(res *http.Response) {
 		if r.Method != http.MethodGet {
 			s.Log.Info(event, "user", u.Name, "method", r.Method, "path", target, "status", res.StatusCode)
 		}
@@ -87,15 +83,15 @@ func (s *Server) serveAPI(w http.ResponseWriter, r *http.Request, u User, target
 // isDryRun reports whether a request only asks what a rollback or a restore would do.
 func isDryRun(target string, body []byte) bool {
 	var request struct{ DryRun bool }
-	return matches([]string{"/mesh/stacks/*/rollback", "/mesh/volumes/*/restore"}, target) && json.Unmarshal(body, &request) == nil && request.DryRun
+	return previews.MatchString(target) && json.Unmarshal(body, &request) == nil && request.DryRun
 }
 
 // forward proxies a request to the API and streams the response. It first passes the response to answered, which may change the
 // headers already set on w.
-func (s *Server) forward(w http.ResponseWriter, r *http.Request, to *url.URL, answered func(*http.Response)) {
+func (s *Server) forward(w http.ResponseWriter, r *http.Request, u User, to *url.URL, answered func(*http.Response)) {
 	to.Scheme, to.Host = "http", "meshd"
 	proxy := httputil.ReverseProxy{
-		Transport:     s.api,
+		Transport:     asUser{s.api, u},
 		FlushInterval: -1,
 		Rewrite: func(p *httputil.ProxyRequest) {
 			p.Out.URL, p.Out.Host, p.Out.Header = to, to.Host, http.Header{}

@@ -1,6 +1,7 @@
 package loginproxy
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/subtle"
 	"errors"
@@ -13,27 +14,34 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/wire"
 )
 
 // maxLogin is the maximum size of a login request's body, in bytes.
-const maxLogin = 4 << 10
+const maxLogin = 8 << 10
 
 // serveSession handles /session: GET returns the user, POST logs in, and DELETE logs out.
 func (s *Server) serveSession(w http.ResponseWriter, r *http.Request) error {
 	switch r.Method {
 	case http.MethodGet:
-		err := s.withSession(r, func(_ *http.Request, u User) error { return s.describe(w, u) })
+		err := s.withSession(r, func(r *http.Request, u User) error {
+			if !u.own && s.refusal(r.Context(), u) != nil {
+				s.sessions.end(s.token(r))
+				return errNoSession
+			}
+			return s.describe(w, u)
+		})
 		if errors.Is(err, errNoSession) {
-			return s.askForLogin(w)
+			return s.askForLogin(w, r)
 		}
 		return err
 	case http.MethodPost:
 		return s.login(w, r)
 	case http.MethodDelete:
 		s.sessions.end(s.token(r))
-		s.setCookie(w, r, "")
+		s.setCookie(w, r, "", "")
 		w.WriteHeader(http.StatusNoContent)
 		return nil
 	}
@@ -43,10 +51,11 @@ func (s *Server) serveSession(w http.ResponseWriter, r *http.Request) error {
 // describe writes the session's user, role and cluster name.
 func (s *Server) describe(w http.ResponseWriter, u User) error {
 	wire.Reply(w, http.StatusOK, struct {
-		User    string `json:"user"`
-		Role    Role   `json:"role"`
-		Cluster string `json:"cluster"`
-	}{u.Name, u.Role, s.Cluster})
+		User    string      `json:"user"`
+		Role    access.Role `json:"role"`
+		Stacks  []string    `json:"stacks,omitempty"`
+		Cluster string      `json:"cluster"`
+	}{u.Name, u.Role, u.credential().Stacks, s.Cluster})
 	return nil
 }
 
@@ -54,15 +63,19 @@ func (s *Server) describe(w http.ResponseWriter, u User) error {
 const noLogin = "this dashboard opens with a link that works once: stop \"meshctl dashboard\", start it again, and open the new link"
 
 // askForLogin responds to a request without a session. The response indicates whether password login is available.
-func (s *Server) askForLogin(w http.ResponseWriter) error {
-	text := errNoSession.Error()
+func (s *Server) askForLogin(w http.ResponseWriter, r *http.Request) error {
+	text, issuers := errNoSession.Error(), []string(nil)
 	if s.Users == nil {
 		text = noLogin
+	} else if end, err := s.pages.take(r.Context(), sourceOf(s.address(r))); err == nil {
+		issuers = s.issuers(r.Context())
+		end()
 	}
 	wire.Reply(w, http.StatusUnauthorized, struct {
-		Message string `json:"message"`
-		Login   bool   `json:"login"`
-	}{text, s.Users != nil})
+		Message string   `json:"message"`
+		Login   bool     `json:"login"`
+		Issuers []string `json:"issuers,omitempty"`
+	}{text, s.Users != nil, issuers})
 	return nil
 }
 
@@ -70,16 +83,21 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 	if s.Users == nil {
 		return fault.New(http.StatusForbidden, noLogin)
 	}
-	var ask struct{ User, Password string }
+	var ask struct{ User, Password, Issuer, Response string }
 	r.Body = http.MaxBytesReader(w, r.Body, maxLogin)
 	if err := wire.DecodeBody(w, r, &ask); err != nil {
 		return err
 	}
 	addr, name := s.address(r), fmt.Sprintf("%.64s", ask.User) // the name is untrusted, so log at most the length of a valid one
-	if wait := s.attempts.take(addr, ask.User); wait > 0 {
+	if wait := s.attempts.take(addr, cmp.Or(ask.User, sourceOf(addr))); wait > 0 {
 		s.rejectLog.Do(func() { s.Log.Warn("too many login attempts", "user", name, "address", addr) })
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 		return fault.New(http.StatusTooManyRequests, "too many login attempts: try again in %d seconds", int(math.Ceil(wait.Seconds())))
+	}
+	if ask.Issuer != "" {
+		return s.startSignOn(w, r, ask.Issuer)
+	} else if ask.Response != "" {
+		return s.finishSignOn(w, r, ask.Response)
 	}
 	u, err := s.authenticate(r, ask.User, ask.Password)
 	if errors.Is(err, errWrongPassword) {
@@ -90,8 +108,16 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) error {
 		s.Log.Error("login failed", "user", name, "error", err)
 		return fault.New(http.StatusInternalServerError, "the login failed: see the log of the dashboard")
 	}
-	s.Log.Info("login", "user", u.Name, "role", u.Role, "address", addr)
-	s.setCookie(w, r, s.sessions.start(u))
+	s.registered.Store(false)
+	return s.startSession(w, r, u)
+}
+
+func (s *Server) startSession(w http.ResponseWriter, r *http.Request, u User) error {
+	if err := s.refusal(r.Context(), u); err != nil {
+		return err
+	}
+	s.Log.Info("login", "user", u.Name, "role", u.Role, "address", s.address(r))
+	s.setCookie(w, r, "", s.sessions.start(u))
 	return s.describe(w, u)
 }
 
@@ -106,9 +132,9 @@ func (s *Server) authenticate(r *http.Request, name, password string) (User, err
 	}
 }
 
-// valid reports whether a user's role and password are unchanged since the login.
+// valid reports whether a user's role and password are unchanged since the login. The manager judges tokens.
 func (s *Server) valid(u User) bool {
-	if s.Users == nil {
+	if u.own || u.token != "" {
 		return true
 	}
 	now, err := s.Users.find(u.Name)
@@ -150,19 +176,21 @@ func (s *Server) cookieName(r *http.Request) (name string, secure bool) {
 }
 
 // token returns the token of the request's session, or "".
-func (s *Server) token(r *http.Request) string {
+func (s *Server) token(r *http.Request) string { return s.cookie(r, "") }
+
+func (s *Server) cookie(r *http.Request, suffix string) string {
 	name, _ := s.cookieName(r)
-	c, err := r.Cookie(name)
+	c, err := r.Cookie(name + suffix)
 	if err != nil {
 		return ""
 	}
 	return c.Value
 }
 
-// setCookie gives the browser the token of its session. An empty token removes the cookie.
-func (s *Server) setCookie(w http.ResponseWriter, r *http.Request, token string) {
+// setCookie gives the browser a token. The name of the session's cookie has no suffix. An empty token removes the cookie.
+func (s *Server) setCookie(w http.ResponseWriter, r *http.Request, suffix, token string) {
 	name, secure := s.cookieName(r)
-	c := &http.Cookie{Name: name, Value: token, Path: "/", Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode}
+	c := &http.Cookie{Name: name + suffix, Value: token, Path: "/", Secure: secure, HttpOnly: true, SameSite: http.SameSiteStrictMode}
 	if token == "" {
 		c.MaxAge = -1
 	}
@@ -200,7 +228,7 @@ func (s *Server) Link() string {
 // openLink starts a session if the one-time token is valid. It redirects to remove the token from the browser's address bar.
 func (s *Server) openLink(w http.ResponseWriter, r *http.Request) error {
 	if s.Users == nil && s.link.take(r.URL.Query().Get(linkParameter)) {
-		s.setCookie(w, r, s.sessions.start(User{Name: s.Owner, Role: Admin}))
+		s.setCookie(w, r, "", s.sessions.start(s.Owner))
 	}
 	http.Redirect(w, r, "./", http.StatusSeeOther)
 	return nil

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/meshd/meshd/meshd/access"
 )
 
 func TestLinkOpensOnce(t *testing.T) {
@@ -172,18 +174,18 @@ func TestUsers(t *testing.T) {
 	u := NewUsers(t.TempDir() + "/new/users")
 	for _, c := range []struct {
 		name     string
-		role     Role
+		role     access.Role
 		password string
-	}{{"a:b", Admin, password}, {"", Admin, password}, {"ann", "root", password}, {"ann", Admin, "short"}, {"ann", Admin, strings.Repeat("x", MaxPassword+1)}} {
+	}{{"a:b", access.Admin, password}, {"", access.Admin, password}, {"ann", "root", password}, {"ann", access.Admin, "short"}, {"ann", access.Admin, strings.Repeat("x", MaxPassword+1)}} {
 		if err := u.Set(c.name, c.role, c.password); err == nil {
 			t.Errorf("%q, role %q, %d characters: accepted", c.name, c.role, len(c.password))
 		}
 	}
-	if err := errors.Join(u.Set("vic", Viewer, password), u.Set("ann", Viewer, "another password"), u.Set("ann", Admin, password)); err != nil {
+	if err := errors.Join(u.Set("vic", access.Viewer, password), u.Set("ann", access.Viewer, "another password"), u.Set("ann", access.Admin, password)); err != nil {
 		t.Fatal(err)
 	}
 	all, err := u.List()
-	if err != nil || len(all) != 2 || all[0].Name != "ann" || all[0].Role != Admin || strings.Contains(all[0].hash, password) {
+	if err != nil || len(all) != 2 || all[0].Name != "ann" || all[0].Role != access.Admin || strings.Contains(all[0].hash, password) {
 		t.Errorf("%v %v", all, err)
 	}
 	if info, err := os.Stat(u.path); err != nil || info.Mode().Perm() != 0o600 {
@@ -195,9 +197,19 @@ func TestUsers(t *testing.T) {
 	if err := u.Remove("ann"); err != nil || u.Remove("ann") == nil {
 		t.Error("remove:", err)
 	}
-	os.WriteFile(u.path, []byte("ann:boss:x\n"), 0o600)
-	if _, err := u.List(); err == nil || !strings.Contains(err.Error(), "users:1:") {
-		t.Error("a wrong line:", err)
+	for _, line := range []string{"ann:boss:x", "ann:viewer", "ann:viewer:x:", "ann:viewer:x:,", "ann:viewer:x:a:b", "ann:admin:x:shop"} {
+		os.WriteFile(u.path, []byte(line), 0o600)
+		if _, err := u.List(); err == nil || !strings.Contains(err.Error(), "users:1:") {
+			t.Errorf("%s: got %v, want an error with the line", line, err)
+		}
+	}
+	os.WriteFile(u.path, []byte("dan:deployer:x:shop,blog\nold:viewer:x\nvic:viewer:x\n"), 0o600)
+	if u.Set("dan", access.Deployer, password) == nil {
+		t.Error("a new password lifts the limit to stacks")
+	}
+	u.Remove("old")
+	if text, _ := os.ReadFile(u.path); string(text) != "dan:deployer:x:shop,blog\nvic:viewer:x\n" {
+		t.Errorf("the other lines have changed: %s", text)
 	}
 }
 

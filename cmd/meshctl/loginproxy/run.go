@@ -13,12 +13,15 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"strings"
 
 	"github.com/docker/cli/cli/command"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	desktop "github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Options contains the flags of dashboard.
@@ -62,16 +65,11 @@ func dashboardConfig(ctx context.Context, dockerCLI command.Cli) (Config, error)
 	if _, err := meshapi.New(api).Do(ctx, http.MethodGet, PagePath, nil); err != nil {
 		return Config{}, fmt.Errorf("meshd on %s serves no dashboard, it may be an older version: %w", info.Info.Name, err)
 	}
+	self := report.Credential{Role: string(access.Admin)} // older managers have only admins
+	_ = meshapi.New(api).Get(ctx, report.SelfPath, nil, &self)
 	return Config{
-		Dial: api.Dialer(),
-		FindTask: func(ctx context.Context, ref string) (client.APIClient, string, error) {
-			task, err := meshapi.RunningTask(ctx, api, ref)
-			if err != nil {
-				return nil, "", err
-			}
-			engine, err := meshapi.NodeClient(api, task.NodeID)
-			return engine, task.Status.ContainerStatus.ContainerID, err
-		},
+		Dial: api.Dialer(), APIVersion: api.ClientVersion(),
+		Owner:   User{Name: self.Name, Role: access.Role(self.Role), Stacks: strings.Join(self.Stacks, ","), own: true},
 		Cluster: info.Info.Name,
 		Log:     slog.New(slog.NewTextHandler(dockerCLI.Err(), nil)),
 	}, nil
@@ -79,10 +77,8 @@ func dashboardConfig(ctx context.Context, dockerCLI command.Cli) (Config, error)
 
 // serveSingleUser serves the user who started the command.
 func serveSingleUser(ctx context.Context, dockerCLI command.Cli, c Config, noBrowser bool) error {
-	c.Log, c.Owner = slog.New(slog.DiscardHandler), "you"
-	if me, err := user.Current(); err == nil {
-		c.Owner = me.Username
-	}
+	me, _ := user.Current() // nil after an error
+	c.Log, c.Owner.Name = slog.New(slog.DiscardHandler), cmp.Or(c.Owner.Name, cmp.Or(me, &user.User{}).Username, "you")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -99,8 +95,11 @@ func serveSingleUser(ctx context.Context, dockerCLI command.Cli, c Config, noBro
 
 // serveMultiUser serves the users in the directory.
 func serveMultiUser(ctx context.Context, dockerCLI command.Cli, c Config, o Options) error {
+	if c.Owner.Role != access.Admin {
+		return errors.New("only an admin can serve a team: connect as one, or leave out --listen")
+	}
 	c.Users = UsersIn(o.Dir)
-	if all, err := c.Users.List(); err != nil || len(all) == 0 {
+	if all, err := c.Users.List(); err != nil || len(all) == 0 && len(c.issuers(ctx)) == 0 {
 		return cmp.Or(err, errors.New("nobody could log in: add a user with \"meshctl dashboard user add --role admin NAME\""))
 	}
 	var err error

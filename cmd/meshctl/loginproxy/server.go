@@ -12,9 +12,9 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/moby/moby/client"
 	"golang.org/x/net/netutil"
 	"golang.org/x/time/rate"
 
@@ -31,27 +31,27 @@ const (
 	// pagesAtOnce limits concurrent requests for the page's files per address. They need no login, and each uses a connection to
 	// the API.
 	pagesAtOnce = 16
-	// readsAtOnce limits concurrent API requests per viewer, excluding streams. The API holds a whole list in memory while it is
+	// readsAtOnce limits concurrent API requests per restricted user, excluding streams. The API holds a whole list in memory while it is
 	// read.
 	readsAtOnce   = 4
 	maxHeaders    = 64 << 10 // in bytes
 	headerTimeout = 10 * time.Second
 	idleTimeout   = 2 * time.Minute
-	// sweepInterval is how often expired sessions are removed.
-	sweepInterval = 10 * time.Second
+	// sweepInterval is how often expired sessions are removed, and the file of users is checked.
+	sweepInterval = time.Second / 2
 )
 
 // Config configures a Server.
 type Config struct {
 	// Dial connects to the API.
 	Dial func(context.Context) (net.Conn, error)
-	// FindTask returns a client for the engine that runs a task, and the task's container. ref is a task's ID or name, or a service.
-	FindTask func(ctx context.Context, ref string) (engine client.APIClient, container string, err error)
+	// APIVersion is the version of Docker's API for shells.
+	APIVersion string
 	// Cluster is the name that the page shows for the cluster.
 	Cluster string
-	// Users lists who may log in. If it is nil, there is no login, and Link starts an admin session for Owner.
+	// Users lists who may log in. If it is nil, there is no login, and Link starts a session for Owner.
 	Users *Users
-	Owner string
+	Owner User
 	// External is the URL of a reverse proxy that terminates TLS, or nil.
 	External *url.URL
 	// TLS encrypts the connections. If it is nil, the server speaks plain HTTP.
@@ -67,10 +67,11 @@ type Server struct {
 	sessions  *sessions
 	attempts  *attempts
 	rejectLog rate.Sometimes // rate-limits the log message about too many login attempts
-	// pages limits concurrent requests for the page's files per address. reads limits concurrent API requests per viewer.
+	// pages limits concurrent requests for the page's files per address. reads limits concurrent API requests per restricted user.
 	pages, reads *clientSemaphore
 	hashing      chan struct{} // semaphore that allows one password comparison at a time
 	link         link
+	registered   atomic.Bool // false if the users must be sent to the cluster again
 }
 
 // New returns a server. It does not connect to the API yet.
@@ -111,6 +112,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
 	}
 	handlers.Go(func() { s.sessions.sweep(requests) })
+	handlers.Go(func() { s.keepRegistered(requests) })
 	defer context.AfterFunc(ctx, func() { _ = srv.Close() })() // streams never end by themselves
 	err := s.listen(srv, netutil.LimitListener(l, MaxConnections))
 	cancel()

@@ -11,7 +11,9 @@ import (
 	"github.com/coder/websocket"
 	"github.com/coder/websocket/wsjson"
 	"github.com/google/shlex"
+	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/api/fault"
 )
 
@@ -24,9 +26,6 @@ const (
 
 // serveShell runs a command in a task and connects it to a terminal in the browser.
 func (s *Server) serveShell(w http.ResponseWriter, r *http.Request, u User) error {
-	if u.Role != Admin {
-		return fault.New(http.StatusForbidden, "viewers of this dashboard may not run commands: ask one of its admins")
-	}
 	query := r.URL.Query()
 	command, err := shlex.Split(query.Get("command"))
 	if err != nil {
@@ -38,19 +37,19 @@ func (s *Server) serveShell(w http.ResponseWriter, r *http.Request, u User) erro
 	}
 	socket.SetReadLimit(maxInput)
 	s.Log.Info("shell", "user", u.Name, "task", query.Get("task"), "command", command)
-	s.connect(r.Context(), socket, query, command)
+	s.connect(r.Context(), u, socket, query, command)
 	return nil
 }
 
 // connect runs the command until it exits or the browser disconnects. The last message carries the exit status or an error.
-func (s *Server) connect(ctx context.Context, socket *websocket.Conn, query url.Values, command []string) {
+func (s *Server) connect(ctx context.Context, u User, socket *websocket.Conn, query url.Values, command []string) {
 	ctx, cancel := context.WithCancel(ctx)
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer cancel()
 	defer socket.CloseNow() //nolint:errcheck // it may be closed already
 	var last any
-	if t, err := s.start(ctx, query, command); err != nil {
+	if t, err := s.start(ctx, u, query, command); err != nil {
 		last = map[string]string{"error": err.Error()}
 	} else {
 		background.Go(func() { t.readInput(ctx, socket) })
@@ -63,12 +62,27 @@ func (s *Server) connect(ctx context.Context, socket *websocket.Conn, query url.
 }
 
 // start starts the command for a terminal of the size in the query.
-func (s *Server) start(ctx context.Context, query url.Values, command []string) (*terminal, error) {
-	engine, container, err := s.FindTask(ctx, query.Get("task"))
+func (s *Server) start(ctx context.Context, u User, query url.Values, command []string) (*terminal, error) {
+	api, err := s.client(u, "")
 	if err != nil {
 		return nil, err
 	}
-	return newTerminal(ctx, engine, container, command, terminalSize{Cols: number(query.Get("cols")), Rows: number(query.Get("rows"))})
+	task, err := meshapi.RunningTask(ctx, api, query.Get("task"))
+	if err != nil {
+		return nil, err
+	}
+	engine, err := s.client(u, meshapi.NodesPath+task.NodeID)
+	if err != nil {
+		return nil, err
+	}
+	return newTerminal(ctx, engine, task.Status.ContainerStatus.ContainerID, command, terminalSize{Cols: number(query.Get("cols")), Rows: number(query.Get("rows"))})
+}
+
+// client returns a user's client for the API below a path. It keeps no idle connections.
+func (s *Server) client(u User, path string) (*client.Client, error) {
+	prefix, headers := u.identity()
+	return client.New(client.WithHost("tcp://meshd"+prefix+path), client.WithHTTPHeaders(headers), client.WithAPIVersion(s.APIVersion),
+		client.WithHTTPClient(&http.Client{Transport: &http.Transport{DialContext: s.api.DialContext, DisableKeepAlives: true}}))
 }
 
 // number parses a numeric query parameter. It returns zero if text is not a number.

@@ -3,6 +3,7 @@ package loginproxy
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,16 +15,10 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/credential"
 	"github.com/meshd/meshd/meshd/base/durable"
-)
-
-// Role determines what a user may do.
-type Role string
-
-// The roles of users.
-const (
-	Admin  Role = "admin"  // everything that the API allows
-	Viewer Role = "viewer" // see viewerPaths
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // Limits of password length, in bytes. bcrypt uses at most 72 bytes.
@@ -38,12 +33,25 @@ const hashCost = 12
 // User is a user of the dashboard.
 type User struct {
 	Name string
-	Role Role
-	hash string
+	Role access.Role
+	// Stacks limits the role to these stacks, which are separated by commas, unless it is empty.
+	Stacks string
+	// A user has the hash of a password, a token from single sign-on, or the rights of the dashboard's own connection.
+	hash, token string
+	own         bool
 }
 
-// Users is a file with a line for each user: name, role and the bcrypt hash of the password, separated by colons. It is read for each
-// request, so that changes take effect immediately.
+// credential describes the user to the cluster. The ID changes whenever a password is set, and tells nothing about it without the salt.
+func (u User) credential() report.Credential {
+	c := report.Credential{ID: fmt.Sprintf("dashboard-%.8x", sha256.Sum256([]byte(u.Name+":"+u.hash))), Name: u.Name, Role: string(u.Role)}
+	if u.Stacks != "" {
+		c.Stacks = strings.Split(u.Stacks, ",")
+	}
+	return c
+}
+
+// Users is a file with a line for each user: name, role, the bcrypt hash of the password and any stacks, separated by colons. It is read
+// for each request, so that changes take effect immediately.
 type Users struct{ path string }
 
 // NewUsers returns the users in a file, which may not exist yet.
@@ -53,12 +61,15 @@ func NewUsers(path string) *Users { return &Users{path} }
 var userName = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._@-]{0,63}$`)
 
 // Set adds a user, or replaces the role and password of an existing one.
-func (u *Users) Set(name string, role Role, password string) error {
-	switch {
+func (u *Users) Set(name string, role access.Role, password string, stacks ...string) error {
+	old, _ := u.find(name) // replace reports a broken file
+	switch err := credential.CheckRole(string(role), stacks); {
 	case !userName.MatchString(name):
 		return fmt.Errorf("%q is not a valid name: use up to 64 letters, digits, and . _ @ -", name)
-	case role != Admin && role != Viewer:
-		return fmt.Errorf("there is no role %q: use %s or %s", role, Admin, Viewer)
+	case err != nil:
+		return err
+	case old.Stacks != "" && len(stacks) == 0 && role != access.Admin:
+		return fmt.Errorf("%s is limited to %s: repeat --stack, or remove the user first to allow all stacks", name, old.Stacks)
 	case len(password) < MinPassword || len(password) > MaxPassword:
 		return fmt.Errorf("the password has %d characters: use %d to %d", len(password), MinPassword, MaxPassword)
 	}
@@ -66,7 +77,7 @@ func (u *Users) Set(name string, role Role, password string) error {
 	if err != nil {
 		return err
 	}
-	return u.replace(name, User{name, role, string(hash)})
+	return u.replace(name, User{Name: name, Role: role, Stacks: strings.Join(stacks, ","), hash: string(hash)})
 }
 
 // Remove removes a user.
@@ -87,7 +98,7 @@ func (u *Users) replace(name string, with ...User) error {
 	slices.SortFunc(all, func(a, b User) int { return cmp.Compare(a.Name, b.Name) })
 	var text bytes.Buffer
 	for _, user := range all {
-		fmt.Fprintf(&text, "%s:%s:%s\n", user.Name, user.Role, user.hash)
+		fmt.Fprintf(&text, "%s:%s:%s%s\n", user.Name, user.Role, user.hash, strings.TrimSuffix(":"+user.Stacks, ":"))
 	}
 	if err := os.MkdirAll(filepath.Dir(u.path), 0o700); err != nil {
 		return err
@@ -111,11 +122,15 @@ func (u *Users) List() ([]User, error) {
 		if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		fields := strings.Split(line, ":")
-		if len(fields) != 3 || fields[1] != string(Admin) && fields[1] != string(Viewer) {
+		fields := strings.SplitN(line, ":", 4)
+		var stacks []string
+		if len(fields) == 4 {
+			stacks = strings.Split(fields[3], ",")
+		}
+		if len(fields) < 3 || credential.CheckRole(fields[1], stacks) != nil {
 			return nil, fmt.Errorf("%s:%d: not a user: write name:role:hash, or use \"meshctl dashboard user add\"", u.path, number)
 		}
-		all = append(all, User{fields[0], Role(fields[1]), fields[2]})
+		all = append(all, User{Name: fields[0], Role: access.Role(fields[1]), Stacks: strings.Join(stacks, ","), hash: fields[2]})
 	}
 	return all, nil
 }

@@ -81,13 +81,13 @@ func Issue(tx *store.Tx, c store.Credential, csr string) (out report.Issued, _ e
 	}
 	tx.Create(&c)
 	if access.Role(c.Role) == access.Deployer {
-		delegate(tx, c.Stacks)
+		Delegate(tx, c.Stacks)
 	}
 	return out, nil
 }
 
-// delegate records that stacks have a deployer of their own. Their tasks with the label mesh.api see no other stack from then on.
-func delegate(tx *store.Tx, stacks []string) {
+// Delegate records that stacks have a deployer of their own. Their tasks with the label mesh.api see no other stack from then on.
+func Delegate(tx *store.Tx, stacks []string) {
 	next := *tx.Cluster()
 	added := slices.DeleteFunc(slices.Clone(stacks), func(s string) bool { return slices.Contains(next.Delegated, s) })
 	if len(added) > 0 {

@@ -19,6 +19,8 @@ type Peer struct {
 	// Role and Credential are those of a user.
 	Role       access.Role `json:"role,omitempty"`
 	Credential string      `json:"credential,omitempty"`
+	// Via names the admin, such as a dashboard, who has acted for the user.
+	Via string `json:"via,omitempty"`
 	// Addr is the client's address if it uses TCP.
 	Addr string `json:"addr,omitempty"`
 	// Cluster is set for requests that managers send through this node's tunnel.
@@ -46,7 +48,7 @@ func PeerOf(r *http.Request) Peer {
 	p, ok := r.Context().Value(peerKey{}).(Peer)
 	p.Cluster = !ok
 	if u := access.UserOf(r.Context()); u.Name != "" || u.Restricted() { // a stranger's certificate may have any name
-		p.Name, p.Role, p.Credential = u.Name, u.Role, u.Credential
+		p.Name, p.Role, p.Credential, p.Via = u.Name, u.Role, u.Credential, u.Via
 	} else if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
 		p.Name = r.TLS.PeerCertificates[0].Subject.CommonName
 	}

@@ -40,7 +40,7 @@ type choiceKey struct {
 }
 
 func keyOf(ctx context.Context, n sources.Name) choiceKey {
-	return choiceKey{n, access.UserOf(ctx).Credential}
+	return choiceKey{n, access.UserOf(ctx).Credential + " " + access.UserOf(ctx).Name} // the users of a dashboard share its credential
 }
 
 // Routes returns the route of lookups.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/member"
-	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -30,9 +29,6 @@ func Author(r *http.Request, node member.Node, c member.Control) string {
 				name += "@" + n.Hostname()
 			}
 		})
-	}
-	if other := r.Header.Get(report.UserHeader); other != "" {
-		name += fmt.Sprintf(" for %.64q", other)
 	}
 	return name
 }

@@ -42,6 +42,7 @@ func (h Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, report.CredentialsPath, member.OnManager(h.Node, list), access.Administer),
 		wire.NewRoute(http.MethodPost, report.CredentialsPath, member.OnManager(h.Node, add), access.Administer),
 		wire.NewRoute(http.MethodDelete, report.CredentialsPath, member.OnManager(h.Node, h.remove), access.Administer),
+		wire.NewRoute(http.MethodPost, report.DashboardUsersPath, member.OnManager(h.Node, register), access.Administer),
 		wire.NewRoute(http.MethodGet, report.APIPath, member.OnManager(h.Node, showAPI), access.Administer),
 		wire.NewRoute(http.MethodPost, report.APIPath, member.OnManager(h.Node, h.updateAPI), access.Administer),
 	}
@@ -64,7 +65,7 @@ func list(w http.ResponseWriter, _ *http.Request, c member.Control) error {
 			all = append(all, describeTrust(t))
 		}
 		for _, o := range v.Credentials() {
-			if !obsolete(v, o) {
+			if !obsolete(v, o) && !o.Removed {
 				all = append(all, credential.Describe(o))
 			}
 		}
@@ -124,7 +125,7 @@ func warnings(v *store.View, c report.Credential) (all []string) {
 
 // named returns the credentials with a name or an ID.
 func named(v *store.View, ref string) []*store.Credential {
-	return slices.DeleteFunc(v.Credentials(), func(c *store.Credential) bool { return c.Name != ref && c.ID != ref })
+	return slices.DeleteFunc(v.Credentials(), func(c *store.Credential) bool { return c.Removed || c.Name != ref && c.ID != ref })
 }
 
 func (h Handlers) remove(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -133,7 +134,12 @@ func (h Handlers) remove(w http.ResponseWriter, r *http.Request, c member.Contro
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		out.IDs = nil
 		for _, o := range named(tx.View, ref) {
-			tx.Remove(o)
+			if barred := *o; o.Dashboard != "" {
+				barred.Removed = true
+				tx.Update(&barred)
+			} else {
+				tx.Remove(o)
+			}
 			out.IDs, out.Login = append(out.IDs, o.ID), out.Login || o.Token || o.Parent != ""
 		}
 		for _, t := range tx.Trusts() {
@@ -175,7 +181,7 @@ func Settle(ctx context.Context, n member.Node, c member.Control) (silent []stri
 
 // obsolete reports whether a credential can be forgotten. A lasting one stays for a day, so that the list of problems tells of its end.
 func obsolete(v *store.View, c *store.Credential) bool {
-	return !v.InForce(c, time.Now()) && (!c.Lasting() || time.Since(c.Expires) > 24*time.Hour)
+	return c.Dashboard == "" && !v.InForce(c, time.Now()) && (!c.Lasting() || time.Since(c.Expires) > 24*time.Hour)
 }
 
 func removeObsolete(tx *store.Tx) error {

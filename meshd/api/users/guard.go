@@ -118,11 +118,16 @@ type releaseKey struct{}
 // While returns a request as that of a user. It cancels the request and closes conn, which may be nil, when holds returns false for the
 // whole store, or when this manager is cut off. The caller has checked holds, and calls done after the request.
 func (g *Guard) While(r *http.Request, conn net.Conn, u access.User, holds func(*store.View) bool) (_ *http.Request, done func()) {
+	return until(r, conn, u, func(ctx context.Context) { g.watch(ctx, holds) })
+}
+
+// until is like While, but ends the request when wait returns.
+func until(r *http.Request, conn net.Conn, u access.User, wait func(context.Context)) (_ *http.Request, done func()) {
 	// The request's own context ends when the client closes its half of the connection. A hijacked stream goes on after that.
 	watch, release := context.WithCancel(context.Background())
 	ctx, cancel := context.WithCancel(context.WithValue(access.WithUser(r.Context(), u), releaseKey{}, release))
 	timer := time.AfterFunc(checkEvery, func() {
-		if g.watch(watch, holds); watch.Err() != nil {
+		if wait(watch); watch.Err() != nil {
 			return
 		}
 		if c, ok := conn.(*tls.Conn); ok {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
@@ -92,7 +93,10 @@ func listVolumes(w http.ResponseWriter, r *http.Request, c member.Control) error
 	slices.SortFunc(out, func(a, b report.Volume) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Hostname, b.Hostname))
 	})
-	if wire.IsSet(r, "size") {
+	if wire.IsSet(r, "size") { // each node reads all its volumes
+		if err := access.UserOf(r.Context()).Require(access.Operate, "measuring volumes"); err != nil {
+			return err
+		}
 		addSizes(r.Context(), c, slices.Collect(maps.Values(nodes)), out)
 	}
 	wire.ReplyList(w, out)

@@ -94,13 +94,13 @@ const themes: { theme: Theme; next: Theme; title: string }[] = [
 
 function User() {
   const chosen = themes.find(t => t.theme === theme.value) ?? themes[0]
-  const { user, role } = session.value ?? {}
+  const { user, role, stacks: own } = session.value ?? {}
   const label = `Colours: ${chosen?.title}`
   return (
     <div class="user">
       <span>
         {user}
-        {role === "viewer" && <small> (read only)</small>}
+        {role !== "admin" && <small title={own?.join(", ")}> ({role === "viewer" ? "read only" : role})</small>}
       </span>
       <button
         type="button"

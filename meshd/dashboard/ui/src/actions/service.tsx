@@ -1,5 +1,6 @@
 import { Image, RefreshCw, Scaling, Undo2 } from "lucide"
 import { useState } from "preact/hooks"
+import { mayDeploy } from "../data/api"
 import { count, imageName } from "../data/format"
 import { isJob, isUpdating } from "../data/health"
 import type { Service } from "../data/types"
@@ -24,9 +25,11 @@ export function ServiceActions({ service }: { service: Service }) {
       <button type="button" onClick={() => openDialog(<Restart service={service} />)}>
         <Icon of={RefreshCw} /> {isJob(service) ? "Run again" : "Restart"}
       </button>
-      <button type="button" onClick={() => openDialog(<UpdateImage service={service} />)}>
-        <Icon of={Image} /> Update image
-      </button>
+      {mayDeploy(service.stack) && (
+        <button type="button" onClick={() => openDialog(<UpdateImage service={service} />)}>
+          <Icon of={Image} /> Update image
+        </button>
+      )}
       <button type="button" onClick={() => openDialog(<RollBack service={service} />)}>
         <Icon of={Undo2} /> {isUpdating(service) ? "Stop update" : "Roll back"}
       </button>

@@ -1,8 +1,12 @@
 import { signal } from "@preact/signals"
 
+const roles = ["viewer", "operator", "deployer", "admin"] as const
+type Role = (typeof roles)[number]
+
 export interface Session {
   user: string
-  role: "admin" | "viewer"
+  role: Role
+  stacks?: string[]
   cluster?: string
 }
 
@@ -13,6 +17,7 @@ export const session = signal<Session | null | undefined>(undefined)
 export interface Entrance {
   login: boolean
   message: string
+  issuers?: string[]
 }
 
 export const entrance = signal<Entrance>({ login: true, message: "" })
@@ -81,14 +86,16 @@ export async function loadSession(): Promise<void> {
   const response = await fetch("./session")
   if (!response.ok && response.status !== 401) throw await errorOf(response)
   const body = await response.json()
-  if (!response.ok) entrance.value = { login: body.login !== false, message: body.message ?? "" }
+  if (!response.ok) entrance.value = { ...body, login: body.login !== false, message: body.message ?? "" }
   session.value = response.ok ? body : null
 }
 
-export async function login(user: string, password: string): Promise<void> {
+/** login sends a password, the choice of an issuer, or that issuer's response. */
+export async function login(ask: Record<string, string>): Promise<void> {
   const headers = { "Content-Type": "application/json" }
-  await request("./session", { method: "POST", headers, body: JSON.stringify({ user, password }) })
-  await loadSession()
+  const { url } = await (await request("./session", { method: "POST", headers, body: JSON.stringify(ask) })).json()
+  if (url) location.assign(url)
+  else await loadSession()
 }
 
 export async function logout(): Promise<void> {
@@ -96,8 +103,14 @@ export async function logout(): Promise<void> {
   await loadSession()
 }
 
-/** mayChange reports whether the user may change the cluster. */
-export const mayChange = () => session.value?.role === "admin"
+/** hasRole reports whether the user has at least a role. The manager sends only the objects of the user's stacks. */
+export const hasRole = (role: Role) => roles.indexOf(session.value?.role ?? "viewer") >= roles.indexOf(role)
+
+/** mayDeploy reports whether the user may change and enter an object of a stack. Outside of stacks, only admins may. */
+export const mayDeploy = (stack: string | undefined) => hasRole(stack ? "deployer" : "admin")
+
+/** covers reports whether the user's role applies to a stack or, without one, to the whole cluster. */
+export const covers = (stack = "") => session.value?.stacks?.includes(stack) ?? true
 
 /** messageOf returns the text of an error for users. */
 export function messageOf(error: unknown): string {

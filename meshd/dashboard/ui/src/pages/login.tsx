@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks"
+import { useEffect, useState } from "preact/hooks"
 import { ApiError, entrance, login, messageOf } from "../data/api"
 import { duration } from "../data/format"
 
@@ -28,18 +28,28 @@ export const Login = () => (
 function LoginForm() {
   const [error, setError] = useState("")
   const [running, setRunning] = useState(false)
-  const submit = async (event: SubmitEvent) => {
-    event.preventDefault()
-    const fields = new FormData(event.currentTarget as HTMLFormElement)
+  const send = async (ask: Record<string, string>) => {
     setRunning(true)
     setError("")
     try {
-      await login(String(fields.get("user")), String(fields.get("password")))
+      await login(ask)
     } catch (e) {
       setError(reason(e))
-      setRunning(false)
     }
+    setRunning(false)
   }
+  const submit = (event: SubmitEvent) => {
+    event.preventDefault()
+    const fields = new FormData(event.currentTarget as HTMLFormElement)
+    void send({ user: String(fields.get("user")), password: String(fields.get("password")) })
+  }
+  useEffect(() => {
+    // An issuer sends the browser back with its response in the query.
+    const response = location.search.slice(1)
+    if (!new URLSearchParams(response).has("state")) return
+    history.replaceState(null, "", location.pathname)
+    void send({ response })
+  }, [])
   return (
     <form onSubmit={submit}>
       <img src="./icon.svg" alt="" width="40" height="40" />
@@ -60,6 +70,11 @@ function LoginForm() {
       <button type="submit" class="primary" disabled={running}>
         {running ? "Please wait …" : "Sign in"}
       </button>
+      {entrance.value.issuers?.map(issuer => (
+        <button key={issuer} type="button" disabled={running} onClick={() => send({ issuer })}>
+          {`Sign in with ${issuer.replace(/^https?:\/\//, "")}`}
+        </button>
+      ))}
     </form>
   )
 }

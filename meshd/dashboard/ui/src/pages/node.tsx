@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks"
 import { NodeActions } from "../actions/node"
 import { loads, useActivity } from "../data/activity"
-import { mayChange } from "../data/api"
+import { hasRole } from "../data/api"
 import { byName, bytes, count, memory, number, percent } from "../data/format"
 import { healthOfNode } from "../data/health"
 import { live } from "../data/state"
@@ -32,7 +32,7 @@ export function NodePage({ id }: { id: string }) {
           <Status {...healthOfNode(node)} /> · {roleOf(node)} · {node.addr}
         </>
       }
-      actions={mayChange() && <NodeActions node={node} />}
+      actions={hasRole("admin") && <NodeActions node={node} />}
     >
       <Problems of={`node/${id}`} />
       <NodeLoad node={node} />

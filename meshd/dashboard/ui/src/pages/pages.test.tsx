@@ -39,7 +39,7 @@ test("the overview names each problem with its next step", () => {
   assert.match(text, /node5 The node is down/)
 })
 
-test("a service shows its problems and those that affect it, and only admins can silence them", () => {
+test("a service shows its problems and those that affect it, and viewers cannot silence them", () => {
   const about = `service/${idOf("shop_web")}`
   const state = addProblem(small(), { about, level: "warning", says: "It is slow.", output: "<b>late</b>" })
   addProblem(state, {
@@ -101,9 +101,13 @@ test("every kind of object has a page", () => {
   for (const [url, want] of Object.entries(cases)) assert.match(show(small(), url).text, want)
 })
 
-test("only admins see actions", () => {
+test("each role sees only its actions", () => {
   const url = `#/services/${idOf("shop_web")}`
   assert.match(show(small(), url).text, /Scale .*Restart .*Update image .*Roll back/)
+  session.value = { user: "dan", role: "deployer", stacks: ["shop"] }
+  assert.match(show(small(), url).text, /Update image/)
+  session.value = { user: "olga", role: "operator" }
+  assert.match(show(small(), url).text, /Scale +Restart +Roll back/)
   session.value = { user: "guest", role: "viewer" }
   assert.doesNotMatch(show(small(), url).text, /Scale|Restart|Roll back/)
 })

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { SilenceButton } from "../actions/silence"
-import { mayChange } from "../data/api"
+import { covers, hasRole } from "../data/api"
 import { count } from "../data/format"
 import { findings, isComplete, levelOf } from "../data/health"
 import type { Finding } from "../data/types"
@@ -41,7 +41,9 @@ function ProblemCard({ problem: p, here, lines }: { problem: Finding; here: stri
           </p>
         )}
         {p.silenced && <p class="advice">Silenced until {new Date(p.silenced).toLocaleString()}.</p>}
-        {mayChange() && p.level !== "note" && isComplete.value && <SilenceButton id={p.id} silenced={!!p.silenced} />}
+        {hasRole("operator") && covers(p.stack) && p.level !== "note" && isComplete.value && (
+          <SilenceButton id={p.id} silenced={!!p.silenced} />
+        )}
       </div>
     </article>
   )

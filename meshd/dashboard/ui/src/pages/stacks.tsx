@@ -1,5 +1,5 @@
 import { RollBackStack } from "../actions/stack"
-import { mayChange } from "../data/api"
+import { hasRole } from "../data/api"
 import { byName, count } from "../data/format"
 import { healthOfService, worse, worst } from "../data/health"
 import { type Stack, stacks } from "../data/stacks"
@@ -79,7 +79,7 @@ export function StackPage({ name }: { name: string }) {
       title={name}
       above={<a href={link(["stacks"])}>Stacks</a>}
       facts={<Status {...healthOf(stack)} />}
-      actions={mayChange() && <DialogButton opens={<RollBackStack stack={name} />}>Roll back</DialogButton>}
+      actions={hasRole("operator") && <DialogButton opens={<RollBackStack stack={name} />}>Roll back</DialogButton>}
     >
       <Problems stack={name} />
       <Tabs

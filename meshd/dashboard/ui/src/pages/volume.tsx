@@ -1,5 +1,5 @@
 import { BackUp, Restore } from "../actions/volume"
-import { get, mayChange, query } from "../data/api"
+import { get, hasRole, query } from "../data/api"
 import { type Backup, hasEnded, type Operation } from "../data/backups"
 import { bytes } from "../data/format"
 import type { Health } from "../data/health"
@@ -29,7 +29,7 @@ export function VolumePage({ name }: { name: string }) {
     </DialogButton>
   ))
   return (
-    <Page title={name} above={<a href={link(["volumes"])}>Volumes</a>} actions={mayChange() && actions}>
+    <Page title={name} above={<a href={link(["volumes"])}>Volumes</a>} actions={hasRole("deployer") && actions}>
       <Section title="Data">
         {copies ? (
           <VolumeTable rows={copies} empty="No node has this volume." />
@@ -40,7 +40,7 @@ export function VolumePage({ name }: { name: string }) {
       <Section title="Recent operations">
         {operations.value ? <Operations all={operations.value} /> : <Pending of={operations} what="operations" />}
       </Section>
-      {mayChange() && ended && <Backups name={name} version={ended.join()} sent={sent} />}
+      {hasRole("deployer") && ended && <Backups name={name} version={ended.join()} sent={sent} />}
     </Page>
   )
 }

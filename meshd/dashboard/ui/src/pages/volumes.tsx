@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks"
-import { get, mayChange } from "../data/api"
+import { get, hasRole } from "../data/api"
 import type { Backup } from "../data/backups"
 import { byName, bytes } from "../data/format"
 import type { Health } from "../data/health"
@@ -107,7 +107,7 @@ export function Volumes() {
     <Page
       title="Volumes"
       facts="The named volumes of all nodes. Their data is not replicated."
-      actions={mayChange() && measure}
+      actions={hasRole("operator") && measure}
     >
       {measured.error !== undefined && <Failed error={measured.error} />}
       {value ? (
@@ -115,7 +115,7 @@ export function Volumes() {
       ) : (
         <Pending of={found} what="volumes" />
       )}
-      {value && mayChange() && <OnlyBackups volumes={value} />}
+      {value && hasRole("deployer") && <OnlyBackups volumes={value} />}
     </Page>
   )
 }

@@ -1,5 +1,5 @@
 import { ServiceActions } from "../../actions/service"
-import { mayChange } from "../../data/api"
+import { hasRole } from "../../data/api"
 import { imageName } from "../../data/format"
 import { healthOfService, isJob } from "../../data/health"
 import { live } from "../../data/state"
@@ -31,7 +31,7 @@ export function ServicePage({ id }: { id: string }) {
         )
       }
       facts={<ServiceFacts service={service} />}
-      actions={mayChange() && <ServiceActions service={service} />}
+      actions={hasRole("operator") && <ServiceActions service={service} />}
     >
       <Problems of={`service/${id}`} />
       <UpdateProgress service={service} />

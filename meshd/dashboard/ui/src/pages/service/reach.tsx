@@ -1,4 +1,4 @@
-import { get } from "../../data/api"
+import { covers, get } from "../../data/api"
 import { byName } from "../../data/format"
 import { titleOf, useTasks } from "../../data/tasks"
 import type { Service } from "../../data/types"
@@ -51,33 +51,37 @@ const columns: Column<Row>[] = [
 ]
 
 /** Reach shows the addresses of a service's tasks, and how each node sees them. */
-export function Reach({ service }: { service: Service }) {
+export const Reach = ({ service }: { service: Service }) => (
+  <>
+    <Section title="Addresses of the tasks">
+      <Addresses id={service.id} />
+    </Section>
+    {covers() && <Checks service={service} />}
+  </>
+)
+
+function Checks({ service }: { service: Service }) {
   const checks = useLoaded(signal => get<{ Reports: Report[] }>("mesh/net/checks", signal), [service.id])
   const rows = (checks.value?.Reports ?? [])
     .map(report => ({ report, findings: findingsOf(report, service.name) }))
     .sort((a, b) => b.findings.length - a.findings.length)
   return (
-    <>
-      <Section title="Addresses of the tasks">
-        <Addresses id={service.id} />
-      </Section>
-      <Section
-        title="As each node sees them"
-        more={
-          <button type="button" onClick={checks.reload} disabled={checks.loading}>
-            Check again
-          </button>
-        }
-      >
-        {checks.error ? (
-          <Failed error={checks.error} retry={checks.reload} />
-        ) : checks.value ? (
-          <Table label="Nodes" rows={rows} columns={columns} keyOf={r => r.report.Node} />
-        ) : (
-          <Loading what="the responses of all nodes" />
-        )}
-      </Section>
-    </>
+    <Section
+      title="As each node sees them"
+      more={
+        <button type="button" onClick={checks.reload} disabled={checks.loading}>
+          Check again
+        </button>
+      }
+    >
+      {checks.error ? (
+        <Failed error={checks.error} retry={checks.reload} />
+      ) : checks.value ? (
+        <Table label="Nodes" rows={rows} columns={columns} keyOf={r => r.report.Node} />
+      ) : (
+        <Loading what="the responses of all nodes" />
+      )}
+    </Section>
   )
 }
 

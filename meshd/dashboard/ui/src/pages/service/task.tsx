@@ -1,5 +1,5 @@
 import { SquareTerminal } from "lucide"
-import { get, mayChange } from "../../data/api"
+import { get, mayDeploy } from "../../data/api"
 import { count, imageName } from "../../data/format"
 import { live } from "../../data/state"
 import { taskLevel } from "../../data/tasks"
@@ -37,7 +37,7 @@ export function TaskDetails({ task }: { task: Task }) {
       {!task.error && task.message && task.message !== "started" && <p class="quiet-text">{task.message}</p>}
       <div class="actions">
         {task.container && <LogsLink task={task} />}
-        {mayChange() && state === "running" && (
+        {mayDeploy(live.service.value.get(task.service ?? "")?.stack) && state === "running" && (
           <button type="button" class="quiet" onClick={() => openDialog(<Shell task={task} />)}>
             <Icon of={SquareTerminal} /> Open a shell
           </button>

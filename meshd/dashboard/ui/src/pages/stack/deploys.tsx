@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks"
 import { RollBackStack } from "../../actions/stack"
-import { get, mayChange } from "../../data/api"
+import { get, hasRole } from "../../data/api"
 import { type Deploy, stackPath } from "../../data/deploys"
 import { DialogButton } from "../../parts/dialog"
 import { useLoaded, usePolled } from "../../parts/load"
@@ -32,13 +32,13 @@ export function DeployEntry({ stack, deploy: d, newest }: { stack: string; deplo
           <strong>Deploy {d.Number}</strong> · <Ago time={d.Time} /> · {d.Author ? `by ${d.Author}` : "found running"}
           {!!d.Restores && ` · rollback to ${d.Restores}`}
         </p>
-        {mayChange() && !newest && !d.Open && (
+        {hasRole("operator") && !newest && !d.Open && (
           <DialogButton opens={<RollBackStack stack={stack} to={d.Number} />}>{`Return to ${d.Number}`}</DialogButton>
         )}
       </header>
       {state && <Warnings texts={[state]} />}
-      {!d.Open && !mayChange() && <p class="quiet-text">{changed}</p>}
-      {!d.Open && mayChange() && (
+      {!d.Open && !hasRole("deployer") && <p class="quiet-text">{changed}</p>}
+      {!d.Open && hasRole("deployer") && (
         <details open={open} onToggle={e => setOpen(e.currentTarget.open)}>
           <summary>{changed}</summary>
           {open && <Diff stack={stack} number={d.Number} />}

@@ -40,13 +40,13 @@ test("a plan shows values as text", () => {
   )
 })
 
-test("only admins can return to a deploy", () => {
+test("viewers cannot return to a deploy", () => {
   const deploy = { Number: 2, Time: "", Author: "ci", Changed: ["web"], Unfinished: true }
-  for (const role of ["admin", "viewer"] as const) {
+  for (const role of ["admin", "operator", "viewer"] as const) {
     session.value = { user: "ann", role }
     const text = textOf(<DeployEntry stack="shop" deploy={deploy} newest={false} />)
     assert.match(text, /by ci .*not rolled out Changed: web/)
-    assert.equal(text.includes("Return to 2"), role === "admin")
+    assert.equal(text.includes("Return to 2"), role !== "viewer")
   }
 })
 

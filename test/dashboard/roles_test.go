@@ -1,0 +1,64 @@
+package dashboard
+
+import (
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/meshd/access/sso/ssotest"
+)
+
+// testOneStack visits all pages as dan, a deployer of the stack office.
+func testOneStack(s *scene, p *page) {
+	s.meshctl("service", "create", "--detach", "--no-resolve-image", "--name", "office_desk", "--label", "com.docker.stack.namespace=office", "meshd/sample:latest")
+	defer s.meshctl("service", "rm", "office_desk")
+	p.do("use a laptop", chromedp.EmulateViewport(1280, 900))
+	p.click("Sign out")
+	p.fill("Name", "dan")
+	p.fill("Password", password)
+	p.click("Sign in")
+	p.see("dan (deployer)")
+	p.do("forget earlier requests", chromedp.Evaluate[chromedp.Void]("performance.clearResourceTimings()"))
+	for _, link := range strings.Fields("Overview Map Nodes node1 Routes Networks Volumes Secrets Configs Stacks office Deploys Logs Policy Services office_desk Logs Settings Network History Tasks") {
+		p.click(link)
+		p.do("draw "+link, chromedp.Evaluate[chromedp.Void]("window.drawn = false; requestAnimationFrame(() => requestAnimationFrame(() => window.drawn = true))"))
+		p.wait("see "+link+" without other stacks", `() => window.drawn && !/Loading|shop_|blog_|Drain/.test(document.body.innerText)`)
+		p.wait("see that "+link+" needs no other role", `() => performance.getEntriesByType("resource").every(r => r.responseStatus < 400)`)
+	}
+	p.see("office_desk.1 running")
+	p.clickPath("show the task", `//button[contains(., "office_desk.1")]`)
+	p.ask("Open a shell", "executable file not found") // the engine's answer, since the image has no shell
+	p.confirm("Close")
+	p.ask("Restart", "--force office_desk")
+	p.confirm("Restart")
+	s.meshctl("access", "rm", "dan")
+	p.see("Sign in")
+}
+
+// testSignOn logs in at an issuer, which has the same address for the browser and the manager.
+func testSignOn(s *scene, p *page) {
+	issuer := ssotest.Start(p.t)
+	host := strings.TrimPrefix(issuer.URL, "http://")
+	srv := &http.Server{Handler: issuer}
+	defer srv.Close()
+	if err := lab.InNetns(labName+"-node1", func() error {
+		l, err := net.Listen("tcp", host)
+		if err == nil {
+			go srv.Serve(l)
+		}
+		return err
+	}); err != nil {
+		p.t.Fatal(err)
+	}
+	s.meshctl("access", "trust", "oidc", "--issuer", issuer.URL, "--client-id", "meshd", "--group", "developers", "--role", "operator", "--stack", "shop")
+	p.do("reload", chromedp.Reload())
+	p.click("Sign in with " + host)
+	waitFor(p.t, "ada is signed in", func() bool { return strings.Contains(p.text(), "ada@example.com") })
+	p.click("shop_db")
+	p.miss("Update image")
+	p.ask("Restart", "--force shop_db")
+	p.confirm("Restart")
+}
