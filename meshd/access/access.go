@@ -123,6 +123,10 @@ func (u User) Require(right Right, action string) error {
 
 // Refusal returns the error for an action that needs a role for some stacks, or for all if there are none.
 func (u User) Refusal(action string, needed Role, stacks []string) error {
+	if u.Task {
+		return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("%s needs the role %s, and %s is %s because of its container label mesh.api",
+			action, describe(needed, stacks), u.Name, describe(u.Role, u.Stacks)))
+	}
 	flags := strings.Join(append([]string{string(needed)}, stacks...), " --stack ")
 	return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("%s needs the role %s, and %s is %s. An admin grants that with: meshctl access add NAME --role %s",
 		action, describe(needed, stacks), u.Name, describe(u.Role, u.Stacks), flags))
