@@ -21,6 +21,9 @@
 //	volumes     lists, moves, backups, exports and imports of volumes
 //	channels    where messages about problems go
 //	users       credentials, and the port for their owners
+//	grants      what the deployers of a stack may use beyond it
+//	builds      the paths of the engine that deployers need for builds
+//	enter       exec and attach for deployers
 //	addresses   floating addresses
 //	forwarding  connections of "meshctl forward"
 //	system      ping, version, info, events
@@ -32,6 +35,8 @@
 //	backups     backups of the swarm's state
 //	dashboard   the dashboard's files and streams
 //	engine      the proxy, and translation for engines that are older than the client
+//
+// Each route declares the right that it needs (package access), and hide keeps passwords from viewers.
 //
 // Handlers that need the swarm's state run behind member.OnManager. It rejects their
 // requests on workers, and on managers it first waits until the local store has every
