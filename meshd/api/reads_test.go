@@ -230,7 +230,7 @@ func BenchmarkRestrictedUser(b *testing.B) {
 		rigs := []*apitest.Rig{r.As(reader(access.Admin)), r.As(u)}
 		for _, c := range [][2]string{
 			{"services", "/services"}, {"stack-services", "/services" + own}, {"stack-tasks", "/tasks" + own}, {"stack-networks", "/networks" + own},
-			{"service", "/services/s500_x"}, {"secret", "/secrets/s500_x"}, {"update", ""},
+			{"service", "/services/s500_x"}, {"secret", "/secrets/s500_x"}, {"scale", ""}, {"update", ""},
 		} {
 			if c[1] == "" && u.Role == access.Viewer {
 				continue
@@ -241,6 +241,9 @@ func BenchmarkRestrictedUser(b *testing.B) {
 					for i, rig := range rigs {
 						rig.T = b
 						s, began := r.Control.Service("s500_x").Service, time.Now()
+						if c[0] == "update" {
+							s.Spec.UpdateConfig = &swarm.UpdateConfig{Parallelism: uint64(i + 1)}
+						}
 						if s.Spec.Mode.Replicated = (&swarm.ReplicatedService{Replicas: new(uint64(i + 1))}); c[1] == "" {
 							rig.Do("POST", fmt.Sprint("/services/s500id/update?version=", s.Version.Index), s.Spec).Want(200, "")
 						} else {

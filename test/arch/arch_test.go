@@ -39,7 +39,7 @@ func folderRules() []folderRule {
 		{"meshd/web/certificates", []string{"meshd/web", "orchestrator/label"}, "certificates are for host names, whatever is served there"},
 		{"meshd/web/route", []string{"meshd/web", "orchestrator/label", "orchestrator/label/redact"}, "routes are found by pure functions, which the API, the plan, meshctl and the proxy share"},
 		{"meshd/plan", []string{"meshd/web", "orchestrator", "overlay", "dns", "ipvs"}, "the plan is a pure function from cluster state to the state of the data plane"},
-		{"meshd/api/spec", []string{"meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/web", "orchestrator", "overlay"}, "requests are validated by pure functions"},
+		{"meshd/api/spec", []string{"meshd/access/owner", "meshd/api/fault", "meshd/api/lookup", "meshd/api/wire", "meshd/plan", "meshd/web", "orchestrator", "overlay"}, "requests are validated by pure functions"},
 		{"meshd/api/view", []string{"meshd/api/lookup", "meshd/api/spec", "meshd/api/wire", "orchestrator", "overlay"}, "responses are composed by pure functions"},
 		{"meshd", []string{"orchestrator", "overlay", "dns", "ipvs", "certs"}, "the daemon may use every part, but no main package and no test code"},
 		{"cmd/meshctl/rollout", []string{"orchestrator"}, "a deploy is judged by the control plane's own rules for tasks and nodes"},
@@ -154,6 +154,9 @@ func folderProblems(f file) []string {
 		folder, ours := strings.CutPrefix(imported, module+"/")
 		if withinAny(folder, []string{"test/eventually", "test/example", "test/fields", "test/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
+		}
+		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/feature"}) {
+			continue // they prepare the state of their server
 		}
 		if ours && !withinAny(folder, append(rule.may, rule.folder, base)) {
 			problems = append(problems, f.path+" imports "+folder+": "+rule.reason)

@@ -27,6 +27,7 @@ func Command(dockerCLI command.Cli) *cobra.Command {
 	var memory opts.MemBytes
 	cmd := &cobra.Command{
 		Use: "grant [OPTIONS] [STACK]", Short: "Grant a stack host names, ports and more, or list the grants", Args: cli.RequiresMaxArgs(1),
+		ValidArgsFunction: cobra.NoFileCompletions,
 		Long: `Let the deployers of a stack use something beyond it, or limit its size. Without options, list the grants.
 
 Grants outlast "stack rm". Taking one back does not change the services that use it.`,
