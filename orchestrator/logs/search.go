@@ -131,6 +131,8 @@ func (c Collector) ask(ctx context.Context, q Query, s *search, started func()) 
 	consume := func(it item) error {
 		complete = complete || it.Complete
 		switch {
+		case it.Start != nil && len(q.Within) > 0 && slices.ContainsFunc(it.Start.Services, func(o Service) bool { return !q.Selects(o) }):
+			return errOldNode // it ignores Within
 		case s.start == nil && it.Start != nil:
 			s.start = it.Start
 			started()
