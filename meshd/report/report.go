@@ -69,6 +69,6 @@ type Restored struct {
 	Locked bool
 	// Channels has the names of the channels to which this swarm now sends messages and heartbeats.
 	Channels []string `json:",omitempty"`
-	// Users has the names of the credentials that are valid again, even if they were removed after the backup.
+	// Users has the names of the credentials and trusts that are valid again, even if they were removed after the backup.
 	Users []string `json:",omitempty"`
 }

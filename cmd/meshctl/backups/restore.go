@@ -163,7 +163,7 @@ func printRestored(w io.Writer, r report.Restored) error {
 		_, err = fmt.Fprintf(w, "This swarm now sends messages and heartbeats to the channels of the backup. If this is a rehearsal, run here: meshctl notify rm %s\n", strings.Join(r.Channels, " "))
 	}
 	if err == nil && len(r.Users) > 0 {
-		_, err = fmt.Fprintf(w, "These users have access, as in the backup: %q. Repeat \"meshctl access rm\" for those that you have removed since.\n", r.Users)
+		_, err = fmt.Fprintf(w, "These users and trusts have access, as in the backup: %q. Repeat \"meshctl access rm\" for those that you have removed since.\n", r.Users)
 	}
 	if err == nil && r.Locked {
 		_, err = fmt.Fprintln(w, `Autolock is on, as in the backup: a manager that starts needs the unlock key ("meshctl swarm unlock-key" shows it).`)

@@ -67,7 +67,8 @@ func Remove(ctx context.Context, dockerCLI command.Cli, name string) error {
 		fmt.Fprintln(dockerCLI.Err(), "WARNING: this user can log in again while the identity provider or the dashboard allows it.")
 	}
 	for _, manager := range out.Silent {
-		fmt.Fprintf(dockerCLI.Err(), "WARNING: manager %s did not confirm the removal. It serves no users until it has caught up.\n", terminal.Printable(manager))
+		fmt.Fprintf(dockerCLI.Err(), "WARNING: manager %s did not confirm the removal. Until it has caught up, it refuses all credentials, "+
+			"but a dashboard there still accepts the passwords in its file.\n", terminal.Printable(manager))
 	}
 	_, err = fmt.Fprintf(dockerCLI.Out(), "Removed %s (%s).\n", name, phrase.Count(len(out.IDs), "credential"))
 	return err

@@ -31,7 +31,7 @@ type Log struct {
 	mu     sync.Mutex
 	out    io.Writer
 	errors *slog.Logger
-	// strangers limits the lines about refused clients without a valid credential.
+	// strangers limits the lines about clients that neither have a valid credential nor get one.
 	strangers *rate.Limiter
 }
 
@@ -104,7 +104,7 @@ func (a *Log) Record(w http.ResponseWriter, r *http.Request, serve http.HandlerF
 		if e.Status >= http.StatusBadRequest {
 			e.Error = response.message()
 		}
-		if e.Status < http.StatusBadRequest || access.UserOf(r.Context()).Role.Valid() || a.strangers.Allow() {
+		if w.Header().Get(Object) != "" || access.UserOf(r.Context()).Role.Valid() || a.strangers.Allow() {
 			a.write(e)
 		}
 	}()

@@ -66,9 +66,12 @@ func (h *Handlers) restore(w http.ResponseWriter, r *http.Request) error {
 	}
 	state.View(func(v *store.View) {
 		for _, c := range v.Credentials() {
-			if v.InForce(c, time.Now()) && !slices.Contains(restored.Users, c.Name) {
+			if (v.InForce(c, time.Now()) || c.Dashboard != "" && !c.Removed) && !slices.Contains(restored.Users, c.Name) {
 				restored.Users = append(restored.Users, c.Name)
 			}
+		}
+		for _, t := range v.Trusts() {
+			restored.Users = append(restored.Users, t.Name)
 		}
 		for _, c := range v.Channels() {
 			restored.Channels = append(restored.Channels, c.Name)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"weak"
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/credential"
@@ -32,16 +33,25 @@ const (
 type Guard struct {
 	node     member.Node
 	attempts *rpc.RateLimiter
-	// turn is held during a barrier, so that requests share it. synced is the start of the last one that succeeded.
+	// turn is held during a barrier, so that requests share it. synced is the last one that succeeded.
 	turn   chan struct{}
-	synced atomic.Pointer[time.Time]
+	synced atomic.Pointer[barrier]
+}
+
+// barrier says when a store was up to date. A manager that starts again has another store, which is empty or old at first.
+type barrier struct {
+	of weak.Pointer[store.Store]
+	at time.Time
+}
+
+func (g *Guard) current(c member.Control, upTo time.Time) bool {
+	b := g.synced.Load()
+	return b != nil && b.of.Value() == c.Store() && !b.at.Before(upTo)
 }
 
 // NewGuard returns a guard for the requests to a node.
 func NewGuard(n member.Node) *Guard {
-	g := &Guard{node: n, attempts: rpc.NewRateLimiter(attemptsPerSecond, attemptsBurst), turn: make(chan struct{}, 1)}
-	g.synced.Store(&time.Time{})
-	return g
+	return &Guard{node: n, attempts: rpc.NewRateLimiter(attemptsPerSecond, attemptsBurst), turn: make(chan struct{}, 1)}
 }
 
 // TakeProof returns what a client has presented. It removes a token from the request, which may go on to an engine or another node.
@@ -91,7 +101,7 @@ func (g *Guard) view(ctx context.Context, upTo time.Time, fn func(*store.View)) 
 	if !ok {
 		return fault.New(http.StatusServiceUnavailable, "this node cannot check credentials, because it is not a working manager")
 	}
-	if g.synced.Load().Before(upTo) && !g.sync(ctx, c, upTo) {
+	if !g.current(c, upTo) && !g.sync(ctx, c, upTo) {
 		return fault.New(http.StatusServiceUnavailable, "this manager cannot check credentials, because it reaches no leader: try another manager, or its socket")
 	}
 	c.Store().View(fn)
@@ -107,10 +117,10 @@ func (g *Guard) sync(ctx context.Context, c member.Control, upTo time.Time) bool
 	case <-ctx.Done():
 		return false
 	}
-	if start := time.Now(); g.synced.Load().Before(upTo) && c.Barrier(ctx) == nil {
-		g.synced.Store(&start)
+	if start := time.Now(); !g.current(c, upTo) && c.Barrier(ctx) == nil {
+		g.synced.Store(&barrier{weak.Make(c.Store()), start})
 	}
-	return !g.synced.Load().Before(upTo)
+	return g.current(c, upTo)
 }
 
 type releaseKey struct{}

@@ -88,6 +88,15 @@ func TestJobsOfGitHub(t *testing.T) {
 	s.login(job(claims{"jti": "first"})).Want(401, "already used")
 }
 
+// A signature can also be written as a JSON object, whose other fields it does not cover.
+func TestOnlySignedClaimsCount(t *testing.T) {
+	s := newSignOn(t)
+	s.trust("ci", "github", mainOfShop).Want(201, "")
+	signed := strings.Split(s.Token("other", ssotest.GitHub(), claims{"repository": "other/blog"}), ".")
+	unsigned := strings.Split(s.Token(s.cluster, ssotest.GitHub()), ".")[1]
+	s.login(fmt.Sprintf(`{"note":".%s.","protected":%q,"payload":%q,"signature":%q}`, unsigned, signed[0], signed[1], signed[2])).Want(401, "")
+}
+
 func TestOwnGitLab(t *testing.T) {
 	s := newSignOn(t)
 	server := httptest.NewTLSServer(s.Issuer)

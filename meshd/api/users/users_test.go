@@ -1,10 +1,12 @@
 package users_test
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -24,6 +26,7 @@ import (
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/credential"
+	"github.com/meshd/meshd/meshd/access/sso/ssotest"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/fault"
@@ -31,6 +34,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/users"
 	"github.com/meshd/meshd/meshd/problems/judge"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -110,7 +114,7 @@ func TestSetting(t *testing.T) {
 		}
 	}
 	ann.Do("POST", "/swarm/leave?force=1", nil).Want(403, "socket")
-	r.Do("POST", report.APIPath, `{"Listen":"off"}`).Want(200, "{}")
+	ann.Do("POST", report.APIPath, `{"Listen":"off"}`).Want(200, "{}")
 	if _, err := r.dial("node1"); err == nil {
 		t.Error("the port is still open")
 	}
@@ -166,6 +170,41 @@ func TestTokensAndStrangers(t *testing.T) {
 	for _, bad := range []string{`"Role":"root"`, `"Stacks":[""]`, `"Stacks":["a,b"]`, `"Role":"admin","Stacks":["a"]`, `"Life":0`, `"Name":"a\nb"`, `"CSR":"x"`} {
 		r.Do("POST", report.CredentialsPath, `{"Name":"a","Role":"viewer","Life":1000000000000,`+bad+"}").Want(400, "")
 	}
+}
+
+func TestLifeOfALogin(t *testing.T) {
+	r := newRig(t)
+	s := signOn{Issuer: ssotest.Start(t), admin: r.Rig, stranger: r.with()}
+	s.trust("dev", "oidc", rules{"groups": {"developers"}}).Want(201, "")
+	for range 30 {
+		s.stranger.Do("POST", report.StartLoginPath+"?name=x", report.StartLogin{Issuer: s.URL, RedirectURL: s.URL}).Want(200, "")
+	}
+	token := "Bearer " + apitest.Decode[report.LoggedIn](s.login(s.Token("meshd", s.Person)).Want(200, "")).Token
+	if log := string(must(os.ReadFile(r.audit))); strings.Count(log, report.StartLoginPath) != 20 || !strings.Contains(log, "ada@example.com") {
+		t.Errorf("want 20 strangers and ada in the audit log:\n%s", log)
+	}
+
+	post := func(path string, body any) apitest.Response {
+		return s.stranger.Do("POST", report.DraftsPath+path, body, "Authorization", token)
+	}
+	draft := apitest.Decode[report.Draft](post("create", report.DraftRequest{Name: "shop"}).Want(201, "")).ID
+	post(draft+"/services/create", `{"Name":"shop_web","Labels":{"`+store.StackLabel+`":"shop"},"TaskTemplate":{"ContainerSpec":{"Image":"nginx"}}}`).Want(201, "")
+	post(draft+"/commit", nil).Want(200, "")
+	r.Do("GET", report.StacksPath+"shop/history", nil).Want(200, `"ada@example.com"`)
+
+	stream := must(r.dial("node1"))
+	defer stream.Close()
+	stream.SetDeadline(time.Now().Add(time.Minute))
+	fmt.Fprintf(stream, "GET /events HTTP/1.1\r\nHost: node1\r\nAuthorization: %s\r\n\r\n", token)
+	res := must(http.ReadResponse(bufio.NewReader(stream), nil))
+	defer res.Body.Close()
+	r.Do("POST", report.DashboardUsersPath, `{"Dashboard":"d","Users":[{"ID":"1","Name":"bob","Role":"admin"}]}`).Want(204, "")
+	backup := string(r.Do("GET", "/mesh/backup", nil).Body)
+	r.Do("DELETE", report.CredentialsPath+"?name=dev", nil).Want(200, "")
+	if _, err := io.ReadAll(res.Body); res.StatusCode != 200 || os.IsTimeout(err) {
+		t.Errorf("status %d, %v; want a stream that ends with its trust", res.StatusCode, err)
+	}
+	r.Do("POST", "/mesh/restore?force=1", backup).Want(200, "ada@example.com").Want(200, `"dev"`).Want(200, `"bob"`)
 }
 
 // replica is a manager that can be cut off, and that gets a change only at its next barrier.
@@ -226,6 +265,37 @@ func TestLossOfAccess(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLogsOfANodeThatKnowsNoUsers(t *testing.T) {
+	r, mux := apitest.New(t), http.NewServeMux()
+	logs.RegisterSearch(mux, func(_ context.Context, _ logs.Query, found func([]logs.Service) error, emit func(logs.Entry) error) error {
+		return errors.Join(found([]logs.Service{{Name: "blog_db", Stack: "blog"}}), emit(logs.Entry{Line: logs.Line{Data: []byte("private\n")}}))
+	})
+	node := httptest.NewServer(mux)
+	defer node.Close()
+	r.Control.Tunnels = membertest.Tunnels{"node1id": node.Listener.Addr().String()}
+	r.As(access.User{Role: access.Viewer, Stacks: []string{"blog"}}).Do("GET", report.LogsPath+"?stack=blog", nil).Want(200, "private")
+	r.As(access.User{Role: access.Viewer, Stacks: []string{"shop"}}).Do("GET", report.LogsPath+"?stack=blog", nil).Want(404, "not found")
+}
+
+func TestRestartedManagerCatchesUpFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, _ := membertest.New(t)
+		g := users.NewGuard(node)
+		_, _ = g.Identify(t.Context(), nil, credential.Proof{}) // starts a lease
+		_, outdated := membertest.New(t)
+		outdated.Upgrade(t)
+		var issued report.Issued
+		outdated.Change(t, func(tx *store.Tx) (err error) {
+			issued, err = credential.Issue(tx, store.Credential{Name: "ann", Role: "admin", Expires: time.Now().Add(time.Hour)}, "")
+			return err
+		})
+		node.SetState(swarm.LocalNodeStateActive, &replica{Control: outdated, pending: func(tx *store.Tx) error { tx.Remove(tx.Credential(issued.ID)); return nil }})
+		if _, err := g.Identify(t.Context(), nil, credential.OfToken(issued.Token)); err == nil {
+			t.Error("a removed credential is accepted")
+		}
+	})
 }
 
 func TestExpiry(t *testing.T) {
