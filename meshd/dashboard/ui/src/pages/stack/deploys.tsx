@@ -37,8 +37,8 @@ export function DeployEntry({ stack, deploy: d, newest }: { stack: string; deplo
         )}
       </header>
       {state && <Warnings texts={[state]} />}
-      {!d.Open && !hasRole("deployer") && <p class="quiet-text">{changed}</p>}
-      {!d.Open && hasRole("deployer") && (
+      {!d.Open && !hasRole("operator") && <p class="quiet-text">{changed}</p>}
+      {!d.Open && hasRole("operator") && (
         <details open={open} onToggle={e => setOpen(e.currentTarget.open)}>
           <summary>{changed}</summary>
           {open && <Diff stack={stack} number={d.Number} />}
