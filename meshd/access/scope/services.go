@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"reflect"
 	"slices"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -40,13 +41,15 @@ func (w write) service(e store.Event) error {
 
 // sameCode reports whether two specs differ at most in replicas, restarts and the versions of their files.
 func sameCode(a, b swarm.ServiceSpec) bool {
-	encode := func(s swarm.ServiceSpec) []byte {
+	for _, s := range []*swarm.ServiceSpec{&a, &b} {
 		s.TaskTemplate = store.WithFileVersions(s.TaskTemplate, "")
 		s.Mode, s.TaskTemplate.ForceUpdate = swarm.ServiceMode{}, 0 // no update changes the kind of mode
-		data, _ := json.Marshal(s)                                  // the spec has arrived as JSON
+	}
+	encode := func(s *swarm.ServiceSpec) []byte {
+		data, _ := json.Marshal(s) // the spec has arrived as JSON
 		return data
 	}
-	return bytes.Equal(encode(a), encode(b))
+	return reflect.DeepEqual(&a, &b) || bytes.Equal(encode(&a), encode(&b)) // the latter ignores empty fields
 }
 
 func untranslated(s swarm.ServiceSpec) swarm.ServiceSpec {

@@ -36,7 +36,7 @@ func (ch *serviceChange) operate(r *http.Request, c member.Control) (only bool, 
 		want.Mode, want.TaskTemplate.ForceUpdate = ch.Spec.Mode, ch.Spec.TaskTemplate.ForceUpdate
 		refusal := u.Require(access.Deploy, "an update that does more than restart, scale or roll back")
 		asked := want.TaskTemplate.ForceUpdate != old.Spec.TaskTemplate.ForceUpdate || !reflect.DeepEqual(want.Mode, old.Spec.Mode)
-		if only = (asked || refusal != nil) && ch.Auth == "" && meaning(want) == meaning(ch.Spec); !only {
+		if only = (asked || refusal != nil) && ch.Auth == "" && (reflect.DeepEqual(want, ch.Spec) || meaning(want) == meaning(ch.Spec)); !only {
 			return refusal
 		}
 		ch.Spec = want
