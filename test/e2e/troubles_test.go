@@ -189,7 +189,9 @@ func (d *drill) changeLeader(sig syscall.Signal) {
 	if sig != 0 {
 		old := d.endLeader(func(node string) { d.signal(node, lab.Meshd, sig) })
 		d.must("meshctl", "lab", "start", "--name", d.name, old)
-		d.until(old+" is back", func() bool { return cmp.Or(d.leader(old), old) != old && !slices.ContainsFunc(d.openProblems(), isNoLeader) })
+		d.until(old+" is back", func() bool {
+			return cmp.Or(d.leader(old), old) != old && !slices.ContainsFunc(d.openProblems(), isNoLeader)
+		})
 		d.stays(true, takeoverTime)
 	}
 }
