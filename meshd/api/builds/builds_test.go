@@ -81,11 +81,13 @@ func TestWhatTheEngineGets(t *testing.T) {
 	r := admin.As(deployer("shop"))
 	r.Do("POST", "/build?t=shop_web&cgroupparent=&ulimits=null&pull=false", "networkmode=host", "Content-Type", "application/x-www-form-urlencoded").
 		Want(200, "map[forcerm:[1] pull:[1] t:[shop_web]]").Want(200, "access grant shop")
-	r.Do("POST", `/build?t=shop_web&version=2&buildargs={"BUILDKIT_CACHE_MOUNT_NS":"stack-blog"}`, nil).Want(200, `{"BUILDKIT_CACHE_MOUNT_NS":"stack-shop"}`)
+	r.Do("POST", `/build?t=shop_web&version=2&buildargs={"BUILDKIT_CACHE_MOUNT_NS":"stack-blog","BUILDKIT_SYNTAX":null}`, nil).
+		Want(200, `{"BUILDKIT_CACHE_MOUNT_NS":"stack-shop","BUILDKIT_SYNTAX":"docker/dockerfile:1"}`)
 	r.Do("POST", "/images/shop_web:1/tag?repo=docker.io/library/shop_web", nil).Want(200, "map[repo:[shop_web] tag:[latest]]")
 	r.Do("DELETE", "/images/shop_web:1?force=1", nil).Want(200, "map[noprune:[1]]")
 	r.Create(&store.Stack{Name: "shop", Images: []string{"*"}})
 	r.Do("POST", "/build?t=shop_web", nil).Want(200, "map[forcerm:[1] t:[shop_web]]")
+	r.Do("POST", "/build?t=shop_web&version=2", nil).Want(200, `{"BUILDKIT_CACHE_MOUNT_NS":"stack-shop"}`)
 
 	session := func(r *apitest.Rig) string {
 		return r.Do("POST", "/session", nil, sessionHeader, "one").Want(200, "").Header.Get(sessionHeader)

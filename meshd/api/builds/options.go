@@ -20,6 +20,9 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
+// frontend is the image with the latest stable syntax of Dockerfiles.
+const frontend = "docker/dockerfile:1"
+
 var (
 	// allowed has the options that a deployer may set, as NAME or NAME=VALUE.
 	allowed = strings.Fields(`t dockerfile target platform buildargs labels extrahosts q nocache pull rm forcerm version session
@@ -45,18 +48,19 @@ func (h Handlers) build(w http.ResponseWriter, r *http.Request, c member.Control
 	if stack == "" {
 		return fault.New(http.StatusForbidden, "a build without a name needs the role admin; add --tag STACK_NAME, such as shop_web for the stack shop")
 	}
+	var all bool
+	c.Store().View(func(v *store.View) { all = allow.HasAllImages(v, stack) })
 	if query.Get("version") == string(build.BuilderBuildKit) {
-		if err := h.confineBuildKit(r, query, stack); err != nil {
+		if err := h.confineBuildKit(r, query, stack, all); err != nil {
 			return err
 		}
 	}
 	query.Set("forcerm", "1") // the user could not remove the containers
-	var all bool
-	c.Store().View(func(v *store.View) { all = allow.HasAllImages(v, stack) })
 	if !all {
 		query.Set("pull", "1") // FROM and COPY --from would otherwise read any image of this engine
 		if !query.Has("q") {
-			w = noted{w, fmt.Sprintf("Base images come from registries. An admin allows local ones with: meshctl access grant %s --image '*'\n", stack)}
+			w = noted{w, fmt.Sprintf("Base images come from registries, and BuildKit uses the syntax %s. "+
+				"An admin lifts both limits with: meshctl access grant %s --image '*'\n", frontend, stack)}
 		}
 	}
 	return h.forward(w, r, query)
@@ -81,13 +85,17 @@ func options(r *http.Request) (url.Values, error) {
 	return query, nil
 }
 
-// confineBuildKit gives a stack its own cache mounts.
-func (h Handlers) confineBuildKit(r *http.Request, query url.Values, stack string) error {
+// confineBuildKit gives a stack its own cache mounts, and a frontend that respects them and pulls base images. A Dockerfile could
+// otherwise name any program as its frontend. No option selects the one that is built into the engine.
+func (h Handlers) confineBuildKit(r *http.Request, query url.Values, stack string, allImages bool) error {
 	var args map[string]*string
 	if json.Unmarshal([]byte(cmp.Or(query.Get("buildargs"), "{}")), &args) != nil || args == nil {
 		return fault.Invalid("invalid buildargs: want a JSON object of strings")
 	}
 	args["BUILDKIT_CACHE_MOUNT_NS"] = new("stack-" + stack)
+	if !allImages {
+		args["BUILDKIT_SYNTAX"] = new(frontend)
+	}
 	text, err := json.Marshal(args)
 	query.Set("buildargs", string(text))
 	// Without the bridge, each RUN would fail. The client cannot see the engine's networks.
