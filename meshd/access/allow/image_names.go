@@ -95,7 +95,7 @@ func ImageName(v *store.View, u access.User, name string) (string, error) {
 			"the image name %.200q needs the role admin. Use a name such as %s_web, without a slash, that does not begin with the name of another stack", name, example))
 	}
 	for _, s := range v.Services() { // its next deploy would run the user's code
-		if serviceRuns(s, inRepository(repository)) && (!hasImages(v, s.Stack(), repository) || s.Stack() == stacks[i] && Confined(v, s) != nil) {
+		if serviceRuns(s, inRepository(repository)) && (!hasImages(v, s.Stack(), repository) || Confined(v, s) != nil) {
 			return "", errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf(
 				"the image name %s needs the role admin, because a service that %s may not change runs it. Use another name", repository, u.Name))
 		}

@@ -100,7 +100,7 @@ func (c *check) names(s *swarm.ServiceSpec) {
 				owner.CheckPrefix(c.v, c.stack, name) == nil
 			if !own || !plainPattern.MatchString(name) || slices.ContainsFunc(taken, func(o string) bool { return o != "*" && meet(o, name) }) {
 				c.refuse("Aliases or Hostname: %.80q could take the connections of others on the shared network %s: "+
-					"give the service or its alias another name, without dots and underscores", name, n.Spec.Name)
+					"give the service or its alias another name, without dots and underscores, or ask an admin to deploy it once", name, n.Spec.Name)
 			}
 		}
 	}

@@ -98,7 +98,7 @@ func CheckPrefix(v *store.View, stack, name string) error {
 		return denied("the name %.200q must begin with %s_ and have at most %d characters; only an admin can use others", name, stack, maxName)
 	}
 	for other := range candidates(name) {
-		if len(other) > len(stack) && (v.Whole().Stack(other) != nil || len(v.Whole().ServicesOf(other)) > 0) {
+		if len(other) > len(stack) && (v.Whole().Stack(other) != nil || len(v.Whole().ServicesOf(other)) > 0 || HasUsers(v.Whole(), other)) {
 			return denied("the name %s is reserved for another stack: choose one that does not begin with %s_", name, other)
 		}
 	}

@@ -8,6 +8,7 @@ package owner
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -48,6 +49,12 @@ func Of(v *store.View, o store.Object) string {
 		return o.Name
 	}
 	return ""
+}
+
+// HasUsers reports whether a credential or a trust names a stack. v must have all objects.
+func HasUsers(v *store.View, stack string) bool {
+	return slices.ContainsFunc(v.Credentials(), func(c *store.Credential) bool { return slices.Contains(c.Stacks, stack) }) ||
+		slices.ContainsFunc(v.Trusts(), func(t *store.Trust) bool { return slices.Contains(t.Stacks, stack) })
 }
 
 func ofService(v *store.View, id string) string {

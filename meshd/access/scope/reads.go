@@ -13,7 +13,11 @@ import (
 )
 
 // Scope implements store.Scope for a user.
-type Scope struct{ access.User }
+type Scope struct {
+	access.User
+	// Rollback is set if the writes come from the history of a stack, and not from the user. An operator may then do what a deployer may.
+	Rollback bool
+}
 
 // audience says which restricted users see the objects of a kind.
 type audience int

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -20,9 +19,10 @@ import (
 
 // write is a transaction of a user.
 type write struct {
-	user    access.User
-	v       *store.View
-	changes []store.Event
+	user     access.User
+	v        *store.View
+	changes  []store.Event
+	rollback bool
 }
 
 // Check implements store.Scope.
@@ -36,7 +36,7 @@ func (s Scope) Check(tx *store.Tx) error {
 	if err := cmp.Or(s.Require(access.Operate, "this change"), tx.Require("a role other than admin", store.Need{Level: store.LevelMarks})); err != nil {
 		return err
 	}
-	w := write{s.User, tx.View, tx.Changes()}
+	w := write{s.User, tx.View, tx.Changes(), s.Rollback}
 	for _, e := range w.changes {
 		if err := w.check(e); err != nil {
 			return err
@@ -115,10 +115,10 @@ func (w write) changed(id string) store.Object {
 	return nil
 }
 
-// labeled checks the change of an object whose label names its stack. An operator is enough while that stack is rolled back.
+// labeled checks the change of an object whose label names its stack.
 func (w write) labeled(e store.Event, role access.Role, name string) error {
 	stack, what := owner.Of(w.v, cmp.Or(e.Old, e.New)), string(e.Object().Kind())+" "+name
-	if slices.ContainsFunc(w.v.DeploysOf(stack), func(d *store.Deploy) bool { return d.Open && d.Restores != 0 }) {
+	if w.rollback {
 		role = access.Operator
 	}
 	switch {

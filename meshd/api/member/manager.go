@@ -92,7 +92,7 @@ func ManagerOf(ctx context.Context, n Node) (Control, bool) {
 	}
 	c, ok := n.Manager()
 	if u := access.UserOf(ctx); ok && u.Restricted() {
-		c = Scoped(c, u)
+		c = Scoped(c, scope.Scope{User: u})
 	}
 	return c, ok
 }
@@ -107,8 +107,8 @@ type scoped struct {
 func (s scoped) Store() *store.Store { return s.store }
 
 // Scoped returns the part of a control plane that a restricted user has.
-func Scoped(c Control, u access.User) Control {
-	return scoped{Unscoped(c), c.Store().Within(scope.Scope{User: u})}
+func Scoped(c Control, s scope.Scope) Control {
+	return scoped{Unscoped(c), c.Store().Within(s)}
 }
 
 // Unscoped returns the control plane of which c may be a user's part.

@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/owner"
 	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
@@ -188,7 +189,9 @@ func (h payloadHandlers) create(w http.ResponseWriter, r *http.Request, c member
 	p := payload{id: store.NewID(), spec: want}
 	err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {
 		all := h.all(tx.View)
-		if slices.ContainsFunc(all, func(e payload) bool { return e.spec.Name == want.Name }) {
+		stack := want.Labels[store.StackLabel]
+		own := tx.Visible().SeesStack(stack) && strings.HasPrefix(want.Name, stack+"_") // the scope refuses other names, whether they exist or not
+		if slices.ContainsFunc(all, func(e payload) bool { return e.spec.Name == want.Name && (own || tx.Visible().Sees(e.object)) }) {
 			return fault.New(http.StatusConflict, "%s %s already exists", h.kind, want.Name)
 		}
 		if err := cmp.Or(h.checkSize(all, h.earlierSize(tx.View)+len(want.Data)), spec.CheckObjectCount(h.kind, len(all), h.maxCount)); err != nil {
@@ -233,7 +236,8 @@ func (h payloadHandlers) update(w http.ResponseWriter, r *http.Request, c member
 		case want.Data == nil, tx.Level() < store.LevelKinds && slices.Equal(want.Data, p.spec.Data):
 		case stack != "" && stack == want.Labels[store.StackLabel]:
 			p.spec.Data, p.spec.Templating = want.Data, want.Templating
-		case stack != "" && want.Labels[store.StackLabel] != "" && !slices.Equal(want.Data, p.spec.Data):
+		case stack != "" && want.Labels[store.StackLabel] != "" && (!slices.Equal(want.Data, p.spec.Data) ||
+			owner.HasUsers(tx.View, stack) && strings.HasPrefix(want.Name, stack+"_")): // its services would get the later data of the other stack
 			return fault.Invalid("only updates to Labels are allowed: %s %s belongs to stack %s, so choose another name", h.kind, p.spec.Name, stack)
 		case !slices.Equal(want.Data, p.spec.Data):
 			return fault.Invalid(`only updates to Labels are allowed: to change the data, run "meshctl %s update %s FILE"`, h.kind, p.spec.Name)

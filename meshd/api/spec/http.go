@@ -29,14 +29,19 @@ func checkHTTP(v *store.View, s *swarm.ServiceSpec, selfID string, translated ma
 	if !label.AsksHTTP(s.Labels) {
 		return nil
 	}
-	if stored := v.Service(selfID); stored != nil && maps.Equal(plan.HTTPLabels(stored.Spec.Labels), plan.HTTPLabels(s.Labels)) {
+	stored := v.Service(selfID)
+	if stored != nil && maps.Equal(plan.HTTPLabels(stored.Spec.Labels), plan.HTTPLabels(s.Labels)) {
 		return nil
 	}
 	if err := checkRoutes(v, plan.HTTPLabels(s.Labels)); err != nil {
 		return err
 	}
 	for _, name := range route.Secrets(s.Labels) {
-		if !slices.ContainsFunc(v.Secrets(), func(o *store.Secret) bool { return o.Spec.Name == name }) {
+		known := v.Visible()
+		if stored != nil && slices.Contains(route.Secrets(stored.Spec.Labels), name) { // an admin may have named one that the user does not see
+			known = v
+		}
+		if !slices.ContainsFunc(known.Secrets(), func(o *store.Secret) bool { return o.Spec.Name == name }) {
 			return fault.Invalid("secret %s, which a label %s... names, does not exist", name, label.HTTP)
 		}
 	}

@@ -91,7 +91,7 @@ func (h *Handlers) createDraft(w http.ResponseWriter, r *http.Request, c member.
 			return err
 		}
 		u.Stacks = []string{stack.Name}
-		c = member.Scoped(c, u)
+		c = member.Scoped(c, scope.Scope{User: u})
 	}
 	awaitClosed(r.Context(), c, stack.Name)
 	d, err := newDraft(r.Context(), c, h.newDeploy(r, c, stack.Name))

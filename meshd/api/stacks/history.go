@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/access"
+	"github.com/meshd/meshd/meshd/access/scope"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -114,6 +115,10 @@ func (h *Handlers) draftRollback(ctx context.Context, c member.Control, deploy s
 	err := lookup.View(c.Store(), func(v *store.View) (err error) { to, err = history.Target(v, deploy.Stack, number); return err })
 	if err != nil {
 		return nil, err
+	}
+	if u := access.UserOf(ctx); u.Restricted() { // checkStack has found the stack among the user's
+		u.Stacks = []string{deploy.Stack}
+		c = member.Scoped(c, scope.Scope{User: u, Rollback: true})
 	}
 	deploy.Restores = to.Number
 	d, err := newDraft(ctx, c, deploy)
