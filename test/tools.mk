@@ -67,7 +67,7 @@ build/manual/registry: test/docs/images.sh test/images.sh $(wildcard test/sample
 	@echo "making the images of the manual, $@"
 	@test/suite.sh trixie test/docs/images.sh $@
 
-build/manual/internet: test/docs/internet/main.go | go-is-there
+build/manual/internet: test/docs/internet/main.go meshd/access/sso/ssotest/ssotest.go | go-is-there
 	@go build -o $@ ./test/docs/internet
 
 build/clang/clang-14: test/clang.sh

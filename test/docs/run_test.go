@@ -21,7 +21,7 @@ var (
 	anyBlock  = regexp.MustCompile("(?ms)^ *```([^\n]*)\n(.*?)^ *```$")
 	blockName = regexp.MustCompile(`\bdocs/[\w-]+\.md#[a-z0-9-]+`)
 	// pageStep matches a choice of a page, or a call of a function in page.sh.
-	pageStep = regexp.MustCompile(`(?m)^\s*page=(docs/[\w-]+\.md)|(?:^\s*|\b(?:do|then|else|on \S+) |=\S* |[;&|] )(?:follow|await|fails|serves|skip|typing (?:\$?'[^']*'|"[^"]*"|\S+)) (\d*-?[a-z][a-z0-9-]*)(?:$|[ ;])`)
+	pageStep = regexp.MustCompile(`(?m)^\s*page=(docs/[\w-]+\.md)|(?:^\s*|\b(?:do|then|else|outsider|gitlab|(?:on|ann|github) \S+) |=\S* |[;&|] )(?:follow|await|fails|serves|skip|typing (?:\$?'[^']*'|"[^"]*"|\S+)) (\d*-?[a-z][a-z0-9-]*)(?:$|[ ;])`)
 )
 
 // blocksOfScripts returns the names of the blocks that scripts run, or skip with a reason.

@@ -5,7 +5,7 @@ page=docs/updates.md
 
 export VERSION=1.0 REGISTRY_TOKEN=token
 follow update-without-downtime
-follow deploy-from-ci
+follow with-a-registry
 
 # Version 2.1 crashes.
 image=registry.example.com/shop/web
@@ -16,7 +16,7 @@ image=registry.example.com/shop/web
 	docker push "$image:2.1"
 } >/dev/null
 old=$(running shop_web ID)
-fails deploy-from-ci-2
+fails with-a-registry-2
 check "the old tasks still run" prints "$old" running shop_web ID
 
 check "an update of the image alone" meshctl service update --with-registry-auth --image "$image:1.1" shop_web

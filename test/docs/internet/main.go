@@ -1,5 +1,6 @@
 // Command internet stands in for the internet in a network without an uplink, so that the commands of the manual run as they stand. It is a
-// name server, and an HTTPS proxy for the real registry, ACME server, ntfy and object store that internet.sh starts.
+// name server, and an HTTPS proxy for the real registry, ACME server, ntfy and object store that internet.sh starts. It also serves mocks of
+// OpenID Connect issuers.
 //
 //	internet CA-FILE OWN-ADDRESS NODE-ADDRESS...
 package main
@@ -15,11 +16,16 @@ import (
 	"net/http/httputil"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/meshd/meshd/meshd/access/sso/ssotest"
 )
+
+var issuers = []string{"login.example.com", "token.actions.githubusercontent.com", "gitlab.com"}
 
 func main() {
 	if len(os.Args) < 4 {
@@ -35,9 +41,14 @@ func main() {
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Leaf)
+	hosts := http.NewServeMux()
+	hosts.Handle("/", &httputil.ReverseProxy{Rewrite: route, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}})
+	for _, name := range issuers {
+		hosts.Handle(name+"/", ssotest.New("https://"+name))
+	}
 	server := http.Server{
 		Addr:              net.JoinHostPort(names.own, "443"),
-		Handler:           &httputil.ReverseProxy{Rewrite: route, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}},
+		Handler:           hosts,
 		TLSConfig:         &tls.Config{GetCertificate: func(h *tls.ClientHelloInfo) (*tls.Certificate, error) { return issue(ca, h.ServerName) }},
 		ReadHeaderTimeout: time.Minute,
 	}
@@ -91,7 +102,7 @@ func (z zone) lookup(name string) net.IP {
 		}
 	}
 	switch {
-	case servers.MatchString(name):
+	case servers.MatchString(name), slices.Contains(issuers, strings.TrimSuffix(name, ".")):
 		return net.ParseIP(z.own)
 	case sites.MatchString(name):
 		return net.ParseIP(z.nodes[0])
