@@ -47,12 +47,12 @@ func objectsOfStack(t testing.TB, stack string) []store.Object {
 }
 
 // shopAndZebra returns a cluster with these two stacks, which share a network.
-func shopAndZebra(t *testing.T) *apitest.Rig {
-	r := apitest.New(t, func(c *api.Config) {
+func shopAndZebra(t *testing.T, change ...func(*api.Config)) *apitest.Rig {
+	r := apitest.New(t, append(change, func(c *api.Config) {
 		c.HTTPStatus = func(context.Context, *url.URL) (web.Status, error) {
 			return web.Status{Routes: []web.Route{{Service: "shopid"}, {Service: "zebraid"}}, Problems: []web.Problem{{Service: "zebraid"}}}, nil
 		}
-	})
+	})...)
 	r.Control.Upgrade(t)
 	shared := &store.Network{Ready: true}
 	shared.ID, shared.Spec.Name = "sharedid", "shared"
