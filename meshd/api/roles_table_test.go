@@ -54,7 +54,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - yyy ??? yyy y 200 GET /tasks/shopid
 - yyy ??? yyy y 200 GET /tasks/shopid/logs?stdout=1
 - yyy ??? yyy y 200 GET /mesh/tasks/shopid/explain
-- yyy yyy yyy y 200 GET /mesh/logs
+- yyy ??? yyy y 200 GET /mesh/logs?service=shop_x
 - yyy ??? yyy y 200 GET /mesh/usage?service=shop_x
 
 - yyy yyy yyy y 200 GET /secrets
@@ -82,7 +82,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --- --- --- y 200 POST /mesh/policy/stack/allow?name=shop
 
 - yyy ??? yyy y 200 GET /mesh/stacks/shop/history
-- -yy --- -yy y 400 POST /mesh/stacks/shop/rollback {}
+- -yy -?? -yy y 200 POST /mesh/stacks/shop/rollback {"Number":1}
 - --y --- --y y 201 POST /mesh/drafts/create {"Name":"shop"}
 - --y --y --y y 200 DELETE /mesh/drafts/gone
 - --y --y --y y 410 POST /mesh/drafts/gone/commit
@@ -90,7 +90,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - -yy -?? -yy y 200 POST /mesh/problems/crash/silence {"For":"1h"}
 - -yy -?? -yy y 200 POST /mesh/problems/crash/unsilence
 
-- --y --? --y y 201 POST /mesh/services/shop_y/run {}
+- --y --? --y y 200 POST /mesh/services/shop_y/run {}
 - --y --? --y y 200 POST /mesh/runs/oneoff/start
 - --y --? --y y 200 POST /mesh/runs/oneoff/renew
 - --y --y --y y 400 POST /mesh/forward
@@ -120,14 +120,14 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --y --- --y y 400 POST /mesh/images/upload?name=shop_web {
 
 - yyy yyy yyy y 200 GET /mesh/volumes
-- yyy yyy yyy y 400 GET /mesh/volume-backups
+- yyy yyy yyy y 200 GET /mesh/volume-backups
 - yyy yyy yyy y 200 GET /mesh/volume-operations
 - yyy ??? yyy y 200 GET /mesh/volume-operations/copy
 - --y --? --y y 200 POST /mesh/volume-operations/copy/cancel
-- --y --? --y y 400 POST /mesh/volumes/shop_x/backup {
+- --y --? --y y 409 POST /mesh/volumes/shop_x/backup
 - --y --? --y y 400 POST /mesh/volumes/shop_x/restore {
-- --y --? --y y 400 POST /mesh/volumes/shop_x/export {
-- --y --? --y y 400 POST /mesh/volumes/shop_x/import {
+- --y --? --y y 503 POST /mesh/volumes/shop_x/export
+- --y --? --y y 409 POST /mesh/volumes/shop_x/import
 `
 
 // adminTable has the requests that all users except admins are refused. The last group has no routes, and goes to the engine.

@@ -79,6 +79,10 @@ func newTeam(t *testing.T) *team {
 	}
 	r.Do("POST", "/networks/create", expand(`{"Name":"shop_y",LABEL,"Driver":"overlay"}`)).Want(201, "")
 	r.Do("POST", "/services/create", expand(`{"Name":"shop_y",LABEL,TASK}`)).Want(201, "")
+	draft := report.DraftsPath + apitest.Decode[report.Draft](r.Do("POST", "/mesh/drafts/create", `{"Name":"shop"}`)).ID
+	db := `{"Name":"shop_db",LABEL,"TaskTemplate":{"ContainerSpec":{"Image":"redis","Mounts":[{"Type":"volume","Source":"shop_x","Target":"/data"}]}}}`
+	r.Do("POST", draft+"/services/create", expand(db)).Want(201, "")
+	r.Do("POST", draft+"/commit", nil).Want(200, "")
 	run := membertest.RunningTask(r.Control.Service("shop_y"), 1)
 	run.ID, run.OneOff, run.Status.ContainerStatus = "oneoff", &store.OneOff{}, &swarm.ContainerStatus{ContainerID: "box"}
 	r.Create(run, &store.Problem{ID: "crash", Subject: store.Subject{Kind: store.KindService, ID: "shopid", Name: "shop_x", Stack: "shop"}})
@@ -179,7 +183,9 @@ func TestRolesOnOtherPaths(t *testing.T) {
 				refused(other, 401, 403, 404)
 			}
 			refused("/v1.44/v1.44"+path, 400, 401, 403, 404)
-			refused(draft+path, 400, 401, 403, 404)
+			if path != "/commit" { // a draft has its own
+				refused(draft+path, 400, 401, 403, 404)
+			}
 		}
 	}
 	for user, want := range map[string]int{"nobody": 401, "operator-zebra": 403, "deployer-shop": 410, "deployer": 410, "deployer-zebra": 200} {
