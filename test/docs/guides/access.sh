@@ -3,7 +3,7 @@
 . "$repo/test/docs/tasks.sh"
 
 # ann NODE COMMAND runs a command with her credential.
-ann() { DOCKER_HOST=tcp://$1:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=$PWD/ann "${@:2}"; }
+ann() { DOCKER_HOST=tcp://$1:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=$HOME/ann "${@:2}"; }
 
 # outsider runs a command without the admin's socket.
 outsider() { DOCKER_HOST=unix://$PWD/none.sock TMPDIR=$HOME "$@"; }
@@ -41,7 +41,7 @@ token=$(curl -fsS "https://gitlab.com/gitlab?audience=$(printed updates.md#gitla
 gitlab follow with-dockers-client
 check "the build of docker runs" shows Sale
 check "a token works once" gitlab exits_with 1 used log_in
-check "the history names both jobs" within mentions 'acme/shop.*acme/shop' meshctl stack history shop
+check "the history names both jobs" within mentions 'github-shop:ada.*gitlab-shop:ada' meshctl stack history shop
 
 page=docs/access.md
 follow single-sign-on
