@@ -63,9 +63,14 @@ build/acme/pebble: | go-is-there
 	@cd / && GOBIN="$(CURDIR)/build/acme" GOFLAGS=-trimpath go install -ldflags='-s -w' github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3
 
 # What the commands of the manual expect on the internet.
-build/manual/registry: test/docs/images.sh test/images.sh $(wildcard test/sample/*.go) | sample
+build/manual/registry: test/docs/images.sh test/images.sh build/manual/frontend $(wildcard test/sample/*.go) | sample
 	@echo "making the images of the manual, $@"
 	@test/suite.sh trixie test/docs/images.sh $@
+
+# The program of the image docker/dockerfile, which the builds of deployers use. Its further modules stay out of go.mod.
+build/manual/frontend: | go-is-there
+	@install -D -m 644 go.mod $@.mod && cp go.sum $@.sum
+	@go build -mod=mod -modfile=$@.mod -ldflags='-s -w' -o $@ github.com/moby/buildkit/frontend/dockerfile/cmd/dockerfile-frontend
 
 build/manual/internet: test/docs/internet/main.go meshd/access/sso/ssotest/ssotest.go | go-is-there
 	@go build -o $@ ./test/docs/internet

@@ -40,6 +40,9 @@ for name in shop/{web,api,worker}:{1.0,1.1,2.0}; do
 	publish "$name" "$work/shop" "{\"Env\":[$path,\"VERSION=${name#*:}\"],\"Cmd\":[\"sample\",\"serve\"],\"ExposedPorts\":{\"8080/tcp\":{}}}"
 done
 
+install -D -t "$work/dockerfile" build/manual/frontend
+publish docker/dockerfile:1 "$work/dockerfile" '{"Entrypoint":["/frontend"],"Labels":{"moby.buildkit.frontend.network.none":"true"}}'
+
 root "$work/vpn" wireguard-tools wireguard-go iproute2 bash busybox
 install -m 755 /dev/stdin "$work/vpn/entrypoint" <<'END'
 #!/bin/sh -e

@@ -55,9 +55,9 @@ check "she cannot remove another" ann node2 exits_with 1 'not found' docker serv
 check "she cannot use the engine" ann node2 exits_with 1 'needs the role admin' docker ps
 
 # The admin uses node1. A stream that stays open gets the status 124.
-ann node2 timeout 30 docker events --since 10m >events 2>&1 &
+ann node2 exec timeout 30 docker events --since 10m >events 2>&1 &
 events=$!
-ann node3 timeout 30 meshctl service exec shop_web sh -c 'cat /www/index.html; sleep 60' >shell 2>&1 </dev/null &
+ann node3 exec timeout 30 meshctl service exec shop_web sh -c 'cat /www/index.html; sleep 60' >shell 2>&1 </dev/null &
 shell=$!
 check "she follows events on node2" within grep shop_web events
 check "she runs a command through node3" within grep Sale shell
