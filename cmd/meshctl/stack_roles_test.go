@@ -180,6 +180,7 @@ func TestRolesWithLimitsCommandsAndProblems(t *testing.T) {
 	as = s.become(access.Operator, "shop")
 	s.wantOf(1, "service scale -d shop_web=2", "would have 4") // with the command, and the cache after a rollback
 	as.Do("POST", "/mesh/services/shop_web/run", "{}").Want(http.StatusForbidden, "")
+	as.Do("POST", "/services/shop_cache/update?version=1&rollback=previous", "{}", "X-Registry-Auth", "eyJ1c2VybmFtZSI6ImEiLCJwYXNzd29yZCI6ImIifQ==").Want(http.StatusForbidden, "login")
 	for _, action := range []string{"silence", "unsilence"} {
 		as.Do("POST", report.ProblemsPath+"/own/"+action, `{"For":"1h"}`).Want(http.StatusOK, "")
 		as.Do("POST", report.ProblemsPath+"/other/"+action, `{"For":"1h"}`).Want(http.StatusNotFound, "")

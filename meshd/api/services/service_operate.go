@@ -20,6 +20,9 @@ import (
 // Docker's client sorts lists and adds empty fields. Other changes need a deployer.
 func (ch *serviceChange) operate(r *http.Request, c member.Control) (only bool, err error) {
 	u := access.UserOf(r.Context())
+	if ch.Rollback && ch.Auth != "" {
+		return false, u.Require(access.Deploy, "a rollback with a new registry login")
+	}
 	if !u.Restricted() || ch.Rollback || !ch.Alone {
 		return false, nil
 	}
