@@ -8,7 +8,9 @@ services:
       - --config.file=/etc/prometheus/prometheus.yml
       - --storage.tsdb.path=/prometheus
       - --storage.tsdb.retention.time=30d
-    user: "0" # the API's socket belongs to root
+    user: "0" # an existing volume may belong to root
+    labels:
+      mesh.api: viewer # the socket below only lets it read
     configs:
       - source: prometheus
         target: /etc/prometheus/prometheus.yml
