@@ -10,7 +10,7 @@ script=test/run.sh results=build/test
 
 # light lists the packages whose tests can run at a low priority: they hold no locks of the kernel's network code, start no lab, and tolerate pauses.
 light() {
-	go list ./meshd ./certs/... ./cmd/... ./meshd/{api,backup,dashboard,observe,plan,problems,host/setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
+	go list ./meshd ./certs/... ./cmd/... ./meshd/{access,api,backup,dashboard,observe,plan,problems,host/setup,web}/... ./orchestrator/... ./test/{arch,bench,compat,docs,forward,vulncheck}/... |
 		grep -vE '/(meshctl/lab|api/(networks|system)|backup/reconnect|web/proxy|orchestrator/(admission|consensus|agent/runner(/netns)?|transport/[a-z]+))$'
 }
 
@@ -48,7 +48,7 @@ step_leftovers() { nothing_left; }
 step_lint() { make --no-print-directory lint; }
 # CI adds: the race detector, where goroutines share most
 step_race() {
-	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,certificates,secrets} ./dns \
+	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,certificates,secrets} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
 # CI adds: meshctl for macOS and Windows
