@@ -168,6 +168,10 @@ func TestStoppedUpdates(t *testing.T) {
 		r.after(time.Hour)
 		status("paused", "update paused due to failure")
 		r.after(time.Second, "error update_stopped|due to failure|docker service rollback web")
+		r.service("migrate", 0)
+		r.web = change(r, r.web, func(s *store.Service) { s.Spec.Labels = map[string]string{"mesh.after": "migrate"} })
+		status("paused", "update paused because service migrate failed in task 1")
+		r.after(time.Minute, "error update_stopped|--no-trunc migrate|docker service rollback web")
 		status("rollback_completed", "rollback completed: update rolled back due to failure")
 		r.after(time.Second, "warning rolled_back|due to failure")
 		status("rollback_completed", "rollback completed") // by a user

@@ -264,7 +264,13 @@ func (sc *serviceCase) stoppedUpdate() *Finding {
 		return nil
 	}
 	f := &Finding{Problem: store.Problem{Check: "deploys", Reason: "update_stopped", Severity: store.SeverityError, Cause: ": " + u.Message}}
-	find := fmt.Sprintf("find the reason: `docker service ps --no-trunc %s`", s.Spec.Name)
+	failed := s
+	for _, dep := range order.Dependencies(s) {
+		if other := dep.Find(s, sc.ServiceByName); other != nil && strings.Contains(u.Message, "service "+other.Spec.Name+" ") {
+			failed = other
+		}
+	}
+	find := fmt.Sprintf("find the reason: `docker service ps --no-trunc %s`", failed.Spec.Name)
 	_, why, rolledBack := strings.Cut(u.Message, services.RolledBack)
 	switch {
 	case services.Paused(s):
