@@ -64,6 +64,7 @@ func TestParse(t *testing.T) {
 	}
 	for url, want := range map[string]string{
 		"":                                       "must begin",
+		"192.0.2.1:80/sesame":                    "must begin",
 		"ntfy.sh/sesame":                         "must begin",
 		"https://ntfy.sh/":                       "TOPIC",
 		"https://a/sesame\nhttps://b":            "one line",

@@ -54,11 +54,16 @@ var services = []service{
 	{Ntfy, `^ntfy(\.|$)`, `^/[\w-]{1,64}$`, "https://ntfy.sh/TOPIC, with up to 64 letters, digits, - and _ in the topic"},
 }
 
+var errScheme = errors.New("the URL must begin with https://, http://, smtp:// or smtps://, and a host")
+
 // Parse recognizes the kind of a URL by its prefix or its host, and checks that it is complete.
 func Parse(text string) (Target, error) {
 	text = strings.TrimSpace(text)
 	if len(text) > maxURL || strings.ContainsFunc(text, unicode.IsSpace) {
 		return Target{}, fmt.Errorf("the URL must be one line of at most %d bytes; write a space as %%20", maxURL)
+	}
+	if !strings.Contains(text, "://") {
+		return Target{}, errScheme
 	}
 	u, err := url.Parse(text)
 	if err != nil || strings.Contains(text, "#") {
@@ -75,7 +80,7 @@ func Parse(text string) (Target, error) {
 	case u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https"):
 		t.kind, err = recognize(t.kind, u)
 	default:
-		err = errors.New("the URL must begin with https://, http://, smtp:// or smtps://, and a host")
+		err = errScheme
 	}
 	return t, err
 }
