@@ -24,7 +24,7 @@ func TestAccessGrant(t *testing.T) {
 	s.wantOf(0, "service create -d --name old --label mesh.http.host=www.old.example nginx")
 	const all = " --host *.Shop.example --port 8000-8010 --network shared --path /srv/shop/ --image acme/*"
 	s.wantOf(0, "access grant shop --max-replicas 3"+all, "*.shop.example", "8000-8010/tcp", "shared", "acme/*")
-	s.wantOf(0, "access grant blog --port 443 --max-memory 1G", "host names of all stacks", "1GiB")
+	s.wantOf(0, "access grant blog --port 443 --max-memory 1G", "host names of all stacks", "1GiB", "no stack blog yet")
 	unchanged := s.frozen()
 	for args, text := range map[string]string{
 		"blog --host a.shop.example": "stack shop", "blog --host *.old.example": "service old", "blog --port 8010": "stack shop",
@@ -46,7 +46,7 @@ func TestAccessGrant(t *testing.T) {
 	})
 	s.wantOf(0, "access grant shop --rm"+all, "shop_a keeps running")
 	s.asDeployerOf("shop", func() { s.wantOf(1, "service update -d --image nginx shop_a", "--path /srv/shop") })
-	s.wantOf(0, "access grant shop --max-replicas 0")
+	s.wantOf(0, "access grant shop --max-replicas 0", "!no stack")
 	s.wantOf(0, "access grant", "blog", "!shop")
 }
 

@@ -179,6 +179,9 @@ func TestRolesWithLimitsCommandsAndProblems(t *testing.T) {
 	s.wantOf(0, "service update -d --replicas 0 --force --update-failure-action rollback shop_cache")
 	as = s.become(access.Operator, "shop")
 	s.wantOf(1, "service scale -d shop_web=2", "would have 4") // with the command, and the cache after a rollback
+	s.wantOf(1, "volume ls", "volume ls --all-nodes", "!--role admin")
+	s.wantOf(1, "doctor", "problem ls")
+	as.Do("GET", "/containers/json", nil).Want(http.StatusForbidden, "stack ps")
 	as.Do("POST", "/mesh/services/shop_web/run", "{}").Want(http.StatusForbidden, "")
 	as.Do("POST", "/services/shop_cache/update?version=1&rollback=previous", "{}", "X-Registry-Auth", "eyJ1c2VybmFtZSI6ImEiLCJwYXNzd29yZCI6ImIifQ==").Want(http.StatusForbidden, "login")
 	for _, action := range []string{"silence", "unsilence"} {

@@ -121,15 +121,25 @@ func (u User) Require(right Right, action string) error {
 	return u.Refusal(action, needed, u.Stacks)
 }
 
+// alternatives has commands that any user can run in place of an admin's request.
+var alternatives = map[string]string{
+	"GET /containers/json": "docker stack ps STACK",
+	"GET /volumes":         "meshctl volume ls --all-nodes",
+	"GET /mesh/doctor":     "meshctl problem ls",
+}
+
 // Refusal returns the error for an action that needs a role for some stacks, or for all if there are none.
 func (u User) Refusal(action string, needed Role, stacks []string) error {
 	if u.Task {
 		return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("%s needs the role %s, and %s is %s because of its container label mesh.api",
 			action, describe(needed, stacks), u.Name, describe(u.Role, u.Stacks)))
 	}
-	flags := strings.Join(append([]string{string(needed)}, stacks...), " --stack ")
-	return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("%s needs the role %s, and %s is %s. An admin grants that with: meshctl access add NAME --role %s",
-		action, describe(needed, stacks), u.Name, describe(u.Role, u.Stacks), flags))
+	advice := "An admin grants that with: meshctl access add NAME --role " + strings.Join(append([]string{string(needed)}, stacks...), " --stack ")
+	if command := alternatives[action]; command != "" {
+		advice = "Use this instead: " + command
+	}
+	return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("%s needs the role %s, and %s is %s. %s",
+		action, describe(needed, stacks), u.Name, describe(u.Role, u.Stacks), advice))
 }
 
 func describe(r Role, stacks []string) string {

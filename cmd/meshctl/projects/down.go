@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
 
@@ -43,7 +44,9 @@ func (s Stack) Down(ctx context.Context, o DownOptions) error {
 		return why != ""
 	})
 	if o.Volumes {
-		if _, _, err := s.ownVolumes(ctx, o.File, leaving); err != nil {
+		if _, _, err := s.ownVolumes(ctx, o.File, leaving); errdefs.IsPermissionDenied(err) {
+			return errors.New("nothing was removed, because only admins can remove volumes; leave out --volumes")
+		} else if err != nil {
 			return fmt.Errorf("nothing was removed: %w", err)
 		}
 	}

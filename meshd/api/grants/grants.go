@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/access"
 	"github.com/meshd/meshd/meshd/access/allow"
+	"github.com/meshd/meshd/meshd/access/owner"
 	"github.com/meshd/meshd/meshd/api/audit"
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/member"
@@ -72,6 +73,9 @@ func change(w http.ResponseWriter, r *http.Request, c member.Control) error {
 		out = describe(tx.View, s)
 		if out.Warnings, err = allow.Grant(tx.View, s); err != nil {
 			return fault.New(http.StatusConflict, "%v", err)
+		}
+		if !req.Remove && !owner.HasUsers(tx.View, s.Name) && !slices.ContainsFunc(tx.Services(), func(o *store.Service) bool { return o.Stack() == s.Name }) {
+			out.Warnings = append(out.Warnings, "there is no stack "+s.Name+" yet")
 		}
 		switch empty := len(s.Hosts)+len(s.Ports)+len(s.Networks)+len(s.Paths)+len(s.Images) == 0 && s.MaxReplicas == 0 && s.MaxMemory == 0; {
 		case old != nil && empty:
