@@ -40,7 +40,7 @@ func objectsOfStack(t testing.TB, stack string) []store.Object {
 	s.Spec = *spectest.With(t, `{"Mode":{"Replicated":{"Replicas":1}},"TaskTemplate":{"Networks":[{"Target":"`+id+`"}]}}`)
 	s.ID, n.ID, secret.ID, config.ID = id, id, id, id
 	s.Spec.Annotations, n.Spec.Annotations, secret.Spec.Annotations, config.Spec.Annotations = name, name, name, name
-	config.Spec.Data = []byte("data")
+	config.Spec.Data, s.Spec.TaskTemplate.ContainerSpec.Labels = []byte("data"), name.Labels
 	task := membertest.RunningTask(s, 1)
 	task.ID, task.NetworksAttachments = id, []swarm.NetworkAttachment{{Network: swarm.Network{ID: "sharedid"}}}
 	return []store.Object{s, n, secret, config, task, &store.Spec{ServiceID: id, Number: 1, Template: s.Spec.TaskTemplate}, membertest.OwnedVolume(name.Name, name.Name)}
@@ -257,5 +257,15 @@ func BenchmarkRestrictedUser(b *testing.B) {
 				b.ReportMetric(median(took[1])/median(took[0]), "user/admin")
 			})
 		}
+	}
+}
+
+// "compose down" waits for them.
+func TestTasksOfRemovedServicesStayVisible(t *testing.T) {
+	r := shopAndZebra(t)
+	user := r.As(reader(access.Deployer, "shop"))
+	for id, status := range map[string]int{"shopid": http.StatusOK, "zebraid": http.StatusNotFound} {
+		r.Do("DELETE", "/services/"+id, nil).Want(http.StatusOK, "")
+		user.Do("GET", "/tasks/"+id, nil).Want(status, "")
 	}
 }

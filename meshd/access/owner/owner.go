@@ -19,9 +19,9 @@ func Of(v *store.View, o store.Object) string {
 	case *store.Service:
 		return o.Stack()
 	case *store.Task:
-		return ofService(v, o.ServiceID)
+		return ofVersion(v, o.ServiceID, o.SpecVersion)
 	case *store.Spec:
-		return ofService(v, o.ServiceID)
+		return ofVersion(v, o.ServiceID, o.Number)
 	case *store.Network:
 		return o.Spec.Labels[store.StackLabel]
 	case *store.Secret:
@@ -57,9 +57,14 @@ func HasUsers(v *store.View, stack string) bool {
 		slices.ContainsFunc(v.Trusts(), func(t *store.Trust) bool { return slices.Contains(t.Stacks, stack) })
 }
 
-func ofService(v *store.View, id string) string {
+// ofVersion returns the stack of a service. Once that is removed, the label of its containers counts, which is checked like its own.
+// Clients must see the tasks until these have stopped.
+func ofVersion(v *store.View, id string, number uint64) string {
 	if s := v.Service(id); s != nil {
 		return Of(v, s)
+	}
+	if s := v.Spec(id, number); s != nil && s.Template.ContainerSpec != nil {
+		return s.Template.ContainerSpec.Labels[store.StackLabel]
 	}
 	return ""
 }
