@@ -267,3 +267,14 @@ func TestReplicasWithoutTasks(t *testing.T) {
 		r.after(time.Second)
 	})
 }
+
+func TestFailedMigrationIsOneProblem(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.end(r.task(r.service("migrate", 1), 1, "running", ""), "failed", "task: non-zero exit (3)", 3)
+		change(r, r.web, func(s *store.Service) {
+			s.Spec.Labels = map[string]string{"mesh.after": "migrate"}
+			s.UpdateStatus = &swarm.UpdateStatus{State: "paused", Message: "update paused because service migrate failed in task 1"}
+		})
+		r.after(time.Minute, "service migrate|code 3|web has stopped its update")
+	})
+}

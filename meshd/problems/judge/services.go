@@ -267,7 +267,7 @@ func (sc *serviceCase) stoppedUpdate() *Finding {
 	failed := s
 	for _, dep := range order.Dependencies(s) {
 		if other := dep.Find(s, sc.ServiceByName); other != nil && strings.Contains(u.Message, "service "+other.Spec.Name+" ") {
-			failed = other
+			failed, f.For, f.CausedBy = other, 2*maxExplained, []string{TasksFail(other.ID)} // its failure is found later
 		}
 	}
 	find := fmt.Sprintf("find the reason: `docker service ps --no-trunc %s`", failed.Spec.Name)
