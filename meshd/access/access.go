@@ -134,7 +134,7 @@ func (u User) Refusal(action string, needed Role, stacks []string) error {
 		return errdefs.ErrPermissionDenied.WithMessage(fmt.Sprintf("%s needs the role %s, and %s is %s because of its container label mesh.api",
 			action, describe(needed, stacks), u.Name, describe(u.Role, u.Stacks)))
 	}
-	advice := "An admin grants that with: meshctl access add NAME --role " + strings.Join(append([]string{string(needed)}, stacks...), " --stack ")
+	advice := "An admin grants that with: meshctl access add NAME --certs DIR --role " + strings.Join(append([]string{string(needed)}, stacks...), " --stack ")
 	if command := alternatives[action]; command != "" {
 		advice = "Use this instead: " + command
 	}
