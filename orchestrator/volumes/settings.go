@@ -2,13 +2,13 @@ package volumes
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/containerd/errdefs"
 	"github.com/docker/go-units"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -53,7 +53,7 @@ func (s *Settings) read(labels map[string]string) error {
 		s.Rate = rate
 	}
 	if value, found := labels[label.VolumeKeep]; found {
-		keep, err := parseKeep(value)
+		keep, err := tick.ParseDuration(value)
 		if err != nil || keep < 0 {
 			return invalid(label.VolumeKeep, value, "a duration such as 12h or 7d")
 		}
@@ -78,12 +78,4 @@ func ParseRate(text string) (int64, error) {
 		return 0, errdefs.ErrInvalidArgument.WithMessage(fmt.Sprintf("invalid rate %q, must be %s", text, validRate))
 	}
 	return rate, nil
-}
-
-func parseKeep(text string) (time.Duration, error) {
-	if number, inDays := strings.CutSuffix(text, "d"); inDays {
-		days, err := strconv.ParseUint(number, 10, 16)
-		return time.Duration(days) * 24 * time.Hour, err
-	}
-	return time.ParseDuration(text)
 }

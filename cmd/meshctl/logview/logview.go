@@ -20,6 +20,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 )
 
@@ -85,11 +86,8 @@ func timestamp(text string, now time.Time) (string, bool) {
 	if strings.Trim(text, "0123456789.") == "" {
 		return text, true
 	}
-	if age, err := time.ParseDuration(text); err == nil {
+	if age, err := tick.ParseDuration(text); err == nil {
 		return format(now.Add(-age))
-	}
-	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 14); err == nil {
-		return format(now.AddDate(0, 0, -int(days)))
 	}
 	for _, clock := range []string{"", "T15", "T15:04", "T15:04:05"} {
 		for _, zone := range []string{"", "Z07:00"} {

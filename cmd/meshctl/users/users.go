@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -22,16 +21,14 @@ import (
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
 	"github.com/meshd/meshd/meshd/base/phrase"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/report"
 )
 
 // ParseLife parses a positive duration, or a number of days such as "90d".
 func ParseLife(text string) (time.Duration, error) {
-	life, _ := time.ParseDuration(text) // zero after an error
-	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
-		life = time.Duration(days) * 24 * time.Hour
-	}
-	if life <= 0 {
+	life, err := tick.ParseDuration(text)
+	if err != nil || life <= 0 {
 		return 0, fmt.Errorf("--expires takes a time such as 12h or 365d, not %q", text)
 	}
 	return life, nil

@@ -14,6 +14,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/stacks"
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -50,9 +51,9 @@ func silence(w http.ResponseWriter, r *http.Request, c member.Control, by string
 		return err
 	}
 	const year = 365 * 24 * time.Hour
-	d, err := time.ParseDuration(req.For)
+	d, err := tick.ParseDuration(req.For)
 	if err != nil || d <= 0 || d > year {
-		return fault.Invalid("invalid duration %q: use minutes or hours, such as 30m or 48h, up to a year", req.For)
+		return fault.Invalid("invalid duration %q: use a time such as 30m, 12h or 7d, up to a year", req.For)
 	}
 	out := report.Silence{Until: time.Now().Add(d).UTC()}
 	if err := store.Transact(r.Context(), c.Store(), c, func(tx *store.Tx) error {

@@ -48,7 +48,7 @@ func TestListThatIsNotStored(t *testing.T) {
 
 func TestSilence(t *testing.T) {
 	r := withProblems(t)
-	for _, bad := range []string{"", "2", "2d", "0s", "-1h", "9000h"} {
+	for _, bad := range []string{"", "2", "2w", "366d", "0s", "-1h", "9000h"} {
 		r.Do("POST", path+"/abcd1/silence", report.SilenceRequest{For: bad}).Want(400, "such as 30m")
 	}
 	r.Do("POST", path+"/abcd/silence", `{"For":"2h"}`).Want(400, "2 problems begin")
