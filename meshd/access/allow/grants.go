@@ -43,7 +43,7 @@ func ParseImage(text string) (string, error) {
 	}
 	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil || !reference.IsNameOnly(named) || reference.FamiliarName(named) != name {
-		return "", fmt.Errorf("%.80q is not a repository such as acme/web or registry.example.com/shop/*, without a tag and docker.io/", text)
+		return "", fmt.Errorf("%.80q is not a repository such as acme/web or registry.example.com/shop/*, in its short form and without a tag", text)
 	}
 	return text, nil
 }
