@@ -84,6 +84,7 @@ func TestRolesWithDrafts(t *testing.T) {
 	s.want(0, "rollback --detach shop", "shop_cache")
 	s.become(access.Deployer, "shop")
 	s.want(0, "rm shop")
+	s.Change(func(tx *store.Tx) error { tx.Remove(tx.Tasks()[0]); return nil }) // as the leader would; "compose down" waits for that
 	s.saveProject(`db: {volumes: ["data:/data"]}`)
 	s.wantOf(0, "compose up -d")
 	s.wantOf(0, "compose down", "shop_db")
