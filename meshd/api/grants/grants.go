@@ -74,7 +74,7 @@ func change(w http.ResponseWriter, r *http.Request, c member.Control) error {
 		if out.Warnings, err = allow.Grant(tx.View, s); err != nil {
 			return fault.New(http.StatusConflict, "%v", err)
 		}
-		if !req.Remove && !owner.HasUsers(tx.View, s.Name) && !slices.ContainsFunc(tx.Services(), func(o *store.Service) bool { return o.Stack() == s.Name }) {
+		if !req.Remove && !owner.HasUsers(tx.View, s.Name) && len(tx.ServicesOf(s.Name)) == 0 {
 			out.Warnings = append(out.Warnings, "there is no stack "+s.Name+" yet")
 		}
 		switch empty := len(s.Hosts)+len(s.Ports)+len(s.Networks)+len(s.Paths)+len(s.Images) == 0 && s.MaxReplicas == 0 && s.MaxMemory == 0; {
