@@ -16,6 +16,9 @@ type State struct {
 	// HTTP and HTTPS are the addresses to listen on, such as ":80" and ":443".
 	HTTP, HTTPS []string
 	Services    []Service // sorted by ID
+	// Callees and Callers are the two ends of calls between services.
+	Callees []Callee `json:",omitempty"`
+	Callers []Caller `json:",omitempty"`
 	// Secrets holds the secrets that service labels refer to, by name: certificates with their keys, DNS credentials and htpasswd
 	// lines.
 	Secrets map[string][]byte
@@ -29,6 +32,9 @@ type State struct {
 	// AccessLog is the path of the access log, or empty for none.
 	AccessLog string
 }
+
+// Needed reports whether there is anything to serve.
+func (s State) Needed() bool { return len(s.Services)+len(s.Callees) > 0 }
 
 // Special values of ACME.Directory.
 const (
@@ -63,6 +69,8 @@ type Task struct {
 	Draining bool   // gets no new requests; those in flight may finish
 	Local    bool   // whether it is on this node
 	Weight   uint16 // the share of requests it gets, compared with the service's other tasks
+	// Distant tasks get requests only while no other task works; see the label mesh.lb.locality.
+	Distant bool `json:",omitempty"`
 	// Port is the default port for routes that specify none, or zero if the task has none.
 	Port uint16
 	// Forwards maps each port of the task to the local address that forwards to it. The JSON name is kept for proxies of earlier

@@ -13,6 +13,8 @@ var (
 var (
 	Reload = services.declare("mesh.reload", "=SIGHUP", Label{Parser: "spec"},
 		"Tasks get changed secrets and configs with this signal, without a restart.")
+	UpdateErrors = services.declare("mesh.update.errors", "=rollback", Label{Check: oneOf("rollback", "pause", "warn", "off")},
+		"What follows if new tasks fail more requests than old ones: `rollback`, `pause`, `warn` or `off`.")
 	Rebalance = services.declare("mesh.rebalance", "=auto", Label{Check: oneOf("auto")}, "Moves tasks to emptier nodes.")
 	After     = services.declare("mesh.after", "=db,migrate:completed", Label{Parser: "order"},
 		"A new version waits until these services are `started`, `healthy` (default) or `completed`. `:optional` may follow.")
@@ -62,6 +64,8 @@ var (
 		"`local` uses only tasks on the node that the client calls, and `prefer` tries them first. `dsr` enables direct server return.")
 	Balance = balancing.declare("mesh.lb", "=rr", Label{Parser: "plan"},
 		"`random2` (default: the less busy of two random tasks), `rr` (round robin), `leastconn` or `maglev` (consistent hashing).")
+	Protocol = balancing.declare(protocolKey, "=8080/http,50051/grpc", Label{Check: checkProtocols},
+		"Balances and measures each request that other services send to these ports.")
 	Affinity = balancing.declare("mesh.lb.affinity", "=10m", Label{Parser: "plan"},
 		"Each node keeps a client on one task until it has not connected for this long.")
 	Locality = balancing.declare("mesh.lb.locality", "=node", Label{Check: emptyOr("node", "none")},

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -25,6 +26,7 @@ type exchange struct {
 	host      string
 	user      string
 	target    *target
+	caller    *web.Caller       // nil unless the request is a call between services
 	backend   *backend          // the last backend that was tried
 	cookie    string            // sticky session cookie
 	body      []byte            // the request body, if it is fully buffered
