@@ -129,6 +129,9 @@ func backendsText(backends []Backend) string {
 		} else if b.Draining {
 			text += " (draining)"
 		}
+		if b.Distant {
+			text += " (distant)"
+		}
 		if b.Ejected {
 			text += " (ejected)"
 		}

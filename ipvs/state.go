@@ -202,6 +202,8 @@ type Backend struct {
 	Weight uint16
 	// Local backends are on this node.
 	Local bool
+	// Distant backends, such as those in other zones, get new connections only while no other backend is available.
+	Distant bool
 	// Ejected backends get no new connections as long as another backend is available, but keep
 	// existing ones. [Reconciler] sets it.
 	Ejected bool
@@ -249,7 +251,7 @@ func (k Key) String() string {
 }
 
 // Choosable returns the backends of a normalized service that get new connections. It skips ejected
-// backends, and with PreferLocal those on other nodes, unless no backend would be left.
+// and distant backends, and with PreferLocal those on other nodes, unless no backend would be left.
 func (s Service) Choosable() []Backend {
 	serving := slices.DeleteFunc(slices.Clone(s.Backends), func(b Backend) bool { return b.Draining || s.LocalOnly && !b.Local })
 	keep := func(good func(Backend) bool) {
@@ -258,6 +260,7 @@ func (s Service) Choosable() []Backend {
 		}
 	}
 	keep(func(b Backend) bool { return !b.Ejected })
+	keep(func(b Backend) bool { return !b.Distant })
 	if s.PreferLocal {
 		keep(func(b Backend) bool { return b.Local })
 	}

@@ -17,6 +17,8 @@ func TestChoosable(t *testing.T) {
 		"all ejected":     {Service{Backends: []Backend{{Port: 1, Ejected: true}, {Port: 2, Draining: true}}}, []uint16{1}},
 		"near":            {Service{PreferLocal: true, Backends: []Backend{{Port: 1, Local: true}, {Port: 2}}}, []uint16{1}},
 		"none near":       {Service{PreferLocal: true, Backends: []Backend{{Port: 1, Local: true, Draining: true}, {Port: 2}}}, []uint16{2}},
+		"zone":            {Service{Backends: []Backend{{Port: 1}, {Port: 2, Distant: true}}}, []uint16{1}},
+		"zone, ejected":   {Service{Backends: []Backend{{Port: 1, Ejected: true}, {Port: 2, Distant: true}}}, []uint16{2}},
 		"near, ejected":   {Service{PreferLocal: true, Backends: []Backend{{Port: 1, Local: true, Ejected: true}, {Port: 2}}}, []uint16{2}},
 		"only near":       {Service{LocalOnly: true, Backends: []Backend{{Port: 1, Local: true}, {Port: 2}}}, []uint16{1}},
 		"only near: none": {Service{LocalOnly: true, Backends: []Backend{{Port: 1}}}, nil},

@@ -95,6 +95,7 @@ const (
 	onThisNode  uint32 = 2
 	ejected     uint32 = 4
 	away        uint32 = 8
+	distant     uint32 = 1 << 15 // for user space only
 	weightShift        = 16
 	// portWords is PORT_WORDS.
 	portWords = 1024
@@ -186,6 +187,9 @@ func stateOf(b ipvs.Backend) uint32 {
 	if b.Ejected {
 		state |= ejected
 	}
+	if b.Distant {
+		state |= distant
+	}
 	if b.Away {
 		state |= away
 	}
@@ -194,7 +198,7 @@ func stateOf(b ipvs.Backend) uint32 {
 
 func (k backendKey) backend(state uint32) ipvs.Backend {
 	return ipvs.Backend{
-		Addr: k.Addr.netip(), Port: k.Port.number(), Weight: uint16(state >> weightShift),
+		Addr: k.Addr.netip(), Port: k.Port.number(), Weight: uint16(state >> weightShift), Distant: state&distant != 0,
 		Draining: state&draining != 0, Local: state&onThisNode != 0, Ejected: state&ejected != 0, Away: state&away != 0,
 	}
 }

@@ -56,7 +56,7 @@ func example(last byte, draining bool) ipvs.State {
 			},
 			{
 				Key: ipvs.Key{VNI: 4097, VIP: netip.MustParseAddr("10.0.1.2")}, Name: "web",
-				Backends:  []ipvs.Backend{{Addr: netip.MustParseAddr("10.0.1.7"), Weight: 7, Local: true}, {Addr: task, Draining: draining}},
+				Backends:  []ipvs.Backend{{Addr: netip.MustParseAddr("10.0.1.7"), Weight: 7, Local: true}, {Addr: task, Draining: draining, Distant: true}},
 				Algorithm: ipvs.Maglev, Affinity: 90 * time.Second, PreferLocal: true,
 				Ejection: ipvs.Ejection{After: 3, Within: time.Minute, First: 10 * time.Second, Longest: time.Hour},
 			},

@@ -255,6 +255,9 @@ func (t *tracer) balanced(hop, what string, n protocol.Network, s ipvs.Service) 
 		} else {
 			serving++
 		}
+		if b.Distant {
+			text += " (in another zone: used if this zone has no working task)"
+		}
 		if b.Ejected {
 			text += " (ejected: it failed and gets no new connections for a while; see meshctl net check)"
 		}

@@ -144,3 +144,9 @@ func applyBalance(services []ipvs.Service, labels map[string]string) []ipvs.Serv
 	}
 	return services
 }
+
+// distant reports whether a service's labels put its tasks on a node into another zone than self. A node without a zone prefers none.
+func distant(labels map[string]string, self, on node) bool {
+	key := label.ZoneKey(labels[label.Locality])
+	return key != "" && self.Labels[key] != "" && self.Labels[key] != on.Labels[key]
+}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 func TestBalanceLabels(t *testing.T) {
@@ -114,6 +115,46 @@ func TestEjectionLabels(t *testing.T) {
 			if e, _ := ejectionOf(labels); e != usual {
 				t.Errorf("%s=%s from a manager of another version: %+v, want the default", label, v, e)
 			}
+		}
+	}
+}
+
+// The steps share a compiler, and this node has no task, so that a cache that misses its labels shows.
+func TestZones(t *testing.T) {
+	in, compiler := fixture(), new(Compiler)
+	in.Self, in.Tasks, in.Nodes = "c", nil, append(in.Nodes, protocol.Node{ID: "c"})
+	for i := range in.Networks {
+		in.Networks[i].Services[0].Labels = map[string]string{"mesh.lb.locality": "node.labels.zone", "mesh.http.host": "example.com"}
+	}
+	for _, step := range []struct{ zones, dead, chosen, near string }{
+		{"x,y,x", "", "a", "a"},
+		{"x,y,y", "", "b", "b"},
+		{"x,y,y", "b", "a", "b"},
+		{"y,y,y", "", "ab", "ab"},
+		{"x,y,z", "", "ab", ""},
+		{"x,,x", "", "a", "a"},
+		{"x,,", "", "ab", "ab"},
+	} {
+		for i, zone := range strings.Split(step.zones, ",") {
+			in.Nodes[i].Labels = map[string]string{"zone": zone}
+		}
+		in.Dead = map[string]bool{step.dead: true}
+		out := compiler.Compile(in)
+		var chosen, near string
+		for _, s := range out.IPVS.Services {
+			for _, b := range s.Choosable() {
+				if !out.IPVS.IsPortForward(s.Key) {
+					chosen += string('a' + b.Addr.As4()[3] - 11)
+				}
+			}
+		}
+		for i, task := range out.Web[0].Tasks {
+			if !task.Distant {
+				near += in.Nodes[i].ID
+			}
+		}
+		if chosen != step.chosen+step.chosen || near != step.near {
+			t.Errorf("%+v: the published port and the virtual IP choose %q, and routes prefer %q", step, chosen, near)
 		}
 	}
 }

@@ -51,7 +51,7 @@ type part struct {
 // Compile returns the same as the function Compile. The caller must not modify the result.
 func (c *Compiler) Compile(in Input) Output {
 	nodes := nodesOf(in)
-	if !reflect.DeepEqual(c.local, in.local()) {
+	if !reflect.DeepEqual(c.local, in.local()) || !maps.Equal(c.nodes[in.Self].Labels, nodes[in.Self].Labels) { // they name its zone
 		c.local, c.parts = in.local(), nil
 	}
 	changed := changedNodes(c.nodes, nodes)

@@ -295,6 +295,10 @@ func oncePerKey(services []ipvs.Service) []ipvs.Service {
 // alarm.
 func backendsByService(n protocol.Network, nodes map[string]node, self string) map[string][]ipvs.Backend {
 	byService, isAway := weightsByService(n), awayIn(n, nodes)
+	labels := make(map[string]map[string]string, len(n.Services))
+	for _, s := range n.Services {
+		labels[s.ID] = s.Labels
+	}
 	out := map[string][]ipvs.Backend{}
 	for _, e := range n.Endpoints {
 		on := nodes[e.NodeID]
@@ -303,6 +307,7 @@ func backendsByService(n protocol.Network, nodes map[string]node, self string) m
 		}
 		w, away := byService[e.ServiceID].on(on), isAway(e)
 		b := ipvs.Backend{Draining: e.State == protocol.EndpointDraining || away || w == 0, Away: away, Local: e.NodeID == self}
+		b.Distant = distant(labels[e.ServiceID], nodes[self], on)
 		if w > 1 { // a missing weight means one
 			b.Weight = w
 		}

@@ -73,6 +73,7 @@ func servedByHost(in local, n protocol.Network, nodes map[string]node) []served 
 		w, _ := weightsOf(s.Labels) // managers of another version may have accepted invalid labels
 		t := servedTask{addr: addr, ports: httpPorts(out[i].routed, s.Ports, e.Exposed), task: web.Task{
 			ID: e.TaskID, Name: e.Name, Local: e.NodeID == in.Self, Port: defaultPort(s.Ports, e.Exposed), Weight: w.on(on),
+			Distant: distant(s.Labels, nodes[in.Self], on),
 		}}
 		if t.task.Port != 0 || !slices.Contains(out[i].routed, 0) { // or a route without a port would take the one that is left
 			t.ports = slices.DeleteFunc(t.ports, func(port uint16) bool { return refusesProxy(s.Policy, port) })

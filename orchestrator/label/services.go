@@ -68,8 +68,8 @@ var (
 		"Balances and measures each request that other services send to these ports.")
 	Affinity = balancing.declare("mesh.lb.affinity", "=10m", Label{Parser: "plan"},
 		"Each node keeps a client on one task until it has not connected for this long.")
-	Locality = balancing.declare("mesh.lb.locality", "=node", Label{Check: emptyOr("node", "none")},
-		"Prefers tasks on the node where a connection starts or enters.")
+	Locality = balancing.declare("mesh.lb.locality", "=node", Label{Check: checkLocality},
+		"Prefers tasks on the node where a connection starts or enters. `node.labels.zone` prefers nodes with the same value of that label.")
 	Eject = balancing.declare("mesh.lb.eject", "=5/30s", Label{Parser: "plan"},
 		"Ejects a task after 5 consecutive failures within 30 seconds (default). `off` never does.")
 	EjectFor = balancing.declare("mesh.lb.eject.for", "=10s/5m", Label{Parser: "plan"}, "The first and the longest ejection. This is the default.")

@@ -42,6 +42,21 @@ func emptyOr(values ...string) func(key, value string) error {
 	}
 }
 
+// ZoneKey returns the label of nodes that a value of Locality names, or "" if it names none.
+func ZoneKey(locality string) string {
+	if key, ok := strings.CutPrefix(locality, "node.labels."); ok && !strings.ContainsAny(key, "=, ") {
+		return key
+	}
+	return ""
+}
+
+func checkLocality(key, value string) error {
+	if err := emptyOr("node", "none")(key, value); err != nil && ZoneKey(value) == "" {
+		return fmt.Errorf("%w, or name one label of nodes, as in node.labels.zone", err)
+	}
+	return nil
+}
+
 func alternatives(values []string) string {
 	last := len(values) - 1
 	return strings.TrimPrefix(strings.Join(values[:last], ", ")+" or "+values[last], " or ")

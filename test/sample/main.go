@@ -16,6 +16,8 @@
 //	sample hog                use 64 MiB of memory until SIGTERM
 //	sample exit CODE [DURATION]  exit with this status, at once or after that time
 //
+// $SAMPLE_ERRORS is the percentage of requests, other than those for /healthz, that get status 500.
+//
 // Under the names sleep, true and false, it behaves like those programs.
 package main
 

@@ -91,3 +91,20 @@ func TestCommands(t *testing.T) {
 		t.Error("nonsense was accepted")
 	}
 }
+
+func TestShareOfErrors(t *testing.T) {
+	for _, percent := range []uint64{0, 1, 30, 100} {
+		handler, failed := failing(percent, newHandler(&chats{ctx: t.Context()})), map[string]uint64{}
+		for range 100 {
+			for _, path := range []string{"/order", "/healthz"} {
+				w := httptest.NewRecorder()
+				if handler.ServeHTTP(w, httptest.NewRequest("GET", path, nil)); w.Code == 500 {
+					failed[path]++
+				}
+			}
+		}
+		if failed["/order"] != percent || failed["/healthz"] != 0 {
+			t.Errorf("failures %v, want %d orders and no health check", failed, percent)
+		}
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -41,6 +42,10 @@ type Answer struct {
 
 // serve runs until ctx ends, and then completes the requests in progress. After SIGUSR1, it refuses TCP connections, but keeps running.
 func serve(ctx context.Context) error {
+	percent, err := strconv.ParseUint(cmp.Or(os.Getenv("SAMPLE_ERRORS"), "0"), 10, 64)
+	if err != nil || percent > 100 {
+		return errors.New("SAMPLE_ERRORS must be a number from 0 to 100")
+	}
 	tcp, err := net.Listen("tcp", ":"+cmp.Or(os.Getenv("PORT"), "8080"))
 	if err != nil {
 		return err
@@ -50,7 +55,7 @@ func serve(ctx context.Context) error {
 		return err
 	}
 	chats := &chats{ctx: ctx}
-	server := newDrainingServer(tcp, newHandler(chats))
+	server := newDrainingServer(tcp, failing(percent, newHandler(chats)))
 	log.Printf("sample %s serves on %s/tcp and %s/udp", os.Getenv("VERSION"), tcp.Addr(), udp.LocalAddr())
 	var group errgroup.Group
 	group.Go(server.serve)
@@ -80,6 +85,18 @@ func serve(ctx context.Context) error {
 		return nil
 	}
 	return err
+}
+
+// failing responds to a share of the requests with status 500, at even intervals. Health checks pass.
+func failing(percent uint64, next http.Handler) http.Handler {
+	var sum atomic.Uint64
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/healthz" && sum.Add(percent)%100 < percent {
+			http.Error(w, "failed because of SAMPLE_ERRORS", http.StatusInternalServerError)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 func newHandler(chats *chats) http.Handler {

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/lint"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -40,6 +41,15 @@ func ServiceWarnings(s *swarm.ServiceSpec) (out []string) {
 		out = append(out, "the failure action rollback has no effect on a rollback, which pauses if it fails")
 	}
 	return out
+}
+
+// ZoneWarnings returns a warning if a service prefers zones by a label that no node has.
+func ZoneWarnings(v *store.View, s *swarm.ServiceSpec) []string {
+	key := label.ZoneKey(s.Labels[label.Locality])
+	if key == "" || slices.ContainsFunc(v.Nodes(), func(n *store.Node) bool { return n.Spec.Labels[key] != "" }) {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s has no effect, since no node has the label %q: set it with docker node update --label-add", label.Locality, key)}
 }
 
 // NetworkWarning joins a warning, which may be empty, with those about the labels of a network. The API has only one field for them.
