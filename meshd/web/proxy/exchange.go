@@ -37,6 +37,9 @@ type exchange struct {
 	status    int
 	written   int64
 
+	aborted     bool // whether the response was broken off
+	undelivered bool // whether a write to the client failed
+
 	taskHost    string // the Host header for the task
 	taskURL     *url.URL
 	extra       []route.Header // for the task, from the route and its authentication
@@ -64,12 +67,14 @@ func (x *exchange) Write(data []byte) (n int, err error) {
 	}
 	x.stall.write(func() { n, err = x.ResponseWriter.Write(data) })
 	x.written += int64(n)
+	x.undelivered = err != nil
 	return n, err
 }
 
 // FlushError sends buffered data. It is called by http.ResponseController.
 func (x *exchange) FlushError() (err error) {
 	x.stall.write(func() { err = http.NewResponseController(x.ResponseWriter).Flush() })
+	x.undelivered = x.undelivered || err != nil
 	return err
 }
 

@@ -195,29 +195,6 @@ func (p *Proxy) advertise(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// done counts and logs a request.
-func (x *exchange) done() {
-	took := time.Since(x.start)
-	if x.responded {
-		x.backend.active.Add(-1)
-	}
-	if x.target != nil {
-		x.target.stats.active.Add(-1)
-		x.target.stats.count(x.status, took, x.written)
-	}
-	if l := x.proxy.access.Load(); l != nil {
-		e := accesslog.Entry{Client: x.client, User: x.user, Host: x.host, Start: x.start, Took: took, Status: x.status, Written: x.written}
-		if x.backend != nil {
-			e.Task = x.backend.name
-		}
-		l.Write(x.request, e)
-	}
-	x.proxy.clients.Requests.Add(-1)
-	if x.hijacked != nil {
-		x.proxy.clients.Disconnect(clients.Of(x.hijacked))
-	}
-}
-
 // logTo switches the access log to path. An empty path disables it.
 func (p *Proxy) logTo(path string) {
 	old := p.access.Load()

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"io"
 	"maps"
 	"net/http"
@@ -79,6 +80,7 @@ func (x *exchange) copyBody(res *http.Response) error {
 	if to, ok := x.ResponseWriter.(io.ReaderFrom); ok && direct && x.request.TLS == nil && res.ContentLength >= minSpliceSize {
 		n, err := from.SpliceTo(to, res.ContentLength)
 		x.written += n
+		x.undelivered = err != nil && !errors.Is(err, io.ErrUnexpectedEOF) // splice does not tell which side has failed
 		return err
 	}
 	buffer := buffers{}.Get()

@@ -282,8 +282,7 @@ func (x *exchange) errorPage(err error) {
 	var size *http.MaxBytesError
 	switch {
 	case x.request.Context().Err() != nil:
-		const clientClosed = 499 // as nginx logs it; the client never sees it
-		x.WriteHeader(clientClosed)
+		x.WriteHeader(statusClientClosed)
 	case errors.As(err, &size):
 		x.page(http.StatusRequestEntityTooLarge, fmt.Sprintf("The request is too large: at most %d bytes are allowed.", size.Limit))
 	case errors.Is(err, errNoTask):

@@ -14,7 +14,84 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
 )
+
+// outcome is how a request has ended.
+type outcome int
+
+const (
+	outcomeSucceeded outcome = iota // includes the client's own mistakes, such as 404
+	outcomeFailed
+	outcomeShed      // 503 with Retry-After
+	outcomeAbandoned // by the client, before any sign of a failure
+)
+
+// statusClientClosed is what nginx logs for a client that did not wait for the response.
+const statusClientClosed = 499
+
+// outcome classifies a request. It is valid in done. The response may be the proxy's own: see responded and backend.
+func (x *exchange) outcome() outcome {
+	switch {
+	case x.status == http.StatusServiceUnavailable && x.Header()["Retry-After"] != nil:
+		return outcomeShed
+	case x.status >= http.StatusInternalServerError, x.status == http.StatusOK && blamesServer(x.grpcStatus()):
+		return outcomeFailed
+	case x.status == statusClientClosed, x.undelivered, x.aborted && x.request.Context().Err() != nil:
+		return outcomeAbandoned
+	case x.aborted:
+		return outcomeFailed
+	}
+	return outcomeSucceeded
+}
+
+// grpcStatus returns the status of a finished gRPC response, or "" if there is none.
+func (x *exchange) grpcStatus() string {
+	h := x.Header()
+	for _, name := range [...]string{http.TrailerPrefix + "Grpc-Status", "Grpc-Status"} {
+		if values := h[name]; len(values) > 0 {
+			return values[0]
+		}
+	}
+	return ""
+}
+
+// blamesServer reports whether a gRPC status corresponds to a 5xx of HTTP.
+func blamesServer(status string) bool {
+	switch status {
+	case "2", "4", "12", "13", "14", "15": // unknown, deadline exceeded, unimplemented, internal, unavailable, data loss
+		return true
+	}
+	return false
+}
+
+// done counts and logs a request. It must be deferred directly, to notice an aborted response.
+func (x *exchange) done() {
+	if reason := recover(); reason != nil {
+		x.aborted = true
+		defer panic(reason)
+	}
+	took := time.Since(x.start)
+	if x.responded {
+		x.backend.active.Add(-1)
+	}
+	if x.target != nil {
+		x.target.stats.active.Add(-1)
+		x.target.stats.count(x.status, took, x.written)
+	}
+	if l := x.proxy.access.Load(); l != nil {
+		e := accesslog.Entry{Client: x.client, User: x.user, Host: x.host, Start: x.start, Took: took, Status: x.status, Written: x.written}
+		if x.backend != nil {
+			e.Task = x.backend.name
+		}
+		l.Write(x.request, e)
+	}
+	x.proxy.clients.Requests.Add(-1)
+	if x.hijacked != nil {
+		x.proxy.clients.Disconnect(clients.Of(x.hijacked))
+	}
+}
 
 // stats counts the requests of a route.
 type stats struct {
