@@ -1,6 +1,7 @@
 package http1
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -11,6 +12,8 @@ import (
 	"runtime/debug"
 	"sync/atomic"
 	"time"
+
+	"github.com/meshd/meshd/meshd/web/coalesce"
 )
 
 // conn is a client connection on the fast path.
@@ -111,7 +114,8 @@ func (c *conn) handle(r *http.Request) bool {
 
 // handshake performs the TLS handshake and replaces c.Conn with the TLS connection.
 func (c *conn) handshake(encryption *tls.Config) error {
-	encrypted := tls.Server(c.raw, encryption)
+	joined := &coalesce.Server{Conn: c.raw}
+	encrypted := tls.Server(joined, encryption)
 	c.SetDeadline(time.Now().Add(c.server.std.ReadHeaderTimeout))
 	err := encrypted.HandshakeContext(c.ctx)
 	var other tls.RecordHeaderError
@@ -123,6 +127,7 @@ func (c *conn) handshake(encryption *tls.Config) error {
 	}
 	c.SetDeadline(time.Time{})
 	state := encrypted.ConnectionState()
+	joined.Enabled = state.NegotiatedProtocol == "h2"
 	c.Conn, c.tls = encrypted, &state
 	return nil
 }
@@ -131,6 +136,9 @@ func (c *conn) handshake(encryption *tls.Config) error {
 func (c *conn) rest(read []byte) net.Conn {
 	if encrypted, ok := c.Conn.(*tls.Conn); ok {
 		return &replayedTLS{replayed{c.Conn, read}, encrypted}
+	}
+	if bytes.HasPrefix(read, []byte("PRI * HTTP/2.0")) {
+		return &replayed{&coalesce.Server{Conn: c.Conn, Enabled: true}, read}
 	}
 	return &replayed{c.Conn, read}
 }

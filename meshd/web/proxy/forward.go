@@ -35,9 +35,12 @@ func (x *exchange) forward() {
 	if x.target.Sticky {
 		x.cookie = cookie(x.request)
 	}
-	if x.simple() {
+	switch {
+	case x.simple():
 		x.relay()
-	} else {
+	case x.request.ProtoMajor == 2 && x.target.Protocol == route.H2C:
+		x.relayStream()
+	default:
 		x.reverse()
 	}
 }

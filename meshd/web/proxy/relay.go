@@ -1,12 +1,17 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"io"
 	"maps"
 	"net/http"
+	"net/http/httptrace"
+	"net/http/httputil"
+	"net/textproto"
 	"strconv"
 	"strings"
+	"sync"
 
 	"golang.org/x/net/http/httpguts"
 
@@ -15,16 +20,15 @@ import (
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
-// This file is the fast path for forwarding. It serializes the request for the task directly, without building a second
-// http.Request. httputil.ReverseProxy handles the rest: upgrades, bodies that are not fully buffered, and tasks that use a
-// protocol other than plain HTTP/1.1.
+// This file has the fast paths for forwarding: buffered requests to tasks with plain HTTP/1.1, and HTTP/2 requests to tasks with plain
+// HTTP/2. httputil.ReverseProxy handles the rest.
 
 // simple reports whether relay can forward the request.
 func (x *exchange) simple() bool {
 	return x.request.ContentLength == int64(len(x.body)) && len(x.request.Header["Upgrade"]) == 0 && x.target.Protocol == route.HTTP
 }
 
-// relay forwards a request on the fast path and writes the response to the client.
+// relay serializes a request for the task, without a second http.Request, and writes the response to the client.
 func (x *exchange) relay() {
 	buffer := buffers{}.Get()
 	x.message = &upstream.Message{Text: x.appendMessage(buffer[:0]), Early: x.forward1xx}
@@ -38,6 +42,65 @@ func (x *exchange) relay() {
 	if body, ok := res.Body.(*upstream.Body); ok {
 		body.Release = x.watchAdmission(body.Abort)
 	}
+	x.respond(res)
+}
+
+// relayStream forwards an HTTP/2 stream. ReverseProxy would copy all header values twice, and flush with a timer.
+func (x *exchange) relayStream() {
+	ctx, abort := context.WithCancel(x.request.Context())
+	defer abort()
+	defer x.watchAdmission(abort)()
+	early := &earlyResponses{to: x}
+	res, err := x.RoundTrip(x.streamRequest(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: early.forward})))
+	early.end()
+	if err != nil {
+		x.errorPage(err)
+		return
+	}
+	x.respond(res)
+}
+
+// streamRequest returns the request for the task. It shares the trailers, whose values arrive after the body.
+func (x *exchange) streamRequest(ctx context.Context) *http.Request {
+	out := x.request.WithContext(ctx)
+	out.URL, out.Header = new(*out.URL), maps.Clone(out.Header)
+	// The server has refused the other hop-by-hop headers.
+	delete(out.Header, "Proxy-Authenticate")
+	delete(out.Header, "Proxy-Authorization")
+	maps.DeleteFunc(out.Trailer, func(name string, _ []string) bool { return isForwardingHeader(name) })
+	if out.Header["User-Agent"] == nil {
+		out.Header["User-Agent"] = nil // or the transport adds its own
+	}
+	if out.ContentLength == 0 {
+		out.Body = nil
+	}
+	x.rewrite(&httputil.ProxyRequest{In: x.request, Out: out})
+	return out
+}
+
+// earlyResponses forwards 1xx responses, which a transport may still report after a cancelled round trip has returned.
+type earlyResponses struct {
+	mu sync.Mutex
+	to *exchange // nil after end
+}
+
+func (e *earlyResponses) forward(status int, h textproto.MIMEHeader) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.to != nil {
+		e.to.forward1xx(status, http.Header(h))
+	}
+	return nil
+}
+
+func (e *earlyResponses) end() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.to = nil
+}
+
+// respond writes a task's response to the client.
+func (x *exchange) respond(res *http.Response) {
 	removeHops(res.Header)
 	_ = x.modifyResponse(res) // never fails
 	h := x.Header()
@@ -54,6 +117,7 @@ func (x *exchange) relay() {
 	if res.Body == http.NoBody {
 		return
 	}
+	var err error
 	if whole, ok := res.Body.(*http1.Body); ok {
 		_, err = x.Write(whole.Bytes)
 	} else {

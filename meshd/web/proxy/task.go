@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/web/coalesce"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -71,6 +72,7 @@ func newBackend(d backendKey, name string) *backend {
 		b.transport = b.upgrades.Clone()
 		b.transport.Protocols = new(http.Protocols)
 		b.transport.Protocols.SetUnencryptedHTTP2(true)
+		b.transport.DialContext = coalesce.Dial(b.dial)
 	case route.HTTPS:
 		b.transport = b.upgrades.Clone()
 		b.transport.DialTLSContext, b.transport.ForceAttemptHTTP2 = b.dialTLS("h2", "http/1.1"), true
