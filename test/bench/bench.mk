@@ -62,7 +62,7 @@ build/bench/rsync.tar: test/bench/rsync-image.sh test/images.sh test/unpack.sh |
 # The HTTP proxy beside Traefik, Caddy, nginx and HAProxy.
 bench-http: setup build ## the HTTP proxy against others
 	@test/bench/http/setup.sh
-	go run ./test/bench/http
+	go run ./test/bench/http $(ARGS)
 
 bench-dns: setup build ## the resolver against others
 	@test/bench/dns/setup.sh

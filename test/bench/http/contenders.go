@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"time"
 
@@ -31,26 +32,41 @@ const proxyCPU, loadCPU = "1", "0"
 type contender struct {
 	name        string
 	http, https string // addresses
-	cmd         *exec.Cmd
+	// call1 and call2 are the addresses for calls with HTTP/1 and HTTP/2, or empty. The backend gets the same protocol.
+	call1, call2 string
+	cmd          *exec.Cmd
+}
+
+// programs says where the proxies are, and which of them are compared with meshd's.
+type programs struct {
+	meshd, tools string
+	rivals       *regexp.Regexp
 }
 
 // start starts all installed proxies. meshd's proxy comes first.
-func start(ctx context.Context, dir, meshd, tools, backend string) ([]*contender, error) {
+func start(ctx context.Context, dir string, p programs, backend string) ([]*contender, error) {
 	_, port, err := net.SplitHostPort(backend)
 	if err != nil {
 		return nil, err
 	}
+	meshd, tools := p.meshd, p.tools
 	cert := filepath.Join(dir, "cert.pem")
 	var all []*contender
 	next := 18000
 	add := func(name, program, config string, env []string, args ...string) error {
+		if name != "meshd" && !p.rivals.MatchString(name) {
+			return nil
+		}
 		if _, err := os.Stat(program); err != nil {
 			fmt.Fprintf(os.Stderr, "%s is left out: %v\n", name, err)
 			return nil
 		}
 		c := &contender{name: name, http: fmt.Sprintf("%s:%d", host, next), https: fmt.Sprintf("%s:%d", host, next+1)}
-		fill := strings.NewReplacer("HTTPS", fmt.Sprint(next+1), "HTTP", fmt.Sprint(next), "BACKEND", backend, "CERT", cert, "DIR", dir)
-		next += 2
+		if strings.Contains(config, "h2c") {
+			c.call1, c.call2 = c.http, fmt.Sprintf("%s:%d", host, next+2)
+		}
+		fill := strings.NewReplacer("H2C", fmt.Sprint(next+2), "HTTPS", fmt.Sprint(next+1), "HTTP", fmt.Sprint(next), "BACKEND", backend, "CERT", cert, "DIR", dir)
+		next += 3
 		file := filepath.Join(dir, strings.ToLower(name)+".yml")
 		if err := os.WriteFile(file, []byte(fill.Replace(config)), 0o600); err != nil {
 			return err
@@ -79,7 +95,7 @@ func start(ctx context.Context, dir, meshd, tools, backend string) ([]*contender
 	libraries := []string{"LD_LIBRARY_PATH=" + filepath.Join(tools, "debian/usr/lib/x86_64-linux-gnu")}
 	return all, errors.Join(
 		add("meshd", meshd, "", nil, "--socket", "DIR/meshd.sock", "--storage", "DIR"),
-		add("Traefik", filepath.Join(tools, "conda/bin/traefik"), traefikConfig, nil, "--providers.file.filename=FILE",
+		add("Traefik", filepath.Join(tools, "conda/bin/traefik"), traefikConfig, nil, "--providers.file.filename=FILE", "--entrypoints.h2c.address=127.0.0.1:H2C",
 			"--entrypoints.web.address=127.0.0.1:HTTP", "--entrypoints.secure.address=127.0.0.1:HTTPS", "--log.level=ERROR", "--global.checknewversion=false", "--global.sendanonymoususage=false"),
 		add("Caddy", filepath.Join(tools, "caddy"), caddyConfig, []string{"XDG_DATA_HOME=" + dir, "XDG_CONFIG_HOME=" + dir}, "run", "--adapter", "caddyfile", "--config", "FILE"),
 		add("nginx", filepath.Join(tools, "debian/usr/sbin/nginx"), nginxConfig, libraries, "-c", "FILE", "-e", "DIR/nginx.log"),
@@ -92,7 +108,9 @@ http:
   routers:
     plain: {entryPoints: [web], rule: "PathPrefix(` + "`/`" + `)", service: app}
     secure: {entryPoints: [secure], rule: "PathPrefix(` + "`/`" + `)", service: app, tls: {}}
+    h2c: {entryPoints: [h2c], rule: "PathPrefix(` + "`/`" + `)", service: h2c}
   services:
+    h2c: {loadBalancer: {servers: [{url: "h2c://BACKEND"}]}}
     app: {loadBalancer: {servers: [{url: "http://BACKEND"}]}}
 tls:
   stores: {default: {defaultCertificate: {certFile: CERT, keyFile: CERT}}}
@@ -151,6 +169,10 @@ frontend all
 backend app
 	http-reuse always
 	server one BACKEND
+listen h2c
+	bind 127.0.0.1:H2C proto h2
+	http-reuse always
+	server one BACKEND proto h2
 `
 
 // serve tells meshd's proxy what to serve, as meshd does.
@@ -160,7 +182,13 @@ func (c *contender) serve(ctx context.Context, socket, cert, port string) error 
 		return err
 	}
 	backend := netip.MustParseAddrPort("127.0.0.1:" + port)
+	called := netip.AddrPortFrom(netip.MustParseAddr(vip), backend.Port())
+	c.call1, c.call2 = called.String(), called.String()
 	state, err := json.Marshal(web.State{
+		Callers: []web.Caller{{Task: "2", Service: "2", Name: "client", Namespace: fmt.Sprintf("/proc/%d/ns/net", os.Getpid()), Calls: []netip.AddrPort{called}}},
+		Callees: []web.Callee{{ID: "1", Name: "app", VIP: called.Addr(), Protocols: map[uint16]string{called.Port(): "http"}, Tasks: []web.CalledTask{{
+			Task: web.Task{ID: "1", Name: "app.1", Weight: 1}, Addr: backend.Addr(),
+		}}}},
 		HTTP: []string{c.http}, HTTPS: []string{c.https}, Secrets: map[string][]byte{"cert": pem}, ACME: web.ACME{Directory: web.Off},
 		Services: []web.Service{
 			{ID: "1", Name: "app", Labels: map[string]string{"mesh.http.host": host, "mesh.http.tls": "off", "mesh.http.secure.host": "localhost", "mesh.http.secure.tls": "on", "mesh.http.secure.certificate": "cert"}, Tasks: []web.Task{{

@@ -21,8 +21,11 @@ func wrk(ctx context.Context, seconds int, args ...string) (float64, error) {
 }
 
 // h2load returns the number of completed HTTP/2 requests.
-func h2load(ctx context.Context, seconds int, url string) (float64, error) {
-	out, err := load(ctx, "h2load", "-c", "10", "-m", "10", "-D", fmt.Sprint(seconds), url)
+func h2load(ctx context.Context, seconds int, args ...string) (float64, error) {
+	out, err := load(ctx, append([]string{"h2load", "-c", "10", "-m", "10", "-D", fmt.Sprint(seconds)}, args...)...)
+	if bad := regexp.MustCompile(`[1-9]\d* (failed|[345]xx)`).Find(out); bad != nil {
+		return 0, fmt.Errorf("h2load: %s", bad)
+	}
 	return number(out, err, `(\d+) succeeded`)
 }
 

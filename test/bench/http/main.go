@@ -36,7 +36,15 @@ func run(ctx context.Context) error {
 	meshd := flag.String("meshd-http", "bin/meshd-http", "path of the proxy to measure")
 	tools := flag.String("tools", "build/bench", "directory of the other proxies")
 	only := flag.String("run", "", "measure only figures whose names match this `pattern`")
+	rivals := flag.String("rivals", "", "compare only with proxies whose names match this `pattern`")
 	flag.Parse()
+	if os.Getenv(isolated) == "" {
+		return isolate()
+	}
+	compared, err := regexp.Compile(*rivals)
+	if err != nil {
+		return err
+	}
 	wanted, err := regexp.Compile(*only)
 	if err != nil {
 		return err
@@ -50,10 +58,13 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := redirectCalls(ctx); err != nil {
+		return err
+	}
 	if _, _, err := loginproxy.OwnCertificate(filepath.Join(dir, "cert.pem")); err != nil {
 		return err
 	}
-	all, err := start(ctx, dir, *meshd, *tools, backend)
+	all, err := start(ctx, dir, programs{*meshd, *tools, compared}, backend)
 	defer func() {
 		for _, c := range all {
 			c.stop()
@@ -65,7 +76,7 @@ func run(ctx context.Context) error {
 	return measure(ctx, all, wanted, *rounds, *seconds)
 }
 
-// startBackend serves short answers, and one of a megabyte at /large.
+// startBackend serves short answers, one of a megabyte at /large, and a gRPC method.
 func startBackend() (addr string, err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -75,7 +86,11 @@ func startBackend() (addr string, err error) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) })
 	mux.HandleFunc("/large", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(large) })
-	go func() { _ = http.Serve(l, mux) }()
+	mux.HandleFunc(method, echo)
+	s := &http.Server{Handler: mux, Protocols: new(http.Protocols), HTTP2: &http.HTTP2Config{MaxReadFrameSize: 16 << 10}} // as in grpc-go
+	s.Protocols.SetHTTP1(true)
+	s.Protocols.SetUnencryptedHTTP2(true)
+	go func() { _ = s.Serve(l) }()
 	return l.Addr().String(), nil
 }
 
@@ -102,14 +117,33 @@ func figures() []figure {
 		{"answers of 1 MB", func(ctx context.Context, c *contender, s int) (float64, error) {
 			return wrk(ctx, s, "http://"+c.http+"/large")
 		}},
+		{calls + "HTTP/1", func(ctx context.Context, c *contender, s int) (float64, error) {
+			return wrk(ctx, s, "http://"+c.call1+"/")
+		}},
+		{calls + "HTTP/2", func(ctx context.Context, c *contender, s int) (float64, error) {
+			return h2load(ctx, s, "http://"+c.call2+"/")
+		}},
+		{calls + "unary gRPC", func(ctx context.Context, c *contender, s int) (float64, error) {
+			return unary(ctx, s, c.call2)
+		}},
 	}
 }
 
 // measure prints a table for each figure: requests a second, and the proxy's processor time for each, with ratios to the first proxy.
 func measure(ctx context.Context, all []*contender, wanted *regexp.Regexp, rounds, seconds int) error {
+	callers := slices.DeleteFunc(slices.Clone(all), func(c *contender) bool { return c.call1 == "" })
+	if wanted.MatchString(calls + "memory") { // first, because load leaves free memory behind
+		if err := memory(callers, calls+"memory", func(c *contender) string { return c.call1 }); err != nil {
+			return err
+		}
+	}
 	for _, f := range figures() {
 		if !wanted.MatchString(f.name) {
 			continue
+		}
+		all := all
+		if strings.HasPrefix(f.name, calls) {
+			all = callers
 		}
 		rate, cost := map[string][]float64{}, map[string][]float64{}
 		for round := range rounds + 1 {
@@ -142,21 +176,21 @@ func measure(ctx context.Context, all []*contender, wanted *regexp.Regexp, round
 	if !wanted.MatchString("memory") {
 		return nil
 	}
-	return memory(all)
+	return memory(all, "memory", func(c *contender) string { return c.http })
 }
 
 // idle is the number of connections with which memory is measured.
 const idle = 10_000
 
 // memory prints the resident memory of each proxy, alone and with idle connections.
-func memory(all []*contender) error {
-	fmt.Printf("\n| memory, MB | without connections | with %d idle ones |\n|---|---|---|\n", idle)
+func memory(all []*contender, title string, addr func(*contender) string) error {
+	fmt.Printf("\n| %s, MB | without connections | with %d idle ones | KiB for each |\n|---|---|---|---|\n", title, idle)
 	for _, c := range all {
 		before, err := c.rss()
 		if err != nil {
 			return err
 		}
-		free, err := hold(c.http, idle)
+		free, err := hold(addr(c), idle)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
@@ -165,7 +199,7 @@ func memory(all []*contender) error {
 		if err != nil {
 			return err
 		}
-		fmt.Printf("| %s | %.0f | %.0f |\n", c.name, before, after)
+		fmt.Printf("| %s | %.0f | %.0f | %.1f |\n", c.name, before, after, (after-before)*1024/idle)
 	}
 	return nil
 }
