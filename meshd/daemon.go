@@ -224,6 +224,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			EngineDirs: engine.EngineDirs,
 			Inside:     d.data.Inside,
 			Usage:      d.recorder.Counters,
+			Samples:    d.proxy.Requests,
 			Enforcer:   d.policy, Lookups: d.resolver.Lookups, Record: d.record,
 		},
 		Version: cfg.Version, Logger: cfg.Logger,
@@ -318,6 +319,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
 	calls.Handle("GET "+usage.NodePath, d.recorder)
+	calls.Handle("GET "+usage.NodeRequestsPath, rpc.RawHandler(func(r *http.Request) (any, error) { return d.proxy.Requests(r.Context()) }))
 	calls.HandleFunc("GET "+portcheck.NodePath, portcheck.ServeNode)
 	calls.Handle(nodes.EnginePath+"/", d.api.TaskEngine())
 }

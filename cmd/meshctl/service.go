@@ -31,8 +31,9 @@ func serviceStats(dockerCLI command.Cli, service *cobra.Command) *cobra.Command 
 	var o stats.Options
 	cmd := &cobra.Command{
 		Use:   "stats [OPTIONS] [SERVICE...]",
-		Short: "Show the processor and memory usage of services, on all nodes",
+		Short: "Show the processor and memory usage and the requests of services, on all nodes",
 		Long: "Show the processor and memory usage of all services, or of the named services and their tasks.\n\n" +
+			"A second table has the rate, errors and latency of their requests in the last minute, if there were any.\n\n" +
 			"As in docker stats, 100% is one processor. If the figures of a node are missing, a warning says why.",
 		ValidArgsFunction: dockercmd.SiblingCompletion(service, "ps"),
 		RunE: func(cmd *cobra.Command, names []string) error {
@@ -41,6 +42,7 @@ func serviceStats(dockerCLI command.Cli, service *cobra.Command) *cobra.Command 
 		},
 	}
 	cmd.Flags().BoolVar(&o.History, "history", false, "Add the average and the peaks of the last hour; needs a SERVICE")
+	cmd.Flags().BoolVar(&o.Requests, "requests", false, "Show only the requests; --format then applies to them")
 	cmd.Flags().StringVar(&o.Format, "format", "table", formatUsage)
 	return cmd
 }

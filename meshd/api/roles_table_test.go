@@ -56,6 +56,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - yyy ??? yyy y 200 GET /mesh/tasks/shopid/explain
 - yyy ??? yyy y 200 GET /mesh/logs?service=shop_x
 - yyy ??? yyy y 200 GET /mesh/usage?service=shop_x
+- yyy ??? yyy y 200 GET /mesh/requests?service=shop_x
 
 - yyy yyy yyy y 200 GET /secrets
 - yyy ??? yyy y 200 GET /secrets/shop_x

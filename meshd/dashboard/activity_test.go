@@ -13,6 +13,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -107,4 +108,16 @@ func TestRequestsByHostName(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCallsBetweenServices(t *testing.T) {
+	call := measure.Sample{Key: measure.Key{Service: "web0", Caller: "web1"}, Seconds: 50}
+	call.Results[measure.Succeeded], call.Results[measure.Failed], call.Buckets[0] = 75, 25, 100
+	node := sample{Activity: observe.Activity{Samples: []measure.Sample{call, {Key: measure.Key{Service: "gone"}}}}}
+	newSource(t, 2, 2, 2).store.View(func(v *store.View) {
+		got := compare(v, nil, map[string]sample{"node0": node, "node1": node}).Edges
+		if len(got) != 1 || got[0].From != "service/service1" || got[0].Rate != 4 || got[0].Failures != 1 || got[0].Requests.P95 == 0 {
+			t.Errorf("got %+v, want 4 calls a second from service1, with 1 failure and a latency", got)
+		}
+	})
 }

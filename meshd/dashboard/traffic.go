@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe"
+	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -45,7 +46,7 @@ type Load struct {
 }
 
 // Edge is the traffic from one client to a port of a service. Rate is in new connections per second. It is an estimate if the
-// service has several clients; see observe.Client. An edge from the HTTP proxies counts requests instead of connections.
+// service has several clients; see observe.Client. An edge without a port counts requests instead of connections.
 type Edge struct {
 	From     string  `json:"from"` // the key of a service or a node, or one of the names below
 	To       string  `json:"to"`   // the key of a service
@@ -53,6 +54,8 @@ type Edge struct {
 	Open     int     `json:"open"`
 	Rate     float64 `json:"rate"`
 	Failures float64 `json:"failures,omitempty"` // per second
+
+	Requests measure.Figures `json:"requests,omitzero"`
 }
 
 // Values of Edge.From for clients that are not store objects: hosts outside the cluster, clients of the HTTP proxies, and
@@ -101,6 +104,7 @@ func compare(v *store.View, before, now map[string]sample) Activity {
 		addTraffic(v, edges, id, old, s)
 		addRequests(v, edges, old, s)
 	}
+	addSamples(v, edges, now)
 	for _, e := range edges {
 		out.Edges = append(out.Edges, *e)
 	}
@@ -167,6 +171,36 @@ func addRequests(v *store.View, edges edgeSet, old, now sample) {
 		e.Rate += increase(was.Total, r.Total) / seconds
 		e.Failures += increase(was.Failed, r.Failed) / seconds
 	}
+}
+
+// addSamples adds the figures of the last minute to edges.
+func addSamples(v *store.View, edges edgeSet, nodes map[string]sample) {
+	sums := map[*Edge]*measure.Sum{}
+	for _, n := range nodes {
+		for _, s := range n.Samples {
+			if service := v.ServiceByName(s.Service); service != nil {
+				e := edges.at(callerKey(v, s.Caller), service, 0)
+				sums[e] = cmp.Or(sums[e], &measure.Sum{})
+				sums[e].Add(s)
+			}
+		}
+	}
+	for e, sum := range sums {
+		if e.Requests = sum.Figures(); e.From != fromHTTP { // addRequests also counts those of older nodes
+			e.Rate = e.Requests.Rate
+		}
+		e.Failures = max(e.Failures, e.Rate*e.Requests.Errors)
+	}
+}
+
+func callerKey(v *store.View, caller string) string {
+	if caller == "" {
+		return fromHTTP
+	}
+	if s := v.ServiceByName(caller); s != nil {
+		return key(kindService, s.ID)
+	}
+	return fromContainer
 }
 
 // increase returns how much a counter has grown. Counters reset when a node restarts.

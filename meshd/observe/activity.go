@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/ipvs"
 	"github.com/meshd/meshd/ipvs/ebpf"
 	"github.com/meshd/meshd/meshd/observe/connections"
+	"github.com/meshd/meshd/meshd/web/measure"
 )
 
 // Activity is what a node is busy with. Who asks twice can compute rates from the counters.
@@ -19,6 +20,8 @@ type Activity struct {
 	Traffic []Traffic
 	// Routes contains the routes of the node's HTTP proxy that have had a request. It is nil if they are not known.
 	Routes map[string]Requests
+	// Samples has the requests of the last minute, including calls between services.
+	Samples []measure.Sample `json:",omitempty"`
 	// Refusals are the latest ones of network policy.
 	Refusals []connections.Entry `json:",omitempty"`
 }
@@ -53,7 +56,7 @@ const (
 )
 
 // Activity returns the load of the node, the connections to services that it balances, and the requests to its HTTP proxy.
-func (o *Observer) Activity(context.Context) (Activity, error) {
+func (o *Observer) Activity(ctx context.Context) (Activity, error) {
 	load, err := o.load()
 	if err != nil {
 		return Activity{}, err
@@ -68,6 +71,9 @@ func (o *Observer) Activity(context.Context) (Activity, error) {
 	}
 	clients := clientsOf(o.View(), flows)
 	out := Activity{Load: load, Routes: proxied{o.Proxy}.requests(), Refusals: o.recentRefusals()}
+	if o.Samples != nil && out.Routes != nil { // do not wait twice for a proxy that hangs
+		out.Samples, _ = o.Samples(ctx) // an older proxy has none
+	}
 	for _, s := range stats.Services {
 		t := Traffic{Way: fmt.Sprint(s.Key), Service: s.Name, Connections: s.Connections, Clients: clients[s.Key]}
 		for _, b := range s.Backends {

@@ -16,6 +16,7 @@ import (
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/plan"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -41,6 +42,8 @@ type Sources struct {
 	Maps func() ([]MapFill, error)
 	// Proxy returns the metrics of the node's HTTP proxy as text, or an error that matches os.ErrNotExist if there is none. It is optional.
 	Proxy func(context.Context) ([]byte, error)
+	// Samples returns the requests that the proxy has seen in the last minute. It is optional.
+	Samples func(context.Context) ([]measure.Sample, error)
 	// EngineDirs returns the folders with the engine's data and images. It is optional.
 	EngineDirs func() []string
 	// Inside reports whether an address is one of this machine, of a node of the cluster, or of a container here. It is only needed for ClusterHost.

@@ -1,4 +1,4 @@
-// Package stats prints the processor and memory usage of services and tasks, for `meshctl service stats`.
+// Package stats prints the processor and memory usage of services and tasks, and their requests, for `meshctl service stats`.
 //
 // This package is internal to meshd. Other modules should not import it.
 package stats
@@ -25,6 +25,7 @@ import (
 type Options struct {
 	Services []string
 	History  bool
+	Requests bool
 	Format   string
 }
 
@@ -33,23 +34,59 @@ func Print(ctx context.Context, api meshapi.Client, out, warnings io.Writer, o O
 	if slices.Contains(o.Services, "") {
 		return errors.New("the name of a service is empty")
 	}
-	names, table := o.Services, "table {{.Name}}\t{{.Node}}"
+	if o.Requests && o.History {
+		return errors.New("requests have no history: leave out --history or --requests")
+	}
+	o.Format = cmp.Or(o.Format, formatter.TableFormatKey)
+	p := printer{Options: o, api: api, out: out, warnings: warnings, warned: map[usage.Missing]bool{}}
+	if o.Requests {
+		return p.requests(ctx)
+	}
+	if err := p.usage(ctx); err != nil || o.Format != formatter.TableFormatKey {
+		return err
+	}
+	if err := p.requests(ctx); !errors.Is(err, errNoRequests) {
+		return err
+	}
+	return nil
+}
+
+type printer struct {
+	Options
+	api           meshapi.Client
+	out, warnings io.Writer
+	warned        map[usage.Missing]bool
+}
+
+// unknownRoute is a daemon's error for a path that it does not serve.
+const unknownRoute = "page not found"
+
+func (p printer) warn(missing []usage.Missing) {
+	for _, m := range missing {
+		if !p.warned[m] {
+			fmt.Fprintln(p.warnings, terminal.Printable("WARNING: partial figures: "+m.Node+": "+m.Reason))
+		}
+		p.warned[m] = true
+	}
+}
+
+func (p printer) usage(ctx context.Context) error {
+	names, table := p.Services, "table {{.Name}}\t{{.Node}}"
 	if len(names) == 0 {
-		if o.History {
+		if p.History {
 			return errors.New("--history needs the name of a service")
 		}
 		names, table = []string{""}, "table {{.Name}}\t{{.Tasks}}"
 	}
 	table += "\t{{.CPUPerc}}\t{{.CPULimit}}\t{{.MemUsage}}\t{{.MemLimit}}\t{{.MemPerc}}"
-	if o.History {
+	if p.History {
 		table += "\t{{.CPUAvg}}\t{{.CPUPeak}}\t{{.MemPeak}}"
 	}
 	var rows []formatter.SubContext
-	warned := map[usage.Missing]bool{}
 	for _, name := range names {
 		var report usage.Report
-		if err := api.Get(ctx, usage.Path, url.Values{"service": {name}, "history": {strconv.FormatBool(o.History)}}, &report); err != nil {
-			if err.Error() == "page not found" {
+		if err := p.api.Get(ctx, usage.Path, url.Values{"service": {name}, "history": {strconv.FormatBool(p.History)}}, &report); err != nil {
+			if err.Error() == unknownRoute {
 				return errors.New("this daemon does not measure tasks: it is an older version of meshd, or the Docker Engine itself")
 			}
 			return err
@@ -57,14 +94,9 @@ func Print(ctx context.Context, api meshapi.Client, out, warnings io.Writer, o O
 		for _, s := range report.Services {
 			rows = append(rows, serviceRows(s)...)
 		}
-		for _, m := range report.Missing {
-			if !warned[m] {
-				fmt.Fprintln(warnings, terminal.Printable("WARNING: partial figures: "+m.Node+": "+m.Reason))
-			}
-			warned[m] = true
-		}
+		p.warn(report.Missing)
 	}
-	return terminal.WriteRows(out, cmp.Or(o.Format, formatter.TableFormatKey), table, formatter.SubHeaderContext{
+	return terminal.WriteRows(p.out, p.Format, table, formatter.SubHeaderContext{
 		"ID": "ID", "Name": "NAME", "Node": "NODE", "Tasks": "TASKS", "CPUPerc": "CPU %", "CPULimit": "CPU LIMIT",
 		"MemUsage": "MEM USAGE", "MemLimit": "MEM LIMIT", "MemPerc": "MEM %", "CPUAvg": "CPU AVG", "CPUPeak": "CPU PEAK", "MemPeak": "MEM PEAK",
 	}, rows)

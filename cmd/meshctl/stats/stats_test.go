@@ -3,12 +3,14 @@ package stats
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/meshd/meshd/cmd/meshctl/clitest"
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/observe/usage"
+	"github.com/meshd/meshd/meshd/web/measure"
 )
 
 func TestPrint(t *testing.T) {
@@ -42,6 +44,40 @@ func TestPrint(t *testing.T) {
 			fmt.Fprint(&out, err)
 		}
 		if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, want) || strings.Contains(got, "\x1b") {
+			t.Errorf("%+v: got %q, want %q", o, got, want)
+		}
+	}
+}
+
+func TestPrintRequests(t *testing.T) {
+	api := meshapi.New(clitest.Daemon(t, func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case strings.HasSuffix(r.URL.Path, usage.Path), r.FormValue("service") == "idle":
+			clitest.Answer(usage.Report{Services: []usage.Service{{Name: "api"}}})(w, r)
+		case r.FormValue("service") == "old":
+			http.Error(w, `{"message":"page not found"}`, http.StatusNotFound)
+		default:
+			clitest.Answer(usage.RequestReport{Requests: []usage.Requests{{
+				Key: measure.Key{Service: "api", Caller: "web"}, Figures: measure.Figures{Rate: 12, Errors: 0.25, P50: 0.000412, P95: 0.00999, P99: 1.5},
+			}}})(w, r)
+		}
+	}))
+	for want, o := range map[string]Options{
+		"^NAME .* P99 api web 12.00 25.00% 0.00% 0.41ms 10ms 1500ms$": {},
+		"^api$":                  {Format: "{{.Name}}"},
+		"^web$":                  {Requests: true, Services: []string{"api", "web"}, Format: "{{.From}}"},
+		`^{.*"P50":"0.41ms".*}$`: {Requests: true, Format: "json"},
+		"^NAME .* -$":            {Services: []string{"idle"}},
+		"^NAME .* - -$":          {Services: []string{"old"}},
+		"^No requests":           {Requests: true, Services: []string{"idle"}},
+		"older version":          {Requests: true, Services: []string{"old"}},
+		"no history":             {Requests: true, History: true},
+	} {
+		var out strings.Builder
+		if err := Print(t.Context(), api, &out, &out, o); err != nil {
+			fmt.Fprint(&out, err)
+		}
+		if got := strings.Join(strings.Fields(out.String()), " "); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("%+v: got %q, want %q", o, got, want)
 		}
 	}

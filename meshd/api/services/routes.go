@@ -40,6 +40,7 @@ func (h *Handlers) Routes() []wire.Route {
 		wire.NewRoute(http.MethodGet, "/services/*/logs", member.Streaming(h.Node, h.serviceLogs), access.View),
 		wire.NewRoute(http.MethodGet, report.LogsPath, member.Streaming(h.Node, h.searchLogs), access.View),
 		wire.NewRoute(http.MethodGet, usage.Path, member.Unsynced(h.Node, h.serviceUsage), access.View),
+		wire.NewRoute(http.MethodGet, usage.RequestsPath, member.Unsynced(h.Node, h.serviceRequests), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks", member.OnManager(h.Node, h.taskList), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks/*", member.OnManager(h.Node, h.taskInspect), access.View),
 		wire.NewRoute(http.MethodGet, "/tasks/*/logs", member.Streaming(h.Node, h.taskLogs), access.View),

@@ -21,6 +21,18 @@ func (h *Handlers) serviceUsage(w http.ResponseWriter, r *http.Request, c member
 	return h.Queue.Reply(w, r, func() (any, error) { return collect.Report(r.Context(), c.Store(), c.Nodes(), q), nil })
 }
 
+// serviceRequests returns the rate, errors and latency of the requests to services.
+func (h *Handlers) serviceRequests(w http.ResponseWriter, r *http.Request, c member.Control) error {
+	q, err := usageQuery(r, c.Store())
+	if err != nil {
+		return err
+	}
+	if q.History {
+		return fault.Invalid("requests have no history: use the metrics")
+	}
+	return h.Queue.Reply(w, r, func() (any, error) { return collect.Requests(r.Context(), c.Store(), c.Nodes(), q.Service), nil })
+}
+
 func usageQuery(r *http.Request, from *store.Store) (usage.Query, error) {
 	service, task := r.URL.Query().Get("service"), r.URL.Query().Get("task")
 	q := usage.Query{History: wire.IsSet(r, "history")}

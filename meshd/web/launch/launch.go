@@ -25,6 +25,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/proc"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/measure"
 )
 
 const (
@@ -118,6 +119,14 @@ func (p *Proxy) Status(ctx context.Context, of *url.URL) (web.Status, error) {
 	err := p.call(ctx, http.MethodGet, path, nil, &out)
 	if absent(err) {
 		err = os.ErrNotExist
+	}
+	return out, err
+}
+
+// Requests returns the requests of the last minute, or none if there is no proxy.
+func (p *Proxy) Requests(ctx context.Context) (out []measure.Sample, err error) {
+	if err = p.call(ctx, http.MethodGet, "/requests", nil, &out); absent(err) {
+		return nil, nil
 	}
 	return out, err
 }

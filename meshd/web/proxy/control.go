@@ -51,8 +51,10 @@ func (p *Proxy) run(ctx context.Context) error {
 	mux.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) {
 		v := p.view.Load()
 		_ = v.metrics(w)
+		p.figures.WriteMetrics(w, time.Now())
 		expiryMetrics(w, p.status(v, v.table.Places()))
 	})
+	mux.HandleFunc("GET /requests", p.handleRequests)
 	mux.HandleFunc("POST /handover", p.handleHandover)
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: headerTime}
 	srv.SetKeepAlivesEnabled(false) // the next request may be for another process
@@ -159,14 +161,11 @@ func (p *Proxy) relay(ctx context.Context, body []byte) error {
 	if p.predecessor == "" {
 		return nil
 	}
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", p.predecessor)
-	}}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, "http://proxy/state?relayed", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	res, err := client.Do(req)
+	res, err := controlClient(p.predecessor).Do(req)
 	if errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, unix.ENOENT) {
 		_ = os.Remove(p.predecessor)
 		p.predecessor = ""
@@ -180,6 +179,12 @@ func (p *Proxy) relay(ctx context.Context, body []byte) error {
 		return fmt.Errorf("its response is %s", res.Status)
 	}
 	return nil
+}
+
+func controlClient(socket string) *http.Client {
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	}}}
 }
 
 // handleStatus reports the proxy's status. With the host and path parameters, it includes only the matching route.

@@ -37,8 +37,10 @@ type exchange struct {
 	status    int
 	written   int64
 
-	aborted     bool // whether the response was broken off
-	undelivered bool // whether a write to the client failed
+	site        string        // the host name of the route, which may be a wildcard
+	latency     time.Duration // until the response began, or zero
+	aborted     bool          // whether the response was broken off
+	undelivered bool          // whether a write to the client failed
 
 	taskHost    string // the Host header for the task
 	taskURL     *url.URL
@@ -52,7 +54,7 @@ func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 // WriteHeader implements http.ResponseWriter.
 func (x *exchange) WriteHeader(status int) {
 	if x.status < http.StatusOK {
-		x.status = status
+		x.status, x.latency = status, time.Since(x.start)
 	}
 	if h := x.Header(); status >= http.StatusOK && h["Content-Type"] == nil {
 		h["Content-Type"] = nil // or the server guesses a type, which can turn an upload into a page
@@ -81,6 +83,6 @@ func (x *exchange) FlushError() (err error) {
 // Hijack implements http.Hijacker.
 func (x *exchange) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, buffered, err := http.NewResponseController(x.ResponseWriter).Hijack()
-	x.hijacked = conn
+	x.hijacked, x.latency = conn, time.Since(x.start)
 	return conn, buffered, err
 }

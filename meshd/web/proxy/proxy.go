@@ -37,6 +37,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates"
 	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/h3"
@@ -61,6 +62,7 @@ type Proxy struct {
 	quiet   *log.Logger
 	clients *clients.Counter
 	streams streams
+	figures measure.Table
 
 	plain, secure *http1.Server
 	quic          *h3.Server

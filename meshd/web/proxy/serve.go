@@ -91,7 +91,7 @@ func (x *exchange) route() {
 		x.page(http.StatusBadRequest, "Paths that cross from one route to another with .. are not supported.")
 		return
 	}
-	x.target = t
+	x.target, x.site = t, at.Host
 	t.stats.active.Add(1)
 	if x.redirect(at) || !x.secured() || !x.admit() {
 		return

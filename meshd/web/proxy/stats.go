@@ -2,6 +2,8 @@ package proxy
 
 import (
 	"bufio"
+	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -14,6 +16,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 )
@@ -79,6 +82,7 @@ func (x *exchange) done() {
 	if x.target != nil {
 		x.target.stats.active.Add(-1)
 		x.target.stats.count(x.status, took, x.written)
+		x.proxy.figures.Record(x.start.Add(took), x.series(), x.result(), cmp.Or(x.latency, took))
 	}
 	if l := x.proxy.access.Load(); l != nil {
 		e := accesslog.Entry{Client: x.client, User: x.user, Host: x.host, Start: x.start, Took: took, Status: x.status, Written: x.written}
@@ -91,6 +95,61 @@ func (x *exchange) done() {
 	if x.hijacked != nil {
 		x.proxy.clients.Disconnect(clients.Of(x.hijacked))
 	}
+}
+
+func (x *exchange) series() measure.Key {
+	k := measure.Key{Service: x.target.service.Name}
+	switch {
+	case x.caller == nil:
+		k.Host, k.Path = x.site, x.target.Path
+	case x.caller.Service == "":
+		k.Caller = measure.Containers
+	default:
+		k.Caller = x.caller.Name
+	}
+	return k
+}
+
+// result is the outcome as users see it. A client that leaves during the response has been served, since most streams end that way.
+func (x *exchange) result() measure.Result {
+	switch o := x.outcome(); {
+	case o == outcomeFailed:
+		return measure.Failed
+	case o == outcomeShed:
+		return measure.Shed
+	case x.status == statusClientClosed:
+		return measure.Canceled
+	}
+	return measure.Succeeded
+}
+
+// handleRequests responds with the samples of this process, and of those that it has replaced and that still drain.
+func (p *Proxy) handleRequests(w http.ResponseWriter, r *http.Request) {
+	var earlier []measure.Sample
+	_ = p.askPredecessor(r, &earlier) // it may have ended
+	_ = json.NewEncoder(w).Encode(append(earlier, p.figures.Recent(time.Now())...))
+}
+
+// askPredecessor repeats a GET request to the process that this one has replaced, if there is one.
+func (p *Proxy) askPredecessor(r *http.Request, out any) error {
+	p.mu.Lock()
+	socket := p.predecessor
+	p.mu.Unlock()
+	if socket == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://proxy"+r.URL.RequestURI(), nil)
+	if err != nil {
+		return err
+	}
+	res, err := controlClient(socket).Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	return json.NewDecoder(res.Body).Decode(out)
 }
 
 // stats counts the requests of a route.

@@ -3,6 +3,12 @@ import { random, type State } from "./cluster"
 
 const next = random(3)
 
+const measured = (Rate: number, Errors: number, P50: number) => ({
+  rate: Rate,
+  failures: Rate * Errors,
+  requests: { Rate, Errors, Canceled: 0, P50, P95: 3 * P50, P99: 8 * P50 },
+})
+
 /** activityOf makes up the load of the nodes and the traffic within each stack: web, api, then the others. */
 export function activityOf(state: State): Activity {
   const activity: Activity = { nodes: {}, edges: [] }
@@ -24,7 +30,7 @@ export function activityOf(state: State): Activity {
     if (!key.startsWith("service/")) continue
     const s = o as Service
     if (s.stack) stacks.set(s.stack, [...(stacks.get(s.stack) ?? []), s])
-    if (s.hosts) activity.edges.push({ from: "http", to: key, open: 3, rate: next() * 500 })
+    if (s.hosts) activity.edges.push({ from: "http", to: key, open: 3, ...measured(next() * 500, 0, 0.012) })
     const port = s.ports?.[0]?.published
     if (port)
       activity.edges.push({ from: "outside", to: key, port, open: Math.floor(next() * 400), rate: next() * 200 })
@@ -34,9 +40,7 @@ export function activityOf(state: State): Activity {
       activity.edges.push({
         from: `service/${web.id}`,
         to: `service/${api.id}`,
-        port: 8080,
-        open: 40,
-        rate: 60 + next() * 40,
+        ...measured(60 + next() * 40, next() < 0.5 ? 0.02 : 0, 0.0003),
       })
     for (const o of others) {
       const failures = state.has(`problem/service/${o.id}`) ? 2 + next() : 0

@@ -31,6 +31,14 @@ export function rate(n: number): string {
   return n < 10 ? `${Number(n.toFixed(1))}/s` : `${number(Math.round(n))}/s`
 }
 
+const twoDigits = (n: number) => number(Number(n.toPrecision(2)))
+
+/** latency formats seconds, of which zero means unknown. */
+export const latency = (s: number) => (s === 0 ? "–" : s < 1 ? `${twoDigits(s * 1000)} ms` : `${twoDigits(s)} s`)
+
+/** finePercent formats a share that matters even if it is small. */
+export const finePercent = (share: number) => (share === 0 ? "–" : `${twoDigits(share * 100)} %`)
+
 export const percent = (share: number) => `${Math.round(share * 100)} %`
 
 const units: [seconds: number, name: string][] = [

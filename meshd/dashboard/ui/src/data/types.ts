@@ -183,7 +183,7 @@ export interface Load {
   error?: string
 }
 
-/** Edge is the traffic from one part of the cluster, or from outside, to a service. From "http", it counts requests. */
+/** Edge is the traffic from one part of the cluster, or from outside, to a service. Without a port, it counts requests. */
 export interface Edge {
   from: string
   to: string
@@ -194,6 +194,8 @@ export interface Edge {
   rate?: number
   /** failures is the number of failed connections a second. */
   failures?: number
+  /** requests describes the last minute. Errors and Canceled are shares, and the percentiles are in seconds. */
+  requests?: Record<"Rate" | "Errors" | "Canceled" | "P50" | "P95" | "P99", number>
 }
 
 /** Refusal counts connections that network policy has refused lately. */

@@ -25,6 +25,8 @@ export interface Line {
   failures: number
   /** refused is the number of connections that network policy has refused. */
   refused?: number
+  /** p95 is the latency of requests in seconds. Between groups, it is that of the slowest pair. */
+  p95?: number
 }
 
 /** isOutside reports whether a line comes from outside of the cluster: to a published port, or by host name. */
@@ -178,6 +180,7 @@ function linesOf({ edges, refusals = [] }: Source, boxOf: Map<string, string>): 
     line.open += e.open ?? 0
     line.rate += e.rate ?? 0
     line.failures += e.failures ?? 0
+    if (e.requests) line.p95 = Math.max(line.p95 ?? 0, e.requests.P95)
   }
   for (const r of refusals) {
     const line = between(box(r.from), r.to === "outside" ? "egress" : box(r.to))

@@ -1,6 +1,6 @@
 import { X } from "lucide"
 import { edges } from "../data/activity"
-import { byName, count, rate } from "../data/format"
+import { byName, count, latency, rate } from "../data/format"
 import { healthOfService } from "../data/health"
 import { live } from "../data/state"
 import { taskLevel, titleOf, useTasks } from "../data/tasks"
@@ -53,7 +53,7 @@ function Traffic({ title, edges, end }: { title: string; edges: Edge[]; end: (e:
               {e.port ? `, port ${e.port}` : ""}
             </span>
             <span>
-              {rate(e.rate ?? 0)}, {e.open ?? 0} open
+              {rate(e.rate ?? 0)}, {e.requests ? `p95 ${latency(e.requests.P95)}` : `${e.open ?? 0} open`}
               {e.failures ? <span class="error">, {rate(e.failures)} fail</span> : ""}
             </span>
           </li>

@@ -1,4 +1,4 @@
-import { number, rate } from "../data/format"
+import { latency, number, rate } from "../data/format"
 import { type Curve, pointsOf } from "./curves"
 import type { Box, Line } from "./graph"
 import { boxHeight, boxWidth, type Point } from "./layout"
@@ -26,7 +26,12 @@ const overlap = (a: Label, b: Area) =>
 function textsOf(line: Line, boxes: Box[]): string[] {
   const entrance = line.from === "http" ? "HTTP" : line.from === "outside" && boxes.find(b => b.id === line.to)?.ports
   const traffic = line.failures > 0 ? `${rate(line.failures)} fail` : line.rate + line.open > 0 && rate(line.rate)
-  const parts = [entrance, traffic, line.refused && `${number(line.refused)} refused`].filter(Boolean)
+  const parts = [
+    entrance,
+    line.p95 && latency(line.p95),
+    traffic,
+    line.refused && `${number(line.refused)} refused`,
+  ].filter(Boolean)
   return parts.map((_, i) => parts.slice(i).join(" · "))
 }
 

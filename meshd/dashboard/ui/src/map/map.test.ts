@@ -169,3 +169,10 @@ test("refusals are added up on lines, also to outside servers", () => {
     ["service/b 1 2", "egress 0 4"],
   )
 })
+
+test("a line with requests shows their latency", () => {
+  const requests = { Rate: 5, Errors: 0, Canceled: 0, P50: 0.0002, P95: 0.000432, P99: 1 }
+  const graph = graphOf(source(shop.slice(1), [{ ...edge("service/api", "service/db", 5), requests }]))
+  const { places } = layOut(graph)
+  assert.equal(labelsOf([...curvesOf(graph.lines, places)], graph.boxes, places)[0]?.text, "0.43 ms · 5/s")
+})

@@ -7,7 +7,7 @@ import { link, route } from "../route"
 import { Drawing } from "./drawing"
 import { type Graph, graphOf } from "./graph"
 import { Inspector } from "./inspector"
-import { RefusalTable, TrafficTable } from "./table"
+import { RefusalTable, RequestTable, TrafficTable } from "./table"
 
 /** MapPage shows who talks to whom. Its URL has the group that is shown (of), the chosen box (at) and the view (as). */
 export function MapPage() {
@@ -29,7 +29,7 @@ export function MapPage() {
   return (
     <Page
       title="Map"
-      facts="Which service calls which. Numbers are new connections per second, or requests on lines marked HTTP."
+      facts="Which service calls which. Numbers are new connections per second, or requests where they are measured. Times are 95th percentiles."
     >
       <div class="filters">
         <nav aria-label="View">
@@ -52,6 +52,7 @@ export function MapPage() {
       )}
       <NotDrawn graph={graph} of={of} />
       <RefusalTable of={of} at={at} />
+      <RequestTable of={of} at={at} />
     </Page>
   )
 }

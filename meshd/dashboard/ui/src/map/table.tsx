@@ -1,5 +1,5 @@
 import { edges, refusals, type SeenEdge } from "../data/activity"
-import { byName, number, rate } from "../data/format"
+import { byName, finePercent, latency, number, rate } from "../data/format"
 import { networkName, services } from "../data/stacks"
 import { live, splitKey } from "../data/state"
 import type { Refusal, Service } from "../data/types"
@@ -61,11 +61,43 @@ const refused: Column<Refusal>[] = [
   { head: "Total", cell: r => number(r.count), kind: "number", sort: (a, b) => a.count - b.count },
 ]
 
-/** RefusalTable lists the refusals of the chosen service, or else of the group that is shown. */
-export function RefusalTable({ of, at }: { of: string; at: string }) {
+/** chosen returns the rows of the chosen service, or else of the group that is shown. */
+function chosen<T extends { from: string; to: string }>(rows: readonly T[], of: string, at: string): T[] {
   const members = services.value.filter(s => of && isIn(s, of)).map(s => `service/${s.id}`)
   const ids = new Set(at.startsWith("service/") ? [at] : members)
-  const rows = refusals.value.filter(r => (!of && ids.size === 0) || ids.has(r.from) || ids.has(r.to))
+  return rows.filter(r => (!of && ids.size === 0) || ids.has(r.from) || ids.has(r.to))
+}
+
+function figure(head: keyof NonNullable<SeenEdge["requests"]>, format: (n: number) => string): Column<SeenEdge> {
+  const value = (e: SeenEdge) => e.requests?.[head] ?? 0
+  const cell = (e: SeenEdge) => <span class={head === "Errors" && value(e) > 0 ? "error" : ""}>{format(value(e))}</span>
+  return { head, cell, kind: "number", sort: (a, b) => value(a) - value(b) }
+}
+
+const requests = [
+  ...traffic.slice(0, 2),
+  figure("Rate", rate),
+  figure("Errors", finePercent),
+  figure("Canceled", finePercent),
+  figure("P50", latency),
+  figure("P95", latency),
+  figure("P99", latency),
+]
+
+/** RequestTable lists what the proxies have measured. */
+export function RequestTable({ of, at }: { of: string; at: string }) {
+  const rows = chosen(edges.value, of, at).filter(e => e.requests)
+  if (rows.length === 0) return null
+  return (
+    <Section title="Requests in the last minute">
+      <Table cards label="Requests" rows={rows} columns={requests} keyOf={e => `${e.from} ${e.to}`} />
+    </Section>
+  )
+}
+
+/** RefusalTable lists the refusals of network policy. */
+export function RefusalTable({ of, at }: { of: string; at: string }) {
+  const rows = chosen(refusals.value, of, at)
   if (rows.length === 0) return null
   return (
     <Section title="Refused by policy in the last ten minutes">

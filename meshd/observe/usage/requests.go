@@ -1,0 +1,23 @@
+package usage
+
+import "github.com/meshd/meshd/meshd/web/measure"
+
+const (
+	// RequestsPath is where managers serve a RequestReport.
+	RequestsPath = "/mesh/requests"
+	// NodeRequestsPath is where nodes serve a list of measure.Sample to managers.
+	NodeRequestsPath = "/mesh/net/requests"
+)
+
+// RequestReport has the requests that the proxies of all nodes have seen in about the last minute, sorted by service.
+type RequestReport struct {
+	Requests []Requests
+	// Missing is empty unless the figures are partial.
+	Missing []Missing `json:",omitempty"`
+}
+
+// Requests describes the requests to a service from one caller, or by one route.
+type Requests struct {
+	measure.Key
+	measure.Figures
+}
