@@ -12,6 +12,14 @@ import (
 // CallPort is where the proxy listens on the loopback addresses of a caller. It lies above the ephemeral ports.
 const CallPort = 61947
 
+// CallFault says why calls fail.
+type CallFault struct {
+	// Service is the ID of the called service, or that of the caller if Port is zero.
+	Service string
+	Port    uint16
+	Text    string
+}
+
 // Callee is a virtual IP of a service that declares the protocol of some ports.
 type Callee struct {
 	ID, Name string // of the service

@@ -74,6 +74,7 @@ type Vitals struct {
 	PID     int
 	Traffic []Traffic
 	Overdue []Overdue
+	Faults  []CallFault `json:",omitempty"`
 }
 
 // Traffic has the counters of a route.

@@ -1,13 +1,12 @@
 package proxy
 
 import (
-	"errors"
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web/proxy/replay"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -41,53 +40,14 @@ func (b *stallTimeoutBody) Read(into []byte) (int, error) {
 	return n, err
 }
 
-// sharedBody lends a request body to one attempt after another, until one of them has read from it.
-type sharedBody struct {
-	from      io.ReadCloser
-	interrupt bool // whether closing from ends a blocked read, which it does not in HTTP/1
-
-	mu     sync.Mutex
-	holder *attemptBody // the attempt that may read, or nil
-	read   bool
-}
-
-// open implements http.Request.GetBody.
-func (s *sharedBody) open() (io.ReadCloser, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.read {
-		return nil, errors.New("a part of the body has been sent")
+// replayable returns the request's body for several attempts. Clients from outside get less memory.
+func (x *exchange) replayable(out *http.Request) *replay.Body {
+	const ofCall, ofRoute = 256 << 10, 16 << 10
+	b := &replay.Body{From: x.request.Body, Interrupt: x.request.ProtoMajor > 1, Trailer: out.Trailer}
+	if x.call != nil {
+		b.Limit, b.Trailer = ofCall, x.request.Trailer
+	} else if x.streams() {
+		b.Limit = ofRoute
 	}
-	s.holder = &attemptBody{s}
-	return s.holder, nil
-}
-
-// attemptBody is the body of one attempt to send a request.
-type attemptBody struct{ *sharedBody }
-
-// Read implements io.Reader.
-func (b *attemptBody) Read(into []byte) (int, error) {
-	b.mu.Lock()
-	if b.holder != b {
-		b.mu.Unlock()
-		return 0, http.ErrBodyReadAfterClose
-	}
-	b.read = true
-	b.mu.Unlock()
-	return b.from.Read(into)
-}
-
-// Close implements io.Closer. It leaves an unread body to the next attempt. Otherwise it interrupts a read, for which the HTTP/2
-// transport waits before it reports the end of a stream.
-func (b *attemptBody) Close() error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.holder != b {
-		return nil
-	}
-	b.holder = nil
-	if b.read && b.interrupt {
-		return b.from.Close()
-	}
-	return nil
+	return b
 }

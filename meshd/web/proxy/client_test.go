@@ -63,7 +63,7 @@ func probe(t *testing.T, b *backend, method string) (int, string, error) {
 		t.Fatal(err)
 	}
 	b.enter()
-	res, err := b.send(req, messageOf(req))
+	res, err := b.send(b, req, messageOf(req))
 	if err != nil {
 		return 0, "", err
 	}
@@ -152,7 +152,7 @@ func TestCancelledRequest(t *testing.T) {
 	}()
 	b.enter()
 	start := time.Now()
-	if _, err := b.send(req, messageOf(req)); err != context.Canceled || time.Since(start) > deadline {
+	if _, err := b.send(b, req, messageOf(req)); err != context.Canceled || time.Since(start) > deadline {
 		t.Error(err)
 	}
 	if b.active.Load() != 0 || b.awaitingHeader.Load() != 0 {

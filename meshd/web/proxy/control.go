@@ -14,6 +14,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -93,16 +94,18 @@ func (p *Proxy) maintain() (done bool) {
 		}
 	}
 	p.closeMoved()
-	if p.leaving.Load() {
-		return p.clients.Idle()
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.tendCallers(idleTime)
+	idle := p.clients.Idle() && len(p.callers) == 0
+	if p.leaving.Load() {
+		return idle
+	}
 	for b, l := range p.listeners {
 		p.open(b, l)
 	}
 	p.checkPorts()
-	return !p.idleSince.IsZero() && time.Since(p.idleSince) > idleExit && p.clients.Idle()
+	return !p.idleSince.IsZero() && time.Since(p.idleSince) > idleExit && idle
 }
 
 // end shuts down gracefully: it stops accepting connections and waits up to endTime for requests in flight.
@@ -117,6 +120,9 @@ func (p *Proxy) end() error {
 	for _, l := range p.listeners {
 		l.refuse()
 	}
+	var calls sync.WaitGroup
+	calls.Go(func() { p.endCalls(ctx) })
+	defer calls.Wait()
 	_ = p.quic.Shutdown(ctx)
 	err := errors.Join(p.plain.Shutdown(ctx), p.secure.Shutdown(ctx))
 	for _, l := range p.listeners {

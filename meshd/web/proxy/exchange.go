@@ -27,6 +27,7 @@ type exchange struct {
 	user      string
 	target    *target
 	caller    *web.Caller       // nil unless the request is a call between services
+	call      *call             // set along with caller
 	backend   *backend          // the last backend that was tried
 	cookie    string            // sticky session cookie
 	body      []byte            // the request body, if it is fully buffered
@@ -58,6 +59,9 @@ func (x *exchange) WriteHeader(status int) {
 	}
 	if h := x.Header(); status >= http.StatusOK && h["Content-Type"] == nil {
 		h["Content-Type"] = nil // or the server guesses a type, which can turn an upload into a page
+	}
+	if x.call != nil && status >= http.StatusOK {
+		x.finishCallHeader(x.Header())
 	}
 	x.ResponseWriter.WriteHeader(status)
 }

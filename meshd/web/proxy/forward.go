@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/duplex"
+	"github.com/meshd/meshd/meshd/web/proxy/replay"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -66,17 +67,23 @@ func (x *exchange) reverse() {
 func (x *exchange) rewrite(pr *httputil.ProxyRequest) {
 	out, h := pr.Out, pr.Out.Header
 	out.URL.Scheme, out.URL.Host, out.URL.RawQuery = "http", "task", pr.In.URL.RawQuery
-	for name := range h {
-		if isForwardingHeader(name) {
+	for name, values := range pr.In.Header {
+		if x.replaces(name) {
 			delete(h, name)
+		} else if isForwardingHeader(name) {
+			h[name] = values // ReverseProxy has removed some
 		}
 	}
+	out.URL.Opaque = x.taskURL.Opaque
 	out.Host, out.URL.Path, out.URL.RawPath = x.taskHost, x.taskURL.Path, x.taskURL.RawPath
 	setHeaders(h, x.ownHeaders())
 }
 
 // origin returns the forwarding headers, which describe the client and its original request.
 func (x *exchange) origin() []route.Header {
+	if x.call != nil {
+		return x.callOrigin()
+	}
 	proto, client, host := "http", x.client.String(), x.request.Host
 	if x.secure {
 		proto = "https"
@@ -95,6 +102,14 @@ func (x *exchange) origin() []route.Header {
 		client = `"[` + client + `]"`
 	}
 	return append(all, route.Header{Name: "Forwarded", Value: "for=" + client + `;host="` + host + `";proto=` + proto})
+}
+
+// replaces reports whether the task must not get a header as the client sent it.
+func (x *exchange) replaces(name string) bool {
+	if x.call != nil {
+		return name == "X-Forwarded-For"
+	}
+	return isForwardingHeader(name)
 }
 
 // isForwardingHeader reports whether name is a forwarding header, which clients must not be able to set. It treats _ and . as -, because
@@ -130,7 +145,9 @@ func (x *exchange) modifyResponse(res *http.Response) error {
 		x.status = res.StatusCode // WriteHeader is not called
 		return nil
 	}
-	delete(res.Header, "Alt-Svc") // it would advertise the task's own ports
+	if x.call == nil {
+		delete(res.Header, "Alt-Svc") // it would advertise the task's own ports
+	}
 	x.editResponse(res.Header)
 	if x.target.Sticky && x.cookie != x.backend.cookie {
 		path := x.target.Path
@@ -162,28 +179,27 @@ func cookie(r *http.Request) string {
 var errNoTask = errors.New("no task takes requests")
 
 // RoundTrip implements http.RoundTripper. It sends the request to a task, and retries on other tasks if the attempt cannot have
-// had side effects: when the dial failed, or when a safe request got no response.
+// had side effects: when the task did not accept it, or when a safe request got no response.
 func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 	if x.target.Protocol == route.Proxy {
 		r = r.WithContext(x.withOrigin(r.Context()))
 	}
-	safe := r.ContentLength == 0 && upstream.SafeMethod(r.Method)
+	var body *replay.Body
 	if x.message == nil && r.Body != nil {
-		// The transport also calls GetBody, if a task has closed an idle connection before anything was written.
-		r.GetBody = (&sharedBody{from: x.request.Body, interrupt: x.request.ProtoMajor > 1}).open
+		body = x.replayable(r)
+		defer body.Commit()
 	}
+	x.target.stats.budget.Earn()
 	var tried []*backend
 	failed := errNoTask
-	for broken := 0; ; {
-		if r.GetBody != nil {
-			body, err := r.GetBody()
-			if err != nil {
+	for broken, unsent := 0, 0; ; {
+		attempt := r
+		if body != nil {
+			if attempt = body.Attach(r); attempt == nil {
 				return nil, failed
 			}
-			attempt := *r // the last transport may still use r
-			attempt.Body, r = body, &attempt
 		}
-		b := x.target.pick(x.cookie, tried)
+		b, pool := x.pick(tried)
 		if b == nil {
 			if !x.await(r.Context(), tried) {
 				return nil, failed
@@ -192,18 +208,25 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 			continue
 		}
 		x.backend = b
-		res, err := b.send(r, x.message)
+		res, err := b.send(pool, attempt, x.message)
 		if err == nil {
 			x.responded, x.view = true, nil // a response may stream for days, and must not keep the whole state alive
 			return res, nil
 		}
 		failed = err
-		if r.Context().Err() != nil || timedOut(err) {
+		if r.Context().Err() != nil || timedOut(err) || x.expired() {
 			return nil, err
 		}
 		b.markFailed()
-		if !errors.Is(err, errDial) {
-			if broken++; !safe || broken == maxTries {
+		if replay.Unsent(err) && unsent < maxTries { // the only task may just want a new connection
+			unsent++
+			continue
+		}
+		if x.call != nil {
+			x.judgeTask(true)
+		}
+		if !errors.Is(err, errDial) && !replay.Unsent(err) {
+			if broken++; r.ContentLength != 0 || !upstream.SafeMethod(r.Method) || broken == maxTries || !x.target.stats.budget.Spend() {
 				return nil, err
 			}
 		}
@@ -233,7 +256,8 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	if t.held {
 		since, limit = x.start, holdTime
 	}
-	if time.Since(since) > limit || t.stats.waiting.Load() >= maxWaiting {
+	// Callers have limits of their own, so that one cannot take the places of the others.
+	if time.Since(since) > limit || x.call == nil && t.stats.waiting.Load() >= maxWaiting || x.call != nil && t.callee == x.call.direct {
 		return false
 	}
 	t.stats.waiting.Add(1)
@@ -243,7 +267,11 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	select {
 	case <-x.view.replaced:
 		x.view = x.proxy.view.Load()
-		if t = x.view.targets[t.key]; t == nil || t.problem != "" || t.Protocol != x.target.Protocol || !x.admission().valid(x.view) {
+		if x.call != nil {
+			t = x.call.target(x.view, x.request)
+			x.target.stats.active.Add(-1)
+			t.stats.active.Add(1)
+		} else if t = x.view.targets[t.key]; t == nil || t.problem != "" || t.Protocol != x.target.Protocol || !x.admission().valid(x.view) {
 			return false
 		}
 		x.target = t

@@ -7,9 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -25,6 +27,8 @@ import (
 //	new                              old
 //	POST /handover                ->
 //	                              <- the sockets, the state
+//	nextCaller, for each caller   ->
+//	                              <- its sockets
 //	(serves; its own control socket
 //	takes the place of the old one)
 //	a byte                        ->
@@ -35,6 +39,8 @@ import (
 const (
 	// handoverTime is the timeout for the whole handover.
 	handoverTime = 20 * time.Second
+	// nextCaller asks for the sockets of a caller. One message cannot carry those of all.
+	nextCaller = 'c'
 	// loadTime is how long a new process waits to load the certificates that the old one has.
 	loadTime = 10 * time.Second
 )
@@ -45,6 +51,7 @@ type handoverState struct {
 	Bindings []binding // in the order of the sockets
 	Secure   []string  // the host names for which there is a certificate
 	State    web.State
+	Callers  []callerKey `json:",omitempty"`
 }
 
 // oldSocket returns the path of the control socket of a process that was replaced.
@@ -72,6 +79,9 @@ func (p *Proxy) handleHandover(w http.ResponseWriter, _ *http.Request) {
 	p.certs.Stop()
 	for _, l := range p.listeners {
 		l.refuse()
+	}
+	for _, c := range p.callers {
+		c.Refuse(true)
 	}
 	go p.leaveQUIC()
 }
@@ -103,12 +113,51 @@ func (p *Proxy) handOver(to *net.UnixConn) error {
 	if err := fdpass.Send(to, []byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: meshd-http\r\n\r\n"), sockets...); err != nil {
 		return err
 	}
-	if err := json.NewEncoder(to).Encode(out); err != nil {
+	out.Callers = slices.Collect(maps.Keys(p.callers))
+	text, err := json.Marshal(out) // without a final newline, which the decoder might leave unread
+	if err != nil {
 		return err
 	}
-	if _, err := io.ReadFull(to, make([]byte, 1)); err != nil {
-		return fmt.Errorf("the new process has not confirmed: %w", err)
+	if _, err := to.Write(text); err != nil {
+		return err
 	}
+	return p.handOverCallers(to, out.Callers)
+}
+
+// handOverCallers sends the sockets of callers until the new process confirms the handover.
+func (p *Proxy) handOverCallers(to *net.UnixConn, keys []callerKey) error {
+	for asked := make([]byte, 1); ; keys = keys[1:] {
+		if _, err := io.ReadFull(to, asked); err != nil {
+			return fmt.Errorf("the new process has not confirmed: %w", err)
+		}
+		if asked[0] != nextCaller || len(keys) == 0 {
+			return nil
+		}
+		var sockets []syscall.Conn
+		for _, l := range p.callers[keys[0]].Listeners {
+			sockets = append(sockets, l)
+		}
+		if err := fdpass.Send(to, asked, sockets...); err != nil {
+			return err
+		}
+	}
+}
+
+// inherit fetches the sockets of the callers, and applies the state.
+func (p *Proxy) inherit(ctx context.Context, from *net.UnixConn, in *handoverState) (err error) {
+	for _, key := range in.Callers {
+		if _, err := from.Write([]byte{nextCaller}); err != nil {
+			return err
+		}
+		if _, p.inherited[key], err = fdpass.Receive(from, 1, net.FileListener); err != nil {
+			return err
+		}
+	}
+	p.set(ctx, in.State)
+	for _, l := range slices.Concat(slices.Collect(maps.Values(p.inherited))...) { // their containers are gone
+		l.Close()
+	}
+	clear(p.inherited)
 	return nil
 }
 
@@ -151,7 +200,9 @@ func (p *Proxy) takeOver(ctx context.Context) (confirm func(), err error) {
 	for i, b := range in.Bindings {
 		p.listeners[b] = &listener{tcp: sockets[i].(*net.TCPListener)}
 	}
-	p.set(ctx, in.State)
+	if err := p.inherit(ctx, conn, &in); err != nil {
+		return nil, err
+	}
 	loading, cancel := context.WithTimeout(ctx, loadTime) // the storage may have lost some
 	defer cancel()
 	p.certs.Await(loading, in.Secure)

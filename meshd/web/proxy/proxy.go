@@ -22,6 +22,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -69,8 +70,11 @@ type Proxy struct {
 
 	mu          sync.Mutex // held while the state changes
 	listeners   map[binding]*listener
-	idleSince   time.Time // since when there have been no services, or zero
-	predecessor string    // the socket of the proxy that this one has replaced, or empty
+	callers     map[callerKey]*caller
+	inherited   map[callerKey][]net.Listener    // from the predecessor, until they are served
+	unserved    atomic.Pointer[[]web.CallFault] // the callers without a listener
+	idleSince   time.Time                       // since when there have been no services, or zero
+	predecessor string                          // the socket of the proxy that this one has replaced, or empty
 	leaving     atomic.Bool
 	moved       map[netip.Addr]time.Time // since when an address has been in State.Moved; only maintain uses it
 }
@@ -89,6 +93,7 @@ func Run(ctx context.Context, cfg Config) error {
 
 func newProxy(cfg Config) (*Proxy, error) {
 	p := &Proxy{cfg: cfg, clients: clients.NewCounter(), listeners: map[binding]*listener{}, idleSince: time.Now()}
+	p.callers, p.inherited = map[callerKey]*caller{}, map[callerKey][]net.Listener{}
 	p.streams.open = map[*admission]func(){}
 	var err error
 	if p.certs, err = certificates.New(cfg.Storage, cfg.Logger); err != nil {
@@ -178,12 +183,13 @@ func (p *Proxy) apply(ctx context.Context, s web.State) {
 	for _, b := range gone {
 		b.settle(settled)
 	}
+	p.tendCallers(idleTime)
 	for key, t := range before.targets {
 		if t.health != nil && (now.targets[key] == nil || now.targets[key].health != t.health) {
 			t.health.set(nil)
 		}
 	}
-	if len(s.Services) > 0 {
+	if s.Needed() {
 		p.idleSince = time.Time{}
 	} else if p.idleSince.IsZero() {
 		p.idleSince = time.Now()

@@ -197,7 +197,7 @@ func (x *exchange) appendMessage(b []byte) []byte {
 	}
 	hops := r.Header["Connection"]
 	for name, values := range r.Header {
-		if hop(name) || isForwardingHeader(name) || name == "Host" || name == "Content-Length" || len(hops) > 0 && httpguts.HeaderValuesContainsToken(hops, name) {
+		if hop(name) || x.replaces(name) || name == "Host" || name == "Content-Length" || len(hops) > 0 && httpguts.HeaderValuesContainsToken(hops, name) {
 			continue
 		}
 		for _, value := range values {

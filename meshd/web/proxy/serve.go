@@ -289,6 +289,8 @@ func (x *exchange) errorPage(err error) {
 		x.Header().Set("Retry-After", "5")
 		x.target.stats.unserved.Add(1)
 		x.page(http.StatusServiceUnavailable, "The service has no running task at the moment. Try again soon.")
+	case x.call != nil:
+		x.page(http.StatusBadGateway, x.callError(err))
 	case timedOut(err):
 		x.page(http.StatusGatewayTimeout, "The service did not respond in time.")
 	default:
@@ -299,6 +301,12 @@ func (x *exchange) errorPage(err error) {
 // page writes a short plain-text response.
 func (x *exchange) page(status int, text string) {
 	h := x.Header()
+	if x.grpcCall() {
+		h.Set("Content-Type", "application/grpc")
+		x.setGRPCStatus("", text)
+		x.WriteHeader(http.StatusOK)
+		return
+	}
 	if x.target != nil {
 		setHeaders(h, x.target.Headers)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/replay"
 )
 
 // outcome is how a request has ended.
@@ -162,6 +163,7 @@ type stats struct {
 	unserved  atomic.Int64 // see web.Traffic
 	active    atomic.Int64
 	waiting   atomic.Int64 // for a task
+	budget    replay.Budget
 }
 
 const classes = 6
@@ -244,11 +246,11 @@ func expiryMetrics(w io.Writer, s web.Status) {
 // handleVitals responds with web.Vitals. It leaves out the routes that have had no request, unless the parameter all is true.
 func (p *Proxy) handleVitals(w http.ResponseWriter, r *http.Request) {
 	v, all, now := p.view.Load(), r.FormValue("all") == "true", time.Now()
-	if len(v.state.Services) == 0 {
+	if !v.state.Needed() {
 		http.Error(w, "it has received no routes", http.StatusServiceUnavailable)
 		return
 	}
-	out := web.Vitals{PID: os.Getpid()}
+	out := web.Vitals{PID: os.Getpid(), Faults: p.callFaults(v)}
 	for _, t := range v.targets {
 		if traffic := t.traffic(); all || traffic.Total+traffic.Unserved > 0 {
 			out.Traffic = append(out.Traffic, traffic)

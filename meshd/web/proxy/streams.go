@@ -68,6 +68,9 @@ type streams struct {
 
 // watchAdmission calls abort if the request loses its admission before release is called.
 func (x *exchange) watchAdmission(abort func()) (release func()) {
+	if x.call != nil { // the kernel judges its connection
+		return func() {}
+	}
 	s, a := &x.proxy.streams, x.admission()
 	s.mu.Lock()
 	s.open[a] = abort

@@ -3,6 +3,7 @@ package proxy
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"math"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -25,7 +26,8 @@ type target struct {
 	problem  string // why the route cannot be served, or empty
 	// emptySince is when the route lost its last available task, or zero if it has one.
 	emptySince time.Time
-	held       bool // see web.Service
+	held       bool    // see web.Service
+	callee     *callee // nil for a route
 
 	addresses []netip.Addr      // of this node, which Publish selects
 	auth      *authServer       // nil without forward authentication
@@ -55,7 +57,8 @@ func cookieOf(task string) string {
 const attempts = 8
 
 // pick returns the backend for a request: the one that the sticky cookie identifies, or else the less loaded of two random ones,
-// relative to weight. It returns nil if all backends have been tried. The caller must call send on the result.
+// relative to weight. Calls choose among those with the fewest unanswered requests.
+// It returns nil if all backends have been tried. The caller must call send on the result.
 func (t *target) pick(cookie string, tried []*backend) *backend {
 	if cookie != "" {
 		for _, b := range t.backends {
@@ -67,11 +70,18 @@ func (t *target) pick(cookie string, tried []*backend) *backend {
 	now := time.Now().UnixNano()
 	good := func(b *backend) bool { return b.suspect.Load() < now && t.isHealthy(b) }
 	untried := func(b *backend) bool { return !b.closed.Load() && !slices.Contains(tried, b) }
+	near := func(b *backend) bool { return !b.distant.Load() && good(b) }
 	for {
-		one, other := t.sample(tried, good), t.sample(tried, good)
-		best := one
-		if one.backend == nil || other.backend != nil && other.active.Load()*int64(one.weight) < one.active.Load()*int64(other.weight) {
-			best = other
+		var best weighted
+		if t.callee != nil {
+			least := t.leastWaiting(near)
+			best = t.betterOfTwo(tried, func(b *backend) bool { return near(b) && b.waiting() <= least })
+		}
+		if best.backend == nil {
+			best = t.betterOfTwo(tried, near)
+		}
+		if best.backend == nil {
+			best = t.betterOfTwo(tried, good)
 		}
 		if best.backend == nil {
 			// Every task is suspect or unhealthy. One that fails its health check is still better than none.
@@ -83,6 +93,30 @@ func (t *target) pick(cookie string, tried []*backend) *backend {
 			return best.backend
 		}
 	}
+}
+
+// leastWaiting returns the lowest result of waiting among the backends that satisfy good.
+func (t *target) leastWaiting(good func(*backend) bool) float64 {
+	least := math.Inf(1)
+	for _, b := range t.backends {
+		if least > 0 && b.weight > 0 && good(b.backend) {
+			least = min(least, b.waiting())
+		}
+	}
+	return least
+}
+
+// waiting returns the number of unanswered requests, relative to weight. Open streams do not count, because they are often idle.
+func (b *backend) waiting() float64 {
+	return float64(b.awaitingHeader.Load()) / float64(max(b.share.Load(), 1))
+}
+
+func (t *target) betterOfTwo(tried []*backend, good func(*backend) bool) weighted {
+	one, other := t.sample(tried, good), t.sample(tried, good)
+	if one.backend == nil || other.backend != nil && other.active.Load()*int64(one.weight) < one.active.Load()*int64(other.weight) {
+		return other
+	}
+	return one
 }
 
 // sample returns a weighted random backend that satisfies good and has not been tried.
@@ -115,8 +149,10 @@ func (t *target) any(use func(*backend) bool) weighted {
 	return chosen
 }
 
-// isHealthy reports whether a task passes its health check.
-func (t *target) isHealthy(b *backend) bool { return t.health == nil || t.health.passes(b) }
+// isHealthy reports whether a task passes its health check, and is not ejected.
+func (t *target) isHealthy(b *backend) bool {
+	return (t.health == nil || t.health.passes(b)) && !b.record.Ejected()
+}
 
 // available reports whether the target has a task for new requests.
 func (t *target) available() bool {

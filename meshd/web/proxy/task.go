@@ -12,6 +12,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/coalesce"
+	"github.com/meshd/meshd/meshd/web/proxy/eject"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -43,6 +44,7 @@ type backend struct {
 	transport *http.Transport
 	upgrades  *http.Transport  // for WebSockets and other upgrades, which exist only in HTTP/1.1
 	client    *upstream.Client // for the fast path, or nil
+	connect   func(context.Context, net.Dialer) (net.Conn, error)
 
 	// A request increments awaitingHeader before it checks closed, so every request admitted before closed was set is counted.
 	closed         atomic.Bool
@@ -52,11 +54,18 @@ type backend struct {
 	suspect atomic.Int64 // the Unix time in nanoseconds until which other tasks are preferred
 	failing atomic.Int64 // the Unix time in nanoseconds of the first failure since the last response, or zero
 
+	distant atomic.Bool   // see web.Task
+	share   atomic.Uint32 // the weight of the task
+	record  eject.Record  // of calls
+
 	handshakeErr atomic.Pointer[error] // of the last TLS handshake, or nil
 }
 
 func newBackend(d backendKey, name string) *backend {
 	b := &backend{backendKey: d, name: name, cookie: cookieOf(d.task)}
+	b.connect = func(ctx context.Context, via net.Dialer) (net.Conn, error) {
+		return via.DialContext(ctx, "tcp", d.addr.String())
+	}
 	b.transport = &http.Transport{
 		DialContext:            b.dial,
 		MaxIdleConnsPerHost:    upstream.MaxIdle,
@@ -89,7 +98,7 @@ func newBackend(d backendKey, name string) *backend {
 var errDial = errors.New("cannot connect to the task")
 
 func (b *backend) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: dialTime}).DialContext(ctx, "tcp", b.addr.String())
+	conn, err := b.connect(ctx, net.Dialer{Timeout: dialTime})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
@@ -118,6 +127,10 @@ func (b *backend) enter() bool {
 func (b *backend) settle(ctx context.Context) {
 	for b.awaitingHeader.Load() > 0 && tick.Sleep(ctx, time.Millisecond) {
 	}
+	b.closeIdle()
+}
+
+func (b *backend) closeIdle() {
 	b.transport.CloseIdleConnections()
 	b.upgrades.CloseIdleConnections()
 	if b.client != nil {
@@ -132,16 +145,16 @@ func (b *backend) markFailed() {
 	b.failing.CompareAndSwap(0, now.UnixNano())
 }
 
-// send sends a request that enter has admitted. It uses the fast path if m is not nil. On success, the caller must decrement
+// send sends a request that enter has admitted, on a connection of pool. It uses the fast path if m is not nil. On success, the caller must decrement
 // active when the response is complete.
-func (b *backend) send(r *http.Request, m *upstream.Message) (*http.Response, error) {
+func (b *backend) send(pool *backend, r *http.Request, m *upstream.Message) (*http.Response, error) {
 	b.active.Add(1)
 	var res *http.Response
 	var err error
 	if m != nil {
-		res, err = b.client.RoundTrip(r, m)
+		res, err = pool.client.RoundTrip(r, m)
 	} else {
-		res, err = b.roundTrip(r)
+		res, err = pool.roundTrip(r)
 	}
 	b.awaitingHeader.Add(-1)
 	if err != nil {

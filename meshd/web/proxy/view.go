@@ -23,6 +23,8 @@ type view struct {
 	places   map[*route.Place]*place
 	targets  map[string]*target // by key
 	backends map[backendKey]*backend
+	callers  map[callerKey]*web.Caller
+	callees  map[netip.AddrPort]*callee
 	secrets  parsed
 	want     certificates.Want
 	problems []route.Problem
@@ -57,6 +59,7 @@ func newView(s web.State, before *view) *view {
 		}
 		v.places[p] = at
 	}
+	v.addCalls(before)
 	v.addAuthServers(before)
 	v.addCertificates(before.secrets)
 	return v
@@ -102,11 +105,7 @@ func (v *view) target(of route.Target, before *view) *target {
 			t.health = newHealth(host, t.Health)
 		}
 	}
-	if !t.available() {
-		if t.emptySince = earlier.emptySince; t.emptySince.IsZero() || earlier.held { // after a failed move, the task has yet to start
-			t.emptySince = time.Now()
-		}
-	}
+	t.noteEmpty(earlier)
 	return t
 }
 
@@ -134,22 +133,9 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 			continue
 		}
 		d := backendKey{task.ID, addr, t.Protocol, t.Timeout, trust}
-		b := v.backends[d]
-		if b == nil {
-			if b = before.backends[d]; b == nil || b.closed.Load() {
-				b = newBackend(d, task.Name)
-			}
-			v.backends[d] = b
-		}
-		t.backends = append(t.backends, weighted{b, uint32(task.Weight)})
-		t.heaviest = max(t.heaviest, uint32(task.Weight))
+		v.addBackend(t, d, task, before)
 	}
-	if t.heaviest == 0 {
-		t.heaviest = 1
-		for i := range t.backends {
-			t.backends[i].weight = 1
-		}
-	}
+	t.defaultWeights()
 	if closed == 0 || len(t.backends) > 0 {
 		return
 	}
@@ -157,6 +143,38 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 		v.fail(t, fmt.Errorf("the service publishes no port, and its image names none, or an earlier version of meshd started its tasks: name the port with the label %s", label.HTTPPort))
 	} else {
 		v.fail(t, fmt.Errorf("port %d of the tasks cannot be reached from this node, or %s does not allow http-proxy", port, label.AllowFrom))
+	}
+}
+
+func (v *view) addBackend(t *target, d backendKey, task *web.Task, before *view) {
+	b := v.backends[d]
+	if b == nil {
+		if b = before.backends[d]; b == nil || b.closed.Load() {
+			b = newBackend(d, task.Name)
+		}
+		v.backends[d] = b
+	}
+	t.backends = append(t.backends, weighted{b, uint32(task.Weight)})
+	t.heaviest = max(t.heaviest, uint32(task.Weight))
+	b.distant.Store(task.Distant)
+	b.share.Store(uint32(task.Weight))
+}
+
+// defaultWeights gives all backends the same weight if none has one.
+func (t *target) defaultWeights() {
+	if t.heaviest == 0 {
+		t.heaviest = 1
+		for i := range t.backends {
+			t.backends[i].weight = 1
+		}
+	}
+}
+
+func (t *target) noteEmpty(earlier *target) {
+	if !t.available() {
+		if t.emptySince = earlier.emptySince; t.emptySince.IsZero() || earlier.held { // after a failed move, the task has yet to start
+			t.emptySince = time.Now()
+		}
 	}
 }
 

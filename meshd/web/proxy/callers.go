@@ -1,0 +1,143 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/proxy/inside"
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// faultTime is how long a fault of calls is reported after it was last seen.
+const faultTime = 5 * time.Minute
+
+type callerKey struct{ Task, Namespace string }
+
+// caller is a container whose calls the proxy serves. After it has left the state, it stays until its connections have ended.
+type caller struct {
+	*inside.Caller
+	key      callerKey
+	requests atomic.Int64 // in flight
+	pools    sync.Map     // has a *backend with the caller's own connections for each poolKey
+
+	mu       sync.Mutex
+	affinity map[string]affinity // by service
+}
+
+type poolKey struct {
+	shared   *backend
+	protocol string
+}
+
+// affinity is the task that a caller has used last.
+type affinity struct {
+	cookie string
+	used   time.Time
+}
+
+// pool returns the caller's connections to a backend.
+func (c *caller) pool(b *backend, protocol string) *backend {
+	key := poolKey{b, protocol}
+	pool, ok := c.pools.Load(key)
+	if !ok {
+		own := newBackend(backendKey{task: b.task, addr: b.addr, protocol: protocol}, b.name)
+		own.connect = func(ctx context.Context, d net.Dialer) (net.Conn, error) { return c.Dial(ctx, d, b.addr) }
+		pool, _ = c.pools.LoadOrStore(key, own)
+	}
+	return pool.(*backend)
+}
+
+// clean closes the connections to tasks that are no longer needed.
+func (c *caller) clean(all bool) {
+	for key, value := range c.pools.Range {
+		if b, pool := key.(poolKey).shared, value.(*backend); all || b.closed.Load() || b.task == "" {
+			c.pools.Delete(key)
+			pool.closeIdle()
+		} else if pool.client != nil {
+			pool.client.Clean()
+		}
+	}
+}
+
+// tendCallers makes the callers match the view. Connections that should end are told so with their next response, and closed if they
+// are still idle after linger. p.mu must be held.
+func (p *Proxy) tendCallers(linger time.Duration) {
+	v, leaving := p.view.Load(), p.leaving.Load()
+	for key, c := range p.callers {
+		var calls []netip.AddrPort
+		if want := v.callers[key]; want != nil && !leaving {
+			calls = want.Calls
+		} else {
+			c.Refuse(false)
+		}
+		c.Retire(calls, linger)
+		released := c.Release()
+		if c.clean(released); released {
+			delete(p.callers, key)
+		}
+	}
+	if leaving {
+		return
+	}
+	var faults []web.CallFault
+	for key, want := range v.callers {
+		if err := p.listenIn(key, want); err != nil {
+			text := fmt.Sprintf("the proxy cannot accept the calls of %s to ports with the label %s: %v", want.Name, label.Protocol, err)
+			faults = append(faults, web.CallFault{Service: want.Service, Text: text})
+		}
+	}
+	p.unserved.Store(&faults)
+}
+
+func (p *Proxy) listenIn(key callerKey, want *web.Caller) (err error) {
+	c := p.callers[key]
+	if c == nil {
+		c = &caller{key: key, affinity: map[string]affinity{}}
+		last := new(*want) // a copy does not keep the whole state alive
+		c.Caller, err = inside.Open(key.Namespace, inside.Config{
+			ErrorLog: log.New(panics{p.cfg.Logger}, "", 0),
+			Handler:  func(to netip.AddrPort) http.Handler { return newCall(p, c, last, to) },
+			Foreign: func(to netip.AddrPort, protocol string) string {
+				return p.view.Load().callees[to].mismatch(last.Name + " sends " + protocol)
+			},
+		})
+		if err != nil {
+			return err
+		}
+		p.callers[key] = c
+	}
+	for _, l := range p.inherited[key] {
+		c.Adopt(l.(*net.TCPListener))
+	}
+	delete(p.inherited, key)
+	return c.Listen(want.Calls)
+}
+
+// endCalls waits until the connections of all callers have ended. p.mu must be held.
+func (p *Proxy) endCalls(ctx context.Context) {
+	for p.tendCallers(movedTime); len(p.callers) > 0 && tick.Sleep(ctx, retryPause); {
+		p.tendCallers(movedTime)
+	}
+}
+
+// callFaults returns what is wrong with calls.
+func (p *Proxy) callFaults(v *view) (out []web.CallFault) {
+	if faults := p.unserved.Load(); faults != nil {
+		out = append(out, *faults...)
+	}
+	for to, c := range v.callees {
+		if f := c.fault.Load(); f != nil && time.Since(f.seen) < faultTime {
+			out = append(out, web.CallFault{Service: c.http1.service.ID, Port: to.Port(), Text: f.text})
+		}
+	}
+	return out
+}

@@ -1,0 +1,248 @@
+package proxy
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/http1"
+	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/inside"
+	"github.com/meshd/meshd/meshd/web/route"
+	"github.com/meshd/meshd/orchestrator/label"
+)
+
+// callee is a declared port of a virtual IP.
+type callee struct {
+	http1, http2 *target // they differ only in the protocol
+	declared     string  // as in the label, or empty if calls go to the virtual IP itself
+	ejection     web.Ejection
+	affinity     time.Duration
+	fault        atomic.Pointer[fault]
+}
+
+type fault struct {
+	text string
+	seen time.Time
+}
+
+func newCallee(t *target) *callee {
+	c := &callee{http1: t}
+	t.callee = c
+	c.http2 = new(*t)
+	t.Route, c.http2.Route = &route.Route{Protocol: route.HTTP}, &route.Route{Protocol: route.H2C}
+	return c
+}
+
+// addCalls adds the callers and callees of the state.
+func (v *view) addCalls(before *view) {
+	v.callers, v.callees = map[callerKey]*web.Caller{}, map[netip.AddrPort]*callee{}
+	for _, c := range v.state.Callers {
+		v.callers[callerKey{c.Task, c.Namespace}] = &c
+	}
+	for _, of := range v.state.Callees {
+		for port := range of.Protocols {
+			v.addCallee(&of, netip.AddrPortFrom(of.VIP, port), before)
+		}
+	}
+}
+
+func (v *view) addCallee(of *web.Callee, at netip.AddrPort, before *view) {
+	earlier := before.callees[at]
+	if earlier == nil || earlier.http1.service.ID != of.ID {
+		earlier = newCallee(&target{stats: &stats{}})
+	}
+	t := &target{key: of.ID + "/" + at.String(), stats: earlier.http1.stats, held: of.Held}
+	t.service.ID, t.service.Name = of.ID, of.Name
+	for _, task := range of.Tasks {
+		if !task.Draining {
+			v.addBackend(t, backendKey{task: task.ID, addr: netip.AddrPortFrom(task.Addr, at.Port())}, &task.Task, before)
+		}
+	}
+	t.defaultWeights()
+	t.noteEmpty(earlier.http1)
+	c := newCallee(t)
+	c.declared, c.ejection, c.affinity = fmt.Sprintf("%d/%s", at.Port(), of.Protocols[at.Port()]), of.Ejection, of.Affinity
+	c.fault.Store(earlier.fault.Load())
+	v.callees[at] = c
+}
+
+// mismatch records that one end does not speak the declared protocol, and returns the error. c may be nil.
+func (c *callee) mismatch(what string) string {
+	if c == nil || c.declared == "" {
+		return fmt.Sprintf("%s, but the port had the label %s", what, label.Protocol)
+	}
+	text := fmt.Sprintf("%s, but the label %s of %s declares %s", what, label.Protocol, c.http1.service.Name, c.declared)
+	c.fault.Store(&fault{text, time.Now()})
+	return text
+}
+
+// call serves the requests of one caller to one destination.
+type call struct {
+	proxy *Proxy
+	from  *caller
+	who   *web.Caller
+	to    netip.AddrPort
+	// direct leads to the virtual IP. It serves requests that arrive after the destination has left the caller's list, so that the
+	// kernel judges and balances them.
+	direct *callee
+}
+
+func newCall(p *Proxy, from *caller, who *web.Caller, to netip.AddrPort) *call {
+	t := &target{stats: &stats{}, heaviest: 1, backends: []weighted{{newBackend(backendKey{addr: to}, to.String()), 1}}}
+	return &call{p, from, who, to, newCallee(t)}
+}
+
+// target returns the target for a request in a view.
+func (c *call) target(v *view, r *http.Request) *target {
+	to := v.callees[c.to]
+	if from := v.callers[c.from.key]; to == nil || from == nil || !slices.Contains(from.Calls, c.to) {
+		to = c.direct
+	}
+	if r.ProtoMajor > 1 {
+		return to.http2
+	}
+	return to.http1
+}
+
+// ServeHTTP implements http.Handler.
+func (c *call) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	x := &exchange{ResponseWriter: w, proxy: c.proxy, request: r, view: c.proxy.view.Load(), start: time.Now(), call: c, caller: c.who}
+	x.client, x.host, x.target = clients.ParsePort(r.RemoteAddr).Addr(), hostOf(r.Host), c.target(x.view, r)
+	if x.taskHost, x.taskURL = r.Host, new(*r.URL); r.Host == "" {
+		x.taskHost = c.to.String()
+	}
+	if !strings.HasPrefix(r.RequestURI, "//") {
+		x.taskURL.Opaque, _, _ = strings.Cut(r.RequestURI, "?") // or the path would be escaped anew
+	}
+	if whole, ok := r.Body.(*http1.Body); ok {
+		x.body = whole.Bytes
+	}
+	if httpguts.HeaderValuesContainsToken(r.Header["Upgrade"], "h2c") { // the connection would stay with one task
+		delete(r.Header, "Upgrade")
+	}
+	c.proxy.clients.Requests.Add(1)
+	x.target.stats.active.Add(1)
+	defer x.done()
+	defer x.endCall()
+	switch {
+	case c.from.requests.Add(1) > inside.MaxCalls:
+		x.page(http.StatusTooManyRequests, "This container has too many calls in flight.")
+	case r.Method == http.MethodConnect:
+		x.page(http.StatusMethodNotAllowed, x.target.callee.mismatch(c.who.Name+" asks for a tunnel"))
+	default:
+		x.forward()
+	}
+}
+
+// endCall must be deferred. It gives a broken gRPC stream the status that a broken connection has.
+func (x *exchange) endCall() {
+	x.call.from.requests.Add(-1)
+	x.hijacked = nil // package inside has counted it
+	reason := recover()
+	x.aborted = reason != nil
+	if result := x.outcome(); x.responded && result != outcomeAbandoned {
+		x.judgeTask(result != outcomeSucceeded)
+	}
+	if err, _ := reason.(error); errors.Is(err, http.ErrAbortHandler) && x.grpcCall() && x.outcome() == outcomeFailed {
+		x.setGRPCStatus(http.TrailerPrefix, "The connection to the task broke.")
+	} else if x.aborted {
+		panic(reason)
+	}
+}
+
+// judgeTask counts the result of a call for the ejection of its task.
+func (x *exchange) judgeTask(failed bool) {
+	if !failed {
+		x.backend.record.Succeed()
+		return
+	}
+	rule := x.target.callee.ejection
+	works := func(b weighted) bool { return b.backend != x.backend && b.record.Works(rule.Within) }
+	x.backend.record.Fail(rule, slices.ContainsFunc(x.target.backends, works))
+}
+
+// pick returns the backend for the next attempt and the one that has the connections to it, or nil.
+func (x *exchange) pick(tried []*backend) (b, pool *backend) {
+	t := x.target
+	if x.call == nil {
+		b = t.pick(x.cookie, tried)
+		return b, b
+	}
+	from, cookie := x.call.from, ""
+	if t.callee.affinity > 0 {
+		from.mu.Lock()
+		defer from.mu.Unlock()
+		if last := from.affinity[t.service.ID]; x.start.Sub(last.used) < t.callee.affinity {
+			cookie = last.cookie
+		}
+	}
+	if b = t.pick(cookie, tried); b == nil {
+		return nil, nil
+	}
+	if t.callee.affinity > 0 {
+		from.affinity[t.service.ID] = affinity{b.cookie, x.start}
+	}
+	return b, from.pool(b, t.Protocol)
+}
+
+// callOrigin returns the forwarding header of a call.
+func (x *exchange) callOrigin() []route.Header {
+	const name = "X-Forwarded-For"
+	return []route.Header{{Name: name, Value: strings.Join(append(slices.Clip(x.request.Header[name]), x.client.String()), ", ")}}
+}
+
+// finishCallHeader keeps the server from adding headers, and ends a connection that belongs elsewhere.
+func (x *exchange) finishCallHeader(h http.Header) {
+	if h["Date"] == nil {
+		h["Date"] = nil
+	}
+	if x.request.ProtoMajor > 1 && h["Content-Length"] == nil {
+		h["Content-Length"] = nil
+	}
+	if x.proxy.leaving.Load() || x.target.callee == x.call.direct {
+		h.Set("Connection", "close") // for HTTP/2 this means GOAWAY
+	}
+}
+
+// callError describes why a call got no response.
+func (x *exchange) callError(err error) string {
+	for _, sign := range []string{"malformed HTTP", "frame too large", "connection error: PROTOCOL_ERROR"} { // net/http has no types for them
+		if strings.Contains(err.Error(), sign) {
+			return x.target.callee.mismatch(fmt.Sprintf("task %s does not answer in HTTP/%d", x.backend.name, x.request.ProtoMajor))
+		}
+	}
+	return fmt.Sprintf("%s did not respond to the proxy for the label %s: %v", cmp.Or(x.target.service.Name, "The service"), label.Protocol, err)
+}
+
+func (x *exchange) grpcCall() bool {
+	kind, _, _ := strings.Cut(x.request.Header.Get("Content-Type"), "+")
+	return x.call != nil && x.request.ProtoMajor > 1 && kind == "application/grpc"
+}
+
+// expired reports whether the deadline of a gRPC call has passed. Its task then resets the stream.
+func (x *exchange) expired() bool {
+	units := strings.NewReplacer("H", "h", "M", "m", "S", "s", "m", "ms", "u", "us", "n", "ns")
+	limit, err := time.ParseDuration(units.Replace(x.request.Header.Get("Grpc-Timeout")))
+	return err == nil && time.Since(x.start) >= limit
+}
+
+func (x *exchange) setGRPCStatus(prefix, text string) {
+	const deadlineExceeded, unavailable = 4, 14
+	code := unavailable
+	if x.expired() {
+		code = deadlineExceeded
+	}
+	x.Header()[prefix+"Grpc-Status"], x.Header()[prefix+"Grpc-Message"] = []string{strconv.Itoa(code)}, []string{url.PathEscape(text)}
+}

@@ -1,0 +1,216 @@
+// Package inside accepts and makes connections in the network namespace of a container that calls other services.
+//
+// This package is internal to meshd. Other modules should not import it.
+package inside
+
+import (
+	"context"
+	"errors"
+	"log"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/connqueue"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/http1"
+)
+
+const (
+	// MaxCalls limits the connections of a caller, and its requests in flight.
+	MaxCalls = 10000
+	// never is the timeout of callers. Closing an idle connection could cross a request, and the kernel closes those of a dead caller.
+	never = 100 * 365 * 24 * time.Hour
+	// A stream that its task does not read must leave room for the other streams of the connection.
+	streamWindow, connectionWindow = 256 << 10, 64 << 20
+	acceptPause                    = 20 * time.Millisecond
+)
+
+// Config configures a Caller.
+type Config struct {
+	// Handler returns the handler for the requests to a destination.
+	Handler func(to netip.AddrPort) http.Handler
+	// Foreign is called for a connection that does not speak HTTP, and returns the error for its client.
+	Foreign  func(to netip.AddrPort, protocol string) string
+	ErrorLog *log.Logger
+}
+
+// Caller has the sockets in one namespace. Only Dial may be called concurrently.
+type Caller struct {
+	Listeners []*net.TCPListener
+
+	cfg    Config
+	ns     *os.File
+	limit  int64
+	open   atomic.Int64 // listeners and connections
+	dialed sync.Map     // has the connections of Dial by their ends
+
+	mu    sync.Mutex
+	ports map[netip.AddrPort]*port
+}
+
+// port serves the connections to one destination.
+type port struct {
+	queue    *connqueue.Queue
+	server   *http1.Server
+	silent   sync.Map  // has the connections that have sent nothing yet
+	lastUsed time.Time // when it was last wanted, or got a connection
+}
+
+// Open returns the Caller for the namespace at path.
+func Open(path string, cfg Config) (*Caller, error) {
+	var files unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &files); err != nil {
+		return nil, err
+	}
+	ns, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	const share = 4 // each connection may need a second one to a task
+	return &Caller{cfg: cfg, ns: ns, limit: int64(min(MaxCalls, files.Cur/share)), ports: map[netip.AddrPort]*port{}}, nil
+}
+
+// Listen opens the listeners that calls to the destinations need, unless they are open.
+func (c *Caller) Listen(calls []netip.AddrPort) error {
+	for _, a := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
+		at := netip.AddrPortFrom(a, web.CallPort).String()
+		if !slices.ContainsFunc(calls, func(to netip.AddrPort) bool { return to.Addr().Is4() == a.Is4() }) ||
+			slices.ContainsFunc(c.Listeners, func(l *net.TCPListener) bool { return l.Addr().String() == at }) {
+			continue
+		}
+		cfg := net.ListenConfig{Control: socketIn(c.ns, 1)}
+		l, err := cfg.Listen(context.Background(), "tcp", at)
+		if err != nil {
+			return err
+		}
+		c.Adopt(l.(*net.TCPListener))
+	}
+	return nil
+}
+
+// Adopt serves a listener of the namespace.
+func (c *Caller) Adopt(l *net.TCPListener) {
+	c.Listeners = append(c.Listeners, l)
+	c.open.Add(1)
+	go c.accept(l)
+}
+
+func (c *Caller) accept(l *net.TCPListener) {
+	defer c.open.Add(-1)
+	defer l.Close()
+	for {
+		conn, err := l.AcceptTCP()
+		switch stopped := errors.Is(err, os.ErrDeadlineExceeded); {
+		case stopped && queued(l):
+			_ = l.SetDeadline(time.Now().Add(acceptPause))
+		case stopped || errors.Is(err, net.ErrClosed):
+			return
+		case err != nil: // too many files are open, for example
+			<-time.After(acceptPause)
+		case c.open.Add(1) > c.limit:
+			c.drop(conn)
+		default:
+			go c.serve(conn)
+		}
+	}
+}
+
+func (c *Caller) drop(conn net.Conn) {
+	conn.Close()
+	c.open.Add(-1)
+}
+
+func (c *Caller) serve(conn *net.TCPConn) {
+	to, err := destination(conn)
+	if err != nil {
+		c.drop(conn)
+		return
+	}
+	p := c.port(to)
+	p.silent.Store(conn, nil)
+	first := peek(conn)
+	p.silent.Delete(conn)
+	if protocol := foreign(first); protocol != "" {
+		reject(conn, c.cfg.Foreign(to, protocol))
+	} else if len(first) > 0 && !c.loops(conn, to) && p.queue.Put(conn) {
+		return
+	}
+	c.drop(conn)
+}
+
+func (c *Caller) port(to netip.AddrPort) *port {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.ports[to]
+	if p == nil {
+		p = &port{queue: connqueue.New(), server: http1.New(c.server(to))}
+		c.ports[to] = p
+		go p.server.Serve(p.queue)
+	}
+	p.lastUsed = time.Now()
+	return p
+}
+
+func (c *Caller) server(to netip.AddrPort) *http.Server {
+	s := &http.Server{
+		Handler: c.cfg.Handler(to), ErrorLog: c.cfg.ErrorLog, ReadHeaderTimeout: never, IdleTimeout: never, DisableGeneralOptionsHandler: true,
+		Protocols: new(http.Protocols),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: MaxCalls, MaxReadFrameSize: 16 << 10, MaxReceiveBufferPerStream: streamWindow, MaxReceiveBufferPerConnection: connectionWindow,
+		},
+		ConnState: func(_ net.Conn, state http.ConnState) {
+			if state == http.StateClosed || state == http.StateHijacked {
+				c.open.Add(-1)
+			}
+		},
+	}
+	s.Protocols.SetHTTP1(true)
+	s.Protocols.SetUnencryptedHTTP2(true)
+	return s
+}
+
+// Refuse closes the listeners. Unless they are shared with another process, it first serves the connections in their queues.
+func (c *Caller) Refuse(shared bool) {
+	for _, l := range c.Listeners {
+		if shared || control(l, ignoreSYN) != nil || l.SetDeadline(time.Now().Add(acceptPause)) != nil {
+			l.Close()
+		}
+	}
+	c.Listeners = nil
+}
+
+// Retire ends the connections to destinations that have not been among wanted for some time. Requests in flight continue.
+func (c *Caller) Retire(wanted []netip.AddrPort, after time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for to, p := range c.ports {
+		if slices.Contains(wanted, to) {
+			p.lastUsed = time.Now()
+		} else if time.Since(p.lastUsed) >= after {
+			delete(c.ports, to)
+			p.queue.Close()
+			for conn := range p.silent.Range {
+				conn.(net.Conn).Close()
+			}
+			go func() { _ = p.server.Shutdown(context.Background()) }()
+		}
+	}
+}
+
+// Release frees the namespace if no listener or connection is left, and reports whether it did.
+func (c *Caller) Release() bool {
+	if c.open.Load() > 0 {
+		return false
+	}
+	c.Retire(nil, 0)
+	c.ns.Close()
+	return true
+}
