@@ -14,9 +14,9 @@ const CallPort = 61947
 
 // CallFault says why calls fail.
 type CallFault struct {
-	// Service is the ID of the called service, or that of the caller if Port is zero.
+	// Service is the ID of the called service, or that of the caller if Port is empty.
 	Service string
-	Port    uint16
+	Port    string // as in the label
 	Text    string
 }
 

@@ -135,6 +135,7 @@ const (
 	RenewalOverdue     ConditionType = "renewal_overdue"     // the node's certificate Expires
 	RouteFails         ConditionType = "route_fails"         // Count of Total requests for the route Name of Service
 	RouteUnserved      ConditionType = "route_unserved"      // requests for the route Name of Service find no task
+	CallsFail          ConditionType = "calls_fail"          // the Error of calls to the port Name of Service, or without Name of its own calls
 	CertificateExpires ConditionType = "certificate_expires" // that for the host Name of Service Expires
 	CertificateMissing ConditionType = "certificate_missing" // orders for the host Name of Service fail
 )

@@ -26,6 +26,7 @@ func TestProblemsOpenOutlastRestartsAndClose(t *testing.T) {
 		store.RenewalOverdue:     func(m *machine) { m.renewAt = time.Now().Add(-31 * time.Minute) },
 		store.RouteFails:         requests(0, 110),
 		store.RouteUnserved:      func(m *machine) { m.traffic.Tasks, m.traffic.Unserved = nil, 110 },
+		store.CallsFail:          func(m *machine) { m.faults = []web.CallFault{{Service: "s", Port: "80/http", Text: "a sends TLS"}} },
 		store.CertificateExpires: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Expires: time.Now().Add(time.Minute)}} },
 		store.CertificateMissing: func(m *machine) { m.overdue = []web.Overdue{{Service: "s", Error: "NXDOMAIN"}} },
 	} {

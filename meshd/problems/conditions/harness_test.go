@@ -28,6 +28,7 @@ type machine struct {
 	pid, entries, calls    int
 	traffic                web.Traffic
 	overdue                []web.Overdue
+	faults                 []web.CallFault
 	behind                 map[string]uint64
 	renewAt                time.Time
 }
@@ -87,7 +88,7 @@ func (c *cluster) restart() {
 		},
 		Vitals: func(context.Context, bool) (web.Vitals, error) {
 			m := c.get()
-			return web.Vitals{PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue}, m.proxy
+			return web.Vitals{PID: m.pid, Traffic: []web.Traffic{m.traffic}, Overdue: m.overdue, Faults: m.faults}, m.proxy
 		},
 		Maps: func() ([]observe.MapFill, error) {
 			return []observe.MapFill{{Part: "overlay", Map: "peers", Entries: c.get().entries, Capacity: 100}}, nil

@@ -65,17 +65,20 @@ func (m *monitor) lookAtProxy(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	routes, certificates := m.had(store.RouteFails, store.RouteUnserved), m.had(store.CertificateExpires, store.CertificateMissing)
+	routes, unsettled := m.had(store.RouteFails, store.RouteUnserved), m.had(store.CertificateExpires, store.CertificateMissing, store.CallsFail)
 	vitals, err := m.Vitals(ctx, len(routes) > 0)
 	if err != nil {
 		p.counting = p.counting || errors.Is(err, os.ErrNotExist)
-		m.add(slices.Concat(routes, certificates)...)
+		m.add(slices.Concat(routes, unsettled)...)
 		if m.looks > 0 || m.was(store.ProxySilent, "") { // at first, it is unknown whether a proxy is needed
 			m.add(store.Condition{Type: store.ProxySilent})
 		}
 		return
 	}
 	m.add(p.update(vitals)...)
+	for _, f := range vitals.Faults {
+		m.add(store.Condition{Type: store.CallsFail, Service: f.Service, Name: f.Port, Error: f.Text})
+	}
 	for _, o := range vitals.Overdue {
 		c := store.Condition{Type: store.CertificateExpires, Service: o.Service, Name: o.Host, Expires: o.Expires, Error: o.Error}
 		if o.Expires.IsZero() {
@@ -86,7 +89,7 @@ func (m *monitor) lookAtProxy(ctx context.Context) {
 		}
 	}
 	if time.Since(p.since) < settleTime {
-		m.add(certificates...)
+		m.add(unsettled...)
 	}
 }
 

@@ -50,6 +50,8 @@ func findConditions(c *Case, _ string) {
 			case s == nil || judged[same] || down && c.Passed(n.UpdatedAt.Add(lostWitness)):
 			case is.Type == store.RouteFails || is.Type == store.RouteUnserved:
 				f, judged[same] = conditionOfRoute(c, s, OfNode(n).Name, is), true
+			case is.Type == store.CallsFail:
+				f, judged[same] = conditionOfCalls(OfService(s), OfNode(n).Name, is), true
 			case is.Type == store.CertificateExpires || is.Type == store.CertificateMissing:
 				f, judged[same] = conditionOfHost(c, s, is), true
 			}
@@ -78,6 +80,8 @@ func conditionOfNode(n *store.Node, is store.Condition) (f Finding) {
 	case store.ProxySilent:
 		f.Check, f.Severity, f.For = "proxy", store.SeverityError, threeLooks
 		f.Cause, f.Advice = "the HTTP proxy of node "+node+" does not respond", "on "+node+", see `journalctl -u meshd`. If meshd-http hangs, kill it, and meshd starts a new one"
+	case store.CallsFail:
+		return conditionOfCalls(f.Subject, node, is)
 	case store.APIClosed:
 		f.Check, f.For, f.Cause = "access", 0, "manager "+node+" does not serve the API to users"
 		f.Advice = "free the port on " + node + ", or choose another one with `meshctl swarm update --api :PORT`"
@@ -128,6 +132,16 @@ func conditionOfRoute(c *Case, s *store.Service, node string, is store.Condition
 		f.Advice = "see `meshctl service ps " + s.Spec.Name + "`. If tasks run, `meshctl doctor` tests the connections between the nodes"
 	default:
 		return Finding{} // the judge of tasks knows whether the gap is too long for an update, a drain or a move
+	}
+	return f
+}
+
+// conditionOfCalls returns the finding for calls that the proxy of a node cannot serve.
+func conditionOfCalls(of store.Subject, node string, is store.Condition) (f Finding) {
+	f.Subject, f.Check, f.Severity, f.For, f.Cause = of, "calls", store.SeverityWarning, twoLooks, "calls fail on node "+node
+	f.Advice = fmt.Sprintf("remove %s from the label %s of service %s, unless both ends speak HTTP or gRPC without TLS", is.Name, label.Protocol, of.Name)
+	if is.Name == "" {
+		f.Severity, f.Advice = store.SeverityError, "the container must leave that port free on its loopback addresses"
 	}
 	return f
 }

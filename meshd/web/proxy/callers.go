@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -134,10 +136,11 @@ func (p *Proxy) callFaults(v *view) (out []web.CallFault) {
 	if faults := p.unserved.Load(); faults != nil {
 		out = append(out, *faults...)
 	}
-	for to, c := range v.callees {
+	for _, c := range v.callees {
 		if f := c.fault.Load(); f != nil && time.Since(f.seen) < faultTime {
-			out = append(out, web.CallFault{Service: c.http1.service.ID, Port: to.Port(), Text: f.text})
+			out = append(out, web.CallFault{Service: c.http1.service.ID, Port: c.declared, Text: f.text})
 		}
 	}
+	slices.SortFunc(out, func(a, b web.CallFault) int { return strings.Compare(a.Text, b.Text) })
 	return out
 }

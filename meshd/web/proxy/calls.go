@@ -84,7 +84,11 @@ func (c *callee) mismatch(what string) string {
 		return fmt.Sprintf("%s, but the port had the label %s", what, label.Protocol)
 	}
 	text := fmt.Sprintf("%s, but the label %s of %s declares %s", what, label.Protocol, c.http1.service.Name, c.declared)
-	c.fault.Store(&fault{text, time.Now()})
+	f := &fault{text, time.Now()}
+	if last := c.fault.Load(); last != nil && time.Since(last.seen) < faultTime {
+		f.text = last.text // each change is a write to the cluster's state
+	}
+	c.fault.Store(f)
 	return text
 }
 
