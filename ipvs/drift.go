@@ -111,6 +111,9 @@ func spreadText(s Service) string {
 	if s.LocalOnly {
 		text += ", this node's only"
 	}
+	if s.ByPacket {
+		text += ", not at the socket"
+	}
 	if s.DirectReturn {
 		text += ", responses return directly"
 	}

@@ -143,6 +143,9 @@ type Service struct {
 	// DirectReturn lets the nodes of a published port's backends answer clients directly (direct
 	// server return), where their links allow it.
 	DirectReturn bool
+	// ByPacket keeps TCP connections to a VIP from being translated at the socket, so that rules in the client's network namespace
+	// see the VIP.
+	ByPacket bool
 	// Ejection configures outlier ejection. The zero value disables it.
 	Ejection Ejection
 }

@@ -52,6 +52,7 @@ import (
 	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/launch"
+	"github.com/meshd/meshd/meshd/web/redirect"
 	"github.com/meshd/meshd/orchestrator/agent/runner"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/images"
@@ -88,6 +89,7 @@ type Daemon struct {
 	pauser   *pause.Pauser
 	firewall *firewall.Firewall
 	proxy    *launch.Proxy
+	calls    *redirect.Redirector
 	observer *observe.Observer
 	recorder *recorder.Recorder
 	record   *connections.Recorder
@@ -223,6 +225,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 			Maps: func() ([]observe.MapFill, error) { return dataplane.MapFills(d.overlay, d.edge) }, Proxy: d.proxy.Metrics,
 			EngineDirs: engine.EngineDirs,
 			Inside:     d.data.Inside,
+			Redirects:  d.calls.Redirects,
 			Usage:      d.recorder.Counters,
 			Samples:    d.proxy.Requests,
 			Enforcer:   d.policy, Lookups: d.resolver.Lookups, Record: d.record,
@@ -264,8 +267,9 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	if err := d.resolver.AnswerInKernel(d.overlay, path); err != nil {
 		d.log.Warn("the kernel answers no DNS queries, the resolver answers all", "error", err)
 	}
+	web := d.openWeb(cfg)
 	d.driver, err = attach.New(attach.Config{
-		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confiner: d.resolver.Lookups, Router: d.overlay, Logger: cfg.Logger,
+		Socket: cfg.pluginSocket(), Dir: cfg.driverDir(), Overlay: d.policy, Confiner: d.resolver.Lookups, Router: d.overlay, Watcher: d.calls, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return path, fmt.Errorf("open the engine's network driver: %w", err)
@@ -277,7 +281,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	d.data = dataplane.New(dataplane.Config{
 		Overlay: d.overlay, Policy: d.policy, Balancer: d.balancer, Resolver: d.resolver,
 		Lookups:   d.resolver.Lookups,
-		Web:       d.openWeb(cfg),
+		Web:       web,
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
 	})
 	return path, nil

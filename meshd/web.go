@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/dataplane"
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/web/launch"
+	"github.com/meshd/meshd/meshd/web/redirect"
 	"github.com/meshd/meshd/meshd/web/secrets"
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/meshd/web/storage/server"
@@ -49,9 +50,13 @@ func (d *Daemon) openWeb(cfg Config) *dataplane.Web {
 	d.proxy = launch.New(launch.Config{
 		Program: cfg.HTTPProxy, Dir: cfg.RunDir, Args: []string{"--storage", message.Socket(cfg.RunDir)}, Version: cfg.Version, Ready: changed, Logger: cfg.Logger,
 	})
+	d.calls = redirect.New(redirect.Config{
+		Proxy: d.proxy, Namespace: func(task string) string { return d.driver.Namespace(task) }, File: cfg.callsFile(), Changed: changed, Logger: cfg.Logger,
+	})
 	given := secrets.New(secrets.Config{Connect: d.managerClient, Changed: changed, Logger: cfg.Logger})
 	return &dataplane.Web{
-		Proxy: d.proxy, ForwardsFile: cfg.forwardsFile(), HTTP: []string{":80"}, HTTPS: []string{":443"}, AccessLog: cfg.HTTPAccessLog, Secrets: given.Of,
+		Proxy: d.calls, Resume: d.calls.Resume,
+		ForwardsFile: cfg.forwardsFile(), HTTP: []string{":80"}, HTTPS: []string{":443"}, AccessLog: cfg.HTTPAccessLog, Secrets: given.Of,
 	}
 }
 

@@ -208,6 +208,7 @@ const (
 	preferLocal  = 1
 	localOnly    = 2
 	directReturn = 4 // SERVICE_RETURN, may be combined with either
+	byPacket     = 8 // SERVICE_BY_PACKET, likewise
 )
 
 // Kinds of node addresses: ordinary, NODE_ADDR_TUNNEL and NODE_ADDR_MESH.
@@ -227,6 +228,9 @@ func serviceOf(s ipvs.Service) service {
 	case s.PreferLocal:
 		out.Local = preferLocal
 	}
+	if s.ByPacket {
+		out.Local |= byPacket
+	}
 	if s.DirectReturn {
 		out.Local |= directReturn
 	}
@@ -241,7 +245,7 @@ func duration(seconds uint32) time.Duration { return time.Duration(seconds) * ti
 
 func (v service) read(k ipvs.Key) ipvs.Service {
 	out := ipvs.Service{Key: k, Affinity: duration(v.Affinity), PreferLocal: v.Local&preferLocal != 0, LocalOnly: v.Local&localOnly != 0}
-	out.DirectReturn = v.Local&directReturn != 0
+	out.DirectReturn, out.ByPacket = v.Local&directReturn != 0, v.Local&byPacket != 0
 	out.Ejection = ipvs.Ejection{
 		After: int(v.EjectAfter), Within: duration(v.EjectWithin), First: duration(v.EjectFirst), Longest: duration(v.EjectLongest),
 	}

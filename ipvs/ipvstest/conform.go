@@ -124,6 +124,7 @@ func changes(t *testing.T, open func() Holder) {
 	other.MeshVNI, other.TunnelAddr = 5000, other.NodeAddrs[1]
 	for i := range other.Services {
 		other.Services[i].DirectReturn = other.Services[i].Published()
+		other.Services[i].ByPacket = !other.Services[i].Published()
 	}
 	rr := example(9, true)
 	for i := range rr.Services {

@@ -264,7 +264,7 @@ func (d *Dataplane) apply() error {
 	self, blank, view := d.self, d.blank, d.view
 	d.mu.Unlock()
 	if len(view.Nodes) == 0 && !blank {
-		return nil // no manager has sent a view yet, so the state of an earlier daemon stays
+		return d.cfg.Web.resume() // no manager has sent a view yet, so the state of an earlier daemon stays
 	}
 	out := d.compiler.Compile(d.input(self, view, d.lastMachine()))
 	var errs []error

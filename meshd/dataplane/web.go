@@ -21,6 +21,8 @@ import (
 type Web struct {
 	// Proxy receives the desired state.
 	Proxy interface{ Set(web.State) error }
+	// Resume is called instead while no manager has sent one. It is optional.
+	Resume func() error
 	// ForwardsFile persists the port forward of each task, because the proxy keeps running while meshd restarts.
 	ForwardsFile string
 	// HTTP and HTTPS are the proxy's listen addresses.
@@ -72,10 +74,17 @@ func (w *Web) known() map[string]uint16 {
 	return w.forwards
 }
 
-// set sends a plan's services to the proxy and waits until it has applied them. An error is attributed to the mesh network only,
-// so that other networks do not wait for HTTP.
+func (w *Web) resume() error {
+	if w == nil || w.Resume == nil {
+		return nil
+	}
+	return w.Resume()
+}
+
+// set sends a plan's services to the proxy and waits until it has applied them.
 func (w *Web) set(out plan.Output) error {
-	if w == nil || len(out.Web) == 0 && w.isIdle() {
+	unused := len(out.Web)+len(out.Callees) == 0
+	if w == nil || unused && w.isIdle() {
 		return nil
 	}
 	both := maps.Clone(w.known())
@@ -84,7 +93,7 @@ func (w *Web) set(out plan.Output) error {
 	err := w.remember(both)
 	if err == nil {
 		s := web.State{HTTP: w.HTTP, HTTPS: w.HTTPS, Services: out.Web, ACME: out.ACME, Proxies: out.Proxies, AccessLog: w.AccessLog}
-		s.Published = w.published(out.IPVS)
+		s.Published, s.Callees, s.Callers = w.published(out.IPVS), out.Callees, out.Callers
 		w.mu.Lock()
 		s.Moved = w.moved
 		w.mu.Unlock()
@@ -98,12 +107,24 @@ func (w *Web) set(out plan.Output) error {
 	}
 	w.mu.Lock()
 	w.behind = outdated || err != nil
-	w.idle = err == nil && len(out.Web) == 0
+	w.idle = err == nil && unused
 	w.mu.Unlock()
 	if err != nil {
-		return &ipvs.NetworkError{VNI: out.IPVS.MeshVNI, Err: fmt.Errorf("HTTP by host name: %w", err)}
+		return proxyError(out.IPVS, err)
 	}
 	return nil
+}
+
+// proxyError attributes an error to the mesh network and to those with callees, so that the others do not wait for the proxy.
+func proxyError(s ipvs.State, err error) error {
+	errs, seen := []error{&ipvs.NetworkError{VNI: s.MeshVNI, Err: fmt.Errorf("HTTP proxy: %w", err)}}, map[uint32]bool{}
+	for _, svc := range s.Services {
+		if svc.ByPacket && !seen[svc.VNI] {
+			seen[svc.VNI] = true
+			errs = append(errs, &ipvs.NetworkError{VNI: svc.VNI, Err: fmt.Errorf("calls to %s wait for the HTTP proxy", svc.Name)})
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // published returns the services that publish a port of the proxy on all addresses, by port. While a service has no active

@@ -46,6 +46,8 @@ type Sources struct {
 	Samples func(context.Context) ([]measure.Sample, error)
 	// EngineDirs returns the folders with the engine's data and images. It is optional.
 	EngineDirs func() []string
+	// Redirects reports whether a task's connections to a destination go to the HTTP proxy.
+	Redirects func(task string, to netip.AddrPort) bool
 	// Inside reports whether an address is one of this machine, of a node of the cluster, or of a container here. It is only needed for ClusterHost.
 	Inside func(netip.Addr) bool
 	// Usage returns the processor time and memory of the node's tasks. It is optional.

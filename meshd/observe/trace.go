@@ -170,6 +170,7 @@ func (t *tracer) to(addr netip.Addr) {
 func (t *tracer) onNetwork(n protocol.Network, addr netip.Addr) {
 	for _, s := range t.held.Services {
 		if s.Key == (ipvs.Key{VNI: n.VNI, VIP: addr}) {
+			t.proxied(addr)
 			t.balanced("vip", fmt.Sprintf("VIP %s", addr), n, s)
 			return
 		}
@@ -182,6 +183,19 @@ func (t *tracer) onNetwork(n protocol.Network, addr netip.Addr) {
 	}
 	if !t.second(n, addr) {
 		t.endpoint(n, addr)
+	}
+}
+
+// proxied says whether a call to a port with a declared protocol passes the HTTP proxy.
+func (t *tracer) proxied(vip netip.Addr) {
+	for _, c := range t.view.Desired.Callees {
+		switch declared := c.Protocols[t.port]; {
+		case c.VIP != vip || declared == "" || t.protocol != policy.TCP:
+		case t.o.Redirects(t.from.task, netip.AddrPortFrom(vip, t.port)):
+			t.ok("proxy", "mesh.protocol declares %d/%s: this node's HTTP proxy sends each request to a task, from the container's address", t.port, declared)
+		default:
+			t.ok("proxy", "mesh.protocol declares %d/%s, but the HTTP proxy does not get the calls, so connections are balanced; this node's log has the reason", t.port, declared)
+		}
 	}
 }
 

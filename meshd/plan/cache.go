@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/meshd/meshd/ipvs"
+	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/overlay"
 )
@@ -44,6 +45,7 @@ type part struct {
 	served    []served      // of the mesh network
 	egress    egressTasks   // of the mesh network
 	names     *zoneNames    // nil on the mesh network
+	callees   []web.Callee
 	hasPolicy bool
 	workloads workloads // nil until a network has a policy
 }
@@ -67,6 +69,7 @@ func (c *Compiler) Compile(in Input) Output {
 	c.nodes, c.parts = nodes, parts
 	out := assemble(in, nodes, parts)
 	out.Policy = c.assemblePolicy(in)
+	out.Callees, out.Callers = c.assembleCalls(in)
 	return out
 }
 
@@ -84,6 +87,7 @@ func makePart(in local, n protocol.Network, old *part, c changes) *part {
 		out.egress = egressTasksOf(n, in.Self)
 		return out
 	}
+	out.addCallees()
 	out.ranges = rangesOn(n, c.nodes, in.Self)
 	if old != nil && old.names != nil && old.from.Name == n.Name {
 		out.names = old.names

@@ -74,6 +74,9 @@ type Output struct {
 	// Web are the services that the node's HTTP proxy serves by host name. Forwards are the ports by which it reaches their tasks.
 	Web      []web.Service
 	Forwards map[string]uint16
+	// Callees and Callers are the ends of the calls that pass the proxy.
+	Callees []web.Callee
+	Callers []web.Caller
 	// ACME is the authority for their certificates, and Proxies are the networks of proxies in front of the nodes.
 	ACME    web.ACME
 	Proxies []netip.Prefix

@@ -285,7 +285,7 @@ type Service struct {
 	// Created is set only on the ingress network, for services that nodes serve by host name: the
 	// oldest has a name that several ask for.
 	Created time.Time `json:",omitzero"`
-	// Held is set like Created, while an operation on volumes has stopped tasks that will return.
+	// Held is set where requests pass the HTTP proxy, while an operation on volumes has stopped tasks that will return.
 	Held bool `json:",omitempty"`
 	// Policy is the effective policy of the service's tasks, with defaults and implied rules.
 	Policy policy.Policy `json:",omitzero"`

@@ -40,9 +40,10 @@ type Config struct {
 	Overlay Attacher
 	// Dir stores the data that the engine sends only once. It must last as long as the engine's networks do.
 	Dir string
-	// Confiner and Router are optional.
+	// Confiner, Router and Watcher are optional.
 	Confiner Confiner
 	Router   Router
+	Watcher  Watcher
 	Logger   *slog.Logger
 }
 
@@ -52,6 +53,12 @@ var _ map[Config]bool // it was released as comparable
 type Confiner interface {
 	// Confined reports whether a task must not reach that server. Call Driver.Reconfine when its result changes.
 	Confined(task string) bool
+}
+
+// Watcher follows the results of Driver.Namespace.
+type Watcher interface {
+	// NamespaceChanged is called before the process of a task's container starts, and after the container has left the mesh network.
+	NamespaceChanged(task string)
 }
 
 // Router gives containers their routes before their processes start. It is implemented by overlay.Overlay.
@@ -274,6 +281,9 @@ func (d *Driver) leave(r endpointRequest) (any, error) {
 }
 
 func (d *Driver) deleteEndpoint(r endpointRequest) (any, error) {
+	if e, ok := d.store.endpoint(r.EndpointID); ok && e.Mesh {
+		defer d.announce(e)
+	}
 	err := d.cfg.Overlay.Detach(r.EndpointID)
 	return struct{}{}, errors.Join(err, d.store.change(func(s *saved) { delete(s.Endpoints, r.EndpointID) }))
 }

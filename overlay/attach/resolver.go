@@ -101,8 +101,29 @@ func (d *Driver) Reconfine(task string) error {
 
 func (d *Driver) redirect(e endpoint) error {
 	d.confining.RLock()
-	defer d.confining.RUnlock()
-	return d.redirectLocked(e)
+	err := d.redirectLocked(e)
+	d.confining.RUnlock()
+	if err == nil {
+		d.announce(e)
+	}
+	return err
+}
+
+func (d *Driver) announce(e endpoint) {
+	if d.cfg.Watcher != nil {
+		d.cfg.Watcher.NamespaceChanged(e.TaskID)
+	}
+}
+
+// Namespace returns the path of the network namespace of a task's container, or "" if it has none.
+func (d *Driver) Namespace(task string) string {
+	for _, e := range d.store.endpoints(func(e endpoint) bool { return e.Mesh && e.TaskID == task }) {
+		if ns, err := d.namespace(e); err == nil {
+			_ = ns.Close()
+			return ns.Name()
+		}
+	}
+	return ""
 }
 
 func (d *Driver) redirectLocked(e endpoint) error {
@@ -130,7 +151,7 @@ func redirectIn(ns *os.File, own, resolver netip.Addr, confined bool) error {
 	return link.RouteLoopback(ns)
 }
 
-// restoreQueries gives the queries of a container that leaves the mesh network back to the engine.
+// restoreQueries gives the queries of a container that leaves the mesh network back to the engine, and ends the redirect of its calls.
 func (d *Driver) restoreQueries(e endpoint) error {
 	ns, err := d.namespace(e)
 	if errors.Is(err, errNoNamespace) {
@@ -140,7 +161,7 @@ func (d *Driver) restoreQueries(e endpoint) error {
 		return err
 	}
 	defer ns.Close()
-	return nft.RestoreQueries(ns)
+	return errors.Join(nft.RestoreQueries(ns), nft.RestoreCalls(ns))
 }
 
 // DialEngineResolver connects to the engine's DNS server in the container that has an address on the mesh network. network is "udp" or "tcp".

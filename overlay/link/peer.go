@@ -133,13 +133,15 @@ func (c *Netlink) findNamespaces(nsid int) (netns.NsHandle, error) {
 	return found, nil
 }
 
-// Namespace opens the network namespace with this number. It returns nil if no process is in it.
+// Namespace opens the network namespace with this number. It returns nil if no process is in it. The file's name is a path to it.
 func (c *Netlink) Namespace(nsid int) (*os.File, error) {
 	ns, err := c.namespaceOf(nsid)
 	if err != nil || !ns.IsOpen() {
 		return nil, err
 	}
-	return os.NewFile(uintptr(ns), "network namespace"), nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return os.NewFile(uintptr(ns), c.members[nsid]), nil
 }
 
 func ignoreMissing(err error) error {

@@ -23,7 +23,7 @@ struct service {
 	__u32 count;    /* of slots; zero if no backend takes new connections */
 	__u32 affinity; /* seconds */
 	__u8 algorithm;
-	__u8 local; /* SERVICE_RETURN; the other bits are for user space only */
+	__u8 local; /* SERVICE_RETURN and SERVICE_BY_PACKET; the other bits are for user space only */
 	/* For user space only: ipvs.Ejection, in seconds. */
 	__u16 eject_after;
 	__u32 eject_within;
@@ -32,6 +32,7 @@ struct service {
 };
 
 #define SERVICE_RETURN 4 /* of a published port: direct server return where possible */
+#define SERVICE_BY_PACKET 8 /* of a VIP: TCP is not translated at the socket */
 
 /* Addresses of ports that are published for processes of the node only. */
 #define LOOPBACK4 bpf_htonl(0x7f000001)

@@ -223,12 +223,16 @@ static __always_inline int to_backend(struct bpf_sock_addr *ctx, const struct me
 	struct socket_peer *same;
 	struct mesh_addr own;
 	struct socket_key k;
+	struct service *s;
 	struct client *c;
 
 	if (!n || (ctx->protocol != IPPROTO_TCP && ctx->protocol != IPPROTO_UDP))
 		return -1;
 	c = socket_client(ctx, n);
 	if (!c || find(c, vip, &service, &own))
+		return -1;
+	s = bpf_map_lookup_elem(&services, &service);
+	if (s && (s->local & SERVICE_BY_PACKET) && ctx->protocol == IPPROTO_TCP)
 		return -1;
 	if (ctx->protocol == IPPROTO_UDP && answers(ctx, &service, &own))
 		return -1;

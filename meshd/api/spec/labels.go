@@ -26,7 +26,7 @@ func validateLabels(s *swarm.ServiceSpec) error {
 		ports = s.EndpointSpec.Ports
 	}
 	if err := cmp.Or(label.OnService.Check(s.Labels), plan.CheckBalance(s.Labels), allocator.CheckLabels(s), fence.Check(s),
-		schedule.Check(s), order.Check(s), validateReload(s), validateSchedule(s), errorOf(placement.Rebalances(s)),
+		schedule.Check(s), order.Check(s), validateReload(s), validateSchedule(s), validateProtocols(s), errorOf(placement.Rebalances(s)),
 		errorOf(reaper.KeepsFor(s)), plan.CheckPublish(s.Labels, ports)); err != nil {
 		return fault.Invalid("%v", err)
 	}
@@ -52,6 +52,13 @@ func validateSchedule(s *swarm.ServiceSpec) error {
 	return nil
 }
 
+func validateProtocols(s *swarm.ServiceSpec) error {
+	if s.Labels[label.Protocol] != "" && s.EndpointSpec != nil && s.EndpointSpec.Mode == swarm.ResolutionModeDNSRR {
+		return fault.Invalid("label %s needs a virtual IP, but with endpoint mode dnsrr callers connect to tasks directly: use endpoint mode vip", label.Protocol)
+	}
+	return nil
+}
+
 func errorOf[T any](_ T, err error) error { return err }
 
 // requireFeatures returns an error that names the nodes to upgrade if a service begins to use a label that they would ignore. old is nil
@@ -59,6 +66,12 @@ func errorOf[T any](_ T, err error) error { return err }
 func requireFeatures(v *store.View, s *swarm.ServiceSpec, old *store.Service) error {
 	if placement.Viewer(s.TaskTemplate.ContainerSpec) { // the scheduler avoids earlier workers, and the level rules out earlier managers
 		if err := v.Require("container label "+label.API, store.Need{Level: store.LevelMarks}); err != nil {
+			return err
+		}
+	}
+	if s.Labels[label.Protocol] != "" && (old == nil || old.Spec.Labels[label.Protocol] == "") {
+		// Below that level, nodes may go back to a version that would leave calls redirected.
+		if err := v.Require("label "+label.Protocol, store.Need{Level: store.LevelMarks}); err != nil {
 			return err
 		}
 	}

@@ -171,6 +171,7 @@ func TestValidateService(t *testing.T) {
 		{ports(`{"TargetPort":80,"PublishedPort":80},{"TargetPort":80,"PublishedPort":80,"Protocol":"udp"}`), ok},
 		{ports(`{"TargetPort":80},{"TargetPort":80}`), ok},
 		{`{"EndpointSpec":{"Mode":"dnsrr","Ports":[{"TargetPort":80}]}}`, "dnsrr"},
+		{`{"Labels":{"mesh.protocol":"80/http"},"EndpointSpec":{"Mode":"dnsrr"}}`, "use endpoint mode vip"},
 		{ports(`{"TargetPort":80,"PublishMode":"host"}`), ok},
 		{ports(`{"TargetPort":80,"Protocol":"sctp","PublishMode":"host"}`), "SCTP cannot be published"},
 		{ports(`{"TargetPort":80,"Protocol":"sctp"}`), "SCTP cannot be published"},

@@ -37,6 +37,9 @@ func ServiceWarnings(s *swarm.ServiceSpec) (out []string) {
 			}
 		}
 	}
+	if s.Labels[label.Protocol] != "" && len(s.TaskTemplate.Networks) == 0 {
+		out = append(out, "label "+label.Protocol+" has no effect without an overlay network: it applies to calls from other services, not to published ports")
+	}
 	if r := s.RollbackConfig; r != nil && r.FailureAction == swarm.UpdateFailureActionRollback {
 		out = append(out, "the failure action rollback has no effect on a rollback, which pauses if it fails")
 	}

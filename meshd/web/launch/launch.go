@@ -6,6 +6,7 @@ package launch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,7 +34,7 @@ const (
 	requestTimeout = 5 * time.Second
 	// startTime limits the wait for a new proxy to start.
 	startTime = 30 * time.Second
-	// restartPause is the delay between the exit of a proxy and its restart.
+	// restartPause is the least time between the start of a proxy and its restart.
 	restartPause = time.Second
 )
 
@@ -57,10 +58,11 @@ type Proxy struct {
 	cfg    Config
 	client *http.Client
 
-	mu       sync.Mutex
-	starting bool
-	current  bool   // whether the proxy is running and has the configured version
-	failure  string // error of the last start, kept so that it is logged only once
+	mu        sync.Mutex
+	starting  chan struct{} // closed when the start has ended; nil without one
+	installed string        // the version of Program at its last start, if that differs from the configured one
+	current   bool          // whether the proxy is running and has the configured version
+	failure   string        // error of the last start, kept so that it is logged only once
 }
 
 // New returns a Proxy. It starts no process until a service needs one.
@@ -77,7 +79,8 @@ func New(cfg Config) *Proxy {
 func (p *Proxy) socket() string { return filepath.Join(p.cfg.Dir, "http.sock") }
 
 // Set sends the desired state to the proxy. When it returns, no new request goes to a task that is draining or gone. If no proxy
-// is running, Set starts one in the background and returns nil, since no requests reach tasks in that case.
+// is running, Set starts one in the background and returns nil, since no requests reach tasks in that case. Calls would stall
+// meanwhile, so with callees it waits for the new proxy, unless the last start has failed.
 func (p *Proxy) Set(s web.State) error {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
@@ -86,8 +89,16 @@ func (p *Proxy) Set(s web.State) error {
 		return fmt.Errorf("state of the HTTP proxy: %w", err)
 	}
 	err = p.call(ctx, http.MethodPut, "/state", bytes.NewReader(body), nil)
-	if len(s.Services) > 0 && (absent(err) || err == nil && !p.isCurrent(ctx)) {
-		p.start()
+	if s.Needed() && (absent(err) || err == nil && !p.isCurrent(ctx)) {
+		wait := len(s.Callees) > 0 && p.ServesCalls()
+		if ended := p.start(); wait {
+			select {
+			case <-ended:
+				err = p.call(ctx, http.MethodPut, "/state", bytes.NewReader(body), nil)
+			case <-ctx.Done():
+				err = errors.New("the HTTP proxy is still starting")
+			}
+		}
 	}
 	if absent(err) {
 		return nil
@@ -95,13 +106,28 @@ func (p *Proxy) Set(s web.State) error {
 	return err
 }
 
-// isCurrent reports whether the proxy has the configured version. A positive result is cached until the process exits.
+// ServesCalls reports whether calls may be sent to the proxy. They may not if it cannot start, or if Program has another version.
+func (p *Proxy) ServesCalls() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.failure == "" && p.installed == ""
+}
+
+// Runs reports whether there is a proxy. If it has the configured version, Ready is called when it exits.
+func (p *Proxy) Runs() bool {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	return p.isCurrent(ctx) || proc.Listener(p.socket()) != 0
+}
+
+// isCurrent reports whether the proxy has the version of Program. A positive result is cached until the process exits.
 func (p *Proxy) isCurrent(ctx context.Context) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.current {
 		s, err := p.Status(ctx, nil)
-		if p.current = err == nil && s.Version == p.cfg.Version; p.current {
+		if p.current = err == nil && s.Version == cmp.Or(p.installed, p.cfg.Version); p.current {
+			p.failure = ""
 			p.watch(s.PID)
 		}
 	}
@@ -192,18 +218,19 @@ func (p *Proxy) call(ctx context.Context, method, path string, body io.Reader, o
 	}
 }
 
-// start starts a proxy in the background, unless one is starting.
-func (p *Proxy) start() {
+// start starts a proxy in the background, unless one is starting. The channel is closed when that has succeeded or failed.
+func (p *Proxy) start() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.starting {
-		return
+	if p.starting != nil {
+		return p.starting
 	}
-	p.starting = true
+	p.starting = make(chan struct{})
 	go func() {
 		err := p.run()
 		p.mu.Lock()
-		p.starting = false
+		close(p.starting)
+		p.starting = nil
 		known := err == nil || err.Error() == p.failure
 		if p.failure = ""; err != nil {
 			p.failure = err.Error()
@@ -212,9 +239,20 @@ func (p *Proxy) start() {
 		if err == nil {
 			p.cfg.Ready()
 		} else if !known {
-			p.cfg.Logger.Error("services are not served by host name on this node", "error", err)
+			p.cfg.Logger.Error("this node serves no host names, and balances connections instead of requests", "error", err)
 		}
 	}()
+	return p.starting
+}
+
+// noteVersion notes the version of a proxy that has just started. Another start would not change it.
+func (p *Proxy) noteVersion(version string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.installed = ""; version != p.cfg.Version {
+		p.installed = version
+		p.cfg.Logger.Warn("meshd-http has another version, this node balances connections instead of requests", "version", version)
+	}
 }
 
 // run starts the process and waits until it serves the control socket, which a previous process may still be serving.
@@ -234,6 +272,7 @@ func (p *Proxy) run() error {
 	deadline := time.After(startTime)
 	for {
 		if s, err := p.Status(context.Background(), nil); err == nil && s.PID == cmd.Process.Pid {
+			p.noteVersion(s.Version)
 			return nil
 		}
 		select {
@@ -256,6 +295,7 @@ func (p *Proxy) watch(pid int) {
 	}
 	go func() {
 		defer unix.Close(process)
+		earliest := time.Now().Add(restartPause)
 		for {
 			_, err := unix.Poll([]unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}, -1)
 			if !errors.Is(err, unix.EINTR) {
@@ -265,7 +305,7 @@ func (p *Proxy) watch(pid int) {
 		p.mu.Lock()
 		p.current = false
 		p.mu.Unlock()
-		<-time.After(restartPause)
+		<-time.After(time.Until(earliest))
 		p.cfg.Ready()
 	}()
 }

@@ -115,3 +115,23 @@ func TestProxyRunsWhileItIsNeeded(t *testing.T) {
 	stop()
 	end(last)
 }
+
+func TestCallsNeedAProxyOfTheSameVersion(t *testing.T) {
+	for _, c := range []struct {
+		program, version string
+		runs, serves     bool
+	}{{"/proc/self/exe", "two", true, true}, {"/proc/self/exe", "one", true, false}, {"/missing", "two", false, false}} {
+		dir, err := os.MkdirTemp("", "launch")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer os.RemoveAll(dir)
+		p := New(Config{Program: c.program, Dir: dir, Args: []string{c.version}, Version: "two", Ready: func() {}, Logger: slog.New(slog.DiscardHandler)})
+		if err := p.Set(web.State{Callees: []web.Callee{{ID: "s1"}}}); err != nil || p.Runs() != c.runs || p.ServesCalls() != c.serves {
+			t.Errorf("%+v: error %v, runs %t, serves %t", c, err, p.Runs(), p.ServesCalls())
+		}
+		if s, err := p.Status(t.Context(), nil); err == nil {
+			_ = syscall.Kill(s.PID, syscall.SIGKILL)
+		}
+	}
+}

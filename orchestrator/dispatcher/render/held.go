@@ -10,7 +10,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
-// heldByVolumes reports whether an operation on volumes may have stopped tasks of a service, so that requests by host name should wait.
+// heldByVolumes reports whether an operation on volumes may have stopped tasks of a service, so that requests should wait.
 func heldByVolumes(v *store.View, s *store.Service) bool {
 	return slices.ContainsFunc(volumeSources(s), func(source string) bool {
 		ops := v.VolumeOpsOn(source)
@@ -30,11 +30,11 @@ func concerns(op *store.VolumeOp, s *store.Service) bool {
 	return op.Service == s.Spec.Name || slices.ContainsFunc(volumeSources(s), func(name string) bool { return slices.Contains(op.Volumes, name) })
 }
 
-// volumeSources returns the names of the volumes of a service that is served by host name. They may be templates.
+// volumeSources returns the names of the volumes of a service whose requests pass the HTTP proxy. They may be templates.
 func volumeSources(s *store.Service) (names []string) {
 	if c := s.Active().TaskTemplate.ContainerSpec; c != nil {
 		for _, m := range c.Mounts {
-			if m.Type == mount.TypeVolume && label.AsksHTTP(s.Active().Labels) {
+			if m.Type == mount.TypeVolume && (label.AsksHTTP(s.Active().Labels) || s.Active().Labels[label.Protocol] != "") {
 				names = append(names, m.Source)
 			}
 		}

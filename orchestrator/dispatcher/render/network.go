@@ -146,6 +146,7 @@ func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service
 		}
 	} else {
 		out.Exposed, out.Ranges = s.Endpoint.Ports, ranges.On(v, s.Active(), n.ID)
+		out.Held = out.Labels[label.Protocol] != "" && heldByVolumes(v, s)
 	}
 	for _, vip := range s.Endpoint.VirtualIPs {
 		if vip.NetworkID == n.ID && vip.Addr.IsValid() {
