@@ -108,8 +108,14 @@ func (p *Proxy) listenIn(key callerKey, want *web.Caller) (err error) {
 		c.Caller, err = inside.Open(key.Namespace, inside.Config{
 			ErrorLog: log.New(panics{p.cfg.Logger}, "", 0),
 			Handler:  func(to netip.AddrPort) http.Handler { return newCall(p, c, last, to) },
-			Foreign: func(to netip.AddrPort, protocol string) string {
-				return p.view.Load().callees[to].mismatch(last.Name + " sends " + protocol)
+			Foreign: func(to netip.AddrPort, what string) string {
+				return p.view.Load().callees[to].mismatch(last.Name + " " + what)
+			},
+			Task: func(to netip.AddrPort) (task netip.AddrPort) {
+				if of := p.view.Load().callees[to]; of != nil && len(of.http1.backends) > 0 {
+					task = of.http1.backends[0].addr
+				}
+				return task
 			},
 		})
 		if err != nil {

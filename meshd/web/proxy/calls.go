@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/http1"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/eject"
 	"github.com/meshd/meshd/meshd/web/proxy/inside"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -166,15 +167,24 @@ func (x *exchange) endCall() {
 	}
 }
 
-// judgeTask counts the result of a call for the ejection of its task.
-func (x *exchange) judgeTask(failed bool) {
+// judgeTask counts the result of a call, and reports whether its task is to blame. That needs a success of the same caller with another
+// task, so that neither a common outage nor a broken caller ejects tasks.
+func (x *exchange) judgeTask(failed bool) (blamed bool) {
+	own := func(b *backend) *eject.Record { return &x.call.from.pool(b, x.target.Protocol).record }
 	if !failed {
+		own(x.backend).Succeed()
 		x.backend.record.Succeed()
-		return
+		return false
 	}
-	rule := x.target.callee.ejection
-	works := func(b weighted) bool { return b.backend != x.backend && b.record.Works(rule.Within) }
-	x.backend.record.Fail(rule, slices.ContainsFunc(x.target.backends, works))
+	own(x.backend).Fail(web.Ejection{})
+	// A distant task gets no chance to succeed while a near one is in use.
+	works := func(b weighted) bool {
+		return !b.record.Ejected() && (own(b.backend).Works() || b.distant.Load() && !x.backend.distant.Load() && !own(b.backend).Fails())
+	}
+	if blamed = slices.ContainsFunc(x.target.backends, works); blamed {
+		x.backend.record.Fail(x.target.callee.ejection)
+	}
+	return blamed
 }
 
 // pick returns the backend for the next attempt and the one that has the connections to it, or nil.

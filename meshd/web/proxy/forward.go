@@ -217,14 +217,12 @@ func (x *exchange) RoundTrip(r *http.Request) (*http.Response, error) {
 		if r.Context().Err() != nil || timedOut(err) || x.expired() {
 			return nil, err
 		}
-		b.markFailed()
 		if replay.Unsent(err) && unsent < maxTries { // the only task may just want a new connection
+			b.markFailed(true)
 			unsent++
 			continue
 		}
-		if x.call != nil {
-			x.judgeTask(true)
-		}
+		b.markFailed(x.call == nil || x.judgeTask(true))
 		if !errors.Is(err, errDial) && !replay.Unsent(err) {
 			if broken++; r.ContentLength != 0 || !upstream.SafeMethod(r.Method) || broken == maxTries || !x.target.stats.budget.Spend() {
 				return nil, err

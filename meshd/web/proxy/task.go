@@ -138,10 +138,12 @@ func (b *backend) closeIdle() {
 	}
 }
 
-// markFailed records a failure, so that requests prefer other backends for suspectTime.
-func (b *backend) markFailed() {
+// markFailed records a failure. If the task is blamed, requests prefer other backends for suspectTime.
+func (b *backend) markFailed(blamed bool) {
 	now := time.Now()
-	b.suspect.Store(now.Add(suspectTime).UnixNano())
+	if blamed {
+		b.suspect.Store(now.Add(suspectTime).UnixNano())
+	}
 	b.failing.CompareAndSwap(0, now.UnixNano())
 }
 

@@ -28,16 +28,21 @@ func (r *Record) Ejected() bool {
 	return until != 0 && time.Now().UnixNano() < until
 }
 
-// Works reports whether the task gets calls, and its last one has succeeded within d.
-func (r *Record) Works(d time.Duration) bool {
-	return !r.Ejected() && time.Since(time.Unix(0, r.succeeded.Load())) < d
+// Works reports whether the last call has succeeded, and is recent.
+func (r *Record) Works() bool { return time.Since(time.Unix(0, r.succeeded.Load())) < time.Minute }
+
+// Fails reports whether the last call has failed, and is recent.
+func (r *Record) Fails() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.succeeded.Load() == 0 && time.Since(r.since) < time.Minute
 }
 
 // Succeed counts a success.
 func (r *Record) Succeed() { r.succeeded.Store(time.Now().UnixNano()) }
 
 // Fail counts a failure. A task that returns is on probation: one failure ejects it for twice as long, unless a call succeeds first.
-func (r *Record) Fail(rule web.Ejection, anotherWorks bool) {
+func (r *Record) Fail(rule web.Ejection) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.succeeded.Swap(0) > r.until.Load() {
@@ -46,7 +51,7 @@ func (r *Record) Fail(rule web.Ejection, anotherWorks bool) {
 	if r.failures == 0 || time.Since(r.since) > rule.Within {
 		r.failures, r.since = 0, time.Now()
 	}
-	if r.failures++; rule.After > 0 && anotherWorks && !r.Ejected() && (r.failures >= rule.After || r.length > 0) {
+	if r.failures++; rule.After > 0 && !r.Ejected() && (r.failures >= rule.After || r.length > 0) {
 		r.length = max(rule.First, min(2*r.length, rule.Longest))
 		r.until.Store(time.Now().Add(r.length).UnixNano())
 	}

@@ -38,7 +38,9 @@ type Config struct {
 	// Handler returns the handler for the requests to a destination.
 	Handler func(to netip.AddrPort) http.Handler
 	// Foreign is called for a connection that does not speak HTTP, and returns the error for its client.
-	Foreign  func(to netip.AddrPort, protocol string) string
+	Foreign func(to netip.AddrPort, what string) string
+	// Task returns the address of any task behind a destination, or zero if there is none.
+	Task     func(to netip.AddrPort) netip.AddrPort
 	ErrorLog *log.Logger
 }
 
@@ -136,11 +138,11 @@ func (c *Caller) serve(conn *net.TCPConn) {
 	}
 	p := c.port(to)
 	p.silent.Store(conn, nil)
-	first := peek(conn)
+	what, ok := c.sniff(conn, to)
 	p.silent.Delete(conn)
-	if protocol := foreign(first); protocol != "" {
-		reject(conn, c.cfg.Foreign(to, protocol))
-	} else if len(first) > 0 && !c.loops(conn, to) && p.queue.Put(conn) {
+	if what != "" {
+		reject(conn, c.cfg.Foreign(to, what))
+	} else if ok && !c.loops(conn, to) && p.queue.Put(conn) {
 		return
 	}
 	c.drop(conn)

@@ -57,7 +57,7 @@ func (b *Body) Attach(r *http.Request) *http.Request {
 	b.holder = &attempt{Body: b, trailer: b.declared.Clone()}
 	out.Body, out.Trailer = b.holder, b.holder.trailer
 	// A transport asks for the body again if it knows that the request was not processed. With HTTP/1, these headers are enough for it.
-	if r.Header["Idempotency-Key"] == nil && r.Header["X-Idempotency-Key"] == nil || strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") && b.Interrupt {
+	if r.Header["Idempotency-Key"] == nil && r.Header["X-Idempotency-Key"] == nil || r.ProtoMajor == 2 && b.Limit > 0 {
 		out.GetBody = func() (io.ReadCloser, error) { return nil, ErrUnsent }
 	}
 	return &out
