@@ -52,6 +52,7 @@ import (
 	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/launch"
+	"github.com/meshd/meshd/meshd/web/recent"
 	"github.com/meshd/meshd/meshd/web/redirect"
 	"github.com/meshd/meshd/orchestrator/agent/runner"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
@@ -317,6 +318,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	survey.Register(calls, d.record, d.policy.Flush)
 	calls.HandleFunc("GET "+protocol.PathAddresses, d.serveAddresses)
 	calls.Handle("GET "+users.NodePath, d.users)
+	calls.HandleFunc("GET "+recent.Path, d.proxy.ServeRecent)
 	calls.Handle(disk.OrderPath, d.disk)
 	calls.Handle(sources.PathKeep, sources.KeepHandler(engine.Puller.KeepImage))
 	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers"} {

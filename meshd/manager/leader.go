@@ -8,6 +8,7 @@ import (
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/problems"
 	"github.com/meshd/meshd/meshd/problems/judge"
+	"github.com/meshd/meshd/meshd/verdict"
 	"github.com/meshd/meshd/meshd/web/traefik/stored"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/deploy/history"
@@ -26,7 +27,9 @@ import (
 func (m *Manager) loops() []leader.Component {
 	term := m.AsLeader()
 	return []leader.Component{
-		{Name: "services", Run: services.New(services.Config{Store: m.store, Proposer: term, Log: m.log, Serving: m.dispatcher.Serving}).Run},
+		{Name: "services", Run: func(ctx context.Context) error {
+			return verdict.RunServices(ctx, services.Config{Store: m.store, Proposer: term, Log: m.log, Serving: m.dispatcher.Serving}, m.hub)
+		}},
 		{Name: "allocator", Run: allocator.New(allocator.Config{Store: m.store, Proposer: term, Log: m.log, HostRoutes: machine.Ranges, HostUses: machine.Used}).Run},
 		{Name: "scheduler", Run: scheduler.New(scheduler.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "leases", Run: func(ctx context.Context) error { return m.fence.Lead(ctx, term) }},

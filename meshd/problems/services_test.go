@@ -174,6 +174,13 @@ func TestStoppedUpdates(t *testing.T) {
 		r.after(time.Minute, "error update_stopped|--no-trunc migrate|docker service rollback web")
 		status("rollback_completed", "rollback completed: update rolled back due to failure")
 		r.after(time.Second, "warning rolled_back|due to failure")
+		status("completed", "update completed; warning: new tasks failed 9 of 20 requests")
+		change(r, r.web, func(s *store.Service) {
+			s.UpdateStatus = new(*s.UpdateStatus)
+			s.UpdateStatus.CompletedAt = new(time.Now())
+		})
+		r.after(time.Minute, "warning update_errors|9 of 20|docker service rollback web")
+		r.after(time.Hour)
 		status("rollback_completed", "rollback completed") // by a user
 		r.after(time.Second)
 	})

@@ -13,7 +13,7 @@ var (
 var (
 	Reload = services.declare("mesh.reload", "=SIGHUP", Label{Parser: "spec"},
 		"Tasks get changed secrets and configs with this signal, without a restart.")
-	UpdateErrors = services.declare("mesh.update.errors", "=rollback", Label{Check: oneOf("rollback", "pause", "warn", "off")},
+	UpdateErrors = services.declare("mesh.update.errors", "=rollback", Label{Check: oneOf(ErrorsRollback, "pause", ErrorsWarn, ErrorsOff)},
 		"What follows if new tasks fail more requests than old ones: `rollback`, `pause`, `warn` or `off`.")
 	Rebalance = services.declare("mesh.rebalance", "=auto", Label{Check: oneOf("auto")}, "Moves tasks to emptier nodes.")
 	After     = services.declare("mesh.after", "=db,migrate:completed", Label{Parser: "order"},
@@ -98,4 +98,11 @@ var (
 	ScheduleMissed = jobs.declare("mesh.schedule.missed", "=skip", Label{Parser: "cron"},
 		"Skips runs that were missed without a leader. `run` (default) catches up once.")
 	ScheduleHistory = jobs.declare("mesh.schedule.history", "=3", Label{Parser: "cron"}, "How many past runs keep their tasks.")
+)
+
+// Values of the label UpdateErrors.
+const (
+	ErrorsRollback = "rollback"
+	ErrorsWarn     = "warn"
+	ErrorsOff      = "off"
 )

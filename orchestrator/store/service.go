@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
+
+	"github.com/meshd/meshd/orchestrator/label"
 )
 
 // Service is a service that a user has created.
@@ -59,12 +61,26 @@ func (o *Service) Active() *swarm.ServiceSpec {
 	return &o.Spec
 }
 
+// MayRollBack reports whether failed tasks or failed requests roll an update of the service back.
+func (o *Service) MayRollBack() bool {
+	c := o.Spec.UpdateConfig
+	return c != nil && c.FailureAction == swarm.UpdateFailureActionRollback || o.Spec.Labels[label.UpdateErrors] == label.ErrorsRollback
+}
+
+// OnErrors returns the value of label.UpdateErrors, or its default.
+func (o *Service) OnErrors() string {
+	if o.MayRollBack() {
+		return cmp.Or(o.Spec.Labels[label.UpdateErrors], label.ErrorsRollback)
+	}
+	return cmp.Or(o.Spec.Labels[label.UpdateErrors], label.ErrorsWarn)
+}
+
 // PossibleSpecs returns the current spec of the service. It also returns the previous spec if that is still active, or if the
 // service is being updated and a failure would restore it.
 func (o *Service) PossibleSpecs() []*swarm.ServiceSpec {
 	out := []*swarm.ServiceSpec{&o.Spec}
-	u, c := o.UpdateStatus, o.Spec.UpdateConfig
-	rollsBack := u != nil && u.State == swarm.UpdateStateUpdating && c != nil && c.FailureAction == swarm.UpdateFailureActionRollback
+	u := o.UpdateStatus
+	rollsBack := u != nil && u.State == swarm.UpdateStateUpdating && o.MayRollBack()
 	if rollsBack && o.PreviousSpec != nil || o.Active() == o.PreviousSpec {
 		out = append(out, o.PreviousSpec)
 	}

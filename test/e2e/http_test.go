@@ -32,6 +32,7 @@ func TestHTTP(t *testing.T) {
 	t.Run("rules", func(t *testing.T) { testHTTPRules(t, c.sub(t)) })
 	t.Run("expiry", func(t *testing.T) { testExpiry(t, c.sub(t)) })
 	t.Run("binding", func(t *testing.T) { testBindingSecret(t, c.sub(t)) })
+	t.Run("bad version", func(t *testing.T) { testBadVersion(t, c.sub(t)) })
 	t.Run("no lost request", func(t *testing.T) { testHTTPChanges(t, c.sub(t), nodes) })
 }
 

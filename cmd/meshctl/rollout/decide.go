@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
@@ -166,6 +167,9 @@ func decideTasks(s state, o observation) (state, verdict) {
 	obstacle, stuck := sum.obstacle(o)
 	if obstacle == "" {
 		v.outcome = succeeded
+		if strings.HasSuffix(o.update().Message, services.TooFewRequests) {
+			v.text += services.TooFewRequests
+		}
 		return s, v
 	}
 	v.text += "; " + obstacle

@@ -14,6 +14,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
@@ -54,7 +55,7 @@ type watch struct {
 	answered  time.Time
 	printed   string
 	printedAt time.Time
-	warned    map[string]bool // by node, and unmounted.Started
+	warned    map[string]bool // by node, unmounted.Started and services.FailedRequests
 	err       error           // the report of the failure
 }
 
@@ -179,8 +180,12 @@ func (w Waiter) observe(ctx context.Context, id string) (observation, error) {
 	return observation{now: now, service: found.Service, current: current.Items, all: all.Items}, err
 }
 
-// warn names each node that could not pull the image, and a task whose mounts miss the volumes of its image, once.
+// warn names each node that could not pull the image, a task whose mounts miss the volumes of its image, and failed requests, once.
 func (w Waiter) warn(s *watch, o observation) {
+	if figures := services.Warning(o.update()); figures != "" && !s.warned[services.FailedRequests] {
+		s.warned[services.FailedRequests] = true
+		w.Warn("service " + s.Name + ": " + figures)
+	}
 	for _, t := range o.current {
 		if strings.HasPrefix(t.Status.Err, tasklife.LocalImage) && !s.warned[t.NodeID] {
 			s.warned[t.NodeID] = true

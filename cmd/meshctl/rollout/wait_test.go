@@ -130,6 +130,14 @@ func TestWait(t *testing.T) {
 		fails, prints string
 	}{
 		"starts": {ends: 7, prints: "web converged: 1 of 1", web: func(s *scene) { s.task("a", 1, s.until(2, "running/starting", up), "") }},
+		"fails requests": {ends: 5, prints: "warning service web: 9 of 20", web: func(s *scene) {
+			s.task("a", 1, up, "")
+			s.status(s.until(5, "updating", "completed"), s.until(5, "", "update completed; warning: 9 of 20"))
+		}},
+		"few requests": {ends: 5, prints: "running; too few requests", web: func(s *scene) {
+			s.task("a", 1, up, "")
+			s.status(s.until(5, "updating", "completed"), "update completed; too few requests to compare the versions")
+		}},
 		"unchanged": {web: func(s *scene) {
 			s.UpdatedAt = s.task("a", 1, up, "").UpdatedAt.Add(time.Hour)
 			s.task("withdrawn", 1, "shutdown/shutdown", "")

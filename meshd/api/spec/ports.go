@@ -78,8 +78,7 @@ func checkPorts(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 // keptPorts returns the ports of s that a service of a stack cannot have. A deploy may move a port within its stack, although the
 // allocator has not released it yet.
 func keptPorts(v *store.View, s *store.Service, stack string) []swarm.PortConfig {
-	u := s.Spec.UpdateConfig
-	if s.Stack() != stack || !v.Deploying(stack) || u != nil && u.FailureAction == swarm.UpdateFailureActionRollback {
+	if s.Stack() != stack || !v.Deploying(stack) || s.MayRollBack() {
 		return portsOf(s)
 	}
 	next := *s

@@ -29,6 +29,8 @@ const (
 	maxRecovery = 20 * time.Second
 	// memoryNotice is how long a single kill for memory is listed.
 	memoryNotice = 10 * time.Minute
+	// errorsNotice is how long a completed update that failed requests is listed. Nothing compares the versions after its end.
+	errorsNotice = time.Hour
 	// maxHold is how long a new version may wait for other services and its hooks.
 	maxHold = time.Hour
 	// maxReaped limits the tasks that are remembered for each service.
@@ -67,7 +69,7 @@ func (sc *serviceCase) judge() {
 	var f *Finding
 	for _, found := range []*Finding{
 		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update,
-		sc.stuckHook(), sc.runsNowhere(), sc.uncreated(),
+		sc.stuckHook(), sc.runsNowhere(), sc.uncreated(), sc.worseVersion(),
 	} {
 		if f == nil || found != nil && f.Severity == store.SeverityNote {
 			f = found
@@ -257,6 +259,19 @@ func (sc *serviceCase) killedForMemory(s *slot) *Finding {
 	return f
 }
 
+// worseVersion reports an update that was not stopped although it fails more requests.
+func (sc *serviceCase) worseVersion() *Finding {
+	u := sc.service.UpdateStatus
+	if u == nil || services.Warning(*u) == "" || u.CompletedAt != nil && sc.Passed(u.CompletedAt.Add(errorsNotice)) {
+		return nil
+	}
+	const brief = " fails more requests since its update"
+	return &Finding{Brief: brief, Problem: store.Problem{
+		Check: "deploys", Reason: "update_errors", Severity: store.SeverityWarning, Cause: brief + ": " + services.Warning(*u),
+		Advice: fmt.Sprintf("find the reason: `docker service logs %s`. To return to the previous version: `docker service rollback %[1]s`", sc.service.Spec.Name),
+	}}
+}
+
 // stoppedUpdate reports a new version that will not run without the user. Its service looks healthy while the old version runs.
 func (sc *serviceCase) stoppedUpdate() *Finding {
 	s, u := sc.service, sc.service.UpdateStatus
@@ -271,6 +286,9 @@ func (sc *serviceCase) stoppedUpdate() *Finding {
 		}
 	}
 	find := fmt.Sprintf("find the reason: `docker service ps --no-trunc %s`", failed.Spec.Name)
+	if strings.Contains(u.Message, services.FailedRequests) {
+		find = fmt.Sprintf("find the reason: `docker service logs %s`", s.Spec.Name)
+	}
 	_, why, rolledBack := strings.Cut(u.Message, services.RolledBack)
 	switch {
 	case services.Paused(s):

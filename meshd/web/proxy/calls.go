@@ -157,7 +157,7 @@ func (x *exchange) endCall() {
 	x.hijacked = nil // package inside has counted it
 	reason := recover()
 	x.aborted = reason != nil
-	if result := x.outcome(); x.responded && result != outcomeAbandoned {
+	if result := x.outcome(); x.responded && result != outcomeAbandoned && (result != outcomeFailed || !x.awaitsVerdict()) {
 		x.judgeTask(result != outcomeSucceeded)
 	}
 	if err, _ := reason.(error); errors.Is(err, http.ErrAbortHandler) && x.grpcCall() && x.outcome() == outcomeFailed {

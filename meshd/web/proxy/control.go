@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/recent"
 	"github.com/meshd/meshd/meshd/web/route"
 )
 
@@ -56,6 +57,7 @@ func (p *Proxy) run(ctx context.Context) error {
 		expiryMetrics(w, p.status(v, v.table.Places()))
 	})
 	mux.HandleFunc("GET /requests", p.handleRequests)
+	mux.Handle("GET "+recent.Path, &p.recent)
 	mux.HandleFunc("POST /handover", p.handleHandover)
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: headerTime}
 	srv.SetKeepAlivesEnabled(false) // the next request may be for another process
@@ -94,6 +96,7 @@ func (p *Proxy) maintain() (done bool) {
 		}
 	}
 	p.closeMoved()
+	p.recent.Prune()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.tendCallers(idleTime)

@@ -42,6 +42,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/h3"
+	"github.com/meshd/meshd/meshd/web/recent"
 )
 
 // Config configures a proxy.
@@ -64,6 +65,7 @@ type Proxy struct {
 	clients *clients.Counter
 	streams streams
 	figures measure.Table
+	recent  recent.Log
 
 	plain, secure *http1.Server
 	quic          *h3.Server

@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/proxy/accesslog"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
 	"github.com/meshd/meshd/meshd/web/proxy/replay"
+	"github.com/meshd/meshd/meshd/web/recent"
 )
 
 // outcome is how a request has ended.
@@ -84,6 +85,7 @@ func (x *exchange) done() {
 		x.target.stats.active.Add(-1)
 		x.target.stats.count(x.status, took, x.written)
 		x.proxy.figures.Record(x.start.Add(took), x.series(), x.result(), cmp.Or(x.latency, took))
+		x.remember(took)
 	}
 	if l := x.proxy.access.Load(); l != nil {
 		e := accesslog.Entry{Client: x.client, User: x.user, Host: x.host, Start: x.start, Took: took, Status: x.status, Written: x.written}
@@ -151,6 +153,24 @@ func (p *Proxy) askPredecessor(r *http.Request, out any) error {
 	}
 	defer res.Body.Close()
 	return json.NewDecoder(res.Body).Decode(out)
+}
+
+// remember records a request for the verdict on updates, if it says something about a task.
+func (x *exchange) remember(took time.Duration) {
+	o, caller := x.outcome(), ""
+	if x.backend == nil || o == outcomeShed || o == outcomeAbandoned {
+		return
+	}
+	if x.caller != nil {
+		caller = x.caller.Name // not its task, which the same deploy may replace
+	}
+	r := recent.Request{Task: x.backend.task, Client: recent.Client(caller, x.client), Failed: o == outcomeFailed, Path: x.request.URL.Path}
+	x.proxy.recent.Add(x.target.service.ID, r, x.start.Add(took))
+}
+
+// awaitsVerdict reports whether the task is new in an update that is being judged. An ejection would hide its errors until no old task is left.
+func (x *exchange) awaitsVerdict() bool {
+	return time.Since(x.backend.created) < time.Minute && x.proxy.recent.Watched(x.target.service.ID)
 }
 
 // stats counts the requests of a route.

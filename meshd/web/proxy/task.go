@@ -39,6 +39,7 @@ type backendKey struct {
 // backend is a port of a task. It is reused across states for as long as its key is unchanged.
 type backend struct {
 	backendKey
+	created   time.Time
 	name      string // of the task
 	cookie    string // its sticky cookie value
 	transport *http.Transport
@@ -62,7 +63,7 @@ type backend struct {
 }
 
 func newBackend(d backendKey, name string) *backend {
-	b := &backend{backendKey: d, name: name, cookie: cookieOf(d.task)}
+	b := &backend{backendKey: d, created: time.Now(), name: name, cookie: cookieOf(d.task)}
 	b.connect = func(ctx context.Context, via net.Dialer) (net.Conn, error) {
 		return via.DialContext(ctx, "tcp", d.addr.String())
 	}

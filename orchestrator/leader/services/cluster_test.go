@@ -1,6 +1,7 @@
 package services
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -36,6 +37,7 @@ type testCluster struct {
 	realScheduler bool
 	// endpointsStale is set while some node does not know the endpoints of running tasks.
 	endpointsStale atomic.Bool
+	verdict        atomic.Pointer[Verdict]
 }
 
 func runCluster(t *testing.T, fn func(cl *testCluster)) {
@@ -46,6 +48,7 @@ func runCluster(t *testing.T, fn func(cl *testCluster)) {
 		done := make(chan error, 1)
 		loop := New(Config{
 			Store: s, Proposer: prop, Log: slog.New(slog.DiscardHandler),
+			Verdict: func(*store.Service) Verdict { return *cmp.Or(cl.verdict.Load(), &Verdict{}) },
 			Serving: func(*store.View) func(*store.Task) bool {
 				return func(*store.Task) bool { return !cl.endpointsStale.Load() }
 			},

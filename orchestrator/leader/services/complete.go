@@ -30,7 +30,7 @@ func (w statusWriter) completeUpdate(unplaced int) {
 		w.set(swarm.UpdateStateRollbackCompleted, message, end)
 		return
 	}
-	w.set(swarm.UpdateStateCompleted, "update completed"+cmp.Or(note, w.orderNote())+unplacedNote(unplaced), end)
+	w.set(swarm.UpdateStateCompleted, "update completed"+cmp.Or(note, w.orderNote())+unplacedNote(unplaced)+w.verdictNote(), end)
 }
 
 // completeChange reports the end of a change that replaces no task, such as a new port or number of replicas. Such a change has no state

@@ -92,8 +92,11 @@ func (h *handovers) makeRoom(s *slot, t *store.Task) step {
 	return step{update: []*store.Task{&next}}
 }
 
-// stopIncumbent returns the step that ends a handover to t.
+// stopIncumbent returns the step that ends a handover to t. It is empty while the new version is suspect.
 func (h *handovers) stopIncumbent(s *slot, t *store.Task) step {
+	if h.heldByVerdict() && !s.moving {
+		return step{}
+	}
 	st := step{update: []*store.Task{h.evictor.shutDown(s.incumbent)}}
 	if tasklife.In(t, tasklife.Standby) {
 		st.update, st.create = append(st.update, withDesiredState(t, swarm.TaskStateRemove)), h.launcher.newSuccessor(s)

@@ -26,6 +26,8 @@ type Config struct {
 	// Serving returns a function that reports whether all nodes with clients of a running
 	// task know its endpoint. If it is nil, every running task counts as known.
 	Serving func(v *store.View) func(*store.Task) bool
+	// Verdict returns the verdict on an update that is Judged. It is called in a transaction, and may be nil.
+	Verdict func(*store.Service) Verdict
 }
 
 // Loop is the service orchestrator. It runs on the leader.
@@ -264,7 +266,7 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 			d := decide(snapshot{
 				id: id, service: service, tasks: tasks, specs: tx.SpecsOf(id), nodes: nodes, serving: serving,
 				maxTasks: l.quota.perService(), rules: l.rules, now: time.Now().UTC(),
-				standbys: tx.Level() >= store.LevelKinds, view: tx.View, renewed: l.renewed,
+				standbys: tx.Level() >= store.LevelKinds, view: tx.View, renewed: l.renewed, verdict: l.verdict(service),
 			})
 			last = id
 			results[id] = result{service, len(tasks), d.wakeAt, d.full(), d.awaits}
@@ -293,6 +295,13 @@ func (l *Loop) batch(ctx context.Context, due map[string]bool, size int) (last s
 		}
 	}
 	return last, nil
+}
+
+func (l *Loop) verdict(s *store.Service) Verdict {
+	if s == nil || l.cfg.Verdict == nil || !Judged(s) {
+		return Verdict{}
+	}
+	return l.cfg.Verdict(s)
 }
 
 func apply(tx *store.Tx, d decision, size int) {

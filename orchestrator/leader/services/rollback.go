@@ -28,6 +28,10 @@ func (w statusWriter) handleFailure(failed *store.Task, action swarm.FailureActi
 	if why := tasklife.Problem(failed.Status); why != "" {
 		reason += ": " + why
 	}
+	w.stopUpdate(reason, action)
+}
+
+func (w statusWriter) stopUpdate(reason string, action swarm.FailureAction) {
 	if w.current().State == swarm.UpdateStateRollbackStarted {
 		w.set(swarm.UpdateStateRollbackPaused, "rollback paused "+reason, nil)
 		return

@@ -64,12 +64,13 @@ func (u *updater) reconcileUpdate(slots []*slot, d *decision) {
 	if status == nil {
 		u.completeChange(slots, d)
 	}
-	if status == nil || !inProgress(status.State) {
+	if status == nil || !inProgress(status.State) || u.followVerdict(slots, d) {
 		return
 	}
 	switch r := u.surveySlots(slots, status, d); {
 	case r.tooManyFailures():
 		u.status.handleFailure(r.failed[0], r.config.FailureAction)
+	case u.verdict.Blind, len(r.outdated) > 0 && u.heldByVerdict():
 	case len(r.outdated) > 0:
 		u.updateMore(r, d)
 	case r.waiting, r.updating > 0, !u.completeWithout(len(r.unplaced), slots):
