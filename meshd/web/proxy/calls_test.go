@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/long"
 )
@@ -94,6 +95,10 @@ func TestCallsOfGRPCKeepStreamsAndStatuses(t *testing.T) {
 	c.contains(fmt.Sprint(watch.Recv()), "Unavailable desc = The connection to the task broke.")
 	go http.Serve(c.addTask(), nil)
 	c.contains(<-waiting, "Unavailable desc = task 127.8.0.2 does not answer in HTTP/2")
+	eventually.True(t, "the two unavailable calls count as failed", func() bool {
+		got := c.samples()
+		return len(got) == 1 && got[0].Caller != "" && got[0].Results[measure.Succeeded] == 1 && got[0].Results[measure.Failed] == 2
+	})
 }
 
 // Go's server sends only one GOAWAY, which refuses the streams that cross it.

@@ -84,7 +84,9 @@ func (x *exchange) done() {
 	if x.target != nil {
 		x.target.stats.active.Add(-1)
 		x.target.stats.count(x.status, took, x.written)
-		x.proxy.figures.Record(x.start.Add(took), x.series(), x.result(), cmp.Or(x.latency, took))
+		if x.target.service.Name != "" { // see call.direct
+			x.proxy.figures.Record(x.start.Add(took), x.series(), x.result(), cmp.Or(x.latency, took))
+		}
 		x.remember(took)
 	}
 	if l := x.proxy.access.Load(); l != nil {

@@ -27,8 +27,7 @@ function textsOf(line: Line, boxes: Box[]): string[] {
   const entrance = line.from === "http" ? "HTTP" : line.from === "outside" && boxes.find(b => b.id === line.to)?.ports
   const traffic = line.failures > 0 ? `${rate(line.failures)} fail` : line.rate + line.open > 0 && rate(line.rate)
   const parts = [
-    entrance,
-    line.p95 && latency(line.p95),
+    entrance || (line.p95 && latency(line.p95)),
     traffic,
     line.refused && `${number(line.refused)} refused`,
   ].filter(Boolean)
