@@ -7,6 +7,7 @@
 package coalesce
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -40,6 +41,17 @@ func (s *Server) Write(data []byte) (int, error) {
 
 // NetConn returns the underlying connection, like tls.Conn.NetConn.
 func (s *Server) NetConn() net.Conn { return s.Conn }
+
+// Plain wraps a connection of an HTTP/2 server without TLS. It also buffers reads, of which the server makes two for each frame.
+func Plain(conn net.Conn) net.Conn { return &plain{Server{conn, true}, bufio.NewReader(conn)} }
+
+type plain struct {
+	Server
+	in *bufio.Reader
+}
+
+// Read implements net.Conn.
+func (p *plain) Read(into []byte) (int, error) { return p.in.Read(into) }
 
 // Dialer is the type of http.Transport.DialContext.
 type Dialer = func(ctx context.Context, network, addr string) (net.Conn, error)

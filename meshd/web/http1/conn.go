@@ -9,6 +9,7 @@ import (
 	"math"
 	"net"
 	"net/http"
+	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 	"time"
@@ -92,6 +93,7 @@ func (c *conn) run(encryption *tls.Config) net.Conn {
 			return nil
 		}
 		c.idleFrom.Store(0)
+		runtime.Gosched() // under load, the next request arrives meanwhile, which saves a read that finds nothing
 	}
 }
 
@@ -138,7 +140,7 @@ func (c *conn) rest(read []byte) net.Conn {
 		return &replayedTLS{replayed{c.Conn, read}, encrypted}
 	}
 	if bytes.HasPrefix(read, []byte("PRI * HTTP/2.0")) {
-		return &replayed{&coalesce.Server{Conn: c.Conn, Enabled: true}, read}
+		return &replayed{coalesce.Plain(c.Conn), read}
 	}
 	return &replayed{c.Conn, read}
 }

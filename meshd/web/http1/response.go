@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"golang.org/x/net/http/httpguts"
@@ -30,8 +31,10 @@ type response struct {
 	err     error
 }
 
+var headers = sync.Pool{New: func() any { return http.Header{} }}
+
 func newResponse(c *conn, r *http.Request) *response {
-	return &response{conn: c, method: r.Method, header: http.Header{}, length: -1, closes: r.Close}
+	return &response{conn: c, method: r.Method, header: headers.Get().(http.Header), length: -1, closes: r.Close}
 }
 
 // Header implements http.ResponseWriter.
@@ -224,6 +227,8 @@ func (w *response) finish() bool {
 	}
 	w.flush()
 	good := w.err == nil && !w.closes && (w.method == http.MethodHead || w.bodyless() || w.length < 0 || w.written == w.length)
-	w.err = errEnded
+	clear(w.header)
+	headers.Put(w.header)
+	w.header, w.err = nil, errEnded
 	return good
 }

@@ -60,14 +60,13 @@ func (x *exchange) relayStream() {
 	x.respond(res)
 }
 
-// streamRequest returns the request for the task. It shares the trailers, whose values arrive after the body.
+// streamRequest returns the request for the task. It shares the values of the headers.
 func (x *exchange) streamRequest(ctx context.Context) *http.Request {
 	out := x.request.WithContext(ctx)
 	out.URL, out.Header = new(*out.URL), maps.Clone(out.Header)
 	// The server has refused the other hop-by-hop headers.
 	delete(out.Header, "Proxy-Authenticate")
 	delete(out.Header, "Proxy-Authorization")
-	maps.DeleteFunc(out.Trailer, func(name string, _ []string) bool { return isForwardingHeader(name) })
 	if out.Header["User-Agent"] == nil {
 		out.Header["User-Agent"] = nil // or the transport adds its own
 	}

@@ -9,7 +9,9 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"net/netip"
+	"net/textproto"
 	"slices"
 	"strings"
 	"testing"
@@ -184,4 +186,23 @@ func TestRequestBodies(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestRelayStreamKeepsEarlyResponsesAndAddsNoAgent(t *testing.T) {
+	c := newContainer(t)
+	c.handle(c.addTask(), func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Link", "</a>")
+		w.WriteHeader(http.StatusEarlyHints)
+		fmt.Fprint(w, r.Proto, r.Header["User-Agent"])
+	})
+	var early string
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(status int, h textproto.MIMEHeader) error {
+		early = fmt.Sprint(status, h["Link"])
+		return nil
+	}})
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+vip, nil)
+	c.must(err)
+	r.Header.Set("User-Agent", "")
+	c.contains(textOf(c.caller(2).Do(r)), "HTTP/2.0[]")
+	c.contains(early, "103 [</a>]")
 }

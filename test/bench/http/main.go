@@ -133,7 +133,7 @@ func figures() []figure {
 func measure(ctx context.Context, all []*contender, wanted *regexp.Regexp, rounds, seconds int) error {
 	callers := slices.DeleteFunc(slices.Clone(all), func(c *contender) bool { return c.call1 == "" })
 	if wanted.MatchString(calls + "memory") { // first, because load leaves free memory behind
-		if err := memory(callers, calls+"memory", func(c *contender) string { return c.call1 }); err != nil {
+		if err := memory(callers, calls+"memory", idleCalls, func(c *contender) string { return c.call1 }); err != nil {
 			return err
 		}
 	}
@@ -176,14 +176,14 @@ func measure(ctx context.Context, all []*contender, wanted *regexp.Regexp, round
 	if !wanted.MatchString("memory") {
 		return nil
 	}
-	return memory(all, "memory", func(c *contender) string { return c.http })
+	return memory(all, "memory", idleClients, func(c *contender) string { return c.http })
 }
 
-// idle is the number of connections with which memory is measured.
-const idle = 10_000
+// The numbers of connections with which memory is measured. One caller gets only a share of the proxy's files.
+const idleClients, idleCalls = 10_000, 4000
 
 // memory prints the resident memory of each proxy, alone and with idle connections.
-func memory(all []*contender, title string, addr func(*contender) string) error {
+func memory(all []*contender, title string, idle int, addr func(*contender) string) error {
 	fmt.Printf("\n| %s, MB | without connections | with %d idle ones | KiB for each |\n|---|---|---|---|\n", title, idle)
 	for _, c := range all {
 		before, err := c.rss()
@@ -199,7 +199,7 @@ func memory(all []*contender, title string, addr func(*contender) string) error 
 		if err != nil {
 			return err
 		}
-		fmt.Printf("| %s | %.0f | %.0f | %.1f |\n", c.name, before, after, (after-before)*1024/idle)
+		fmt.Printf("| %s | %.0f | %.0f | %.1f |\n", c.name, before, after, (after-before)*1024/float64(idle))
 	}
 	return nil
 }
