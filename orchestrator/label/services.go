@@ -6,6 +6,7 @@ var (
 	services  = section{"services", OnService}
 	balancing = section{"load balancing", OnService}
 	policy    = section{"network policy", OnService}
+	elastic   = section{"sleep and scale", OnService}
 	jobs      = section{"scheduled jobs", OnService}
 )
 
@@ -86,6 +87,15 @@ var (
 		"The tasks may connect only to these peers.")
 	Policy = policy.declare("mesh.policy", "=deny", Label{Parser: "netpolicy", On: []Place{OnContainer, OnNetwork}},
 		"`deny` also closes a direction without rules. `audit` only records what `deny` would refuse. `allow` ignores the defaults of stacks and networks.")
+)
+
+// Labels of services that follow their load.
+var (
+	Idle        = elastic.declare("mesh.idle", "=15m", Label{Parser: "elastic"}, "Stops the tasks after this time without use. The next connection starts them.")
+	IdleWait    = elastic.declare("mesh.idle.wait", "=1m", Label{Parser: "elastic"}, "How long a client waits for that start (default 30s, at most 2m).")
+	Scale       = elastic.declare("mesh.scale", "=1..10", Label{Parser: "elastic"}, "The number of replicas follows the load within this range.")
+	ScaleTarget = elastic.declare("mesh.scale.target", "=requests:20", Label{Parser: "elastic"},
+		"The load for each task: `requests` or `connections` at a time, or `cpu` in cores.")
 )
 
 // Labels of scheduled jobs.

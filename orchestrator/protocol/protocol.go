@@ -287,6 +287,10 @@ type Service struct {
 	Created time.Time `json:",omitzero"`
 	// Held is set where requests pass the HTTP proxy, while an operation on volumes has stopped tasks that will return.
 	Held bool `json:",omitempty"`
+	// Wait is set for a service that may sleep. While no task serves, clients wait this long for one.
+	Wait time.Duration `json:",omitempty"`
+	// Sleeping says that no task gets new connections, even if it still serves.
+	Sleeping bool `json:",omitempty"`
 	// Policy is the effective policy of the service's tasks, with defaults and implied rules.
 	Policy policy.Policy `json:",omitzero"`
 }

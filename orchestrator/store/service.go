@@ -28,6 +28,8 @@ type Service struct {
 	SentIn string `json:",omitempty"`
 	// Succeeds has the IDs of the services whose data a deploy has given to this one (package renames).
 	Succeeds []string `json:",omitempty"`
+	// Sleep is nil while the service is awake or waking. It needs LevelMarks.
+	Sleep *Sleep `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
 }
@@ -97,6 +99,17 @@ func (o *Service) PossiblePorts() []swarm.PortConfig {
 	}
 	return out
 }
+
+// Sleep is the state of a service that nobody uses. Nodes hold its new connections, and ask for it to wake.
+type Sleep struct {
+	Since time.Time
+	// Stopped is set once all nodes have confirmed that nothing is open. Until then the tasks run on. Afterwards each replica has a task
+	// that is prepared, but not started.
+	Stopped bool `json:",omitempty"`
+}
+
+// Asleep reports whether the service's tasks are not meant to run until somebody uses it.
+func (o *Service) Asleep() bool { return o.Sleep != nil && o.Sleep.Stopped }
 
 // Schedule is the state of a scheduled job.
 type Schedule struct {

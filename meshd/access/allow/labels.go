@@ -26,6 +26,7 @@ var labelTable = map[label.Place]struct{ free, checked, kept, admins []string }{
 			label.Volume, label.VolumeMove, label.VolumeKeep, label.BackupBefore, label.BackupMode, label.BackupMaxPause, label.BackupMayShrink,
 			label.Publish, label.Ingress, label.Balance, label.Affinity, label.Locality, label.Eject, label.EjectFor, label.Weight,
 			label.Protocol, label.UpdateErrors, label.AllowFrom, label.ScheduleTimezone, label.ScheduleMissed, label.ScheduleHistory,
+			label.Idle, label.IdleWait, label.Scale, label.ScaleTarget,
 			label.HTTPPath, label.HTTPMatch, label.HTTPStrip, label.HTTPPort, label.HTTPProtocol, label.HTTPTLS, label.HTTPUsers, label.HTTPAllow,
 			label.HTTPForwardAuthHeaders, label.HTTPPublish, label.HTTPBlock, label.HTTPMaxBody, label.HTTPTimeout, label.HTTPRate,
 			label.HTTPCompress, label.HTTPSticky, label.HTTPWeight, label.HTTPHealth, label.HTTPRedirect, label.HTTPRedirectRegex,

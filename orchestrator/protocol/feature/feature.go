@@ -18,6 +18,7 @@ var (
 	LocalNetworks = Feature{Plugin: "local-networks"}    // networks that each node creates itself
 	NetworkPolicy = Feature{Plugin: "network-policy"}    // it also depends on the kernel
 	Routing       = Feature{Plugin: "routing"}           // floating addresses, fixed source addresses, multicast, tasks as routers
+	Waking        = Feature{Plugin: "waking"}            // connections wait for a sleeping service, which needs eBPF
 	VolumeOps     = Feature{Plugin: "volume-operations"} // moves, backups and restores, which need access to the engine's files
 )
 
@@ -31,6 +32,7 @@ var (
 	Reload        = Feature{Level: 2} // running tasks get new data of secrets and configs
 	VolumeReports = Feature{Level: 2} // the node reports which volumes it has
 
+	Demand      = Feature{Level: 3} // the node reports the load of services
 	HookTimeout = Feature{Level: 3} // a floating address sets the timeout of its hook
 	HostAccess  = Feature{Level: 3} // GPUs, CDI devices and namespaces of the host
 	OneOff      = Feature{Level: 3} // one-off commands

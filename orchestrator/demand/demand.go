@@ -1,0 +1,44 @@
+// Package demand tells the leader how much the services are used that sleep or scale.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// Use is measured where a connection starts or enters: at virtual IPs, published ports and the HTTP proxy. Those are the ways that can also
+// wake a service. Health checks and scrapers of metrics go straight to a task, and so never count.
+//
+// The leader asks, and nodes answer. So it can tell a silent node from one without load, and a sleeping cluster exchanges nothing.
+package demand
+
+import "time"
+
+const (
+	// WakePath is where any manager takes a Wake from a node.
+	WakePath = "/v1/wake"
+	// NodePath is where nodes answer a Query with a Report.
+	NodePath = "/mesh/net/demand"
+)
+
+// Wake asks for a service to run. It changes nothing if the service is awake.
+type Wake struct {
+	Service string // ID
+	// Cause is shown to users, such as "a connection from 192.0.2.7".
+	Cause string
+}
+
+// Query asks a node about services.
+type Query struct {
+	Services []string // IDs
+	// Sleeping has the node first wait until it holds all new connections and requests of those services that it knows.
+	Sleeping bool `json:",omitempty"`
+}
+
+// Report has the use of services on one node, by ID. It leaves out those that the node does not know.
+type Report map[string]Use
+
+// Use is the use of a service, on one node or on all.
+type Use struct {
+	// Idle is the time since the last use, or since the node began to measure. It is zero while anything is open or held.
+	Idle time.Duration
+	// Requests and Connections are the numbers in progress, with the held ones. CPU is the number of processors that the tasks keep busy.
+	// All three are averages over the last seconds.
+	Requests, Connections, CPU float64
+}
