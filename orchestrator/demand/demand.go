@@ -13,7 +13,7 @@ import "time"
 const (
 	// WakePath is where any manager takes a Wake from a node.
 	WakePath = "/v1/wake"
-	// NodePath is where nodes answer a Query with a Report.
+	// NodePath is where nodes answer a POST of a Query with a Report.
 	NodePath = "/mesh/net/demand"
 )
 
