@@ -51,6 +51,7 @@ import (
 	"github.com/meshd/meshd/meshd/observe/usage/recorder"
 	"github.com/meshd/meshd/meshd/problems/conditions"
 	"github.com/meshd/meshd/meshd/report"
+	"github.com/meshd/meshd/meshd/wake"
 	"github.com/meshd/meshd/meshd/web/launch"
 	"github.com/meshd/meshd/meshd/web/recent"
 	"github.com/meshd/meshd/meshd/web/redirect"
@@ -97,6 +98,7 @@ type Daemon struct {
 	api      *api.Server
 	viewers  *sockets.Viewers
 	users    *users.Port
+	waker    *wake.Waker
 
 	credentials *credentials.Helpers
 }
@@ -182,6 +184,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d := &Daemon{log: cfg.Logger, credentials: helpers, recorder: recorder.New("/proc", cfg.Logger)}
 	d.record = connections.Open(cfg.recordFile(), cfg.Logger)
+	d.waker = wake.NewWaker(d.sendWake, cfg.Logger)
 	path, err := d.openDataplane(cfg)
 	if err != nil {
 		return nil, err
@@ -362,6 +365,7 @@ func (d *Daemon) machineChanged() {
 
 // close stops the node and closes the data plane. The kernel keeps its state.
 func (d *Daemon) close() {
+	d.waker.Close()
 	d.Close()
 	d.runner.Kept.Close() // after the agent, which removes containers
 	d.users.Wait()
