@@ -48,7 +48,7 @@ func (v *View) noteEdit(c Change, old, next Object) {
 // Only clients send updates without changes. Nodes are an exception, because managers update
 // them without changes to make transactions conflict while containers are being attached.
 func (c Change) edits(fields []string, old, next Object) bool {
-	if s, ok := old.(*Service); ok && onlyTranslates(s, next.(*Service)) {
+	if s, ok := old.(*Service); ok && (next.(*Service).ScaledSince(s) || onlyTranslates(s, next.(*Service))) {
 		return false
 	}
 	p := c.patch

@@ -30,6 +30,8 @@ type Service struct {
 	Succeeds []string `json:",omitempty"`
 	// Sleep is nil while the service is awake or waking. It needs LevelMarks.
 	Sleep *Sleep `json:",omitempty"`
+	// Scaling is the leader's last decision on the number of replicas, or nil. It needs LevelMarks.
+	Scaling *Scaling `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
 }
@@ -110,6 +112,20 @@ type Sleep struct {
 
 // Asleep reports whether the service's tasks are not meant to run until somebody uses it.
 func (o *Service) Asleep() bool { return o.Sleep != nil && o.Sleep.Stopped }
+
+// Scaling explains the number of replicas of a service that follows its load. The number itself is in the spec.
+type Scaling struct {
+	// Decisions counts the leader's changes, which tells them from those of clients.
+	Decisions uint64
+	Reason    string `json:",omitempty"`
+	// Limit says what keeps the service from growing although its load asks for that, or is "".
+	Limit string `json:",omitempty"`
+}
+
+// ScaledSince reports whether the leader has decided on the replicas since an earlier version of the service.
+func (o *Service) ScaledSince(old *Service) bool {
+	return o.Scaling != nil && (old.Scaling == nil || o.Scaling.Decisions > old.Scaling.Decisions)
+}
 
 // Schedule is the state of a scheduled job.
 type Schedule struct {
