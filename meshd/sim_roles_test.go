@@ -21,6 +21,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/orchestrator/admission"
 	"github.com/meshd/meshd/orchestrator/consensus"
+	"github.com/meshd/meshd/orchestrator/demand"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -34,7 +35,7 @@ func workerRoutes() []string {
 		"/v1/join", "/v1/leave", "/v1/renew", "/v1/trust", portcheck.Path, "/v1/call-at",
 		protocol.PathSession, protocol.PathStatus, protocol.PathAcks,
 		protocol.PathDrained, protocol.PathAttach, protocol.PathAttached, protocol.PathLeases, protocol.PathVolumes, protocol.PathImages,
-		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses, conditions.Path,
+		message.PathWatch, message.PathWrite, message.PathLock, secrets.Path, credentials.Path, protocol.PathAddresses, conditions.Path, demand.WakePath,
 	}
 }
 

@@ -33,6 +33,7 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "allocator", Run: allocator.New(allocator.Config{Store: m.store, Proposer: term, Log: m.log, HostRoutes: machine.Ranges, HostUses: machine.Used}).Run},
 		{Name: "scheduler", Run: scheduler.New(scheduler.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "leases", Run: func(ctx context.Context) error { return m.fence.Lead(ctx, term) }},
+		{Name: "sleep", Run: func(ctx context.Context) error { return m.sleep.Lead(ctx, term) }},
 		{Name: "reaper", Run: reaper.New(reaper.Config{Store: m.store, Proposer: term, Log: m.log}).Run},
 		{Name: "volumes", Run: volumes.NewLoop(m.store, term, m.log).Run},
 		{Name: "volume operations", Run: func(ctx context.Context) error { return m.operations.Lead(ctx, term, m.volumeActions()) }},

@@ -33,6 +33,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/images/credentials"
 	"github.com/meshd/meshd/orchestrator/images/sources"
 	"github.com/meshd/meshd/orchestrator/journal"
+	"github.com/meshd/meshd/orchestrator/leader/sleep"
 	"github.com/meshd/meshd/orchestrator/liveness"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/stats"
@@ -53,6 +54,7 @@ import (
 //	             -> dispatcher  the nodes' sessions
 //	             -> fence       leases of fenced tasks
 //	             -> tunnel      calls to the nodes
+//	             -> sleep       requests to wake a service
 //	             -> portcheck   calls of published ports
 //	             -> volumes     which node has which
 //	             -> sources     where nodes get images
@@ -67,6 +69,7 @@ type Manager struct {
 	authorizer *admission.Authorizer
 	dispatcher *dispatcher.Dispatcher
 	fence      *fence.Server
+	sleep      *sleep.Server
 	sources    *sources.Server
 	target     *target.Server
 	hub        *tunnel.Hub
@@ -159,6 +162,8 @@ func Open(cfg Config) (*Manager, error) {
 		Incoming: mgr.server.Tunnels(), PeerOf: rpc.PeerOf, Logger: cfg.Logger,
 	})
 	mgr.hub.Register(mgr.server)
+	mgr.sleep = sleep.NewServer(sleep.Config{Store: mgr.store, Leader: leader, Nodes: mgr.hub, Log: cfg.Logger})
+	mgr.sleep.Register(mgr.server)
 	mgr.sources = sources.NewServer(sources.Config{
 		Store: mgr.store, Confirm: raft.ConfirmLeader, Leader: leader, Nodes: mgr.hub, Log: cfg.Logger,
 	})
@@ -206,6 +211,11 @@ func (m *Manager) ClusterStats() stats.Stats { return m.stats.Stats() }
 
 // Nodes implements api.Control.
 func (m *Manager) Nodes() http.RoundTripper { return m.hub }
+
+// Wake implements api.Control.
+func (m *Manager) Wake(ctx context.Context, serviceID, cause string) error {
+	return m.sleep.Wake(ctx, serviceID, cause)
+}
 
 // Bulk returns the listener for bulk connections to the control port.
 func (m *Manager) Bulk() net.Listener { return m.server.Bulk() }

@@ -68,6 +68,9 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 	want := ch.Spec
 	next := *old
 	next.UpdateStatus = nil
+	if old.Sleep != nil { // also if nothing changes, because clients wait for running tasks
+		next.Sleep, next.WokenBy = nil, "an update"
+	}
 	if ch.Rollback {
 		if old.PreviousSpec == nil {
 			return errdefs.ErrInvalidArgument.WithMessage("service " + old.ID + " does not have a previous spec: " + old.Spec.Name +

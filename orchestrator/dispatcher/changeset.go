@@ -40,6 +40,8 @@ type changeSet struct {
 	level bool
 	// policy says that network policy may have changed or access was taken away, and restricted that the restricted ranges have.
 	policy, restricted bool
+	// sleep says that a service falls asleep or wakes, or that a task serves for which clients may be waiting.
+	sleep bool
 	// staleFeeds are the networks whose feeds have to be refreshed.
 	staleFeeds map[string]bool
 	// serving are tasks that started to serve clients, withdrawn those that stopped.
@@ -90,7 +92,7 @@ func (c *changeSet) addTask(old, next *store.Task) {
 		c.withdrawn = append(c.withdrawn, next.ID)
 	}
 	if is == protocol.EndpointServing && was != is {
-		c.serving = append(c.serving, next.ID)
+		c.serving, c.sleep = append(c.serving, next.ID), c.sleep || next.Dormant
 	}
 	if next == nil {
 		c.removed = append(c.removed, old.ID)
@@ -195,6 +197,7 @@ func (c *changeSet) addService(old, next *store.Service) {
 	if old != nil && next != nil && render.SameService(old, next) {
 		return
 	}
+	c.sleep = c.sleep || old != nil && next != nil && (old.Sleep == nil) != (next.Sleep == nil)
 	// The allocator removes a port in a commit of its own.
 	c.policy = c.policy || old != nil && next != nil && len(old.Endpoint.Ports) > 0 && !slices.Equal(old.Endpoint.Ports, next.Endpoint.Ports)
 	for _, s := range []*store.Service{old, next} {

@@ -146,6 +146,9 @@ func (s *session) apply(index uint64, changes *changeSet) {
 		if _, knows := s.networkSince[id]; knows {
 			s.wakeUpLocked(ofNetworks)
 			s.pending.networks = addTo(s.pending.networks, id)
+			if changes.sleep {
+				s.wakeUpLocked(ofSleep)
+			}
 			if changes.policy {
 				s.policyAt[id] = index
 				s.wakeUpLocked(ofTasks)

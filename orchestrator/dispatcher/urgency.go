@@ -21,6 +21,8 @@ const (
 	ofNetworks
 	// ofTasks are changes of the node itself, of its tasks and of network policy. They do not wait for those of others.
 	ofTasks
+	// ofSleep are changes for which held connections wait.
+	ofSleep
 )
 
 // Times between two messages of a session, for each session of this manager.
@@ -38,6 +40,8 @@ func (d *Dispatcher) pause(u urgency) time.Duration {
 	case ofNetworks:
 		out = max(out, min(sessions*pauseOfNetworks, d.cfg.Heartbeat/2))
 	case ofTasks:
+	case ofSleep:
+		return 0
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/events"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -73,6 +74,12 @@ func addServiceChanges(attributes map[string]string, e store.Event) {
 	}
 	addChange(attributes, "image", imageOf(was), imageOf(is))
 	addChange(attributes, "replicas", replicasOf(was), replicasOf(is))
+	if was.Asleep() != is.Asleep() {
+		addChange(attributes, "sleeping", strconv.FormatBool(was.Asleep()), strconv.FormatBool(is.Asleep()))
+		if attributes["cause"] = is.WokenBy; is.Asleep() {
+			attributes["cause"] = "no use for " + is.Spec.Labels[label.Idle]
+		}
+	}
 	switch from, to := updateStateOf(was), updateStateOf(is); {
 	case to == "": // the status of the last update was cleared, for which Docker has no event
 	case from == "":

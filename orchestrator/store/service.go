@@ -32,6 +32,8 @@ type Service struct {
 	Sleep *Sleep `json:",omitempty"`
 	// Scaling is the leader's last decision on the number of replicas, or nil. It needs LevelMarks.
 	Scaling *Scaling `json:",omitempty"`
+	// WokenBy is the cause for which the service last woke, such as "a deploy".
+	WokenBy string `json:",omitempty"`
 	// Schedule is set for scheduled jobs.
 	Schedule *Schedule `json:",omitempty"`
 }

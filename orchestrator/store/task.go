@@ -44,6 +44,10 @@ type Task struct {
 	HeldBy     string    `json:",omitempty"` // the operation on volumes for which it was stopped
 	Resumes    string    `json:",omitempty"` // the node on which it continues the work of a task that was held
 
+	// Dormant is set if the task was created while its service was asleep. It stays set after the start.
+	Dormant bool `json:",omitempty"`
+	// Slept is set if the task was shut down while its service was asleep. The restart policy does not apply to its end.
+	Slept bool `json:",omitempty"`
 	// OneOff is set if the task runs a one-off command.
 	OneOff *OneOff `json:",omitempty"`
 	// Reload is the last reload of the task, or nil.

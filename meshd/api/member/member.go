@@ -83,6 +83,8 @@ type Control interface {
 	Revocations(ctx context.Context) ([]dispatcher.Revocation, error)
 	// Nodes returns a transport to the other nodes. The host of a request's URL is the ID of the node.
 	Nodes() http.RoundTripper
+	// Wake starts a service if it sleeps, and keeps it awake for at least sleep.Lease. It does not wait for the tasks, and checks no right.
+	Wake(ctx context.Context, serviceID, cause string) error
 }
 
 // InSwarm reports whether a node in this state belongs to a swarm.

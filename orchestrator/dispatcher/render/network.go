@@ -11,6 +11,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/egress"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/label/ranges"
 	"github.com/meshd/meshd/orchestrator/protocol"
@@ -139,6 +140,7 @@ func ListsNetwork(list []swarm.NetworkAttachmentConfig, n *store.Network) bool {
 // Service returns a service as the nodes on a network get it.
 func Service(v *store.View, s *store.Service, n *store.Network) protocol.Service {
 	out := protocol.Service{ID: s.ID, Name: s.Spec.Name, Labels: label.WithoutPrivate(s.Active().Labels), Policy: netpolicy.Service(s).Policy(v)}
+	out.Wait, out.Sleeping = elastic.Sleeps(s).Wait, s.Sleep != nil
 	if n.Spec.Ingress {
 		out.Ports = openPorts(s)
 		if label.AsksHTTP(s.Active().Labels) {
@@ -243,7 +245,7 @@ func containerName(v *store.View, t *store.Task) string {
 func SameService(a, b *store.Service) bool {
 	return reflect.DeepEqual(a.Active().Annotations, b.Active().Annotations) && label.SameForAllNodes(a.Spec.Labels, b.Spec.Labels) &&
 		reflect.DeepEqual(a.Endpoint, b.Endpoint) && slices.Equal(volumeSources(a), volumeSources(b)) &&
-		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) &&
+		reflect.DeepEqual(a.Active().EndpointSpec, b.Active().EndpointSpec) && elastic.Sleeps(a) == elastic.Sleeps(b) && (a.Sleep == nil) == (b.Sleep == nil) &&
 		reflect.DeepEqual(a.Active().TaskTemplate.Networks, b.Active().TaskTemplate.Networks) && exclusive(a) == exclusive(b)
 }
 

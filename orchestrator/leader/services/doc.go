@@ -9,7 +9,7 @@
 // on stored state and the clock, so a new leader continues where the old one
 // stopped, even during a restart delay or an update.
 //
-// Only this loop creates tasks and writes DesiredState. It groups the tasks of a
+// Only this package creates tasks and writes DesiredState. It groups the tasks of a
 // service into slots. A slot holds the current and former tasks of one replica, or
 // of one node if the service is global. These rules apply to a slot:
 //
@@ -24,6 +24,7 @@
 //     If the new task has to wait, for the delay of the policy or for its predecessor
 //     to stop, its desired state is ready until then: the task is placed and
 //     prepared, but not started.
+//   - While the service is asleep, that task stays prepared (sleep.go).
 //   - A slot whose restart policy allows no further task is finished until the
 //     template changes or the service is scaled down.
 //

@@ -59,7 +59,7 @@ func (e *evictor) movesWithData(t *store.Task) bool {
 // shutDown returns t with the desired state shutdown.
 func (e *evictor) shutDown(t *store.Task) *store.Task {
 	next := withDesiredState(t, swarm.TaskStateShutdown)
-	next.HeldBy = e.data.heldBy(t)
+	next.HeldBy, next.Slept = e.data.heldBy(t), resting(t)
 	if t.NodeID != "" && e.nodes[t.NodeID] == nil && !tasklife.Ended(t) {
 		// A removed node cannot report the end of the task, and the addresses of the task
 		// must be released.

@@ -36,7 +36,7 @@ func (l *launcher) newTask(s *slot) *store.Task {
 	t.ServiceID = l.service.ID
 	t.Slot, t.NodeID = s.number, s.node
 	t.DesiredState = l.targetState()
-	if l.runsOnce() { // see hook.go
+	if t.Dormant = l.service.Asleep(); t.Dormant || l.runsOnce() { // see sleep.go and hook.go
 		t.DesiredState = swarm.TaskStateReady
 	}
 	if s.stranded && l.stableIP() {
@@ -92,6 +92,9 @@ func (l *launcher) successorWithData(s *slot) *store.Task {
 
 // promoteReady starts the tasks that have waited long enough in the desired state ready.
 func (l *launcher) promoteReady(slots []*slot, d *decision) {
+	if l.service.Asleep() {
+		return
+	}
 	for _, s := range slots {
 		for _, t := range s.wanted {
 			if t.DesiredState != swarm.TaskStateReady || tasklife.In(t, tasklife.Standby) || s.incumbent != nil || s.changing || l.data.bars(t, d) {

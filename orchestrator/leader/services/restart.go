@@ -75,7 +75,7 @@ func (r *restarts) mayRestart(t *store.Task) bool {
 	switch {
 	case tasklife.IsJob(r.service.Spec.Mode) && t.Status.State == swarm.TaskStateComplete:
 		return false
-	case r.data.heldBy(t) != "" && !r.runsOnce():
+	case r.data.heldBy(t) != "" && !r.runsOnce(), resting(t):
 		return true
 	case p.condition == swarm.RestartPolicyConditionNone && !endedByItself(t):
 		return tasklife.IsJob(r.service.Spec.Mode) // a lost node does not count as a failure of the job
@@ -132,5 +132,5 @@ func (r *restarts) delay(t, last *store.Task) time.Duration {
 }
 
 func endedByItself(t *store.Task) bool {
-	return tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete
+	return (tasklife.Failed(t) || t.Status.State == swarm.TaskStateComplete) && !resting(t)
 }

@@ -200,7 +200,9 @@ func (u *updater) updateMore(r rollout, d *decision) {
 		free = min(free, count(r.config.Parallelism)-r.updating)
 	}
 	for _, s := range u.updateOrder(r)[:max(0, min(free, len(r.outdated)))] {
-		d.add(u.updateSlot(s))
+		if !u.awaitsWake(s, r, d) {
+			d.add(u.updateSlot(s))
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/consensus"
 	"github.com/meshd/meshd/orchestrator/dispatcher"
 	"github.com/meshd/meshd/orchestrator/journal"
+	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/protocol"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/store/storetest"
@@ -370,4 +371,12 @@ func PlanFor(networks ...string) agent.AttachmentPlan {
 		p.Networks = append(p.Networks, protocol.AttachedTo{ID: name + "id", Name: name, Addrs: []netip.Prefix{netip.PrefixFrom(addr, 16)}})
 	}
 	return p
+}
+
+// Wake implements member.Control.
+func (c *Control) Wake(ctx context.Context, serviceID, cause string) error {
+	return store.Transact(ctx, c.Store(), c, func(tx *store.Tx) error {
+		services.Wake(tx, serviceID, cause)
+		return nil
+	})
 }

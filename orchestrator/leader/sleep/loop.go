@@ -1,0 +1,187 @@
+package sleep
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/label/order"
+	"github.com/meshd/meshd/orchestrator/leader/control"
+	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/store"
+	"github.com/meshd/meshd/orchestrator/tasklife"
+)
+
+// grid is the interval to which the times of checks are rounded up, so that services share their queries.
+const grid = 500 * time.Millisecond
+
+// loop is the state of one term.
+type loop struct {
+	Config
+	proposer store.Proposer
+	began    time.Time
+	// labeled has the services that may sleep, and dirty those to look at again. due has the time at which to ask the nodes about one.
+	labeled, dirty map[string]bool
+	due            map[string]time.Time
+
+	mu sync.Mutex
+	// until has the time before which a service does not sleep, because it was used.
+	until map[string]time.Time
+}
+
+// Reset implements control.Loop.
+func (l *loop) Reset(v *store.View) {
+	l.labeled, l.dirty, l.due = map[string]bool{}, map[string]bool{}, map[string]time.Time{}
+	for _, s := range v.Services() {
+		l.Observe(store.Event{New: s})
+	}
+}
+
+// Observe implements control.Loop.
+func (l *loop) Observe(e store.Event) {
+	switch o := e.Object().(type) {
+	case *store.Service:
+		if l.labeled[o.ID] || o.Sleep != nil || o.Spec.Labels[label.Idle] != "" {
+			l.labeled[o.ID], l.dirty[o.ID] = true, true
+		}
+		if old, _ := e.Old.(*store.Service); o.Hold != nil || old != nil && old.Hold != nil {
+			maps.Copy(l.dirty, l.labeled)
+		}
+	case *store.Task:
+		if l.labeled[o.ServiceID] {
+			l.dirty[o.ServiceID] = true
+		}
+	case *store.Node, *store.Cluster, *store.VolumeOp, *store.Deploy:
+		maps.Copy(l.dirty, l.labeled)
+	}
+}
+
+// Round implements control.Loop.
+func (l *loop) Round(ctx context.Context) (again time.Time, _ error) {
+	for id, at := range l.due {
+		if !at.After(time.Now()) {
+			l.dirty[id] = true
+		}
+	}
+	if len(l.dirty) > 0 {
+		due, causes := l.survey()
+		for id, cause := range causes {
+			if err := l.wake(ctx, id, cause); err != nil {
+				return again, err
+			}
+		}
+		if err := l.putToSleep(ctx, due); err != nil {
+			return again, err
+		}
+		clear(l.dirty)
+	}
+	for _, at := range l.due {
+		again = control.Earlier(again, at.Truncate(grid).Add(grid))
+	}
+	return again, nil
+}
+
+// survey returns the dirty services that could fall asleep now, and the causes of those that must wake.
+func (l *loop) survey() (due []*store.Service, causes map[string]string) {
+	causes = map[string]string{}
+	l.Store.View(func(v *store.View) {
+		needed := l.needed(v)
+		for id := range l.dirty {
+			delete(l.due, id)
+			switch s := v.Service(id); {
+			case s == nil, s.Sleep == nil && elastic.Sleeps(s).After == 0:
+				l.forget(id)
+			case s.Sleep == nil:
+				if at := l.dueAt(v, s); !at.IsZero() && needed[id] == "" {
+					if l.due[id] = at; !at.After(time.Now()) {
+						due = append(due, s)
+					}
+				}
+			case needed[id] != "", !s.Asleep():
+				causes[id] = needed[id]
+			case keepsFailing(v, s):
+				causes[id] = "tasks that cannot be prepared"
+			}
+		}
+	})
+	return due, causes
+}
+
+// needed returns why services must be awake although nobody uses them, by ID.
+func (l *loop) needed(v *store.View) map[string]string {
+	causes := map[string]string{}
+	if n := elastic.CannotWake(v); n != nil {
+		for id := range l.labeled {
+			causes[id] = "node " + n.Hostname() + ", which cannot hold connections"
+		}
+	}
+	for _, s := range v.Services() {
+		if order.Waits(s) {
+			for _, other := range services.Needs(v, s) {
+				causes[other.ID] = services.Dependent(s, other)
+			}
+		}
+	}
+	return causes
+}
+
+// keepsFailing reports whether two prepared tasks of a replica have failed within a minute. They are replaced without a delay. Once the
+// service is awake, its restart policy applies, and the failures are reported.
+func keepsFailing(v *store.View, s *store.Service) bool {
+	failures := map[int]int{}
+	return slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
+		if t.Dormant && tasklife.Ended(t) && !t.CreatedAt.Before(s.Sleep.Since) && time.Since(t.UpdatedAt) < time.Minute {
+			failures[t.Slot]++
+		}
+		return failures[t.Slot] > 1
+	})
+}
+
+// dueAt returns from when a service may sleep if the nodes agree, or zero if something has to change first.
+func (l *loop) dueAt(v *store.View, s *store.Service) time.Time {
+	idle := elastic.Sleeps(s).After
+	at := services.RestsAt(v, s, idle)
+	if at.IsZero() || v.Level() < store.LevelMarks || elastic.Sleepless(v, &s.Spec) != "" {
+		return time.Time{}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.MaxFunc([]time.Time{at, l.until[s.ID], l.began.Add(max(idle, Lease))}, time.Time.Compare) // earlier leaders knew of other uses
+}
+
+// postpone keeps a service awake for a time.
+func (l *loop) postpone(id string, d time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if at := time.Now().Add(d); at.After(l.until[id]) {
+		l.until[id] = at
+	}
+}
+
+func (l *loop) forget(id string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.until, id)
+	delete(l.labeled, id)
+}
+
+// use records a use before it wakes the service. If it comes too early to see the first step of falling asleep, the second sees the record.
+func (l *loop) use(ctx context.Context, req request) error {
+	l.Store.View(func(v *store.View) {
+		if s := v.Service(req.Service); s != nil && elastic.Sleeps(s).After > 0 {
+			l.postpone(s.ID, max(elastic.Sleeps(s).After, req.Lease))
+		}
+	})
+	return l.wake(ctx, req.Service, req.Cause)
+}
+
+func (l *loop) wake(ctx context.Context, id, cause string) error {
+	return store.Transact(ctx, l.Store, l.proposer, func(tx *store.Tx) error {
+		services.Wake(tx, id, cause)
+		return nil
+	})
+}
