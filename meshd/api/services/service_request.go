@@ -18,6 +18,7 @@ import (
 	"github.com/meshd/meshd/meshd/doctor/arrival"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/leader/services"
@@ -50,6 +51,7 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 			current = &stored.Spec
 			out = append(out, spec.ServiceWarnings(&stored.Spec)...)
 			out = append(out, spec.ZoneWarnings(v, &stored.Spec)...)
+			out = append(out, elastic.IdleWarnings(v, &stored.Spec)...)
 			out = append(out, netpolicy.Spec(&stored.Spec).Warnings(v)...)
 			if !c.Store().IsDraft() { // a draft is judged as a whole
 				out = append(out, renames.Warnings(v, stored, stored.PreviousSpec, stored.UpdatedAt)...)

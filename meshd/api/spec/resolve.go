@@ -10,6 +10,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/orchestrator/label/egress"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
 	"github.com/meshd/meshd/orchestrator/limits"
@@ -73,6 +74,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		return err
 	}
 	if err := CheckRestrictedPorts(v, spec, v.Service(selfID)); err != nil {
+		return err
+	}
+	if err := elastic.AdmitIdle(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	if err := egress.Admit(v, spec, v.Service(selfID)); err != nil {
