@@ -1,9 +1,12 @@
 package manager
 
 import (
+	"cmp"
 	"context"
 
+	"github.com/meshd/meshd/meshd/access/allow"
 	"github.com/meshd/meshd/meshd/api/policies"
+	"github.com/meshd/meshd/meshd/api/spec"
 	"github.com/meshd/meshd/meshd/backup"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/problems"
@@ -16,9 +19,11 @@ import (
 	"github.com/meshd/meshd/orchestrator/floating"
 	"github.com/meshd/meshd/orchestrator/leader"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/leader/reaper"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
 	"github.com/meshd/meshd/orchestrator/volumes/backups"
 )
@@ -40,6 +45,9 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "volume backups", Run: backups.NewLoop(m.store, term, m.log).Run},
 		{Name: "images", Run: func(ctx context.Context) error { return m.sources.Lead(ctx, term) }},
 		{Name: "addresses", Run: floating.NewLoop(m.store, term, m.log).Run},
+		{Name: "autoscale", Run: func(ctx context.Context) error {
+			return autoscale.Run(ctx, autoscale.Config{Store: m.store, Proposer: term, Nodes: m.hub, Fits: withinLimits, Log: m.log})
+		}},
 		{Name: "rotation", Run: rotation.NewLoop(m.store, term, m.log).Run},
 		{Name: "history", Run: history.NewLoop(m.store, term, m.log).Run},
 		{Name: "gossip keys", Run: admission.NewGossipKeys(m.store, m.Node, admission.Rotation{}, m.log).Run},
@@ -55,6 +63,10 @@ func (m *Manager) loops() []leader.Component {
 		{Name: "levels", Run: admission.NewLevels(m.store, m.Node, m.log).Run},
 		{Name: "roles", Run: admission.NewRoles(m.store, m.Node, m.log).Run},
 	}
+}
+
+func withinLimits(v *store.View, old, next *store.Service) error {
+	return cmp.Or(allow.Limits(v, next.Stack(), old, next), spec.CheckGrowth(v, next))
 }
 
 // lead runs the control loops while this manager is the leader.

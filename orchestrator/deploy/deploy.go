@@ -10,6 +10,7 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -26,6 +27,8 @@ type Change struct {
 	Restore bool
 	// Alone says that an update does not come from a stack file, even if its stack is being deployed.
 	Alone bool
+	// ByHand says that the number of replicas applies even if the service follows its load.
+	ByHand bool
 	// Auth holds registry credentials. If it is empty, Update keeps those of the current spec, or with PreviousAuth those of the previous one.
 	// They never pass to another registry.
 	Auth         string
@@ -41,7 +44,7 @@ func (ch Change) Create(tx *store.Tx, id string, admit Admit, now time.Time) err
 	if tx.ServiceByName(ch.Spec.Name) != nil {
 		return errdefs.ErrAlreadyExists.WithMessage("name conflicts with an existing object: service " + ch.Spec.Name + " already exists")
 	}
-	s := &store.Service{Service: swarm.Service{ID: id, Spec: ch.Spec}, SpecVersion: 1}
+	s := &store.Service{Service: swarm.Service{ID: id, Spec: elastic.Resized(ch.Spec, elastic.Replicas(&ch.Spec))}, SpecVersion: 1}
 	if err := admit(tx.View, &s.Spec, nil); err != nil {
 		return err
 	}
@@ -88,6 +91,9 @@ func (ch Change) Update(tx *store.Tx, old *store.Service, admit Admit, now time.
 		return errdefs.ErrNotImplemented.WithMessage("renaming services is not supported")
 	case ModeName(want.Mode) != ModeName(old.Spec.Mode):
 		return errdefs.ErrNotImplemented.WithMessage("service mode change is not allowed")
+	}
+	if err := ch.keepReplicas(&want, &next); err != nil {
+		return err
 	}
 	if err := admit(tx.View, &want, old); err != nil {
 		return err

@@ -74,6 +74,9 @@ func addServiceChanges(attributes map[string]string, e store.Event) {
 	}
 	addChange(attributes, "image", imageOf(was), imageOf(is))
 	addChange(attributes, "replicas", replicasOf(was), replicasOf(is))
+	if is.ScaledSince(was) && replicasOf(was) != replicasOf(is) {
+		attributes["replicas.reason"] = is.Scaling.Reason
+	}
 	if was.Asleep() != is.Asleep() {
 		addChange(attributes, "sleeping", strconv.FormatBool(was.Asleep()), strconv.FormatBool(is.Asleep()))
 		if attributes["cause"] = is.WokenBy; is.Asleep() {

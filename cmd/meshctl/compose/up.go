@@ -100,6 +100,9 @@ func (d *projectDeploy) choose(ctx context.Context, api client.APIClient, p *typ
 		if _, found := d.written.Services[name]; !found || n < 0 {
 			return fmt.Errorf("--scale %s=%d: it needs one of the services to deploy, and a number that is not negative", name, n)
 		}
+		if deploy := d.written.Services[name].Deploy; n > 0 && deploy != nil && deploy.Labels[label.Scale] != "" {
+			return fmt.Errorf(`--scale %s=%d: the service follows its load: change its label %s, or use "meshctl service scale"`, name, n, label.Scale)
+		}
 	}
 	list, err := api.ServiceList(ctx, client.ServiceListOptions{Status: true, Filters: client.Filters{}.Add("label", convert.LabelNamespace+"="+p.Name)})
 	d.deployed = map[string]swarm.ServiceSpec{}

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/order"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -104,10 +105,10 @@ func decideUndone(s state, o observation) (state, verdict) {
 }
 
 // overtaken reports whether the service has a spec other than the requested one. The manager may have added a digest to the image.
-// It also translates labels for Traefik again when other services change.
+// It also translates labels for Traefik again when other services change, and scales services with their load.
 func (s state) overtaken(now swarm.Service) bool {
 	image := orZero(now.Spec.TaskTemplate.ContainerSpec).Image
-	want := s.Stored.Spec
+	want := elastic.Resized(s.Stored.Spec, elastic.Replicas(&now.Spec))
 	want.Labels, now.Spec.Labels = label.WithoutTranslated(want.Labels), label.WithoutTranslated(now.Spec.Labels)
 	return !reflect.DeepEqual(want, now.Spec) || s.Image != "" && !strings.HasPrefix(image+"@", s.Image+"@")
 }

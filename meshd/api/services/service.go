@@ -121,6 +121,7 @@ func (h *Handlers) serviceCreate(w http.ResponseWriter, r *http.Request, c membe
 		return err
 	}
 	notes = append(notes, h.Images.MountWarnings(r.Context(), c, &want)...)
+	notes = append(notes, scaleNotes(c, &want, false)...)
 	wire.Reply(w, http.StatusCreated, swarm.ServiceCreateResponse{ID: id, Warnings: slices.Concat(warnings(r.Context(), c, &want), notes, imageWarnings(&want, failed))})
 	return nil
 }

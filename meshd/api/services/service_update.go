@@ -93,6 +93,7 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 		if !c.Store().IsDraft() { // a draft is judged as a whole
 			lifted = netpolicy.Lifted(old.Spec.Name, netpolicy.Service(old).Policy(tx.View), netpolicy.Spec(want).Policy(tx.View))
 		}
+		ch.ByHand = ch.scalesByHand(tx.View, old)
 		return ch.Update(tx, old, admit(c), time.Now().UTC())
 	})
 	if err != nil {
@@ -100,6 +101,9 @@ func (h *Handlers) serviceUpdate(w http.ResponseWriter, r *http.Request, c membe
 	}
 	if !ch.Rollback && !operated {
 		notes = append(notes, h.Images.MountWarnings(r.Context(), c, &ch.Spec)...)
+	}
+	if !ch.Rollback {
+		notes = append(notes, scaleNotes(c, &ch.Spec, ch.ByHand)...)
 	}
 	wire.Reply(w, http.StatusOK, swarm.ServiceUpdateResponse{Warnings: slices.Concat(warnings(r.Context(), c, &ch.Spec), lifted, notes, imageWarnings(&ch.Spec, failed))})
 	return nil

@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -8,10 +9,17 @@ import (
 	"github.com/meshd/meshd/meshd/api/fault"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/leader/services"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 )
+
+// CheckGrowth returns an error if the leader must not store a service with more replicas. An earlier version may have stored its labels
+// without a check.
+func CheckGrowth(v *store.View, s *store.Service) error {
+	return cmp.Or(autoscale.Admit(v, s.Active(), s), checkTasks(v, s.Active(), s.ID), checkPublished(v, s.Active(), s.ID))
+}
 
 // checkTasks returns an error if the services of the swarm would request more tasks than allowed. A service that
 // is already above the limit can still be changed if it does not request more tasks than before.

@@ -13,6 +13,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/netpolicy"
 	"github.com/meshd/meshd/orchestrator/leader/allocator"
+	"github.com/meshd/meshd/orchestrator/leader/autoscale"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes"
@@ -101,6 +102,9 @@ func resolve(v *store.View, spec *swarm.ServiceSpec, selfID string) error {
 		return fault.Invalid("%v", err)
 	}
 	if err := resolveHTTP(v, spec, selfID); err != nil {
+		return err
+	}
+	if err := autoscale.Admit(v, spec, v.Service(selfID)); err != nil {
 		return err
 	}
 	return checkPorts(v, spec, selfID)

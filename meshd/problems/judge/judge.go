@@ -37,6 +37,7 @@ func All() []Judge {
 		channelJudge(),
 		nodeJudge(),
 		serviceJudge(),
+		eachService(wasScaled, judgeScaling),
 		wholeTopic(nil, judgeSize),
 		wholeTopic(nil, judgeLevel),
 		wholeTopic(nil, judgeRoot),

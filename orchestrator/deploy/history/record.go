@@ -20,6 +20,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/limits"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/volumes/renames"
@@ -141,6 +142,7 @@ func recordServices(tx *store.Tx, d *store.Deploy) bool {
 
 // revisionOf returns the part of a spec that a stack file decides, and its size in bytes.
 func revisionOf(s swarm.ServiceSpec) (*store.Revision, int) {
+	s = elastic.Resized(s, 1)
 	s.Labels, s.TaskTemplate.ForceUpdate = label.WithoutTranslated(s.Labels), 0
 	data, _ := json.Marshal(s) // the spec has arrived as JSON
 	sum := sha256.Sum256(data)
