@@ -168,6 +168,7 @@ func (c Config) imagesDir() string    { return filepath.Join(c.StateDir, "images
 func (c Config) volumesFile() string  { return filepath.Join(c.StateDir, "volumes.json") }
 func (c Config) driverDir() string    { return filepath.Join(c.StateDir, "driver") }
 func (c Config) namesFile() string    { return filepath.Join(c.RunDir, "names.json") }
+func (c Config) meterFile() string    { return filepath.Join(c.RunDir, "meter.json") }
 func (c Config) callsFile() string    { return filepath.Join(c.RunDir, "calls.json") }
 func (c Config) forwardsFile() string { return filepath.Join(c.RunDir, "doors.json") } // the name that earlier versions use
 func (c Config) floatingFile() string { return filepath.Join(c.RunDir, "floating.json") }

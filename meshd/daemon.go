@@ -43,6 +43,7 @@ import (
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/host/sockets"
 	"github.com/meshd/meshd/meshd/membership"
+	"github.com/meshd/meshd/meshd/meter"
 	"github.com/meshd/meshd/meshd/node"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/observe/connections"
@@ -56,6 +57,7 @@ import (
 	"github.com/meshd/meshd/meshd/web/recent"
 	"github.com/meshd/meshd/meshd/web/redirect"
 	"github.com/meshd/meshd/orchestrator/agent/runner"
+	"github.com/meshd/meshd/orchestrator/demand"
 	"github.com/meshd/meshd/orchestrator/fence/guard"
 	"github.com/meshd/meshd/orchestrator/images"
 	"github.com/meshd/meshd/orchestrator/images/credentials"
@@ -95,6 +97,7 @@ type Daemon struct {
 	observer *observe.Observer
 	recorder *recorder.Recorder
 	record   *connections.Recorder
+	meter    *meter.Meter
 	api      *api.Server
 	viewers  *sockets.Viewers
 	users    *users.Port
@@ -141,6 +144,7 @@ func Run(ctx context.Context, cfg Config) error {
 	g.Go(func() error { return d.data.Run(ctx) })
 	g.Go(func() error { return d.firewall.Run(ctx) })
 	g.Go(func() error { return d.recorder.Run(ctx) })
+	g.Go(func() error { return d.meter.Run(ctx) })
 	g.Go(func() error { return d.record.Run(ctx) })
 	g.Go(func() error { return survey.Copy(ctx, d.record, func() (survey.Cluster, bool) { return d.Manager() }) })
 	g.Go(func() error { return d.runner.Puller.CleanImages(ctx) })
@@ -244,6 +248,9 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	}
 	d.users = &users.Port{Serve: d.api.Serve, Open: d.firewall.SetPublic, Log: cfg.Logger}
 	d.viewers = &sockets.Viewers{Dir: cfg.viewersDir(), Serve: d.api.ServeViewers, Logger: cfg.Logger}
+	d.meter = meter.New(meter.Config{
+		Dataplane: d.data, Contacts: d.edge.Contacts, Namespace: d.overlay.Namespace, Proxies: d.proxy.Use, CPU: d.recorder.CPU, File: cfg.meterFile(), Logger: cfg.Logger,
+	})
 	d.registerHandlers(calls, engine)
 	d.registerSnapshots(cfg)
 	return d, nil
@@ -327,6 +334,7 @@ func (d *Daemon) registerHandlers(calls *http.ServeMux, engine *runner.Runtime) 
 	for _, path := range []string{"check", "flows", "trace", "doctor", "try", "activity", "volumes", "containers"} {
 		calls.Handle("GET "+report.NetPath+path, d.api)
 	}
+	calls.Handle("POST "+demand.NodePath, rpc.Handler(d.meter.Report))
 	calls.Handle("GET "+usage.NodePath, d.recorder)
 	calls.Handle("GET "+usage.NodeRequestsPath, rpc.RawHandler(func(r *http.Request) (any, error) { return d.proxy.Requests(r.Context()) }))
 	calls.HandleFunc("GET "+portcheck.NodePath, portcheck.ServeNode)

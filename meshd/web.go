@@ -28,7 +28,7 @@ func listenStorage(runDir string) (net.Listener, error) {
 }
 
 func (d *Daemon) serveStorage(ctx context.Context, l net.Listener) error {
-	return (&server.Relay{Connect: d.connectStorage, Logger: d.log}).Serve(ctx, l)
+	return (&server.Relay{Connect: d.connectStorage, Wake: d.waker.Wake, Logger: d.log}).Serve(ctx, l)
 }
 
 // connectStorage returns the node's session with a manager.

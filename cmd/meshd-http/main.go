@@ -72,7 +72,7 @@ func openStorage(cfg *proxy.Config, path string) (closeStorage func()) {
 		return func() {}
 	}
 	s := storage.New(storage.Config{Socket: path, Logger: cfg.Logger})
-	cfg.Storage = s
+	cfg.Storage, cfg.Wake = s, s.Wake
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { s.Run(ctx) })

@@ -317,6 +317,7 @@ const (
 	flowClosing   = 8
 	flowAccepted  = 16
 	flowServed    = 32
+	flowLate      = 64
 	flowReset     = 128
 	flowAssured   = 2048
 	flowShared    = 8192

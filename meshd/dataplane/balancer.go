@@ -131,6 +131,14 @@ func (b *Balancer) Set(s ipvs.State) error {
 // Held implements ipvs.Holder.
 func (b *Balancer) Held() (ipvs.State, error) { return b.layers.Held() }
 
+// Contacts visits the balanced connections. It needs eBPF for all of them.
+func (b *Balancer) Contacts(visit func(ebpf.Contact)) error {
+	if counted, ok := b.edgeBalancer.(*ebpf.Balancer); ok && !b.layers.Leads {
+		return counted.Contacts(visit)
+	}
+	return errors.New("only the eBPF load balancer measures connections")
+}
+
 // Damage implements ipvs.Inspector.
 func (b *Balancer) Damage() ([]ipvs.Difference, error) { return b.layers.Damage() }
 

@@ -31,6 +31,7 @@ type Callee struct {
 	Affinity  time.Duration `json:",omitempty"`
 	// Held is as in Service.
 	Held bool `json:",omitempty"`
+	Sleep
 }
 
 // CalledTask is a task of a Callee. It has no port forwards.

@@ -59,6 +59,7 @@ type Service struct {
 	Stack    string `json:",omitempty"`
 	// Held is set while tasks are stopped for an operation on their volumes. Requests then wait longer for one.
 	Held bool `json:",omitempty"`
+	Sleep
 	// Addresses holds the addresses of this node that each value of a label mesh.http.publish selects.
 	Addresses map[string][]netip.Addr `json:",omitempty"`
 }

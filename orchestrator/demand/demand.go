@@ -39,6 +39,6 @@ type Use struct {
 	// Idle is the time since the last use, or since the node began to measure. It is zero while anything is open or held.
 	Idle time.Duration
 	// Requests and Connections are the numbers in progress, with the held ones. CPU is the number of processors that the tasks keep busy.
-	// All three are averages over the last seconds.
+	// Requests and CPU are averages over the last seconds. A request through the proxy also counts as a connection.
 	Requests, Connections, CPU float64
 }

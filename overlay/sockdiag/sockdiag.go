@@ -30,7 +30,7 @@ const (
 )
 
 // States of the kernel's tcp_states.h, and the mask of all up to TCP_CLOSING.
-const stateSynSent, stateFinWait2, stateTimeWait, stateListen, allStates = 2, 5, 6, 10, 1<<12 - 1
+const stateSynSent, stateFinWait2, stateTimeWait, stateCloseWait, stateListen, allStates = 2, 5, 6, 8, 10, 1<<12 - 1
 
 // Socket is a socket of TCP or UDP. The port of Remote is zero if it is not connected.
 type Socket struct {
@@ -40,6 +40,8 @@ type Socket struct {
 	Connecting bool
 	// Finished says that its process has closed a TCP socket, and that the peer has received everything.
 	Finished bool
+	// PeerClosed says that only the peer has closed its side of a TCP connection.
+	PeerClosed bool
 	// Device is the index of the interface that the socket is bound to, or zero.
 	Device int
 	// OnlyIPv6 says that a listening socket of IPv6 accepts no IPv4.
@@ -204,7 +206,7 @@ func socketOf(message []byte) Socket {
 	}
 	return Socket{
 		Local: end(addrOffset, portOffset), Remote: end(remoteAddrOffset, remotePortOffset),
-		Connecting: state == stateSynSent, Finished: state == stateFinWait2 && inode == 0,
+		Connecting: state == stateSynSent, Finished: state == stateFinWait2 && inode == 0, PeerClosed: state == stateCloseWait,
 		Device: int(binary.NativeEndian.Uint32(message[deviceOffset:])), OnlyIPv6: onlyIPv6(message[messageSize:]),
 		family: family, id: [idSize]byte(message[portOffset:]), inode: inode,
 	}

@@ -68,12 +68,16 @@ type Proxy struct {
 // New returns a Proxy. It starts no process until a service needs one.
 func New(cfg Config) *Proxy {
 	p := &Proxy{cfg: cfg}
-	p.client = &http.Client{Transport: &http.Transport{
+	p.client = newClient(p.socket())
+	return p
+}
+
+func newClient(socket string) *http.Client {
+	return &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", p.socket())
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
 		},
 	}}
-	return p
 }
 
 func (p *Proxy) socket() string { return filepath.Join(p.cfg.Dir, "http.sock") }

@@ -64,10 +64,10 @@ func (v *view) addCallee(of *web.Callee, at netip.AddrPort, before *view) {
 	if earlier == nil || earlier.http1.service.ID != of.ID {
 		earlier = newCallee(&target{stats: &stats{}})
 	}
-	t := &target{key: of.ID + "/" + at.String(), stats: earlier.http1.stats, held: of.Held}
+	t := &target{key: of.ID + "/" + at.String(), stats: earlier.http1.stats, held: of.Held, sleep: of.Sleep, gauge: v.gauges[of.ID]}
 	t.service.ID, t.service.Name = of.ID, of.Name
 	for _, task := range of.Tasks {
-		if !task.Draining {
+		if !task.Draining && !of.Sleeping {
 			v.addBackend(t, backendKey{task: task.ID, addr: netip.AddrPortFrom(task.Addr, at.Port())}, &task.Task, before)
 		}
 	}

@@ -57,6 +57,7 @@ func (p *Proxy) run(ctx context.Context) error {
 		expiryMetrics(w, p.status(v, v.table.Places()))
 	})
 	mux.HandleFunc("GET /requests", p.handleRequests)
+	mux.HandleFunc("GET "+web.UsePath, p.handleUse)
 	mux.Handle("GET "+recent.Path, &p.recent)
 	mux.HandleFunc("POST /handover", p.handleHandover)
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: headerTime}

@@ -38,6 +38,9 @@ type exchange struct {
 	status    int
 	written   int64
 
+	waiting time.Time // since when it waits for a task, or zero
+	login   bool      // whether it is the proxy's own request to an authentication server
+
 	site        string        // the host name of the route, which may be a wildcard
 	latency     time.Duration // until the response began, or zero
 	aborted     bool          // whether the response was broken off

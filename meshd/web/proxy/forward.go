@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/meshd/web/duplex"
+	"github.com/meshd/meshd/meshd/web/proxy/gauge"
 	"github.com/meshd/meshd/meshd/web/proxy/replay"
 	"github.com/meshd/meshd/meshd/web/proxy/upstream"
 	"github.com/meshd/meshd/meshd/web/route"
@@ -33,6 +35,8 @@ const (
 
 // forward sends the request to a task and the response to the client.
 func (x *exchange) forward() {
+	x.target.gauge.Add(1)
+	defer x.target.gauge.Add(-1)
 	if x.target.Sticky {
 		x.cookie = cookie(x.request)
 	}
@@ -245,14 +249,24 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 	t := x.target
 	since, pause := t.emptySince, waitTime
 	for _, b := range tried {
-		pause = retryPause
+		if pause = retryPause; t.sleep.Wait > 0 { // a task that has just woken is about to listen
+			pause = min(retryPause, time.Millisecond+time.Since(b.created)/20)
+		}
 		if first := time.Unix(0, b.failing.Load()); first.After(since) {
 			since = first
 		}
 	}
 	limit := waitTime
-	if t.held {
+	if t.held && !x.login {
 		since, limit = x.start, holdTime
+	} else if t.sleep.Wait > 0 {
+		x.waiting = cmp.Or(x.waiting, time.Now())
+		since, limit = x.waiting, t.sleep.Wait
+		pause = min(pause, limit-time.Since(since)+time.Millisecond)
+	}
+	if t.sleep.Sleeping {
+		pause = min(pause, gauge.WakeInterval)
+		x.wake(ctx)
 	}
 	// Callers have limits of their own, so that one cannot take the places of the others.
 	if time.Since(since) > limit || x.call == nil && t.stats.waiting.Load() >= maxWaiting || x.call != nil && t.callee == x.call.direct {
@@ -269,7 +283,7 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 			t = x.call.target(x.view, x.request)
 			x.target.stats.active.Add(-1)
 			t.stats.active.Add(1)
-		} else if t = x.view.targets[t.key]; t == nil || t.problem != "" || t.Protocol != x.target.Protocol || !x.admission().valid(x.view) {
+		} else if t = x.view.targets[t.key]; t == nil || t.problem != "" || t.Protocol != x.target.Protocol || !x.login && !x.admission().valid(x.view) {
 			return false
 		}
 		x.target = t
@@ -278,6 +292,20 @@ func (x *exchange) await(ctx context.Context, tried []*backend) bool {
 		return false
 	}
 	return true
+}
+
+// wake asks meshd to wake the target, unless another request has just done so.
+func (x *exchange) wake(ctx context.Context) {
+	if x.proxy.cfg.Wake == nil || !x.target.gauge.WakeDue() {
+		return
+	}
+	cause := "a request from " + x.client.String()
+	if x.caller != nil {
+		cause = "a call from " + x.client.String()
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = x.proxy.cfg.Wake(ctx, x.target.service.ID, cause) // repeated while a request waits
 }
 
 // buffers implements httputil.BufferPool.

@@ -30,11 +30,17 @@ var outside = &http.Transport{
 
 // authorize reports whether the route's authentication server admits the request. If not, it writes the response.
 func (x *exchange) authorize() bool {
-	ctx, cancel := context.WithTimeout(x.request.Context(), authTime)
+	limit := authTime
+	if t := x.target.auth.target; t != nil {
+		limit += t.sleep.Wait
+		t.gauge.Add(1)
+		defer t.gauge.Add(-1)
+	}
+	ctx, cancel := context.WithTimeout(x.request.Context(), limit)
 	defer cancel()
 	server, question := x.target.auth, x.authRequest(ctx)
 	var via http.RoundTripper = outside
-	ask := &exchange{proxy: x.proxy, view: x.view, request: question, client: x.client, target: server.target}
+	ask := &exchange{proxy: x.proxy, view: x.view, request: question, client: x.client, target: server.target, login: true}
 	if server.target != nil {
 		via = ask
 	} else {
@@ -48,6 +54,9 @@ func (x *exchange) authorize() bool {
 		defer ask.backend.active.Add(-1)
 	}
 	if err != nil || res.StatusCode < http.StatusOK {
+		if server.target != nil && server.target.sleep.Wait > 0 {
+			x.Header().Set("Retry-After", "5")
+		}
 		x.page(http.StatusServiceUnavailable, "The server that checks your login did not respond. Try again soon.")
 		return false
 	}

@@ -51,6 +51,8 @@ type Config struct {
 	Socket string
 	// Storage holds ordered certificates, their keys and challenge responses. All nodes share it.
 	Storage certmagic.Storage
+	// Wake asks for a sleeping service to run. It is optional.
+	Wake    func(ctx context.Context, service, cause string) error
 	Version string
 	Logger  *slog.Logger
 }

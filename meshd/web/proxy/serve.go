@@ -133,7 +133,7 @@ func (at *place) choose(cookie string) *target {
 	total := 0
 	var chosen *target
 	for _, t := range at.targets {
-		if !t.available() {
+		if !t.available() && !t.waking() {
 			continue
 		}
 		if cookie != "" && t.Sticky && t.has(cookie) {
@@ -285,6 +285,10 @@ func (x *exchange) errorPage(err error) {
 		x.WriteHeader(statusClientClosed)
 	case errors.As(err, &size):
 		x.page(http.StatusRequestEntityTooLarge, fmt.Sprintf("The request is too large: at most %d bytes are allowed.", size.Limit))
+	case x.target.sleep.Wait > 0 && (errors.Is(err, errNoTask) || errors.Is(err, errDial)):
+		x.Header().Set("Retry-After", "5")
+		x.target.stats.unserved.Add(1)
+		x.page(http.StatusServiceUnavailable, "The service sleeps when it is not used, and has not started in time. Try again soon.")
 	case errors.Is(err, errNoTask):
 		x.Header().Set("Retry-After", "5")
 		x.target.stats.unserved.Add(1)

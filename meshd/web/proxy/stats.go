@@ -135,6 +135,20 @@ func (p *Proxy) handleRequests(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(append(earlier, p.figures.Recent(time.Now())...))
 }
 
+func (p *Proxy) handleUse(w http.ResponseWriter, _ *http.Request) {
+	p.mu.Lock() // the view's former backends must be closed
+	v := p.view.Load()
+	p.mu.Unlock()
+	out, sleep := map[string]web.Use{}, v.state.Sleep()
+	for id, g := range v.gauges {
+		u := g.Read()
+		sleeping, known := sleep[id]
+		u.Awake = known && !sleeping
+		out[id] = u
+	}
+	_ = json.NewEncoder(w).Encode(out)
+}
+
 // askPredecessor repeats a GET request to the process that this one has replaced, if there is one.
 func (p *Proxy) askPredecessor(r *http.Request, out any) error {
 	p.mu.Lock()

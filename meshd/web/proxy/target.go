@@ -11,7 +11,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/gauge"
 	"github.com/meshd/meshd/meshd/web/proxy/login"
 	"github.com/meshd/meshd/meshd/web/route"
 )
@@ -28,6 +30,7 @@ type target struct {
 	emptySince time.Time
 	held       bool    // see web.Service
 	callee     *callee // nil for a route
+	sleep      web.Sleep
 
 	addresses []netip.Addr      // of this node, which Publish selects
 	auth      *authServer       // nil without forward authentication
@@ -36,6 +39,7 @@ type target struct {
 
 	// These fields carry over from state to state.
 	stats   *stats
+	gauge   *gauge.Gauge     // of the service
 	limiter *clients.Limiter // nil without a limit
 	users   *login.Users     // nil if there is no password
 	health  *health          // nil without a health check
@@ -157,6 +161,11 @@ func (t *target) isHealthy(b *backend) bool {
 // available reports whether the target has a task for new requests.
 func (t *target) available() bool {
 	return t.problem == "" && slices.ContainsFunc(t.backends, func(b weighted) bool { return b.weight > 0 && !b.closed.Load() })
+}
+
+// waking reports whether the target sleeps, or is expected to have a task soon.
+func (t *target) waking() bool {
+	return t.problem == "" && (t.sleep.Sleeping || time.Since(t.emptySince) < t.sleep.Wait)
 }
 
 // has reports whether a sticky cookie identifies one of the target's open backends.

@@ -11,6 +11,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates"
 	"github.com/meshd/meshd/meshd/web/proxy/clients"
+	"github.com/meshd/meshd/meshd/web/proxy/gauge"
 	"github.com/meshd/meshd/meshd/web/proxy/login"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -25,6 +26,7 @@ type view struct {
 	backends map[backendKey]*backend
 	callers  map[callerKey]*web.Caller
 	callees  map[netip.AddrPort]*callee
+	gauges   gauge.Set
 	secrets  parsed
 	want     certificates.Want
 	problems []route.Problem
@@ -46,7 +48,7 @@ func newView(s web.State, before *view) *view {
 	}
 	v := &view{
 		state: s, table: route.NewTable(s.Services), places: map[*route.Place]*place{}, targets: map[string]*target{}, backends: map[backendKey]*backend{},
-		replaced: make(chan struct{}), clientCAs: map[string][]*login.ClientCA{},
+		replaced: make(chan struct{}), clientCAs: map[string][]*login.ClientCA{}, gauges: before.gauges.Next(s),
 	}
 	v.problems = slices.Clone(v.table.Problems())
 	for p := range v.table.Places() {
@@ -77,6 +79,7 @@ func (v *view) target(of route.Target, before *view) *target {
 	}
 	t := &target{Route: of.Route, key: key, stats: earlier.stats, addresses: of.Service.Addresses[of.Route.Publish], held: of.Service.Held}
 	t.service.ID, t.service.Name = of.Service.ID, of.Service.Name
+	t.sleep, t.gauge = of.Service.Sleep, v.gauges[of.Service.ID]
 	v.targets[key] = t
 	if t.Rate != (route.Rate{}) {
 		if t.limiter = earlier.limiter; t.Rate != earlier.Rate {
@@ -124,7 +127,7 @@ func (v *view) addBackends(t *target, tasks []web.Task, before *view) {
 	closed, port, trust := 0, t.Port, v.taskTrust(t)
 	for i := range tasks {
 		task := &tasks[i]
-		if task.Draining {
+		if task.Draining || t.sleep.Sleeping {
 			continue
 		}
 		addr, ok := forwardOf(task, t.Port)
@@ -172,7 +175,7 @@ func (t *target) defaultWeights() {
 
 func (t *target) noteEmpty(earlier *target) {
 	if !t.available() {
-		if t.emptySince = earlier.emptySince; t.emptySince.IsZero() || earlier.held { // after a failed move, the task has yet to start
+		if t.emptySince = earlier.emptySince; t.emptySince.IsZero() || earlier.held || earlier.sleep != t.sleep { // after a failed move or a sleep, the task has yet to start
 			t.emptySince = time.Now()
 		}
 	}

@@ -78,6 +78,11 @@ func (s *Storage) post(ctx context.Context, path string, in, out any) error {
 	return nil
 }
 
+// Wake asks meshd once to wake a service.
+func (s *Storage) Wake(ctx context.Context, service, cause string) error {
+	return s.post(ctx, message.PathWake, message.Wake{Service: service, Cause: cause}, &struct{}{})
+}
+
 // backoff returns the pauses between attempts to reach meshd.
 func backoff() tick.Backoff {
 	return tick.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second, Jitter: true}

@@ -51,6 +51,8 @@ type task struct {
 	// The readings of the last two samples. Both begin as the reading of Track.
 	previous, last reading
 	series         series
+	// The readings that CPU has kept, at least a second apart.
+	older, newer reading
 }
 
 // New returns a recorder. proc is the mount point of procfs.
@@ -168,6 +170,23 @@ func (r *Recorder) readTasks(service string, f func(*task, reading)) {
 			f(t, current)
 		}
 	}
+}
+
+// CPU returns how many processors the tasks of a service keep busy, and their number. Frequent calls get the average of a second or two.
+func (r *Recorder) CPU(service string) (busy float64, tasks int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.readTasks(service, func(t *task, current reading) {
+		if t.newer.at.Before(t.previous.at) {
+			t.older, t.newer = t.previous, t.last
+		}
+		if current.at.Sub(t.newer.at) >= time.Second {
+			t.older, t.newer = t.newer, current
+		}
+		busy += current.cpuSince(t.older, time.Second)
+		tasks++
+	})
+	return busy, tasks
 }
 
 // Counters has the processor time of a container since its start, and its memory in bytes.

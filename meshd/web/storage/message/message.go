@@ -17,6 +17,8 @@ const (
 	PathWrite = "/v1/web/storage/write"
 	// PathLock takes a LockRequest and returns a LockReply.
 	PathLock = "/v1/web/storage/lock"
+	// PathWake takes a Wake. Only the unix socket has it.
+	PathWake = "/v1/web/wake"
 )
 
 // Socket returns the path of the unix socket in meshd's run directory.
@@ -110,3 +112,6 @@ const (
 	// MaxWait is the longest LockRequest.Wait.
 	MaxWait = 30 * time.Second
 )
+
+// Wake asks meshd to wake the service with an ID.
+type Wake struct{ Service, Cause string }

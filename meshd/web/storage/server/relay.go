@@ -29,7 +29,9 @@ type Session struct {
 type Relay struct {
 	// Connect returns the node's session with a manager. It waits until there is one.
 	Connect func(context.Context) (Session, error)
-	Logger  *slog.Logger
+	// Wake wakes a service without blocking.
+	Wake   func(service, cause string)
+	Logger *slog.Logger
 }
 
 const (
@@ -47,6 +49,10 @@ func (r *Relay) Serve(ctx context.Context, l net.Listener) error {
 	mux.HandleFunc("POST "+message.PathWatch, r.stream)
 	mux.HandleFunc("POST "+message.PathWrite, r.call)
 	mux.HandleFunc("POST "+message.PathLock, r.call)
+	mux.Handle("POST "+message.PathWake, rpc.Handler(func(_ context.Context, w message.Wake) (struct{}, error) {
+		r.Wake(w.Service, w.Cause)
+		return struct{}{}, nil
+	}))
 	s := &http.Server{
 		Handler: mux, ReadHeaderTimeout: connectTimeout, ErrorLog: slog.NewLogLogger(r.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return ctx },

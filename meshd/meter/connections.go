@@ -1,0 +1,111 @@
+package meter
+
+import (
+	"cmp"
+	"maps"
+	"net/netip"
+	"time"
+
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/overlay/link"
+	"github.com/meshd/meshd/overlay/sockdiag"
+)
+
+// maxSilence ends the use by a client of a published port. Without TCP keepalive, nothing else shows that its machine is gone.
+const maxSilence = 72 * time.Hour
+
+type socket struct {
+	vni           uint32
+	local, remote netip.AddrPort
+}
+
+func socketOf(c ebpf.Contact) socket { return socket{c.VNI, c.Local, c.Remote} }
+
+// census is one look at the connections.
+type census struct {
+	*Meter
+	owners  map[address]*service
+	sockets map[address]map[socket]sockdiag.Socket
+	found   map[socket]ebpf.Contact
+	err     error
+}
+
+// scan finds the open connections and the last use of all services.
+func (m *Meter) scan() error {
+	c := census{Meter: m, owners: map[address]*service{}, sockets: map[address]map[socket]sockdiag.Socket{}, found: map[socket]ebpf.Contact{}}
+	for _, s := range m.services {
+		s.open, s.pending = 0, false
+		for a, current := range s.backends {
+			if current || c.owners[a] == nil {
+				c.owners[a] = s
+			}
+		}
+	}
+	if err := m.cfg.Contacts(func(k ebpf.Contact) { c.count(k) }); err != nil {
+		return err
+	}
+	// A busy node evicts the entries of silent connections, which work on without them.
+	var evicted []ebpf.Contact
+	keys := map[socket]bool{}
+	for at, k := range m.open {
+		if k.Idle, k.Pending = k.Idle+time.Since(m.scanned), false; c.count(k) {
+			evicted, keys[at] = append(evicted, k), true
+		}
+	}
+	if c.err != nil {
+		return c.err
+	}
+	m.open, m.scanned = c.found, time.Now()
+	for _, s := range m.services {
+		maps.DeleteFunc(s.backends, func(_ address, current bool) bool { return !current })
+	}
+	if maps.Equal(keys, m.saved) {
+		return nil
+	}
+	m.saved = keys
+	return durable.WriteJSON(m.cfg.File, evicted)
+}
+
+// count notes a contact, and reports whether it is a further open connection.
+func (c *census) count(k ebpf.Contact) bool {
+	backend := address{k.VNI, k.Backend}
+	s := c.owners[backend]
+	if s == nil || k.Client == c.gateway {
+		return false
+	}
+	if s.pending = s.pending || k.Pending; k.Taken {
+		s.noteUse(k.Idle)
+	}
+	if _, counted := c.found[socketOf(k)]; counted || !k.Local.IsValid() || !s.backends[backend] || !c.isOpen(k) {
+		return false
+	}
+	c.found[socketOf(k)] = k
+	s.open++
+	s.noteUse(0)
+	return true
+}
+
+func (c *census) isOpen(k ebpf.Contact) bool {
+	at := address{k.VNI, k.Local.Addr()}
+	if c.sockets[at] == nil {
+		c.sockets[at] = map[socket]sockdiag.Socket{}
+		c.err = cmp.Or(c.err, c.readSockets(at))
+	}
+	s, exists := c.sockets[at][socketOf(k)]
+	if at.addr == k.Backend {
+		return exists && k.Idle < maxSilence
+	}
+	return exists && !s.Connecting && !s.PeerClosed // many pools never notice that the server has closed a connection
+}
+
+func (c *census) readSockets(at address) error {
+	ns, err := c.cfg.Namespace(at.vni, at.addr)
+	if ns == nil {
+		return err
+	}
+	defer ns.Close()
+	return link.InContainer(ns, func() error {
+		return sockdiag.EachConnection(at.addr, func(_ *sockdiag.Conn, s sockdiag.Socket) { c.sockets[at][socket{at.vni, s.Local, s.Remote}] = s })
+	})
+}

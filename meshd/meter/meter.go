@@ -1,0 +1,181 @@
+// Package meter measures on one node how much the services are used that sleep or scale.
+//
+// This package is internal to meshd. Other modules should not import it.
+//
+// The load balancer's table tells which connections went to a virtual IP or published port, and when. It cannot tell whether a silent
+// one is still open, so the sockets of containers decide that.
+package meter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/base/durable"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/demand"
+)
+
+const (
+	// interval is the time between two samples while a service that may sleep is awake. The sources forget, and the leader asks rarely.
+	interval = 10 * time.Second
+	patience = demand.Timeout - time.Second/2
+)
+
+// Config has the sources of a Meter. All fields must be set.
+type Config struct {
+	Dataplane interface {
+		View() agent.View
+		AppliedRevisions() (map[string]uint64, <-chan struct{})
+	}
+	Contacts  func(func(ebpf.Contact)) error
+	Namespace func(vni uint32, addr netip.Addr) (*os.File, error)
+	Proxies   func(context.Context) ([]map[string]web.Use, error)
+	// CPU returns the busy processors of a service, and the number of tasks that it has measured.
+	CPU func(service string) (float64, int)
+	// File keeps the open connections that the load balancer has forgotten.
+	File   string
+	Logger *slog.Logger
+}
+
+// Meter answers the leader's queries.
+type Meter struct {
+	cfg   Config
+	began time.Time
+	warn  rate.Sometimes
+
+	mu       sync.Mutex
+	services map[string]*service // by ID
+	gateway  netip.Addr          // the source of the proxy's connections
+	open     map[socket]ebpf.Contact
+	scanned  time.Time
+	saved    map[socket]bool
+}
+
+// New returns a Meter.
+func New(cfg Config) *Meter {
+	m := &Meter{cfg: cfg, began: time.Now(), scanned: time.Now(), warn: rate.Sometimes{Interval: time.Minute}}
+	m.services, m.open = map[string]*service{}, map[socket]ebpf.Contact{}
+	var saved []ebpf.Contact
+	_ = durable.ReadJSON(cfg.File, &saved) // it rarely exists
+	for _, c := range saved {
+		m.open[socketOf(c)] = c
+	}
+	return m
+}
+
+// Run takes samples until ctx ends.
+func (m *Meter) Run(ctx context.Context) error {
+	var due <-chan time.Time
+	var awake []string
+	for {
+		_, changed := m.cfg.Dataplane.AppliedRevisions()
+		if awake = m.addAwake(awake); due == nil && len(awake) > 0 {
+			due = time.After(interval)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-changed:
+		case <-due:
+			_, _ = m.Report(ctx, demand.Query{Services: awake}) // it logs its errors
+			due, awake = nil, nil
+		}
+	}
+}
+
+// addAwake adds the services that may fall asleep to a list.
+func (m *Meter) addAwake(ids []string) []string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.follow(m.cfg.Dataplane.View())
+	for id, s := range m.services {
+		if s.awake && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// Report answers a query. It returns an error if it cannot measure one of the services.
+func (m *Meter) Report(ctx context.Context, q demand.Query) (r demand.Report, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if err = m.await(ctx, q); err != nil {
+		return nil, err
+	}
+	if r, err = m.measure(ctx, q); err != nil {
+		m.warn.Do(func() { m.cfg.Logger.Warn("cannot measure load, services neither sleep nor shrink", "error", err) })
+		return nil, err
+	}
+	return r, nil
+}
+
+// await waits until the data plane has a state, and holds new connections if the query asks for that.
+func (m *Meter) await(ctx context.Context, q demand.Query) error {
+	for {
+		applied, changed := m.cfg.Dataplane.AppliedRevisions()
+		view := m.cfg.Dataplane.View()
+		ready := len(view.Nodes) > 0
+		for _, n := range view.Networks {
+			for _, s := range n.Services {
+				if q.Sleeping && (!s.Sleeping || applied[n.ID] < n.Revision) && slices.Contains(q.Services, s.ID) {
+					ready = false
+				}
+			}
+		}
+		if ready {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return errors.New("the node has not applied the state of the services")
+		}
+	}
+}
+
+func (m *Meter) measure(ctx context.Context, q demand.Query) (demand.Report, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.follow(m.cfg.Dataplane.View())
+	scan := sync.OnceValue(m.scan)
+	proxies := sync.OnceValues(func() ([]map[string]web.Use, error) { return m.cfg.Proxies(ctx) })
+	report := demand.Report{}
+	var failure error // the other services still need their sample
+	for _, id := range q.Services {
+		s := m.services[id]
+		if s == nil {
+			continue
+		}
+		u, err := s.requests(proxies, q.Sleeping)
+		if s.after > 0 || s.scalesBy("connections") {
+			err = errors.Join(err, scan())
+		}
+		if s.scalesBy("cpu") {
+			var tasks int
+			if u.CPU, tasks = m.cfg.CPU(id); tasks == 0 && s.serves {
+				err = errors.New("cannot read the cgroups of its tasks")
+			}
+		}
+		if err != nil {
+			failure = fmt.Errorf("service %s: %w", id, err)
+		}
+		if u.Connections = u.Requests + float64(s.open); s.open > 0 || q.Sleeping && s.pending {
+			u.Idle = 0
+		}
+		u.Idle = min(u.Idle, time.Since(s.used))
+		report[id] = u
+	}
+	return report, failure
+}

@@ -1,0 +1,133 @@
+package meter
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/demand"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/protocol"
+)
+
+// service is a service that sleeps or scales.
+type service struct {
+	id, target string
+	after      time.Duration // as in elastic.Idle
+	// listed is when it was last in the node's view, and used when it was last used.
+	listed, used time.Time
+	// awake says that it may fall asleep, and serves that a task on this node serves.
+	awake, serves bool
+	// proxied says that its requests pass the proxy, and wasProxied that they ever did.
+	proxied, wasProxied bool
+	// backends has the addresses of its tasks. Those that have left the view are false, and stay for one more scan.
+	backends map[address]bool
+
+	// Results of the last scan.
+	open    int
+	pending bool
+}
+
+type address struct {
+	vni  uint32
+	addr netip.Addr
+}
+
+func (s *service) scalesBy(metric string) bool { return strings.HasPrefix(s.target, metric) }
+
+func (s *service) noteUse(ago time.Duration) {
+	if ago < time.Since(s.used) {
+		s.used = time.Now().Add(-ago)
+	}
+}
+
+// follow updates the services. One that has left the view stays for its idle time, because a job may have used it just before.
+func (m *Meter) follow(v agent.View) {
+	now := time.Now()
+	for _, s := range m.services {
+		if s.awake, s.serves, s.proxied = false, false, false; s.after == 0 {
+			clear(s.backends)
+		}
+		for a := range s.backends {
+			s.backends[a] = false
+		}
+	}
+	for _, t := range v.Tasks {
+		m.list(t.Task.ServiceID, t.Service.Labels)
+	}
+	for _, n := range v.Networks {
+		m.followNetwork(n, v.Tasks)
+	}
+	for id, s := range m.services {
+		if now.Sub(s.listed) > s.after+2*interval {
+			delete(m.services, id)
+		}
+	}
+}
+
+func (m *Meter) followNetwork(n protocol.Network, local []protocol.Assignment) {
+	for _, sub := range n.Subnets {
+		if n.Ingress && sub.Gateway.Is4() {
+			m.gateway = sub.Gateway
+		}
+	}
+	for _, of := range n.Services {
+		if s := m.list(of.ID, of.Labels); s != nil {
+			s.awake = s.awake || of.Wait > 0 && !of.Sleeping
+			if n.Ingress && label.AsksHTTP(of.Labels) || !n.Ingress && len(of.VIPs) > 0 && of.Labels[label.Protocol] != "" {
+				s.proxied, s.wasProxied = true, true
+			}
+		}
+	}
+	for _, e := range n.Endpoints {
+		if s := m.services[e.ServiceID]; s != nil {
+			for _, a := range e.Addrs {
+				s.backends[address{n.VNI, a}] = true
+			}
+			s.serves = s.serves || e.State == protocol.EndpointServing && slices.ContainsFunc(local, func(t protocol.Assignment) bool { return t.Task.ID == e.TaskID })
+		}
+	}
+}
+
+// list notes that a service is in the view, and returns it. It returns nil if the service neither sleeps nor scales.
+func (m *Meter) list(id string, labels map[string]string) *service {
+	if labels[label.Idle] == "" && labels[label.Scale] == "" {
+		return nil
+	}
+	if m.services[id] == nil {
+		m.services[id] = &service{id: id, used: m.began, backends: map[address]bool{}}
+	}
+	s := m.services[id]
+	idle, _ := elastic.IdleOf(labels) // managers have checked them
+	s.after, s.target, s.listed = idle.After, labels[label.ScaleTarget], time.Now()
+	return s
+}
+
+// requests returns the use that the proxies have seen.
+func (s *service) requests(proxies func() ([]map[string]web.Use, error), sleeping bool) (demand.Use, error) {
+	u := demand.Use{Idle: math.MaxInt64}
+	if !s.wasProxied || s.after == 0 && s.scalesBy("cpu") {
+		return u, nil
+	}
+	reports, err := proxies()
+	if err != nil && (s.proxied || !errors.Is(err, os.ErrNotExist)) {
+		return u, fmt.Errorf("HTTP proxy: %w", err)
+	}
+	for _, r := range reports {
+		if one, known := r[s.id]; sleeping && one.Awake {
+			return u, errors.New("an HTTP proxy still forwards its requests")
+		} else if known {
+			u.Idle, u.Requests = min(u.Idle, one.Idle), u.Requests+one.Requests
+		}
+	}
+	s.noteUse(u.Idle)
+	return u, nil
+}
