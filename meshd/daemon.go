@@ -193,10 +193,15 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err != nil {
 		return nil, err
 	}
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
 		ImageDir: cfg.imagesDir(), LogDir: cfg.logsDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported,
 		ViewerAPI:       func(stack string) (string, error) { return d.viewers.Open(ctx, stack) },
 		OnRunning:       d.recorder.Track,
+		Holder:          []string{program, HoldCommand},
 		AllowPrivileged: cfg.AllowPrivileged, HelpedRegistries: helpers.Registries(),
 		Networks: machine.Networks, PreferOffline: cfg.PreferOffline, BesideSwarm: cfg.BesideSwarm, Version: cfg.Version, Logger: cfg.Logger})
 	if err != nil {

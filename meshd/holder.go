@@ -16,7 +16,7 @@ import (
 // HoldCommand is the first argument that makes a program call Hold.
 const HoldCommand = "hold-network"
 
-// Hold is the process of a container that holds the network namespace for a build, or volumes that move. It returns when its input ends.
+// Hold is the process of a container that holds the network namespace for a build, or what a prune must spare. It returns when its input ends.
 func Hold([]string) error {
 	_, err := io.Copy(io.Discard, os.Stdin)
 	return err

@@ -149,7 +149,7 @@ GET /mesh/nodes/node1/containers/box/archive, GET /mesh/nodes/node1/net/doctor, 
 POST /mesh/nodes/node1/containers/create, DELETE /mesh/nodes/node1/volumes/shop_x
 GET /containers/json, GET /containers/box/json, POST /containers/create, GET /system/df
 POST /networks/prune, POST /networks/shop_x/connect, POST /networks/shop_x/disconnect
-POST /volumes/create, POST /volumes/prune, PUT /volumes/shop_x, DELETE /volumes/shop_x
+POST /containers/prune, POST /volumes/create, POST /volumes/prune, PUT /volumes/shop_x, DELETE /volumes/shop_x
 
 POST /containers/box/exec, POST /containers/box/start, PUT /containers/box/archive, HEAD /containers/box/archive, DELETE /containers/box
 GET /exec/e/json, POST /commit, POST /grpc, POST /build/prune, POST /auth, GET /plugins, POST /plugins/pull, GET /volumes, GET /volumes/shop_x

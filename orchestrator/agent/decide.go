@@ -13,6 +13,7 @@ const (
 	stepIdle    step = iota // wait for a change
 	stepAccept              // report the state accepted
 	stepPrepare             // create the container
+	stepRest                // watch the prepared container of a sleeping service
 	stepStart               // start the process
 	stepWait                // wait until the process ends
 	stepStop                // stop the process and report the state shutdown
@@ -33,8 +34,8 @@ func (w target) interrupts() bool {
 	return w.Gone || tasklife.Rank(w.Desired) >= tasklife.Rank(swarm.TaskStateShutdown)
 }
 
-// next returns the next step for a task with the given state, target and container. It is the
-// only function that decides this.
+// next returns the next step for a task with the given state, target and container. Only
+// sleeperStep may choose another.
 func next(state swarm.TaskState, w target, c ContainerState) step {
 	ended := tasklife.Rank(state) >= tasklife.Rank(swarm.TaskStateComplete)
 	switch {

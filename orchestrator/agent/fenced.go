@@ -12,7 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-// leasePoll is how often a task that waits for its lease checks whether it has arrived.
+// leasePoll is the longest time until a task that waits for its lease checks whether it has arrived.
 const leasePoll = 50 * time.Millisecond
 
 var errLapsed = errors.New(fence.Stopped)
@@ -43,7 +43,7 @@ func (w *worker) awaitLease(ctx context.Context) error {
 		case reason != "" && w.status.Err != text:
 			w.publish(func(s *swarm.TaskStatus) { s.Message, s.Err = waiting, text })
 		}
-		if !tick.Sleep(ctx, leasePoll) {
+		if !tick.Sleep(ctx, min(leasePoll, time.Millisecond+time.Since(began)/4)) {
 			return ctx.Err()
 		}
 	}

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/moby/moby/api/types/swarm"
 
@@ -11,13 +12,13 @@ import (
 )
 
 // awaitPolicy returns when a task may send its first packet: this node enforces its current rules, and the nodes of its peers and
-// its gateway to the outside know it.
-func (a *Agent) awaitPolicy(ctx context.Context, t protocol.Assignment) error {
+// its gateway to the outside know it. They have had the time for that if the task has rested for a while.
+func (a *Agent) awaitPolicy(ctx context.Context, t protocol.Assignment, rested time.Time) error {
 	if err := a.awaitDataplane(ctx, t); err != nil {
 		return err
 	}
 	filtered := slices.ContainsFunc(t.Task.NetworksAttachments, func(on swarm.NetworkAttachment) bool { return a.hasPolicies(on.Network.ID) })
-	if !filtered && t.Service.Labels[label.Egress] == "" {
+	if !filtered && t.Service.Labels[label.Egress] == "" || !rested.IsZero() && time.Since(rested) > a.cfg.DrainTimeout {
 		return nil
 	}
 	a.awaitPeers(ctx, t.Task.ID)

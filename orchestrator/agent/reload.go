@@ -21,7 +21,7 @@ func (w *worker) awaitExit(ctx context.Context) (exit Exit, err error) {
 	}()
 	for attempt := 1; ; {
 		var retry <-chan time.Time
-		if !w.reload(ctx) {
+		if judged := w.vetoSleep(ctx); !w.reload(ctx) || !judged {
 			retry = time.After(w.agent.cfg.Backoff.Delay(attempt))
 			attempt++
 		}

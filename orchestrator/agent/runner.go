@@ -18,6 +18,7 @@ import (
 // retried. Any other error is final for the task. The methods may be called concurrently, but
 // not for the same container.
 type Runner interface {
+	Sleepers
 	// Prepare creates the container with everything it needs and returns its ID. It continues
 	// with a container from an earlier call. The ID is valid even if there is an error. If a task is Early,
 	// Prepare also checks that it can start, and may leave the container to a second call.

@@ -20,6 +20,8 @@ func (w *worker) execute(ctx context.Context, s step) error {
 		w.report(swarm.TaskStateAccepted, "accepted")
 	case stepPrepare:
 		return w.prepare(ctx)
+	case stepRest:
+		return w.rest(ctx)
 	case stepStart:
 		return w.start(ctx)
 	case stepWait:
@@ -78,6 +80,10 @@ func (w *worker) prepare(ctx context.Context) error {
 			return err
 		}
 	}
+	if w.stale {
+		w.stale = false
+		w.publish(func(s *swarm.TaskStatus) { s.Err = w.imageWarning })
+	}
 	w.report(swarm.TaskStateReady, "prepared")
 	return nil
 }
@@ -124,7 +130,7 @@ func (w *worker) start(ctx context.Context) error {
 		return err
 	}
 	if w.container.State != ContainerRunning {
-		if err := w.agent.awaitPolicy(ctx, w.assignment()); err != nil {
+		if err := w.agent.awaitPolicy(ctx, w.assignment(), w.rested); err != nil {
 			return err
 		}
 	}
@@ -142,6 +148,9 @@ func (w *worker) start(ctx context.Context) error {
 		w.setExit(exit.Exit.Code)
 		return err
 	case err != nil && !errdefs.IsUnavailable(err) && ctx.Err() == nil:
+		if w.startAgain() {
+			return nil
+		}
 		w.container.State = ContainerExited
 		return fmt.Errorf("%s: %w", StartFailed, err)
 	case err != nil:

@@ -40,6 +40,10 @@ type worker struct {
 
 	// The fields below belong to the worker's goroutine.
 	container Container
+	// stale is set while the prepared container has to be created again, and recreated once a failed start was the reason.
+	stale, recreated bool
+	// rested is when the task began to sleep, or zero.
+	rested time.Time
 	// loaded identifies the versions of the files in the container.
 	loaded string
 	// portsTaken is set if the predecessor may have had the task's ports when it was prepared.
@@ -61,6 +65,7 @@ func newWorker(a *Agent, task protocol.Assignment, c Container) *worker {
 		agent: a, id: task.Task.ID, wake: make(chan struct{}, 1), assigned: make(chan struct{}, 1), loaded: fileVersionsOf(task),
 		task: task, status: task.Task.Status, container: c, imageWarning: imageWarning(task.Task.Status.Err),
 	}
+	w.stale = c.State == ContainerNone && w.status.State == swarm.TaskStateReady
 	if c.State == ContainerRunning && w.mayRun() {
 		w.launched = c.ID
 	}
@@ -135,7 +140,7 @@ func (w *worker) update() protocol.StatusUpdate {
 // run executes steps until there is nothing left to do, or ctx ends.
 func (w *worker) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		s := next(w.status.State, w.target(), w.container.State)
+		s := w.sleeperStep(next(w.status.State, w.target(), w.container.State))
 		if s == stepDone {
 			return
 		}
@@ -145,7 +150,7 @@ func (w *worker) run(ctx context.Context) {
 			w.sleep(ctx, nil)
 			continue
 		}
-		if s == stepPrepare || s == stepStart || s == stepWait {
+		if s == stepPrepare || s == stepRest || s == stepStart || s == stepWait {
 			err = w.interruptible(ctx, s)
 		} else {
 			err = w.execute(ctx, s)
@@ -175,7 +180,7 @@ func (w *worker) interruptible(ctx context.Context, s step) error {
 		case err := <-done:
 			return err
 		case <-w.wake:
-			if w.target().interrupts() {
+			if s == stepRest || w.target().interrupts() {
 				cancel()
 				return <-done
 			}

@@ -156,7 +156,7 @@ func Stopped(v *store.View, op *store.VolumeOp) (waitsFor string) {
 }
 
 // Healthy says whether the tasks run again after an operation. A task with a health check runs when it has passed it. Jobs and slots that
-// are not in use do not count.
+// are not in use do not count, nor does a service that sleeps through its backup.
 func Healthy(v *store.View, op *store.VolumeOp) (waitsFor string) {
 	home := cmp.Or(op.To, op.From)
 	slots := append(Followers(v, op), Users(v, home, op.Volumes)...)
@@ -172,7 +172,7 @@ func Healthy(v *store.View, op *store.VolumeOp) (waitsFor string) {
 		if s == nil || Finite(s) || t.Hook() || global(s) && (t.NodeID != home || !placement.Usable(v.Node(home))) {
 			continue
 		}
-		if last, problem := awaited(v, op, s, t); last != nil {
+		if last, problem := awaited(v, op, s, t); last != nil && !(s.Asleep() && op.Action == store.BackUpVolumes) {
 			return taskName(v, last) + " to become healthy on node " + nodeName(v, home) + problem
 		}
 	}

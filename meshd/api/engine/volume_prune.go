@@ -28,12 +28,7 @@ func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	// As in the engine, filters of a form in the body take precedence over those in the query.
-	r.Body = http.MaxBytesReader(w, r.Body, wire.MaxBody)
-	if err := r.ParseForm(); err != nil {
-		return fault.Invalid("invalid form: %v", err)
-	}
-	f, err := wire.PruneFilters(r.Form.Get("filters"))
+	f, err := pruneFilters(w, r)
 	if err != nil {
 		return err
 	}
@@ -55,7 +50,7 @@ func (e *Engine) volumePrune(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	if !spared && (all || !older) {
-		return e.Forward(w, wire.WithVersion(wire.WithQuery(wire.WithBody(r, nil), url.Values{"filters": {f.Encode()}})))
+		return e.forwardPrune(w, r, f)
 	}
 	wire.Reply(w, http.StatusOK, e.removeUnused(r.Context(), names))
 	return nil

@@ -392,3 +392,15 @@ func (e *Engine) begin(ctx context.Context, op, taskID string) error {
 	}
 	return err
 }
+
+// NoteSleeper implements agent.Runner.
+func (e *Engine) NoteSleeper(string, *protocol.Assignment) {}
+
+// Rest implements agent.Runner.
+func (e *Engine) Rest(ctx context.Context, _ string) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// AnonymousVolumes implements agent.Runner.
+func (e *Engine) AnonymousVolumes(context.Context, string) ([]string, error) { return nil, nil }

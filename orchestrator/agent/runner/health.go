@@ -76,10 +76,11 @@ func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 		return // the engine's own checks continue
 	}
 	every, command := startupProbe(c)
-	if command == nil {
-		return
+	began, pause := time.Now(), func(time.Duration) time.Duration { return every }
+	if r.sleeper(id) != nil { // clients are waiting
+		command, pause = checkCommand(c), func(waited time.Duration) time.Duration { return min(waited/8, defaultStartInterval) }
 	}
-	for tick.Sleep(ctx, every) {
+	for command != nil && tick.Sleep(ctx, pause(time.Since(began))) {
 		if r.runCheck(ctx, id, command, c.Healthcheck.Timeout) {
 			w.set(func(w *watch) {
 				if w.health == eventNone {
@@ -95,7 +96,7 @@ func (r *Runner) probe(ctx context.Context, id string, w *watch) {
 // command is nil if the engine's own checks come as early.
 func startupProbe(c *container.Config) (every time.Duration, command []string) {
 	h := c.Healthcheck
-	if h == nil || len(h.Test) < 2 {
+	if checkCommand(c) == nil {
 		return 0, nil
 	}
 	every = defaultStartInterval
@@ -105,17 +106,23 @@ func startupProbe(c *container.Config) (every time.Duration, command []string) {
 	if every >= cmp.Or(h.Interval, defaultInterval) {
 		return 0, nil
 	}
-	switch h.Test[0] {
-	case "CMD":
-		return every, h.Test[1:]
-	case "CMD-SHELL":
+	return every, checkCommand(c)
+}
+
+// checkCommand returns the command of a container's health check, or nil if it has none.
+func checkCommand(c *container.Config) []string {
+	switch h := c.Healthcheck; {
+	case h == nil || len(h.Test) < 2:
+	case h.Test[0] == "CMD":
+		return h.Test[1:]
+	case h.Test[0] == "CMD-SHELL":
 		shell := c.Shell
 		if len(shell) == 0 {
 			shell = []string{"/bin/sh", "-c"}
 		}
-		return every, slices.Concat(shell, h.Test[1:])
+		return slices.Concat(shell, h.Test[1:])
 	}
-	return 0, nil
+	return nil
 }
 
 // runCheck runs a command in a container and reports whether it succeeded within timeout. It

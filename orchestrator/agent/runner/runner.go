@@ -18,6 +18,7 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
 	"github.com/meshd/meshd/orchestrator/agent/runner/networks"
 	"github.com/meshd/meshd/orchestrator/agent/runner/pull"
@@ -43,9 +44,12 @@ type parts struct {
 type Runner struct {
 	parts
 	// Kept has the logs of ended tasks. The caller of New runs it.
-	Kept *kept.Store
-	log  *slog.Logger
-	hub  *hub
+	Kept   *kept.Store
+	log    *slog.Logger
+	hub    *hub
+	keeper *helper.Keeper
+	// sleepers has the arguments of NoteSleeper.
+	sleepers sync.Map
 
 	mu    sync.Mutex
 	tasks map[string]string // task IDs, by container ID
@@ -126,6 +130,7 @@ func (r *Runner) StopSignal(ctx context.Context, id string) (syscall.Signal, err
 
 // Remove implements agent.Runner.
 func (r *Runner) Remove(ctx context.Context, id string) error {
+	r.keeper.Release(func(task string, _ helper.Needs) bool { return task == r.taskOf(id) })
 	err := r.storage.RemoveContainer(ctx, id, true)
 	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) { // conflict: being removed
 		return engine.Classify(err)

@@ -12,7 +12,7 @@
 //   - storage: volumes
 //   - nodeinfo: the node's description, its disks and its user IDs
 //   - netns: the sockets in a container
-//   - helper: short-lived containers that are not tasks
+//   - helper: containers that are not tasks
 //
 // The state of containers comes from one event stream (events.go), without polling. Each container that someone waits for has a watch.
 // After an interruption of the stream, all watches inspect their containers, so that no change is lost when the engine restarts.
@@ -90,6 +90,8 @@ type Config struct {
 	// BesideSwarm allows a Docker swarm to create its networks on the engine at any time. The
 	// cluster's networks there leave their names and subnets to it.
 	BesideSwarm bool
+	// Holder is the command of helper.Keeper. It is optional.
+	Holder []string
 	// OnRunning is called when the container of a task has started or was adopted, before its health is known. It may be called
 	// again for the same container. It is optional.
 	OnRunning func(tasklife.Container)
@@ -134,6 +136,8 @@ func New(cfg Config) (*Runtime, error) {
 	r.Helpers = &helper.Launcher{Engine: e, Networks: r.Manager}
 	r.Runner = &Runner{log: log, hub: &hub{watches: map[string]*watch{}}, tasks: map[string]string{}}
 	r.Store = &storage.Store{Engine: e, Info: info, SparedDir: cfg.TaskDir + "-spared", TaskOf: r.taskOf, Changed: r.volumes, Log: log}
+	r.keeper = &helper.Keeper{Launcher: r.Helpers, Command: cfg.Holder, Log: log}
+	r.Store.Keeper = r.keeper
 	r.Kept = kept.New(cfg.LogDir, logEngine{r.Runner}, log)
 	r.BeforeRemove = func(ctx context.Context, id string, labels map[string]string) {
 		r.Kept.Keep(keptContainer(id, labels))(ctx)
@@ -148,6 +152,7 @@ func New(cfg Config) (*Runtime, error) {
 // Run implements agent.Engine. It follows the engine's events, and can be called again after it
 // has returned.
 func (r *Runtime) Run(ctx context.Context) error {
+	defer r.keeper.Release(func(string, helper.Needs) bool { return true })
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.followEvents(ctx) })
 	g.Go(func() error { return r.followChanges(ctx) })

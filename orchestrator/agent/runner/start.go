@@ -30,12 +30,13 @@ func (r *Runner) start(ctx context.Context, id string) (agent.Process, error) {
 	if err := r.launch(ctx, id); err != nil {
 		return agent.Process{}, err
 	}
+	serving := r.awaitServing(ctx, id)
 	probing, stop := context.WithCancel(ctx)
 	var probe sync.WaitGroup
 	defer probe.Wait()
 	defer stop()
 	for ev, first := eventInspect, true; ; {
-		process, done, err := r.checkStarted(ctx, id, w, ev)
+		process, done, err := r.checkStarted(ctx, id, w, ev, serving)
 		if done {
 			return process, err
 		}
@@ -51,7 +52,7 @@ func (r *Runner) start(ctx context.Context, id string) (agent.Process, error) {
 
 // checkStarted inspects a container after its start. done is false while the health check has
 // no result, or while the engine is unavailable.
-func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event) (process agent.Process, done bool, err error) {
+func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event, serving bool) (process agent.Process, done bool, err error) {
 	config, state, err := r.inspectContainer(ctx, id)
 	switch {
 	case ev == eventDied && (err != nil || state.Running):
@@ -77,7 +78,9 @@ func (r *Runner) checkStarted(ctx context.Context, id string, w *watch, ev event
 	case container.Starting:
 		return process, ev == eventHealthy, nil
 	case container.NoHealthcheck:
-		netns.AwaitListen(ctx, "/proc", state.Pid, config)
+		if !serving {
+			netns.AwaitListen(ctx, "/proc", state.Pid, config)
+		}
 		return process, true, ctx.Err()
 	case container.Healthy:
 	}

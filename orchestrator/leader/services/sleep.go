@@ -2,6 +2,7 @@ package services
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/moby/moby/api/types/swarm"
@@ -11,6 +12,7 @@ import (
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 	"github.com/meshd/meshd/orchestrator/volumes"
+	"github.com/meshd/meshd/orchestrator/volumes/unmounted"
 )
 
 // Package sleep decides when a service sleeps and wakes. The service and its tasks then change in one transaction. So a late decision
@@ -53,7 +55,7 @@ func RestsAt(v *store.View, s *store.Service, idle time.Duration) (at time.Time)
 		if !tasklife.Wanted(t) && !r.mayStillRun(t) {
 			continue
 		}
-		if !r.steady(t) {
+		if !r.steady(t) || strings.HasPrefix(t.Status.Err, unmounted.StaysAwake) {
 			return time.Time{}
 		}
 		if at, replicas = latest(at, t.UpdatedAt.Add(idle)), replicas+1; !t.Dormant {

@@ -113,7 +113,7 @@ func (l *loop) survey() (due []*store.Service, causes map[string]string) {
 
 // needed returns why services must be awake although nobody uses them, by ID.
 func (l *loop) needed(v *store.View) map[string]string {
-	causes := map[string]string{}
+	causes := neededForVolumes(v)
 	if n := elastic.CannotWake(v); n != nil {
 		for id := range l.labeled {
 			causes[id] = "node " + n.Hostname() + ", which cannot hold connections"

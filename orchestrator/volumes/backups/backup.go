@@ -166,7 +166,7 @@ func containerOf(v *store.View, s *store.Service, op *store.VolumeOp) (id, waits
 		mounted := set.Names()
 		switch other := slices.ContainsFunc(op.Volumes, func(name string) bool { return !slices.Contains(mounted, name) }); {
 		case other || set.NodeID != op.From || set.Task == nil:
-		case set.Starting() || set.Task.Status.ContainerStatus == nil:
+		case s.Asleep() || set.Starting() || set.Task.Status.ContainerStatus == nil:
 			waitsFor = "a healthy task of " + s.Spec.Name + " to run " + label.BackupBefore
 		default:
 			return set.Task.Status.ContainerStatus.ContainerID, ""

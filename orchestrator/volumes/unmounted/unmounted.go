@@ -17,6 +17,14 @@ import (
 // Started begins the status message of a running task that has a Warning.
 const Started = "started, but "
 
+// StaysAwake begins the error in the status of a running task whose service must not sleep.
+const StaysAwake = "stays awake: "
+
+// Veto returns that error for the paths of a task's anonymous volumes.
+func Veto(paths []string) string {
+	return fmt.Sprintf(StaysAwake+"sleep would lose the data in %.200s. Mount a named volume there, or a tmpfs if the data is disposable", strings.Join(paths, " and "))
+}
+
 // Find returns the declared paths without a mount, sorted. A mount of a parent or a subdirectory does not count, but an anonymous volume
 // or a tmpfs does. strays are the targets of the mounts that may have been meant for these paths.
 func Find(declared map[string]struct{}, mounts []mount.Mount) (paths, strays []string) {

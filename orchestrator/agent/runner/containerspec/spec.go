@@ -53,6 +53,9 @@ func For(t agent.Task) (Plan, error) {
 		Config:     config(t, spec),
 		HostConfig: host,
 	}}
+	if agent.MaySleep(t.Assignment) { // for the filters of prunes
+		p.Create.Config.Labels[label.Idle] = t.Service.Labels[label.Idle]
+	}
 	p.forOneOff(t.Task.Labels)
 	if err := p.network(t); err != nil {
 		return Plan{}, err

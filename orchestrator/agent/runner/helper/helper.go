@@ -1,4 +1,4 @@
-// Package helper runs a program of the host in a short-lived container, for doctor, builds and moves of volumes. A helper is not a task.
+// Package helper runs a program of the host in a container, for doctor, builds, moves of volumes and sleep. A helper is not a task.
 // Its addresses are requested as for a container that a user connects to a cluster network.
 //
 // This package is internal to meshd. Other modules should not import it.
@@ -47,6 +47,8 @@ type Spec struct {
 	// Name is the name of the container and of its image, which is empty. It begins with one of the
 	// prefixes below.
 	Name string
+	// Image, if set, replaces the empty image. Such a helper has no network.
+	Image string
 	// Program is the path of a static binary on the host.
 	Program string
 	Args    []string
@@ -79,7 +81,13 @@ const (
 	DoctorPrefix = "meshd-doctor-"
 	BuildPrefix  = "meshd-build-"
 	MovePrefix   = "meshd-move-"
+	SleepPrefix  = "meshd-sleep-"
 )
+
+// IsName reports whether a name begins like that of a helper.
+func IsName(name string) bool {
+	return slices.ContainsFunc([]string{DoctorPrefix, BuildPrefix, MovePrefix, SleepPrefix}, func(p string) bool { return strings.HasPrefix(name, p) })
+}
 
 const (
 	// Label marks helpers and their images.
@@ -100,7 +108,10 @@ func (l *Launcher) Start(ctx context.Context, s Spec) (_ *Container, err error) 
 			err = errors.Join(engine.Classify(err), h.Close())
 		}
 	}()
-	if err := l.importEmpty(ctx, s.Name); err != nil {
+	if s.Image == "" {
+		err = l.importEmpty(ctx, s.Name)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("create an empty image: %w", err)
 	}
 	created, err := l.Engine.API().ContainerCreate(ctx, l.helperOptions(s))
@@ -185,7 +196,10 @@ func (l *Launcher) helperOptions(s Spec) (o client.ContainerCreateOptions) {
 		// access.
 		SecurityOpt: []string{"no-new-privileges", "label=disable"},
 	}
-	if len(s.Volumes) > 0 {
+	if s.Image != "" {
+		o.Config.Image, o.Config.User, o.Config.Healthcheck = s.Image, "0", &container.HealthConfig{Test: []string{"NONE"}}
+	}
+	if len(s.Volumes) > 0 || s.Image != "" {
 		o.HostConfig.NetworkMode, o.Config.NetworkDisabled = network.NetworkNone, true
 		return o
 	}
@@ -224,8 +238,7 @@ func (h *Container) Close() error {
 func (l *Launcher) isForeignHelper(labels map[string]string, names []string) bool {
 	name := labels[Label]
 	_, own := l.own.Load(name)
-	return !own && (strings.HasPrefix(name, DoctorPrefix) || strings.HasPrefix(name, BuildPrefix) || strings.HasPrefix(name, MovePrefix)) &&
-		(slices.Contains(names, "/"+name) || slices.Contains(names, name+":latest"))
+	return !own && IsName(name) && (slices.Contains(names, "/"+name) || slices.Contains(names, name+":latest"))
 }
 
 // RemoveStale removes the helpers of earlier processes.

@@ -21,13 +21,13 @@ func (st *Store) Sharers(ctx context.Context, id string) ([]agent.Sharer, error)
 	if err != nil {
 		return nil, engine.Classify(err)
 	}
-	list, err := st.Engine.Containers(ctx, engine.TaskFilter())
+	list, err := st.Engine.Containers(ctx, engine.TaskFilter().Add("status", "created", "running", "paused", "restarting", "removing"))
 	if err != nil {
 		return nil, err
 	}
 	var out []agent.Sharer
 	for _, c := range list {
-		if c.ID == id || c.State == container.StateExited || c.State == container.StateDead {
+		if c.ID == id {
 			continue
 		}
 		data := sharedData(own.Container.Mounts, c.Mounts)

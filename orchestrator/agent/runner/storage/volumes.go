@@ -7,6 +7,7 @@ package storage
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -35,6 +36,8 @@ type Store struct {
 	TaskOf func(container string) string
 	// BeforeRemove, if set, is called before the container of a task is removed.
 	BeforeRemove func(ctx context.Context, id string, labels map[string]string)
+	// Keeper has to release a volume before it can be removed.
+	Keeper *helper.Keeper
 	// Changed gets a value when the result of Volumes may have changed.
 	Changed engine.Signal
 	Log     *slog.Logger
@@ -116,6 +119,7 @@ func (st *Store) RemoveVolume(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	st.Keeper.Release(func(_ string, n helper.Needs) bool { return slices.Contains(n.Volumes, name) })
 	for _, u := range users {
 		if u.TaskID == "" || u.Running {
 			continue
@@ -139,7 +143,7 @@ func (st *Store) VolumeUsers(ctx context.Context, name, dir string) (out []disk.
 	}
 	for _, c := range list {
 		u, uses := userOf(c, name, dir)
-		if !uses || strings.HasPrefix(u.Name, helper.MovePrefix) && c.Labels[helper.Label] == u.Name {
+		if !uses || helper.IsName(u.Name) && c.Labels[helper.Label] == u.Name {
 			continue
 		}
 		if is, err := st.Engine.IsTask(ctx, c); err != nil {

@@ -27,7 +27,8 @@ type Set struct {
 	// Copies are sorted by name.
 	Copies []*store.Volume
 	// Task should run with the volumes. It is nil if none should, and a running one if there is a choice.
-	Task *store.Task
+	Task   *store.Task
+	asleep bool
 }
 
 // Names returns the names of the volumes, sorted.
@@ -39,13 +40,15 @@ func (s Set) Names() (names []string) {
 }
 
 // Starting reports whether a task should run with the volumes, but is not healthy yet.
-func (s Set) Starting() bool { return s.Task != nil && s.Task.Status.State != swarm.TaskStateRunning }
+func (s Set) Starting() bool {
+	return !s.asleep && s.Task != nil && s.Task.Status.State != swarm.TaskStateRunning
+}
 
 // SetsOf returns the sets of a service. They include the volumes of slots that have no task, and those on nodes that are down or removed.
 func SetsOf(v *store.View, s *store.Service) (out []Set) {
 	sets := map[string]Set{}
 	add := func(nodeID string, names []string, t *store.Task) {
-		set := Set{Service: s.Spec.Name, NodeID: nodeID, Copies: usable(v, nodeID, names), Task: t}
+		set := Set{Service: s.Spec.Name, NodeID: nodeID, Copies: usable(v, nodeID, names), Task: t, asleep: s.Asleep()}
 		key := strings.Join(set.Names(), " ") + " " + nodeID
 		if old := sets[key]; len(set.Copies) > 0 && (old.Task == nil || old.Starting() && t != nil) {
 			sets[key] = set

@@ -1,0 +1,87 @@
+package netns
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/moby/moby/api/types/container"
+	"golang.org/x/sys/unix"
+
+	"github.com/meshd/meshd/meshd/base/tick"
+	"github.com/meshd/meshd/overlay/sockdiag"
+)
+
+// AwaitServing waits until a container accepts connections from others, or ctx ends. named are the ports that clients are known to use. It
+// returns false if it cannot see the sockets, or the container has ended.
+func AwaitServing(ctx context.Context, c container.InspectResponse, named []uint16) bool {
+	d, err := openDiag("/proc", c.State.Pid)
+	if err != nil {
+		return false
+	}
+	defer d.Close()
+	exposed, began := slices.Collect(maps.Keys(TCPPorts(c.Config))), time.Now()
+	for closed := began; sharesKernel.MatchString(c.HostConfig.Runtime); {
+		all, err := d.Listeners()
+		if _, gone := os.Stat(d.process); err != nil || gone != nil {
+			break
+		}
+		likely, certain := serves(all, named, exposed)
+		if !likely {
+			closed = time.Now()
+		}
+		open := certain || likely && (c.State.Health != nil || time.Since(closed) > listenTimeout)
+		if open && !postgresStarts(d.process) || !tick.Sleep(ctx, max(diagPoll, time.Since(began)/100)) {
+			return true
+		}
+	}
+	return false
+}
+
+// serves judges whether a program has opened its ports. It need not use all that are named, or any that its image exposes.
+func serves(all []sockdiag.Listener, named, exposed []uint16) (likely, certain bool) {
+	all = slices.DeleteFunc(all, func(l sockdiag.Listener) bool { return l.Addr.Addr().IsLoopback() })
+	open := func(port uint16) bool {
+		return slices.ContainsFunc(all, func(l sockdiag.Listener) bool { return l.Addr.Port() == port })
+	}
+	if len(named) > 0 {
+		return slices.ContainsFunc(named, open), !slices.ContainsFunc(named, func(port uint16) bool { return !open(port) })
+	}
+	return len(all) > 0, len(all) > 0 && len(exposed) == 0 || slices.ContainsFunc(exposed, open)
+}
+
+// postgresStarts reports whether a container has a PostgreSQL that listens, but still refuses clients. Like pg_ctl, it reads the status from
+// the server's lock file. A connection would leave an error in the log, and the port is not known.
+func postgresStarts(process string) bool {
+	const statusLine = 7
+	files, _ := filepath.Glob(process + "/root/proc/[0-9]*/cwd") // the pattern is valid
+	return slices.ContainsFunc(files, func(dir string) bool {
+		lines := strings.Split(head(dir+"/postmaster.pid"), "\n")
+		return lines[0] == filepath.Base(filepath.Dir(dir)) && (len(lines) <= statusLine+1 || lines[statusLine] == "starting")
+	})
+}
+
+// head returns the beginning of a regular file, or "". It does not open the pipes and devices that a container may put there.
+func head(path string) string {
+	handle, err := os.OpenFile(path, unix.O_PATH|unix.O_NOFOLLOW, 0)
+	if err != nil {
+		return ""
+	}
+	defer handle.Close()
+	if info, err := handle.Stat(); err != nil || !info.Mode().IsRegular() {
+		return ""
+	}
+	f, err := os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", handle.Fd()), unix.O_NONBLOCK, 0)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	text := make([]byte, 4096)
+	n, _ := f.Read(text) // zero after an error
+	return string(text[:n])
+}

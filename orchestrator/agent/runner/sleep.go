@@ -1,0 +1,133 @@
+package runner
+
+import (
+	"context"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/containerd/errdefs"
+	"github.com/moby/moby/api/types/container"
+	"github.com/moby/moby/api/types/mount"
+	"github.com/moby/moby/api/types/network"
+	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
+	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
+	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
+	"github.com/meshd/meshd/orchestrator/images/transfer"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/orchestrator/volumes"
+)
+
+// NoteSleeper implements agent.Runner.
+func (r *Runner) NoteSleeper(task string, t *protocol.Assignment) {
+	if t != nil {
+		r.sleepers.Store(task, t)
+	} else if _, was := r.sleepers.LoadAndDelete(task); was {
+		r.keeper.ReleaseSoon(task)
+	}
+}
+
+// sleeper returns the assignment of a container whose service may sleep, or nil.
+func (r *Runner) sleeper(id string) *protocol.Assignment {
+	found, _ := r.sleepers.Load(r.taskOf(id))
+	t, _ := found.(*protocol.Assignment)
+	return t
+}
+
+// Rest implements agent.Runner.
+func (r *Runner) Rest(ctx context.Context, id string) error {
+	w := r.hub.watch(id, false)
+	defer r.hub.forget(id)
+	for {
+		res, err := r.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+		if err == nil {
+			r.keeper.Keep(r.taskOf(id), r.needsOf(ctx, res.Container))
+		}
+		if errdefs.IsNotFound(err) || slices.ContainsFunc(res.Container.Mounts, r.lostFile) {
+			r.networks.ForgetNetworks()
+			return nil
+		}
+		select { // an engine that was unavailable wakes all watches
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-w.wake:
+		}
+	}
+}
+
+// lostFile reports whether a mount is a secret or a config that a reboot has removed.
+func (r *Runner) lostFile(m container.MountPoint) bool {
+	if !strings.HasPrefix(m.Source, r.files.MemoryDir+"/") {
+		return false
+	}
+	_, err := os.Stat(m.Source)
+	return os.IsNotExist(err)
+}
+
+func (r *Runner) needsOf(ctx context.Context, c container.InspectResponse) (n helper.Needs) {
+	for _, m := range c.Mounts {
+		if m.Driver == "local" && !volumes.Anonymous(m.Name) {
+			n.Volumes = append(n.Volumes, m.Name)
+		}
+	}
+	// An image from a registry has a digest, and no alias.
+	image, _ := r.engine.API().ImageInspect(ctx, c.Image) // after an error, the name decides
+	alias := func(tag string) bool { _, is := transfer.Pinned(tag); return is }
+	if !strings.Contains(c.Config.Image, "@") || slices.ContainsFunc(image.RepoTags, alias) {
+		n.Image = c.Config.Image
+	}
+	return n
+}
+
+// AnonymousVolumes implements agent.Runner.
+func (r *Runner) AnonymousVolumes(ctx context.Context, id string) (paths []string, _ error) {
+	res, err := r.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	for _, m := range res.Container.Mounts {
+		named := slices.ContainsFunc(res.Container.HostConfig.Mounts, func(asked mount.Mount) bool { return asked.Source == m.Name })
+		if m.Type == mount.TypeVolume && m.RW && (!named || strings.Contains(m.Name, r.taskOf(id))) {
+			paths = append(paths, m.Destination)
+		}
+	}
+	slices.Sort(paths)
+	return paths, engine.Classify(err)
+}
+
+// awaitServing waits until a task accepts the connections that may be held for it. It returns false if there are none, or if it cannot tell.
+func (r *Runner) awaitServing(ctx context.Context, id string) bool {
+	t := r.sleeper(id)
+	if t == nil {
+		return false
+	}
+	idle, _ := elastic.IdleOf(t.Service.Labels) // managers have checked the labels
+	ctx, cancel := context.WithTimeout(ctx, idle.Wait)
+	defer cancel()
+	res, err := r.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+	return err == nil && netns.AwaitServing(ctx, res.Container, namedPorts(t))
+}
+
+// namedPorts returns the TCP ports of a task that its service publishes or names in labels.
+func namedPorts(t *protocol.Assignment) (ports []uint16) {
+	declared, _ := label.Protocols(t.Service.Labels[label.Protocol]) // managers have checked it
+	for port := range declared {
+		ports = append(ports, port)
+	}
+	for key, value := range t.Service.Labels {
+		route := strings.HasPrefix(key, strings.TrimSuffix(label.HTTPPort, "port")) || strings.HasPrefix(key, "traefik.http.services.")
+		if port, err := strconv.ParseUint(value, 10, 16); err == nil && route && strings.HasSuffix(key, ".port") {
+			ports = append(ports, uint16(port))
+		}
+	}
+	if t.Endpoint != nil {
+		for _, p := range t.Endpoint.Ports {
+			if p.Protocol == network.TCP {
+				ports = append(ports, uint16(p.TargetPort))
+			}
+		}
+	}
+	return ports
+}
