@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/docker/cli/cli"
@@ -18,6 +19,7 @@ import (
 func extendService(dockerCLI command.Cli, all []*cobra.Command) {
 	service := dockercmd.Find(all, "service")
 	dockercmd.RemoveByID(dockerCLI, dockercmd.Find(service.Commands(), "update"))
+	dockercmd.ShowSleep(dockerCLI, dockercmd.Find(service.Commands(), "inspect"))
 	logview.ExtendService(dockerCLI, dockercmd.Find(service.Commands(), "logs"))
 	exec, restart := serviceExec(dockerCLI), serviceRestart(service)
 	exec.ValidArgsFunction, restart.ValidArgsFunction = dockercmd.SiblingCompletion(service, "ps"), dockercmd.SiblingCompletion(service, "update")
@@ -56,10 +58,12 @@ func serviceExec(dockerCLI command.Cli) *cobra.Command {
 	command.Short = "Execute a command in a running task of a service, on any node"
 	command.Long = "Execute a command in a running task of a service, on any node.\n\n" +
 		"TASK is the ID of a task, or its name, such as web.2. For a service, meshctl prefers a task on the connected\n" +
-		"node, and otherwise the one in the lowest slot."
+		"node, and otherwise the one in the lowest slot. A sleeping service wakes."
 	command.Annotations, command.ValidArgsFunction = nil, nil
 	command.RunE = func(cmd *cobra.Command, args []string) error {
-		task, err := meshapi.RunningTask(cmd.Context(), dockerCLI.Client(), args[0])
+		ctx, cancel := context.WithCancel(cmd.Context())
+		defer cancel()
+		task, err := meshapi.New(dockerCLI.Client()).AwakeTask(ctx, dockerCLI.Client(), args[0])
 		if err != nil {
 			return err
 		}

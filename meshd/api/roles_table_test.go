@@ -95,6 +95,7 @@ y yyy yyy yyy y 400 POST /mesh/access/login/start {
 - --y --? --y y 200 POST /mesh/runs/oneoff/start
 - --y --? --y y 200 POST /mesh/runs/oneoff/renew
 - --y --y --y y 400 POST /mesh/forward
+- --y --? --y y 200 POST /mesh/wake/shopid
 - --y --? --y y 200 GET /mesh/nodes/node1/containers/box/json
 - --y --? --y y 200 POST /mesh/nodes/node1/containers/box/exec {}
 - --y --? --y y 200 POST /mesh/nodes/node1/v1.44/containers/box/exec {}

@@ -73,6 +73,7 @@ type Service struct {
 	Mode      string    `json:"mode"`
 	Schedule  string    `json:"schedule,omitempty"`
 	Once      bool      `json:"once,omitempty"` // it runs to completion, like a migration
+	Sleeping  bool      `json:"sleeping,omitempty"`
 	Wanted    uint64    `json:"wanted"`
 	Running   uint64    `json:"running"`
 	Completed uint64    `json:"completed,omitempty"`

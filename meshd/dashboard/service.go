@@ -8,6 +8,7 @@ import (
 
 	"github.com/meshd/meshd/meshd/api/lookup"
 	"github.com/meshd/meshd/meshd/api/view"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web/route"
 	"github.com/meshd/meshd/orchestrator/deploy"
 	"github.com/meshd/meshd/orchestrator/label"
@@ -23,7 +24,7 @@ func (r Reader) service(s *store.Service) Service {
 	out := Service{
 		ID: s.ID, Name: s.Spec.Name, Stack: s.Spec.Labels[store.StackLabel], Mode: deploy.ModeName(s.Spec.Mode), Schedule: s.Spec.Labels[label.Schedule],
 		Wanted: status.DesiredTasks, Running: status.RunningTasks, Completed: status.CompletedTasks, Hosts: hostsOf(s.Active().Labels),
-		UpdatedAt: s.UpdatedAt, Version: s.Version.Index,
+		UpdatedAt: s.UpdatedAt, Version: s.Version.Index, Sleeping: s.Asleep(),
 	}
 	if order.Once(&s.Spec) { // it lacks no task when it has finished, and a failure is a problem of its own
 		out.Once, out.Wanted = status.DesiredTasks > 0, out.Running
@@ -83,6 +84,9 @@ func (r Reader) task(t *store.Task) Task {
 		ID: t.ID, Name: strings.TrimSuffix(lookup.TaskName(r.View, t), "."+t.ID), Service: t.ServiceID, Slot: t.Slot, Node: t.NodeID,
 		State: t.Status.State, Desired: tasklife.Desired(t), Message: t.Status.Message, Error: t.Status.Err,
 		Since: t.Status.Timestamp, Created: t.CreatedAt, Version: t.SpecVersion,
+	}
+	if view.Sleeps(r.View, t) {
+		out.State = report.Sleeping
 	}
 	if t.Status.Err != tasklife.Problem(t.Status) {
 		out.Message, out.Error = t.Status.Err, ""

@@ -96,7 +96,7 @@ func (o *outbox) result(d *store.Deploy) (_ store.Severity, reason, text string)
 	return "", "", ""
 }
 
-// runs reports whether all tasks of a service run, or have completed if they are meant to.
+// runs reports whether all tasks of a service run or sleep, or have completed if they are meant to.
 func (o *outbox) runs(s *store.Service) bool {
 	if s.Schedule != nil {
 		return true
@@ -110,6 +110,8 @@ func (o *outbox) runs(s *store.Service) bool {
 		case ends && t.Status.State == swarm.TaskStateComplete && t.SpecVersion == s.SpecVersion:
 			missing--
 		case !tasklife.Wanted(t) || tasklife.Ended(t):
+		case s.Asleep() && t.Status.State == swarm.TaskStateReady && o.Problem(judge.TasksFail(s.ID)) == nil:
+			missing--
 		case tasklife.IsJob(s.Spec.Mode) || t.Status.State != swarm.TaskStateRunning || o.Now.Sub(t.UpdatedAt) < steady:
 			return false
 		default:

@@ -38,7 +38,7 @@ type Stats struct {
 // Service describes the tasks of a service.
 type Service struct {
 	Name string
-	// Wanted is the number of tasks that should run now. A finished job wants none.
+	// Wanted is the number of tasks that should run now. A finished job and a sleeping service want none.
 	Wanted, Running int
 	// Failures counts the tasks that failed or were rejected, since this manager started or the service last had no tasks.
 	Failures uint64
@@ -83,6 +83,9 @@ func describe(s *store.Service, n *serviceTasks) Service {
 	}
 	if m := s.Spec.Mode.Replicated; m != nil && m.Replicas != nil && !order.Once(&s.Spec) {
 		out.Wanted = int(*m.Replicas) // tasks may be missing, for example because of a quota
+	}
+	if s.Asleep() {
+		out.Wanted = 0
 	}
 	if s.UpdateStatus != nil {
 		out.Update = s.UpdateStatus.State

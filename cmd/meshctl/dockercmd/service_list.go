@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label/publish"
 )
 
@@ -63,6 +64,9 @@ func writeServices(out formatter.Context, services []swarm.Service) error {
 		for _, s := range services {
 			row := dockersRow(s)
 			row.Ports = Ports(s)
+			if asleep(s) {
+				row.Replicas = report.Sleeping
+			}
 			if err := write(&row); err != nil {
 				return err
 			}

@@ -67,7 +67,7 @@ func (s *Server) start(ctx context.Context, u User, query url.Values, command []
 	if err != nil {
 		return nil, err
 	}
-	task, err := meshapi.RunningTask(ctx, api, query.Get("task"))
+	task, err := meshapi.Through(asUser{s.api, u}).AwakeTask(ctx, api, query.Get("task"))
 	if err != nil {
 		return nil, err
 	}

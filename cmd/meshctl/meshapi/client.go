@@ -35,6 +35,9 @@ func New(d Dialer) Client { return newClient(d, false) }
 // NewLasting is like New, but the client keeps its connection until Close. Over ssh, each connection is a login.
 func NewLasting(d Dialer) Client { return newClient(d, true) }
 
+// Through returns a client that sends its requests through t.
+func Through(t http.RoundTripper) Client { return Client{&http.Client{Transport: t}} }
+
 // Close closes the connection of a lasting client.
 func (c Client) Close() { c.http.CloseIdleConnections() }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,8 @@ import (
 	"github.com/containerd/errdefs"
 	"github.com/moby/moby/api/types/swarm"
 	"github.com/moby/moby/client"
+
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // tasks is the part of the client that is needed to find a task.
@@ -50,6 +53,19 @@ func RunningTask(ctx context.Context, api tasks, ref string) (swarm.Task, error)
 		}
 	}
 	return swarm.Task{}, fmt.Errorf("no running task or service %s: meshctl service ps shows the reason", ref)
+}
+
+// AwakeTask is like RunningTask, but first wakes the service if it sleeps. The service stays awake until ctx ends.
+func (c Client) AwakeTask(ctx context.Context, api tasks, ref string) (swarm.Task, error) {
+	hold, wakeErr := c.Send(ctx, http.MethodPost, report.WakePath+ref, nil, nil)
+	if wakeErr == nil {
+		context.AfterFunc(ctx, func() { hold.Close() })
+	}
+	task, err := RunningTask(ctx, api, ref)
+	if err != nil && wakeErr != nil && !errdefs.IsNotFound(wakeErr) { // older managers lack the route
+		err = wakeErr
+	}
+	return task, err
 }
 
 // cutSlot splits a reference such as "web.2".

@@ -16,6 +16,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/dockercmd"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -92,13 +93,15 @@ func (s Stack) rowOf(service swarm.Service, t swarm.Task) *row {
 		r.State, r.Status = "removing", "Stopping"
 	case t.Status.State == swarm.TaskStateRunning:
 		r.State, r.Status = "running", "Up "+age
+	case t.Status.Message == report.Sleeping:
+		r.State, r.Status = report.Sleeping, "Sleeping"
 	default:
 		r.State, r.Status = "created", "Starting"
 	}
 	if tasklife.Problem(t.Status) != "" && (r.ExitCode <= 0 || neverRan) {
 		r.Status += ": " + t.Status.Err
 	}
-	if r.State == "running" && t.Labels[label.OneOff]+t.Labels[label.PreStart] == "" {
+	if (r.State == "running" || r.State == report.Sleeping) && t.Labels[label.OneOff]+t.Labels[label.PreStart] == "" {
 		r.Ports = dockercmd.Ports(service)
 	}
 	return r

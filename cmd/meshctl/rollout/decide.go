@@ -199,6 +199,8 @@ func ownDelays(template swarm.TaskSpec) time.Duration {
 func (sum survey) text(o observation) string {
 	running, done := sum.count[stable]+sum.count[monitored], sum.count[completed]
 	switch {
+	case sum.count[sleeping] > 0:
+		return fmt.Sprintf("%d of %d tasks sleeping", sum.count[sleeping], sum.want)
 	case o.completes(), done > 0 && running == 0:
 		return fmt.Sprintf("%d of %d tasks completed", done, sum.want)
 	case done > 0:

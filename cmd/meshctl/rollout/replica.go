@@ -7,6 +7,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
@@ -24,9 +25,10 @@ const (
 
 // replica is what the observations so far have shown of a slot.
 type replica struct {
-	task      swarm.Task
-	since     time.Time   // when task was first seen in its state
-	lastEnded *swarm.Task // the last task that ended by itself, or nil
+	task         swarm.Task
+	since        time.Time   // when task was first seen in its state
+	lastEnded    *swarm.Task // the last task that ended by itself, or nil
+	afterFailure bool        // the task before this one has ended by itself
 
 	failures                  uint64
 	firstFailure, lastFailure time.Time
@@ -48,6 +50,7 @@ func (r replica) next(s slot, o observation) replica {
 		r.since = o.now
 	}
 	r.task, r.lastEnded = t, cmp.Or(find(s.tasks, endedByItself), r.lastEnded)
+	r.afterFailure = len(s.tasks) > 1 && endedByItself(s.tasks[1])
 	return r
 }
 
@@ -56,6 +59,7 @@ type phase int
 
 const (
 	completed  phase = iota
+	sleeping         // starts when its service is used
 	stable           // has run for the monitor time
 	monitored        // runs, but not for long enough
 	working          // is a task of a job and runs, or waits for a copy of its volume
@@ -75,6 +79,8 @@ func (r replica) phase(o observation) phase {
 		return exhausted
 	case r.failures >= loopFailures && r.failures > orZero(o.policy().MaxAttempts) && r.lastFailure.Sub(r.firstFailure) >= loopTime:
 		return looping
+	case t.Status.Message == report.Sleeping && !r.afterFailure:
+		return sleeping
 	case runs(t) && o.completes(), wanted(t) && awaitsVolume(t):
 		return working
 	case runs(t) && max(o.now.Sub(r.since), o.service.UpdatedAt.Sub(t.UpdatedAt)) >= o.config().Monitor: // by either clock

@@ -9,6 +9,8 @@ import (
 	"github.com/moby/moby/api/types/events"
 	"github.com/moby/moby/client"
 	"github.com/spf13/cobra"
+
+	"github.com/meshd/meshd/meshd/report"
 )
 
 // CLI gives all commands an API client whose answers are safe to print to a terminal,
@@ -19,6 +21,8 @@ type CLI struct {
 	command.Cli
 	exact  bool // the output is JSON or uses a template
 	writes bool // the command sends back objects that it has read
+	// listsTasks is set for the ps commands, which show sleep as a state.
+	listsTasks bool
 }
 
 // writingCommands lists the commands that send back objects that they have read.
@@ -28,6 +32,7 @@ var writingCommands = []string{"update", "rollback", "scale", "restart", "promot
 func (t *CLI) Prepare(cmd *cobra.Command) {
 	// "swarm ca" compares the nodes' certificates with that of the swarm, and prints only their number.
 	t.exact, t.writes = exactOutput(cmd) || cmd.Name() == "ca", slices.Contains(writingCommands, cmd.Name())
+	t.listsTasks = cmd.Name() == "ps"
 }
 
 // exactOutput reports whether a command prints JSON or uses a template.
@@ -102,6 +107,11 @@ func (a terminalAPI) ServiceInspect(ctx context.Context, id string, o client.Ser
 
 func (a terminalAPI) TaskList(ctx context.Context, o client.TaskListOptions) (client.TaskListResult, error) {
 	r, err := a.APIClient.TaskList(ctx, o)
+	for i, t := range r.Items {
+		if a.cli.listsTasks && t.Status.Message == report.Sleeping {
+			r.Items[i].Status.State = report.Sleeping
+		}
+	}
 	return escapeResponse(a, r, err)
 }
 

@@ -42,11 +42,13 @@ type task struct {
 }
 
 // connect opens a stream to a healthy task, if possible to the one with the preferred ID. It waits for one for forward.Patience.
-func connect(ctx context.Context, c member.Control, to forward.Target, preferred string) (net.Conn, task, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, forward.Patience, fmt.Errorf("not reached within %v", forward.Patience))
+// A service that may sleep has the time wakeTime instead, also to open its port.
+func connect(ctx context.Context, c member.Control, to forward.Target, preferred string, wakeTime time.Duration) (net.Conn, task, error) {
+	patience := cmp.Or(wakeTime, forward.Patience)
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not reached within %v", patience))
 	defer cancel()
 	for refusedSince := time.Now(); ; {
-		tasks, err := find(ctx, c, to.Name)
+		_, tasks, err := find(ctx, c, to.Name)
 		if err != nil {
 			return nil, task{}, err
 		}
@@ -60,7 +62,7 @@ func connect(ctx context.Context, c member.Control, to forward.Target, preferred
 		if !isRefusal(err) {
 			refusedSince = time.Now()
 		}
-		if time.Since(refusedSince) >= refusalTime || !tick.Sleep(ctx, retryAfter) {
+		if time.Since(refusedSince) >= max(refusalTime, wakeTime) || !tick.Sleep(ctx, retryAfter) {
 			return nil, task{}, fault.New(http.StatusBadGateway, "%v", err)
 		}
 	}
@@ -81,22 +83,22 @@ func dialAny(ctx context.Context, nodes http.RoundTripper, tasks []task, port ui
 	return nil, task{}, failure
 }
 
-// find returns the healthy tasks of SERVICE or SERVICE.SLOT by slot. It returns an error if there is no such service or slot.
-func find(ctx context.Context, c member.Control, name string) (tasks []task, err error) {
-	look := func(v *store.View) { tasks, err = healthyTasks(v, name, access.UserOf(ctx)) }
+// find returns the service of SERVICE or SERVICE.SLOT, and its healthy tasks by slot. It returns an error if there is no such service or slot.
+func find(ctx context.Context, c member.Control, name string) (s *store.Service, tasks []task, err error) {
+	look := func(v *store.View) { s, tasks, err = healthyTasks(v, name, access.UserOf(ctx)) }
 	if c.Store().View(look); err != nil && member.Barrier(ctx, c) == nil { // this manager may lag, or may have just started
 		c.Store().View(look)
 	}
-	return tasks, err
+	return s, tasks, err
 }
 
-func healthyTasks(v *store.View, name string, u access.User) ([]task, error) {
+func healthyTasks(v *store.View, name string, u access.User) (*store.Service, []task, error) {
 	s, slot, err := resolve(v, name)
 	if err == nil && u.Restricted() {
 		err = allow.Confined(v, s)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	replicated := s.Spec.Mode.Replicated
 	exists := slot == 0 || replicated != nil && replicated.Replicas != nil && uint64(slot) <= *replicated.Replicas
@@ -107,15 +109,15 @@ func healthyTasks(v *store.View, name string, u access.User) ([]task, error) {
 		}
 		exists = true // scaling down leaves gaps between slots
 		n := v.Node(t.NodeID)
-		if t.Status.State == swarm.TaskStateRunning && tasklife.Wanted(t) && n != nil && n.Status.State != swarm.NodeStateDown {
+		if !s.Asleep() && t.Status.State == swarm.TaskStateRunning && tasklife.Wanted(t) && n != nil && n.Status.State != swarm.NodeStateDown {
 			out = append(out, task{t.ID, lookup.TaskName(v, t), t.Slot, n})
 		}
 	}
 	if !exists {
-		return nil, fault.New(http.StatusNotFound, "service %s has no slot %d", s.Spec.Name, slot)
+		return nil, nil, fault.New(http.StatusNotFound, "service %s has no slot %d", s.Spec.Name, slot)
 	}
 	slices.SortFunc(out, func(a, b task) int { return cmp.Or(a.slot-b.slot, cmp.Compare(a.name, b.name)) })
-	return out, nil
+	return s, out, nil
 }
 
 // resolve returns the service and the slot that a name stands for. The slot is zero for any. A service named db.2 hides slot 2 of db.

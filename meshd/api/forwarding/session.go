@@ -25,6 +25,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/forward"
+	"github.com/meshd/meshd/meshd/report"
 )
 
 const (
@@ -46,9 +47,12 @@ type Handlers struct {
 	connections atomic.Int32
 }
 
-// Routes returns the route that starts a session.
+// Routes returns the route that starts a session, and the one that wakes a service for an exec.
 func (h *Handlers) Routes() []wire.Route {
-	return []wire.Route{wire.NewRoute(http.MethodPost, forward.Path, member.Unsynced(h.Node, h.serveSession), access.Deploy)}
+	return []wire.Route{
+		wire.NewRoute(http.MethodPost, forward.Path, member.Unsynced(h.Node, h.serveSession), access.Deploy),
+		wire.NewRoute(http.MethodPost, report.WakePath+"*", member.Unsynced(h.Node, serveWake), access.Deploy),
+	}
 }
 
 func (h *Handlers) serveSession(w http.ResponseWriter, r *http.Request, _ member.Control) error {
@@ -93,6 +97,11 @@ type session struct {
 func (s *session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	count := s.connections.Add(1)
 	defer s.connections.Add(-1)
+	var background sync.WaitGroup
+	defer background.Wait()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	r = r.WithContext(ctx)
 	r.TLS = s.first.TLS
 	w.Header().Set(audit.RequestID, s.id)
 	var conn net.Conn
@@ -100,7 +109,7 @@ func (s *session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if count > maxConnections {
 			return fault.New(http.StatusTooManyRequests, "this manager already forwards %d connections", maxConnections)
 		}
-		conn, err = s.open(w, r, c)
+		conn, err = s.open(w, r, c, &background)
 		return err
 	})
 	s.Audit.Record(w, r, func(w http.ResponseWriter, r *http.Request) {
@@ -113,19 +122,23 @@ func (s *session) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// open checks the target of a request. For a POST, it also connects to it.
-func (s *session) open(w http.ResponseWriter, r *http.Request, c member.Control) (net.Conn, error) {
+// open checks the target of a request. For a POST, it also connects to it, and keeps it awake until the request ends.
+func (s *session) open(w http.ResponseWriter, r *http.Request, c member.Control, background *sync.WaitGroup) (net.Conn, error) {
 	target, err := forward.ParseTarget(strings.TrimPrefix(r.URL.Path, forward.Path+"/"))
 	if err != nil {
 		return nil, fault.Invalid("%v", err)
 	}
 	if r.Method != http.MethodPost {
-		_, err := find(r.Context(), c, target.Name)
+		_, _, err := find(r.Context(), c, target.Name)
+		return nil, err
+	}
+	wakeTime, err := keepAwake(r.Context(), c, background, target.Name, "a forwarded connection")
+	if err != nil {
 		return nil, err
 	}
 	last, _ := s.last.Load(target.Name)
 	preferred, _ := last.(string)
-	conn, t, err := connect(r.Context(), c, target, preferred)
+	conn, t, err := connect(r.Context(), c, target, preferred, wakeTime)
 	if err == nil {
 		s.last.Store(target.Name, t.id)
 		w.Header().Set(audit.Object, t.name)

@@ -40,6 +40,9 @@ func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.
 			item := view.Service(v.Whole(), o)
 			if status {
 				item.ServiceStatus = view.ServiceStatus(o, v.TasksOfService(o.ID))
+				if o.Asleep() { // scripts and monitors take 0/1 for a failure
+					item.ServiceStatus.DesiredTasks = 0
+				}
 			}
 			out = append(out, item)
 		}
@@ -49,12 +52,13 @@ func (h *Handlers) serviceList(w http.ResponseWriter, r *http.Request, c member.
 	return nil
 }
 
-// scheduledService is a service with the state of its schedule and its image. Newer clients also show fields that they do not
+// scheduledService is a service with the state of its schedule, its image and its sleep. Newer clients also show fields that they do not
 // know.
 type scheduledService struct {
 	swarm.Service
-	Schedule   *store.Schedule `json:",omitempty"`
-	LocalImage *localImage     `json:",omitempty"`
+	Schedule      *store.Schedule `json:",omitempty"`
+	LocalImage    *localImage     `json:",omitempty"`
+	SleepingSince time.Time       `json:",omitzero"`
 }
 
 func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c member.Control) error {
@@ -66,7 +70,10 @@ func (h *Handlers) serviceInspect(w http.ResponseWriter, r *http.Request, c memb
 	err = lookup.View(c.Store(), func(v *store.View) error {
 		o, err := lookup.Service(v, r.PathValue("id"))
 		if err == nil {
-			out = scheduledService{view.Service(v.Whole(), o), o.Schedule, localImageOf(v.Whole(), o)}
+			out = scheduledService{Service: view.Service(v.Whole(), o), Schedule: o.Schedule, LocalImage: localImageOf(v.Whole(), o)}
+			if o.Asleep() {
+				out.SleepingSince = o.Sleep.Since
+			}
 		}
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/api/wire"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
@@ -19,6 +20,9 @@ import (
 func Task(v *store.View, t *store.Task) swarm.Task {
 	out := v.JoinTask(t)
 	out.Labels, out.DesiredState = wire.OrEmpty(out.Labels), tasklife.Desired(t)
+	if Sleeps(v, t) {
+		out.Status.Message = report.Sleeping
+	}
 	for _, c := range out.Spec.Networks {
 		if n := v.Network(c.Target); n != nil && n.NodeLocal() { // without addresses, as in Docker: only the node knows them
 			out.NetworksAttachments = append(out.NetworksAttachments, swarm.NetworkAttachment{Network: n.Network})
@@ -34,6 +38,12 @@ func Task(v *store.View, t *store.Task) swarm.Task {
 		}
 	}
 	return out
+}
+
+// Sleeps reports whether a task is prepared, and only waits for its service to wake.
+func Sleeps(v *store.View, t *store.Task) bool {
+	s := v.Service(t.ServiceID)
+	return s != nil && s.Asleep() && !t.Hook() && t.Status.State == swarm.TaskStateReady && tasklife.Desired(t) == swarm.TaskStateReady
 }
 
 func isIPv4(p netip.Prefix) bool { return p.Addr().Is4() }

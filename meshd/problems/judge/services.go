@@ -69,7 +69,7 @@ func (sc *serviceCase) judge() {
 	var f *Finding
 	for _, found := range []*Finding{
 		sc.inAnySlot(sc.crashLoop), sc.inAnySlot(sc.longWait), sc.inAnySlot(sc.emptySlot), sc.inAnySlot(sc.killedForMemory), update,
-		sc.stuckHook(), sc.runsNowhere(), sc.uncreated(), sc.worseVersion(),
+		sc.inAnySlot(sc.lateWake), sc.stuckHook(), sc.runsNowhere(), sc.uncreated(), sc.worseVersion(),
 	} {
 		if f == nil || found != nil && f.Severity == store.SeverityNote {
 			f = found

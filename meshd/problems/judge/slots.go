@@ -14,7 +14,7 @@ import (
 
 // slot summarizes the tasks of one replica.
 type slot struct {
-	// serving is set if a task runs, and done if the last one has succeeded and needs no successor.
+	// serving is set if a task runs or sleeps, and done if the last one has succeeded and needs no successor.
 	serving, done bool
 	// next is the newest task that should run but does not yet, and last the newest that has ended or has to. Both may be nil.
 	next, last *store.Task
@@ -92,6 +92,9 @@ func (sc *serviceCase) add(s *slot, t *store.Task) {
 
 func (sc *serviceCase) count(s *slot, global bool) {
 	slices.SortFunc(s.crashes, func(a, b *store.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
+	if sc.service.Asleep() && s.next != nil && s.next.Status.State == swarm.TaskStateReady && !slices.Contains(s.crashes, s.last) {
+		s.serving = true // but sleep does not cure a failed start
+	}
 	switch {
 	case s.serving:
 		sc.running++
@@ -122,7 +125,7 @@ func withdrawn(n *store.Node) bool {
 func (sc *serviceCase) crashed(t *store.Task) bool {
 	s := sc.service
 	switch {
-	case t.SpecVersion != s.SpecVersion && (s.Hold == nil || t.SpecVersion != s.Hold.Serving), t.Stranded:
+	case t.SpecVersion != s.SpecVersion && (s.Hold == nil || t.SpecVersion != s.Hold.Serving), t.Stranded, t.Slept:
 		return false
 	case t.Status.State != swarm.TaskStateComplete:
 		return tasklife.Failed(t)

@@ -10,6 +10,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/fence"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/leader/scheduler"
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -38,6 +39,23 @@ func (sc *serviceCase) longWait(s *slot) *Finding {
 		return sc.stuckOnNode(s)
 	}
 	return sc.unplaced(s)
+}
+
+// lateWake reports a service that takes longer to wake than its clients wait.
+func (sc *serviceCase) lateWake(s *slot) *Finding {
+	t := s.next
+	if sc.running > 0 || t == nil || t.DesiredState != swarm.TaskStateRunning || s.last == nil || !s.last.Slept || s.last.SpecVersion != t.SpecVersion {
+		return nil
+	}
+	idle, _ := elastic.IdleOf(sc.service.Active().Labels) // invalid labels have their own judge
+	if idle.Wait == 0 || !sc.Passed(t.UpdatedAt.Add(idle.Wait)) {
+		return nil
+	}
+	return &Finding{Brief: " does not wake", CausedBy: []string{NodeDown(t.NodeID), EngineSilent(t.NodeID)}, Problem: store.Problem{
+		Reason: "wake_failed", Severity: store.SeverityError, Since: t.UpdatedAt, Task: t.ID,
+		Cause:  fmt.Sprintf(" did not wake within %v, so its clients are refused: its task is %s", idle.Wait, t.Status.State),
+		Advice: fmt.Sprintf("see `meshctl service logs %s`. If it needs more time to start, raise its label mesh.idle.wait", sc.service.Spec.Name),
+	}}
 }
 
 func (sc *serviceCase) stuckHook() *Finding {

@@ -157,6 +157,7 @@ export function small(): State {
       ports: [{ published: 9100, target: 9100, protocol: "tcp", mode: "host" }],
     }),
     service(9, '<b>markup</b> & "quotes"', { wanted: 0, running: 0 }),
+    service(10, "wiki", { wanted: 1, running: 0, sleeping: true }),
   ])
   const problems: Made[] = [
     {
@@ -270,6 +271,7 @@ export function tasksOf(state: State, s: Service): Task[] {
       container: "77ab01",
     }
     if (slot <= (s.running ?? 0)) return [running, old]
+    if (s.sleeping) return [{ ...running, state: "sleeping", desired: "ready" }, old]
     if (!broken) return [{ ...running, state: "starting", since: ago(0.2), created: ago(0.3) }, old]
     if (s.name === "mailer") {
       const { node: _, ...placeless } = common

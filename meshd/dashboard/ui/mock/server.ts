@@ -141,7 +141,7 @@ function advance() {
       const updated = (s.update.updated ?? 0) + 1
       const done = updated >= (s.update.total ?? 0)
       state.set(key, { ...s, update: { ...s.update, updated, ...(done ? { state: "completed" } : {}) } })
-    } else if ((s.running ?? 0) < (s.wanted ?? 0) && !state.has(`problem/${key}`))
+    } else if ((s.running ?? 0) < (s.wanted ?? 0) && !s.sleeping && !state.has(`problem/${key}`))
       state.set(key, { ...s, running: (s.running ?? 0) + 1 })
     else if ((s.running ?? 0) > (s.wanted ?? 0)) state.set(key, { ...s, running: (s.running ?? 0) - 1 })
     else continue

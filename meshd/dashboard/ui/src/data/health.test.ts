@@ -21,6 +21,7 @@ test("the health of a service", () => {
     [{ wanted: 2, running: 1, update: { state: "updating" } }, undefined, "busy updating"],
     [{ wanted: 2, running: 1 }, problem, "error degraded"],
     [{ wanted: 2 }, problem, "error down"],
+    [{ sleeping: true, wanted: 1 }, undefined, "idle sleeping"],
     [{ once: true }, undefined, "idle waiting"],
     [{ once: true, completed: 1 }, undefined, "ok done"],
     [{}, undefined, "idle scaled to 0"],

@@ -34,6 +34,7 @@ export function serviceHealth(s: Service, problem?: Problem): Health {
     if (running > 0) return { level: "busy", says: "working" }
     return completed >= (s.once ? 1 : wanted) ? { level: "ok", says: "done" } : { level: "idle", says: "waiting" }
   }
+  if (s.sleeping) return level ? { level, says: "needs attention" } : { level: "idle", says: "sleeping" }
   if (level === "error" && running === 0 && wanted > 0) return { level, says: "down" }
   if (level) return { level, says: running < wanted ? "degraded" : "needs attention" }
   if (isUpdating(s)) return { level: "busy", says: "updating" }

@@ -31,6 +31,7 @@ export interface ProxyStatus {
 export function routeHealth(r: Route): Health {
   if (r.Redirect || r.Answers) return { level: "ok", says: "needs no task" }
   const level = live.problem.value.get(`service/${r.Service}`)?.level
+  if (live.service.value.get(r.Service)?.sleeping) return { level: level ?? "idle", says: "sleeping" }
   const all = r.Tasks ?? []
   if (all.length === 0) return { level: level ?? "idle", says: "no task" }
   const healthy = all.filter(t => t.Well).length

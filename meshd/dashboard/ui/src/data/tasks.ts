@@ -10,6 +10,7 @@ const levels: Record<string, Level> = {
   failed: "error",
   rejected: "error",
   orphaned: "error",
+  sleeping: "idle",
   shutdown: "idle",
   remove: "idle",
 }

@@ -75,6 +75,7 @@ export interface Service {
   schedule?: string
   /** once is set if it runs to completion, like a migration. */
   once?: boolean
+  sleeping?: boolean
   wanted?: number
   running?: number
   completed?: number

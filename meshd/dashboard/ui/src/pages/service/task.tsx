@@ -37,7 +37,7 @@ export function TaskDetails({ task }: { task: Task }) {
       {!task.error && task.message && task.message !== "started" && <p class="quiet-text">{task.message}</p>}
       <div class="actions">
         {task.container && <LogsLink task={task} />}
-        {mayDeploy(live.service.value.get(task.service ?? "")?.stack) && state === "running" && (
+        {mayDeploy(live.service.value.get(task.service ?? "")?.stack) && ["running", "sleeping"].includes(state) && (
           <button type="button" class="quiet" onClick={() => openDialog(<Shell task={task} />)}>
             <Icon of={SquareTerminal} /> Open a shell
           </button>
