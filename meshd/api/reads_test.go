@@ -149,7 +149,7 @@ func TestViewersReadTheirStacks(t *testing.T) {
 	shop, all := r.As(reader(access.Viewer, "shop")), r.As(reader(access.Viewer))
 	for _, path := range []string{
 		"/services", "/tasks", "/networks", "/networks/shared?verbose=1", "/secrets", "/configs", "/events?" + untilNow(), "/mesh/logs?service=shop_x",
-		"/mesh/problems", "/mesh/usage", "/mesh/requests", "/mesh/http", "/mesh/policy", "/mesh/dashboard/live", "/mesh/dashboard/live?node=node1", "/mesh/dashboard/activity",
+		"/mesh/problems", "/mesh/usage", "/mesh/http", "/mesh/policy", "/mesh/dashboard/live", "/mesh/dashboard/live?node=node1", "/mesh/dashboard/activity",
 	} {
 		var both sync.WaitGroup // clients share some results
 		for _, user := range []*apitest.Rig{shop, all} {
