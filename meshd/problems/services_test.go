@@ -174,10 +174,8 @@ func TestStoppedUpdates(t *testing.T) {
 		r.after(time.Minute, "error update_stopped|--no-trunc migrate|docker service rollback web")
 		status("rollback_completed", "rollback completed: update rolled back due to failure")
 		r.after(time.Second, "warning rolled_back|due to failure")
-		status("completed", "update completed; warning: new tasks failed 9 of 20 requests")
 		change(r, r.web, func(s *store.Service) {
-			s.UpdateStatus = new(*s.UpdateStatus)
-			s.UpdateStatus.CompletedAt = new(time.Now())
+			s.UpdateStatus = &swarm.UpdateStatus{State: "completed", Message: "update completed; warning: 9 of 20", CompletedAt: new(time.Now())}
 		})
 		r.after(time.Minute, "warning update_errors|9 of 20|docker service rollback web")
 		r.after(time.Hour)

@@ -1,0 +1,48 @@
+package proxy
+
+import (
+	"encoding/json"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/recent"
+	"github.com/meshd/meshd/test/eventually"
+)
+
+func TestVerdictSeesFailedCalls(t *testing.T) {
+	c := newContainer(t)
+	c.handle(c.addTask(), func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/busy" {
+			w.Header().Set("Retry-After", "1")
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	})
+	c.change(func(s *web.Callee) {
+		s.Ejection = web.Ejection{After: 3, Within: time.Hour, First: time.Hour, Longest: time.Hour}
+	})
+	paths := func() map[string]int {
+		var reports map[string]recent.Report
+		c.must(json.Unmarshal([]byte(textOf(c.control.Get("http://proxy"+recent.Path+"?api=0"))), &reports))
+		out := map[string]int{}
+		for _, r := range reports["api"].Requests {
+			out[r.Task+r.Path]++
+		}
+		return out
+	}
+	via := c.caller(1)
+	postTo(via, "/busy")
+	postTo(via, "/")
+	c.handle(c.addTask(), func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
+	eventually.True(t, "the new task is not ejected", func() bool {
+		for range 10 {
+			paths()
+			postTo(via, "/pay?card=1")
+		}
+		return paths()["127.8.0.2/pay"] >= 10
+	})
+	if got := paths(); len(got) != 2 || got["127.8.0.1"] == 0 {
+		t.Errorf("got %v, want no failure of the task that shed load", got)
+	}
+}
