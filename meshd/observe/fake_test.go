@@ -207,7 +207,8 @@ func (f *fakes) observer(t testing.TB) *Observer {
 	o, err := New(Config{
 		Sources: Sources{
 			Overlay: f, Keeper: fakeKeeper{f}, Balancer: fakeBalancer{f}, Resolver: fakeResolver{f.resolver, f},
-			View: func() View { return f.view }, Member: func() Member { return f.member },
+			Redirects: func(task string, _ netip.AddrPort) bool { return task == "t3" },
+			View:      func() View { return f.view }, Member: func() Member { return f.member },
 			Maps: func() ([]MapFill, error) { return []MapFill{{"balancer", "slots", 7, 100}}, nil },
 		},
 		Version: "1.2.3", Clock: func() time.Time { return time.Unix(1000, 0) },

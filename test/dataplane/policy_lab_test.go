@@ -196,6 +196,9 @@ func attempt(ns string, protocol policy.Protocol, to netip.AddrPort) (netip.Addr
 	if protocol == policy.ICMP {
 		return netip.Addr{}, pingConnected(ns, to.Addr())
 	}
+	if protocol == policy.TCP && slices.Contains(vips, to.Addr()) && slices.Contains(callPorts, to.Port()) {
+		return netip.Addr{}, callHTTP(ns, to)
+	}
 	s, err := call(ns, protocol.String(), to.String(), 10)
 	if err != nil {
 		return netip.Addr{}, err

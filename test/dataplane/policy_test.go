@@ -56,6 +56,7 @@ func TestPolicy(t *testing.T) {
 			for seed := *policySeed; seed < *policySeed+*policySeeds && !t.Failed(); seed++ {
 				l.run(fmt.Sprint("seed ", seed), func() { l.testRandom(rand.New(rand.NewPCG(seed, uint64(i))), trials) })
 			}
+			l.run("calls", func() { l.testCalls(uint64(i), trials) })
 			l.run("responses", l.testResponses)
 			l.run("stray packets", l.testStrayPackets)
 			l.run("missing routes", l.testMissingRoutes)
@@ -212,6 +213,11 @@ func (l *policyLab) judge(index *policy.Index, v view) (s sighting, recorded boo
 
 func (l *policyLab) testRandom(r *rand.Rand, groups [][]trial) {
 	l.randomize(r)
+	l.tryRandom(r, groups, 200)
+}
+
+// tryRandom enforces the policies, and checks the results and the events of some trials.
+func (l *policyLab) tryRandom(r *rand.Rand, groups [][]trial, count int) {
 	l.enforce(l.nodes...)
 	defer l.describe()
 	indexes, want := map[*node]*policy.Index{}, map[sighting]bool{}
@@ -219,7 +225,7 @@ func (l *policyLab) testRandom(r *rand.Rand, groups [][]trial) {
 		indexes[n] = policy.NewIndex(l.stateOf(n))
 		l.takeEvents(n)
 	}
-	for range 200 {
+	for range count {
 		c, refused := policytest.Pick(r, policytest.Pick(r, groups...)...), false
 		for _, v := range c.views {
 			if s, recorded := l.judge(indexes[v.node], v); recorded && !refused {

@@ -48,7 +48,7 @@ func warnings(ctx context.Context, c member.Control, s *swarm.ServiceSpec) (out 
 		}
 		if stored := v.ServiceByName(s.Name); stored != nil {
 			current = &stored.Spec
-			out = append(out, spec.ServiceWarnings(&stored.Spec)...)
+			out = append(out, spec.ServiceWarnings(v, &stored.Spec)...)
 			out = append(out, spec.ZoneWarnings(v, &stored.Spec)...)
 			out = append(out, netpolicy.Spec(&stored.Spec).Warnings(v)...)
 			if !c.Store().IsDraft() { // a draft is judged as a whole

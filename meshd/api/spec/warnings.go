@@ -17,8 +17,8 @@ import (
 	"github.com/meshd/meshd/overlay/attach/netopt"
 )
 
-// ServiceWarnings returns a warning for each setting of a valid service that has no effect.
-func ServiceWarnings(s *swarm.ServiceSpec) (out []string) {
+// ServiceWarnings returns a warning for each setting of a stored service that has no effect.
+func ServiceWarnings(v *store.View, s *swarm.ServiceSpec) (out []string) {
 	out = lint.Warnings(lint.Service(s))
 	if c := s.TaskTemplate.ContainerSpec; c != nil {
 		for _, m := range c.Mounts {
@@ -37,7 +37,11 @@ func ServiceWarnings(s *swarm.ServiceSpec) (out []string) {
 			}
 		}
 	}
-	if s.Labels[label.Protocol] != "" && len(s.TaskTemplate.Networks) == 0 {
+	overlay := func(a swarm.NetworkAttachmentConfig) bool {
+		n := v.Network(a.Target)
+		return n != nil && !n.NodeLocal()
+	}
+	if s.Labels[label.Protocol] != "" && !slices.ContainsFunc(s.TaskTemplate.Networks, overlay) {
 		out = append(out, "label "+label.Protocol+" has no effect without an overlay network: it applies to calls from other services, not to published ports")
 	}
 	if r := s.RollbackConfig; r != nil && r.FailureAction == swarm.UpdateFailureActionRollback {

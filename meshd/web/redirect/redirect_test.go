@@ -217,3 +217,14 @@ func TestBrokenAndUnchangedContainersAreLeftAlone(t *testing.T) {
 		t.Error("unchanged rules were written again")
 	}
 }
+
+// IPVS in a container takes the packets that still have their mark at priority -98.
+func TestRedirectedPacketsLoseTheirMark(t *testing.T) {
+	cfg, _ := configure(t)
+	c := newContainer(t)
+	c.serveProxy()
+	c.sh(`nft 'add table ip t; add chain t a { type filter hook output priority mangle; }; add rule t a tcp dport 80 meta mark set 7
+		add chain t b { type filter hook output priority -98; }; add rule t b meta mark 7 drop'`)
+	must(t, New(cfg).Set(calling(c)))
+	c.expect("proxy", vips[0])
+}
