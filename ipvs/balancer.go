@@ -45,7 +45,7 @@ type OutlierDetector interface {
 type Suspect struct {
 	Key  Key
 	Addr netip.Addr
-	// Port is the backend's, as in Backend. Asked is the port that clients connected to.
+	// Port is the backend's, as in Backend. Asked is the port that clients connected to, or zero if it is unknown.
 	Port, Asked uint16
 	Protocol    Protocol
 	Failure     Failure

@@ -271,6 +271,9 @@ func (r *Reconciler) eject(s Suspect) {
 }
 
 func backendText(s Suspect) string {
+	if s.Port == 0 && s.Asked == 0 {
+		return s.Addr.String()
+	}
 	if s.Port == 0 {
 		return fmt.Sprintf("%s, asked for port %d", s.Addr, s.Asked)
 	}

@@ -65,8 +65,8 @@ step_disks() {
 step_problems() { e2e 'Troubles|Routine' -parallel 2 -e2e.troubles -e2e.routine=10m; }
 # half an hour of random changes loses no request
 step_churn() { tests ./test/churn -churn.time=10m -churn.seeds=3; }
-# all pairs of calls without a pause, and 50 updates behind the HTTP proxy
-step_updates() { MESHD_TEST_ROUNDS=${ROUNDS:-40} e2e 'Sequences|HTTP' -e2e.updates=50 -e2e.scaledowns=20; }
+# all pairs of calls without a pause, and 50 updates behind the HTTP proxy and under gRPC calls
+step_updates() { MESHD_TEST_ROUNDS=${ROUNDS:-40} e2e 'Sequences|HTTP|Requests' -e2e.updates=50 -e2e.scaledowns=20; }
 # builds and pulls while registries stall and nodes lose power
 step_images() { e2e 'Voting|ImageFaults|Source' -e2e.rollouts=20 -e2e.slow-registry -e2e.image-faults -e2e.source; }
 # real packets obey random rules in all setups, also through faults and 50 updates

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cilium/ebpf/ringbuf"
+
 	"github.com/meshd/meshd/ipvs"
 )
 
@@ -34,6 +36,7 @@ type Balancer struct {
 	socketsAttached bool
 	names           map[ipvs.Key]string
 	targets         map[targetKey]bool // desired
+	reports         *ringbuf.Reader    // of Suspects, or nil
 }
 
 var _ ipvs.Balancer = (*Balancer)(nil)
@@ -79,6 +82,9 @@ func (b *Balancer) Set(s ipvs.State) error {
 		b.names[svc.Key] = svc.Name
 	}
 	b.targets = targetsOf(want)
+	if b.reports != nil && slices.ContainsFunc(want.Services, hasDistant) {
+		_ = b.reports.Flush() // starts the checks of zones; it fails if Suspects has ended
+	}
 	for {
 		if err := b.setLocked(want); !b.growLocked(err) {
 			return err

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"os"
+	"time"
 
 	"github.com/cilium/ebpf/ringbuf"
 
@@ -21,9 +23,20 @@ func (b *Balancer) Suspects(ctx context.Context, report func(ipvs.Suspect)) erro
 	}
 	stop := context.AfterFunc(ctx, func() { _ = r.Close() }) // ends Read
 	defer stop()
+	b.mu.Lock()
+	b.reports = r
+	b.mu.Unlock()
+	r.SetDeadline(time.Now())
 	var record ringbuf.Record
 	for {
-		if err := r.ReadInto(&record); err != nil {
+		if err := r.ReadInto(&record); errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, ringbuf.ErrFlushed) {
+			failing, next := b.failingZones()
+			for _, s := range failing {
+				report(s)
+			}
+			r.SetDeadline(next)
+			continue
+		} else if err != nil {
 			if ctx.Err() != nil && errors.Is(err, ringbuf.ErrClosed) {
 				return ctx.Err()
 			}

@@ -376,3 +376,37 @@ func TestReturnedBackendIsOnProbation(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyBackendOfAZoneIsReported(t *testing.T) {
+	r := newRig(t)
+	w := r.watch()
+	near, far := backend(bad), backend(good)
+	far.Distant = true
+	r.setService(ejecting(3), near)
+	if _, next := r.b.failingZones(); !next.IsZero() {
+		t.Error("a service without zones is checked again")
+	}
+	r.setService(ejecting(3), near, far)
+	other := func(port string, flags uint8) {
+		r.container(net1, tcp("10.1.0.8:"+port, vip+":80", syn))
+		r.tunnel(net1, nodeB, tcp(bad+":80", "10.1.0.8:"+port, flags))
+	}
+	other("20000", syn|ack)
+	for i := range 6 {
+		if to := r.call(20000+i, refuses(rst|ack)); to != bad {
+			t.Fatalf("a connection goes to %s, in another zone", to)
+		}
+	}
+	if got, _ := r.b.failingZones(); len(got) > 0 {
+		t.Errorf("got %+v, although only one client fails", got)
+	}
+	other("20001", rst|ack)
+	if s := w.await(t, "refusals"); s.Addr.String() != bad || s.Failure != ipvs.NoAnswer || s.Key.VIP.String() != vip {
+		t.Errorf("noticed %+v", s)
+	}
+	near.Ejected = true
+	r.setService(ejecting(3), near, far)
+	if to := r.call(30000, accepts); to != good {
+		t.Errorf("a connection goes to %s, which is ejected", to)
+	}
+}

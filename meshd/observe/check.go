@@ -170,9 +170,13 @@ func (o *Observer) ejected(v View) []Ejected {
 	for _, e := range o.Keeper.Ejected() {
 		n, _ := v.network(e.Key.VNI)
 		task, _ := v.endpoint(e.Key.VNI, e.Addr)
+		why := fmt.Sprintf("%s %d times in a row", e.Failure, e.Count)
+		if e.Asked != 0 {
+			why = fmt.Sprintf("port %d/%s %s", e.Asked, protocolName(e.Protocol), why)
+		}
 		out = append(out, Ejected{
 			Service: e.Service, Network: n.Name, Task: task.Name, Addr: e.Addr,
-			Why: fmt.Sprintf("port %d/%s %s %d times in a row", e.Asked, protocolName(e.Protocol), e.Failure, e.Count), Seconds: int(e.Until.Sub(o.now()).Seconds()) + 1,
+			Why: why, Seconds: int(e.Until.Sub(o.now()).Seconds()) + 1,
 		})
 	}
 	return out

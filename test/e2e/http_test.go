@@ -110,7 +110,7 @@ func testHTTPRules(t *testing.T, c *cluster) {
 }
 
 var (
-	updates    = flag.Int("e2e.updates", inLongRun(2, 1), "number of rolling updates under requests by host name")
+	updates    = flag.Int("e2e.updates", inLongRun(2, 1), "number of rolling updates under requests through the proxy")
 	scaleDowns = flag.Int("e2e.scaledowns", 1, "number of times that the service loses most of its tasks then")
 )
 
@@ -157,12 +157,7 @@ func testHTTPChanges(t *testing.T, c *cluster, nodes []string) {
 	c.eventually("all nodes are ready", func() error { return readyNodes(c, "node1", len(nodes)) })
 	old := c.replaceProxy("node3")
 	update("--force") // ends the last WebSockets
-	c.eventually("the replaced proxy has ended", func() error {
-		if r := c.on("node3", "kill", "-0", strconv.Itoa(old)); r.code == 0 {
-			return fmt.Errorf("process %d still runs", old)
-		}
-		return nil
-	})
+	c.proxyEnds("node3", old)
 	k.none(from)
 }
 
@@ -170,24 +165,36 @@ func testHTTPChanges(t *testing.T, c *cluster, nodes []string) {
 // connections have closed.
 func (c *cluster) replaceProxy(node string) (old int) {
 	c.t.Helper()
-	process := func() int {
-		var s web.Status
-		if err := json.Unmarshal([]byte(c.must("curl", "-sS", "--unix-socket", c.socket(node), "http://meshd/mesh/http")), &s); err != nil {
-			c.t.Fatal(err)
-		}
-		return s.PID
-	}
-	old = process()
+	old = c.proxyProcess(node)
 	const dir = meshd.DefaultRunDir // each node has its own
 	cmd := exec.Command("setsid", "--fork", filepath.Join(c.bin, "meshd-http"), "--socket", filepath.Join(dir, "http.sock"), "--storage", message.Socket(dir))
 	if err := c.lab().Exec(node, cmd); err != nil {
 		c.t.Fatal(err)
 	}
 	c.eventually("handover complete", func() error {
-		if process() == old {
+		if c.proxyProcess(node) == old {
 			return fmt.Errorf("process %d still serves", old)
 		}
 		return nil
 	})
 	return old
+}
+
+func (c *cluster) proxyProcess(node string) int {
+	c.t.Helper()
+	var s web.Status
+	if err := json.Unmarshal([]byte(c.must("curl", "-sS", "--unix-socket", c.socket(node), "http://meshd/mesh/http")), &s); err != nil {
+		c.t.Fatal(err)
+	}
+	return s.PID
+}
+
+func (c *cluster) proxyEnds(node string, old int) {
+	c.t.Helper()
+	c.eventually("the replaced proxy has ended", func() error {
+		if r := c.on(node, "kill", "-0", strconv.Itoa(old)); r.code == 0 {
+			return fmt.Errorf("process %d still runs", old)
+		}
+		return nil
+	})
 }
