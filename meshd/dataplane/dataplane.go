@@ -271,6 +271,9 @@ func (d *Dataplane) apply() error {
 	if d.cfg.Lookups != nil {
 		errs = append(errs, d.cfg.Lookups.SetTasks(out.Lookups))
 	}
+	if w := d.cfg.Web; w != nil && w.Prepare != nil {
+		w.Prepare(out.Callers)
+	}
 	_ = d.cfg.Policy.Set(out.Policy) // Settle returns the same error
 	if err := d.cfg.Overlay.Set(out.Overlay); err != nil {
 		errs = append(errs, fmt.Errorf("overlay: %w", explainPorts(self, out.Overlay, err)))

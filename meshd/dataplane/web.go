@@ -23,6 +23,8 @@ type Web struct {
 	Proxy interface{ Set(web.State) error }
 	// Resume is called instead while no manager has sent one. It is optional.
 	Resume func() error
+	// Prepare gets the callers of a state before its policy applies. It is optional.
+	Prepare func([]web.Caller)
 	// ForwardsFile persists the port forward of each task, because the proxy keeps running while meshd restarts.
 	ForwardsFile string
 	// HTTP and HTTPS are the proxy's listen addresses.

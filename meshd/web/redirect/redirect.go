@@ -44,12 +44,14 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Redirector passes states on to the proxy, and redirects their callers. One goroutine calls Set and Resume.
+// Redirector passes states on to the proxy, and redirects their callers. One goroutine calls Prepare, Set and Resume.
 type Redirector struct {
 	cfg Config
 	// saved is the state of an earlier daemon, until Set replaces it. revived says that the proxy has no more than that.
 	saved   web.State
 	revived bool
+	// served has the declared ports that the proxy knows, by virtual IP.
+	served map[netip.Addr]map[uint16]string
 
 	mu     sync.Mutex
 	wanted map[string][]netip.AddrPort // by task; sorted
@@ -83,6 +85,23 @@ func (r *Redirector) Resume() error {
 	return r.set(r.saved)
 }
 
+// Prepare redirects the calls that policy is about to allow. A client that keeps trying would otherwise connect before Set, and stay
+// with one task. Other new calls must wait until the proxy knows them, because they work already.
+func (r *Redirector) Prepare(callers []web.Caller) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	more := false
+	for _, c := range callers {
+		known := slices.DeleteFunc(slices.Clone(c.Calls), func(to netip.AddrPort) bool { return r.served[to.Addr()][to.Port()] == "" })
+		if len(common(known, r.wanted[c.Task])) < len(known) && r.locate(c.Task) != "" {
+			r.wanted[c.Task], more = known, true
+		}
+	}
+	if more {
+		r.change(func(_, wanted []netip.AddrPort) []netip.AddrPort { return wanted })
+	}
+}
+
 // Set applies a state whose callers have sorted calls and no namespaces. The proxy knows a destination for as long as it is redirected.
 // Errors in containers are only logged, since a container can break its own rules.
 func (r *Redirector) Set(s web.State) error {
@@ -95,9 +114,13 @@ func (r *Redirector) set(s web.State) error {
 	unsaved := r.save(s)
 	s.Callers = running
 	err := errors.Join(unsaved, r.cfg.Proxy.Set(s))
+	r.served = map[netip.Addr]map[uint16]string{}
 	if !r.cfg.Proxy.ServesCalls() {
 		r.withdraw(nil)
 	} else if err == nil {
+		for _, c := range s.Callees {
+			r.served[c.VIP] = c.Protocols
+		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.change(func(_, wanted []netip.AddrPort) []netip.AddrPort { return wanted })

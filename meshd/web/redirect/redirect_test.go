@@ -186,6 +186,16 @@ func TestNewContainerWaitsForTheProxyUnlessThatCannotStart(t *testing.T) {
 	}
 }
 
+func TestPrepareRedirectsOnlyWhatTheProxyKnows(t *testing.T) {
+	cfg, _ := configure(t)
+	c, r := newContainer(t), New(cfg)
+	c.serveProxy()
+	must(t, r.Set(web.State{Callees: []web.Callee{{VIP: vips[0].Addr(), Protocols: map[uint16]string{80: "http"}}}}))
+	r.Prepare(calling(c).Callers)
+	c.expect("proxy", vips[0])
+	c.expect("task", vips[1])
+}
+
 func TestRestart(t *testing.T) {
 	cfg, p := configure(t)
 	stays, goes := newContainer(t), newContainer(t)
