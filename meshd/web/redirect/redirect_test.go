@@ -186,6 +186,16 @@ func TestNewContainerWaitsForTheProxyUnlessThatCannotStart(t *testing.T) {
 	}
 }
 
+func TestPrepareRedirectsOnlyWhatTheProxyKnows(t *testing.T) {
+	cfg, _ := configure(t)
+	c, r := newContainer(t), New(cfg)
+	c.serveProxy()
+	must(t, r.Set(web.State{Callees: []web.Callee{{VIP: vips[0].Addr(), Protocols: map[uint16]string{80: "http"}}}}))
+	r.Prepare(calling(c).Callers)
+	c.expect("proxy", vips[0])
+	c.expect("task", vips[1])
+}
+
 func TestRestart(t *testing.T) {
 	cfg, p := configure(t)
 	stays, goes := newContainer(t), newContainer(t)
@@ -216,4 +226,15 @@ func TestBrokenAndUnchangedContainersAreLeftAlone(t *testing.T) {
 	if must(t, r.Set(calling(good))); good.sh("nft -a list ruleset") != before {
 		t.Error("unchanged rules were written again")
 	}
+}
+
+// IPVS in a container takes the packets that still have their mark at priority -98.
+func TestRedirectedPacketsLoseTheirMark(t *testing.T) {
+	cfg, _ := configure(t)
+	c := newContainer(t)
+	c.serveProxy()
+	c.sh(`nft 'add table ip t; add chain t a { type filter hook output priority mangle; }; add rule t a tcp dport 80 meta mark set 7
+		add chain t b { type filter hook output priority -98; }; add rule t b meta mark 7 drop'`)
+	must(t, New(cfg).Set(calling(c)))
+	c.expect("proxy", vips[0])
 }
