@@ -62,7 +62,7 @@ func Diff(have, want State) Plan {
 
 func sameBalance(a, b Service) bool {
 	return a.Algorithm == b.Algorithm && a.Affinity == b.Affinity && a.PreferLocal == b.PreferLocal && a.LocalOnly == b.LocalOnly &&
-		a.ByPacket == b.ByPacket && a.AffinityGroup == b.AffinityGroup && a.DirectReturn == b.DirectReturn && a.Ejection == b.Ejection && slices.Equal(a.Backends, b.Backends)
+		a.Hold == b.Hold && a.ByPacket == b.ByPacket && a.AffinityGroup == b.AffinityGroup && a.DirectReturn == b.DirectReturn && a.Ejection == b.Ejection && slices.Equal(a.Backends, b.Backends)
 }
 
 func (p *Plan) diffClients(have, want []Client) {

@@ -111,6 +111,9 @@ func spreadText(s Service) string {
 	if s.LocalOnly {
 		text += ", this node's only"
 	}
+	if s.Hold {
+		text += ", connections wait for a backend"
+	}
 	if s.ByPacket {
 		text += ", not at the socket"
 	}

@@ -146,6 +146,8 @@ type Service struct {
 	// ByPacket keeps TCP connections to a VIP from being translated at the socket, so that rules in the client's network namespace
 	// see the VIP.
 	ByPacket bool
+	// Hold lets new TCP connections wait while there is no backend for them. Only the eBPF balancer does so: see its OnHold.
+	Hold bool
 	// Ejection configures outlier ejection. The zero value disables it.
 	Ejection Ejection
 }

@@ -102,6 +102,7 @@ type Daemon struct {
 	viewers  *sockets.Viewers
 	users    *users.Port
 	waker    *wake.Waker
+	held     *wake.Holder
 
 	credentials *credentials.Helpers
 }
@@ -189,6 +190,7 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d := &Daemon{log: cfg.Logger, credentials: helpers, recorder: recorder.New("/proc", cfg.Logger)}
 	d.record = connections.Open(cfg.recordFile(), cfg.Logger)
 	d.waker = wake.NewWaker(d.sendWake, cfg.Logger)
+	d.held = wake.NewHolder(d.waker.Wake, cfg.Logger)
 	path, err := d.openDataplane(cfg)
 	if err != nil {
 		return nil, err
@@ -197,8 +199,9 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	if err != nil {
 		return nil, err
 	}
+	canHold := d.edge.OnHold(d.held.Hold)
 	engine, err := runner.New(runner.Config{Socket: cfg.Engine, API: cfg.Socket, TaskDir: cfg.taskFilesDir(), MemoryDir: cfg.tasksDir(),
-		ImageDir: cfg.imagesDir(), LogDir: cfg.logsDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported,
+		ImageDir: cfg.imagesDir(), LogDir: cfg.logsDir(), Cluster: clusterLink{d}, CanEnforce: d.policy.Supported, CanHold: canHold,
 		ViewerAPI:       func(stack string) (string, error) { return d.viewers.Open(ctx, stack) },
 		OnRunning:       d.recorder.Track,
 		Holder:          []string{program, HoldCommand},
@@ -295,7 +298,7 @@ func (d *Daemon) openDataplane(cfg Config) (path dataplane.Datapath, err error) 
 	d.resolver.Lookups.OnConfine(d.driver.Reconfine)
 	d.balancer = ipvs.NewReconciler(d.edge, ipvs.ReconcilerConfig{Look: d.edge.CheckInterval(), Logger: cfg.Logger})
 	d.data = dataplane.New(dataplane.Config{
-		Overlay: d.overlay, Policy: d.policy, Balancer: d.balancer, Resolver: d.resolver,
+		Overlay: d.overlay, Policy: d.policy, Balancer: d.balancer, Hold: d.held.Set, Resolver: d.resolver,
 		Lookups:   d.resolver.Lookups,
 		Web:       web,
 		PublishOn: cfg.PublishOn, BesideSwarm: cfg.BesideSwarm, Logger: cfg.Logger,
@@ -378,6 +381,7 @@ func (d *Daemon) machineChanged() {
 
 // close stops the node and closes the data plane. The kernel keeps its state.
 func (d *Daemon) close() {
+	d.held.Close()
 	d.waker.Close()
 	d.Close()
 	d.runner.Kept.Close() // after the agent, which removes containers

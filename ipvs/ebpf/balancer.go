@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -23,6 +24,7 @@ const rereadEvery = 20 * time.Second
 type Balancer struct {
 	config Config
 	netns  uint64 // cookie of the node's network namespace
+	hold   func(SYN)
 
 	mu      sync.Mutex // guards all below
 	objects *objects
@@ -37,6 +39,7 @@ type Balancer struct {
 	names           map[ipvs.Key]string
 	targets         map[targetKey]bool // desired
 	reports         *ringbuf.Reader    // of Suspects, or nil
+	injector        *os.File           // nil until a connection was held
 }
 
 var _ ipvs.Balancer = (*Balancer)(nil)
@@ -206,6 +209,7 @@ func (b *Balancer) endMigrationLocked() error {
 func (b *Balancer) Close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	_ = b.injector.Close() // it may be nil
 	return b.objects.Close()
 }
 

@@ -207,8 +207,9 @@ func (k backendKey) backend(state uint32) ipvs.Backend {
 const (
 	preferLocal  = 1
 	localOnly    = 2
-	directReturn = 4 // SERVICE_RETURN, may be combined with either
-	byPacket     = 8 // SERVICE_BY_PACKET, likewise
+	directReturn = 4  // SERVICE_RETURN, may be combined with either
+	byPacket     = 8  // SERVICE_BY_PACKET, likewise
+	holding      = 16 // SERVICE_HOLD, likewise
 )
 
 // Kinds of node addresses: ordinary, NODE_ADDR_TUNNEL and NODE_ADDR_MESH.
@@ -228,6 +229,9 @@ func serviceOf(s ipvs.Service) service {
 	case s.PreferLocal:
 		out.Local = preferLocal
 	}
+	if s.Hold {
+		out.Local |= holding
+	}
 	if s.ByPacket {
 		out.Local |= byPacket
 	}
@@ -245,7 +249,7 @@ func duration(seconds uint32) time.Duration { return time.Duration(seconds) * ti
 
 func (v service) read(k ipvs.Key) ipvs.Service {
 	out := ipvs.Service{Key: k, Affinity: duration(v.Affinity), PreferLocal: v.Local&preferLocal != 0, LocalOnly: v.Local&localOnly != 0}
-	out.DirectReturn, out.ByPacket = v.Local&directReturn != 0, v.Local&byPacket != 0
+	out.DirectReturn, out.ByPacket, out.Hold = v.Local&directReturn != 0, v.Local&byPacket != 0, v.Local&holding != 0
 	out.Ejection = ipvs.Ejection{
 		After: int(v.EjectAfter), Within: duration(v.EjectWithin), First: duration(v.EjectFirst), Longest: duration(v.EjectLongest),
 	}

@@ -42,6 +42,9 @@ func (b *Balancer) Suspects(ctx context.Context, report func(ipvs.Suspect)) erro
 			}
 			return errors.Join(fmt.Errorf("read reports of failing backends: %w", err), r.Close())
 		}
+		if b.reportSYN(record.RawSample) {
+			continue
+		}
 		var s suspect
 		if _, err := binary.Decode(record.RawSample, binary.NativeEndian, &s); err != nil {
 			continue // another layout

@@ -117,6 +117,15 @@ func (b *Balancer) CheckInterval() time.Duration {
 	return 0
 }
 
+// OnHold passes connections that wait for a backend to hold. It reports whether all can wait: nftables and IPVS refuse them.
+func (b *Balancer) OnHold(hold func(ebpf.SYN)) bool {
+	e, ok := b.edgeBalancer.(*ebpf.Balancer)
+	if ok {
+		e.OnHold(hold)
+	}
+	return ok && !b.layers.Leads
+}
+
 // Set implements ipvs.Balancer. It removes the rules of an earlier daemon only after the new ones work.
 func (b *Balancer) Set(s ipvs.State) error {
 	err := b.layers.Set(s)

@@ -52,6 +52,8 @@ type Config struct {
 	}
 	// Balancer distributes connections to virtual IPs and published ports to tasks.
 	Balancer interface{ Set(ipvs.State) error }
+	// Hold learns where connections wait for a task. It is optional.
+	Hold func([]plan.Hold, policy.State)
 	// Resolver answers queries for the names of services and tasks.
 	Resolver interface{ Set(dns.State) }
 	// Lookups remembers the addresses that tasks got for outside names. It is optional.
@@ -281,6 +283,9 @@ func (d *Dataplane) apply() error {
 	out.IPVS.TunnelLimit = d.cfg.Overlay.TunnelLimit()
 	if err := d.cfg.Balancer.Set(out.IPVS); err != nil {
 		errs = append(errs, fmt.Errorf("load balancer: %w", err))
+	}
+	if d.cfg.Hold != nil {
+		d.cfg.Hold(out.Holds, out.Policy)
 	}
 	if err := d.cfg.Web.set(out); err != nil {
 		errs = append(errs, err)

@@ -277,6 +277,10 @@ func (t *tracer) balanced(hop, what string, n protocol.Network, s ipvs.Service) 
 		}
 		texts = append(texts, text)
 	}
+	if serving == 0 && s.Hold {
+		t.holding(hop, what, n, name)
+		return
+	}
 	if serving == 0 {
 		t.broken(hop, "docker service ps "+name+" shows why no task is serving", "%s of service %s has no serving backend (%d draining): connections are refused", what, name, len(s.Backends))
 		return
@@ -292,6 +296,15 @@ func (t *tracer) balanced(hop, what string, n protocol.Network, s ipvs.Service) 
 			t.returnPath(n, s, b)
 		}
 	}
+}
+
+// holding describes a service whose clients wait for a task.
+func (t *tracer) holding(hop, what string, n protocol.Network, name string) {
+	if slices.ContainsFunc(n.Services, func(s protocol.Service) bool { return s.Name == name && s.Sleeping }) {
+		t.ok(hop, "%s belongs to service %s, which is sleeping: a TCP connection that its policy allows wakes it, and waits for a task", what, name)
+		return
+	}
+	t.broken(hop, "docker service ps "+name+" shows why no task is serving", "%s of service %s has no serving backend: TCP connections wait for one", what, name)
 }
 
 // returnPath describes the path of answers to outside clients if the service uses direct return.

@@ -41,6 +41,7 @@ type part struct {
 	endpoints []overlay.Endpoint
 	ranges    []heldRange
 	services  []ipvs.Service
+	holds     []Hold
 	targets   []ipvs.Target // of the mesh network
 	served    []served      // of the mesh network
 	egress    egressTasks   // of the mesh network
@@ -81,7 +82,8 @@ type changes struct {
 
 // makePart compiles a network. It reuses what still holds of old, which may be nil.
 func makePart(in local, n protocol.Network, old *part, c changes) *part {
-	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), services: loadBalanced(in, n, c.nodes), hasPolicy: n.HasPolicy()}
+	out := &part{from: n, endpoints: remoteEndpoints(n, c.nodes, in.Self), hasPolicy: n.HasPolicy()}
+	out.services, out.holds = loadBalanced(in, n, c.nodes)
 	if n.Ingress {
 		out.targets, out.served = publishedTargets(n, in.Self), servedByHost(in, n, c.nodes)
 		out.egress = egressTasksOf(n, in.Self)

@@ -71,6 +71,7 @@ type Output struct {
 	DNS     dns.State
 	IPVS    ipvs.State
 	Policy  policy.State
+	Holds   []Hold
 	// Web are the services that the node's HTTP proxy serves by host name. Forwards are the ports by which it reaches their tasks.
 	Web      []web.Service
 	Forwards map[string]uint16
@@ -139,6 +140,7 @@ func assemble(in Input, nodes map[string]node, parts map[string]*part) Output {
 	}
 	out.Lookups = assembleLookups(in, out.DNS)
 	for _, n := range in.Networks {
+		out.Holds = append(out.Holds, parts[n.ID].holds...)
 		if all := parts[n.ID].served; len(all) > 0 {
 			var balanced []ipvs.Service
 			out.ACME = web.ACME{Directory: n.HTTP[label.ACME], Email: n.HTTP[label.ACMEEmail], Roots: []byte(n.HTTP[label.ACMERoots]), Binding: n.HTTP[label.ACMEBinding]}
@@ -262,24 +264,25 @@ func gateway4(n protocol.Network) netip.Addr {
 }
 
 // loadBalanced returns the load-balanced services of a network: virtual IPs, or published ports on the mesh network.
-func loadBalanced(in local, n protocol.Network, nodes map[string]node) []ipvs.Service {
+func loadBalanced(in local, n protocol.Network, nodes map[string]node) (out []ipvs.Service, holds []Hold) {
 	backends := backendsByService(n, nodes, in.Self)
-	var out []ipvs.Service
 	for _, svc := range n.Services {
 		if n.Ingress {
 			for _, p := range ingressPorts(svc.Ports) {
-				ports := published(in, ipvs.Service{Key: ipvs.Key{VNI: n.VNI}, Name: svc.Name, Backends: backends[svc.ID]}, p, svc.Labels)
-				out = append(out, applyBalance(ports, svc.Labels)...)
+				s := ipvs.Service{Key: ipvs.Key{VNI: n.VNI}, Name: svc.Name, Backends: backends[svc.ID], Hold: holdsPorts(n, svc, in.Self)}
+				ports := applyBalance(withoutIPv6(published(in, s, p, svc.Labels), n), svc.Labels)
+				out, holds = append(out, ports...), append(holds, holdsOf(ports, svc, p.TargetPort)...)
 			}
 			continue
 		}
 		for _, vip := range svc.VIPs {
 			out = append(out, applyBalance([]ipvs.Service{{
-				Key: ipvs.Key{VNI: n.VNI, VIP: vip}, Name: svc.Name, Backends: family(backends[svc.ID], vip),
+				Key: ipvs.Key{VNI: n.VNI, VIP: vip}, Name: svc.Name, Backends: family(backends[svc.ID], vip), Hold: svc.Wait > 0,
 			}}, svc.Labels)...)
+			holds = append(holds, holdsOf(out[len(out)-1:], svc, 0)...)
 		}
 	}
-	return out
+	return out, holds
 }
 
 // oncePerKey keeps the first of several published services with the same key. Managers refuse a port that is
@@ -298,9 +301,12 @@ func oncePerKey(services []ipvs.Service) []ipvs.Service {
 // alarm.
 func backendsByService(n protocol.Network, nodes map[string]node, self string) map[string][]ipvs.Backend {
 	byService, isAway := weightsByService(n), awayIn(n, nodes)
-	labels := make(map[string]map[string]string, len(n.Services))
+	labels, sleeping := make(map[string]map[string]string, len(n.Services)), map[string]bool{}
 	for _, s := range n.Services {
 		labels[s.ID] = s.Labels
+		if s.Sleeping {
+			sleeping[s.ID] = true
+		}
 	}
 	out := map[string][]ipvs.Backend{}
 	for _, e := range n.Endpoints {
@@ -309,7 +315,7 @@ func backendsByService(n protocol.Network, nodes map[string]node, self string) m
 			continue
 		}
 		w, away := byService[e.ServiceID].on(on), isAway(e)
-		b := ipvs.Backend{Draining: e.State == protocol.EndpointDraining || away || w == 0, Away: away, Local: e.NodeID == self}
+		b := ipvs.Backend{Draining: e.State == protocol.EndpointDraining || away || w == 0 || sleeping[e.ServiceID], Away: away, Local: e.NodeID == self}
 		b.Distant = distant(labels[e.ServiceID], nodes[self], on)
 		if w > 1 { // a missing weight means one
 			b.Weight = w

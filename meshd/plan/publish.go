@@ -141,12 +141,13 @@ func nodeAddrs(interfaces []Interface) []netip.Addr {
 }
 
 // published returns the services for one published port of svc: one for IPv4, and one for IPv6 if a backend has an
-// IPv6 address. If the labels select addresses of the node, there is one service for each address.
+// IPv6 address or clients wait for one. If the labels select addresses of the node, there is one service for each address.
 func published(in local, svc ipvs.Service, p swarm.PortConfig, labels map[string]string) []ipvs.Service {
 	if p.PublishedPort == 0 {
 		return nil
 	}
 	svc.Port, svc.Protocol = uint16(p.PublishedPort), protocolOf(p)
+	svc.Hold = svc.Hold && svc.Protocol == ipvs.TCP
 	four, six := svc, svc
 	four.Backends, six.Backends, six.VIP = nil, nil, netip.IPv6Unspecified()
 	for _, b := range svc.Backends {
@@ -168,7 +169,7 @@ func published(in local, svc ipvs.Service, p swarm.PortConfig, labels map[string
 			s = six
 		}
 		s.VIP = a
-		if !a.Is6() || len(s.Backends) > 0 {
+		if !a.Is6() || len(s.Backends) > 0 || s.Hold {
 			out = append(out, s)
 		}
 	}

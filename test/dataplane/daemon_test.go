@@ -67,6 +67,7 @@ type request struct {
 	Names    *dns.State
 	Filter   *filterCall
 	Handover *handoverCall
+	Hold     *holdCall
 	Stats    bool
 	Keys     bool
 }
@@ -79,6 +80,8 @@ type response struct {
 	Err    string
 	// Draining is the result of Handover.
 	Draining bool
+	// Held and Woken are the results of Hold.
+	Held, Woken int
 }
 
 func serve(dir string) error {
@@ -209,6 +212,9 @@ func handle(o *overlay.Overlay, b ipvs.Layers, names *daemons.Resolver, filter p
 	case q.Handover != nil:
 		r.Draining, err = q.Handover.on(b.Node.(ipvs.Mover))
 		return r, err
+	case q.Hold != nil:
+		r.Held, r.Woken = q.Hold.on(b.Node.(*ebpf.Balancer))
+		return r, nil
 	case q.Keys:
 		r.Keys, _ = o.Keys()
 		return r, nil

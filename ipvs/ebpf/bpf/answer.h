@@ -141,6 +141,12 @@ static __always_inline int to_entry(struct __sk_buff *skb, struct scratch *s, co
 	return forward(skb, hook);
 }
 
+/* is_held reports whether refusals are hidden from the client: the task may not listen yet, or its node may not know it. */
+static __always_inline int is_held(const struct flow *f)
+{
+	return (f->flags & (FLOW_HELD | FLOW_ACCEPTED)) == FLOW_HELD;
+}
+
 /*
  * answered handles answers of balanced connections. It returns 1 if the packet is one, with the verdict.
  * A SYN is no answer: a matching entry belongs to an earlier connection with the same ports.
@@ -160,6 +166,10 @@ static __always_inline int answered(struct __sk_buff *skb, struct scratch *s, __
 			return 0;
 		touch(s, f, ENTERED, BACKEND); /* the other entry is on the entry node */
 		*verdict = f->flags & FLOW_RETURN ? to_return(skb, s, f, hook) : to_entry(skb, s, f, hook);
+		return 1;
+	}
+	if (is_held(f) && s->p.tcp_flags & TCP_RST && s->p.window != PROHIBITED_WINDOW) {
+		*verdict = TC_ACT_SHOT;
 		return 1;
 	}
 	answers_on(s, f);
@@ -197,6 +207,10 @@ static __always_inline int error_back(struct __sk_buff *skb, struct scratch *s, 
 		if (hook != MESH_BALANCE_CONTAINER)
 			return 0;
 		*verdict = error_to_entry(skb, s, f, hook);
+		return 1;
+	}
+	if (is_held(f)) {
+		*verdict = TC_ACT_SHOT;
 		return 1;
 	}
 	refused_by(skb, s, f);

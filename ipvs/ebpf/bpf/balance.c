@@ -45,6 +45,10 @@ int balance_underlay(struct __sk_buff *skb)
 SEC("tc")
 int balance_local(struct __sk_buff *skb)
 {
+	if (skb->mark == RESET_MARK)
+		return give_up(skb);
+	if (skb->mark == RETRY_MARK && container_of_syn(skb)) /* it passes the guard and policy again */
+		return bpf_redirect(skb->priority, BPF_F_INGRESS);
 	return from_node(skb, FLOW_FROM_LO, MESH_BALANCE_LOCAL);
 }
 

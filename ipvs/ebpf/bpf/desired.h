@@ -23,7 +23,7 @@ struct service {
 	__u32 count;    /* of slots; zero if no backend takes new connections */
 	__u32 affinity; /* seconds */
 	__u8 algorithm;
-	__u8 local; /* SERVICE_RETURN and SERVICE_BY_PACKET; the other bits are for user space only */
+	__u8 local; /* SERVICE_RETURN, SERVICE_BY_PACKET and SERVICE_HOLD; the other bits are for user space only */
 	/* For user space only: ipvs.Ejection, in seconds. */
 	__u16 eject_after;
 	__u32 eject_within;
@@ -33,6 +33,12 @@ struct service {
 
 #define SERVICE_RETURN 4 /* of a published port: direct server return where possible */
 #define SERVICE_BY_PACKET 8 /* of a VIP: TCP is not translated at the socket */
+#define SERVICE_HOLD 16 /* TCP connections wait for a backend: hold.h */
+
+static __always_inline int takes_connections(const struct service *s)
+{
+	return s && (s->count || s->local & SERVICE_HOLD);
+}
 
 /* Addresses of ports that are published for processes of the node only. */
 #define LOOPBACK4 bpf_htonl(0x7f000001)

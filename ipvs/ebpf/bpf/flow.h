@@ -37,6 +37,9 @@ struct scratch {
 	__u32 layer3;   /* it came in on a device without an Ethernet header */
 	__u32 admitted; /* it has passed the host's packet filter */
 	__u32 hand;     /* the next place in the ring of table.h */
+	__u32 retried;  /* see retried */
+	__u32 holds;    /* the number of SYNs for user space */
+	__u32 holds_at; /* ... in this second */
 };
 
 struct {

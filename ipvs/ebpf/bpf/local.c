@@ -140,7 +140,7 @@ static __always_inline void set_peer6(struct bpf_sock_addr *ctx, const struct so
 }
 
 /*
- * keep_destination marks a connection to a published port that has a backend. Rules of other programs, such as
+ * keep_destination marks a connection to a published port that will take it. Rules of other programs, such as
  * Docker's for the same port, would lead it elsewhere before balance_local sees it; see overlay/nft/firewall/admit.go.
  */
 static __always_inline void keep_destination(struct bpf_sock_addr *ctx, const struct mesh_addr *to)
@@ -166,7 +166,7 @@ static __always_inline void keep_destination(struct bpf_sock_addr *ctx, const st
 		__builtin_memset(&k.addr, is_v4(to) ? 0 : 0xff, sizeof(k.addr));
 		service = bpf_map_lookup_elem(&services, &k);
 	}
-	if (service && service->count)
+	if (takes_connections(service))
 		bpf_setsockopt(ctx, SOL_SOCKET, SO_PRIORITY, &priority, sizeof(priority));
 }
 

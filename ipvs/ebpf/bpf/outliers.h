@@ -10,9 +10,12 @@
 #include "flow.h"
 #include "refuse.h"
 
+#define REPORT_BYTES (1 << 16)
+
+/* It also carries the SYNs of hold.h, which are longer. */
 struct {
 	__uint(type, BPF_MAP_TYPE_RINGBUF);
-	__uint(max_entries, 1 << 16);
+	__uint(max_entries, REPORT_BYTES);
 } suspects SEC(".maps");
 
 /* refused counts a packet of a service that got no backend. */

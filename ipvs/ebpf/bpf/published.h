@@ -6,6 +6,7 @@
 #include "answer.h"
 #include "migrate.h"
 #include "fragment.h"
+#include "hold.h"
 #include "layer3.h"
 #include "refuse.h"
 
@@ -91,7 +92,7 @@ static __always_inline int returns_directly(const struct scratch *s, __u16 from)
 	struct backend_key k = { .service = s->flow.service, .addr = s->flow.dst, .port = s->flow.backend_port };
 	__u32 *state;
 
-	if (from || s->layer3 || !service || !(service->local & SERVICE_RETURN) || !own || *own != NODE_ADDR_TUNNEL)
+	if (from || s->layer3 || s->retried || !service || !(service->local & SERVICE_RETURN) || !own || *own != NODE_ADDR_TUNNEL)
 		return 0;
 	state = bpf_map_lookup_elem(&backends, &k);
 	return state && !(*state & BACKEND_HERE);
@@ -105,14 +106,16 @@ static __always_inline __u32 note_of(const struct scratch *s, const struct flow 
 	return MESH_NOTE_RETURN | bpf_htonl(bpf_ntohs(s->p.dport));
 }
 
-/* enter chooses a backend for a new connection to a published port, and sets s->flow. */
-static __always_inline int enter(struct scratch *s, __u16 from)
+/* enter chooses a backend for a new connection to a published port, and sets s->flow. It returns 1 if the connection waits, and -1 if there is none. */
+static __always_inline int enter(struct __sk_buff *skb, struct scratch *s, __u16 from)
 {
 	if (!enters(s) || serves(s, from, &s->service))
 		return -1;
 	__builtin_memset(&s->flow, 0, sizeof(s->flow));
-	s->flow.flags = FLOW_INGRESS | from;
+	s->flow.flags = FLOW_INGRESS | from | s->retried;
 	if (choose()) {
+		if (hold(skb, from))
+			return 1;
 		refused(s->flow.service, DROP_NO_BACKEND);
 		return -1;
 	}
@@ -144,7 +147,7 @@ static __always_inline int ask_filter(struct __sk_buff *skb, struct scratch *s, 
 	if (from || s->admitted || !n || !(n->flags & NODE_ADMIT) || !enters(s) || serves(s, from, &key))
 		return 0;
 	service = bpf_map_lookup_elem(&services, &key);
-	if (!service || !service->count)
+	if (!takes_connections(service))
 		return 0;
 	skb->priority = ADMIT | (s->layer3 ? ADMIT_LAYER3 : 0) | (skb->ifindex & ADMIT_IFINDEX);
 	return 1;
@@ -179,8 +182,9 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 	__u32 note, limit = limit_for(&s->p);
 	/* A packet that was merged from several (GRO) leaves as several. */
 	int too_long = limit && s->p.length > limit && !skb->gso_size;
-	int again = 0;
+	int again = 0, left;
 
+	s->retried = retried(skb);
 	key_of(&s->key, &s->p, mesh, FORWARD);
 	f = bpf_map_lookup_elem(&flows, &s->key);
 	if (f) {
@@ -202,10 +206,11 @@ static __always_inline int ingress(struct __sk_buff *skb, struct scratch *s, __u
 			return too_long ? too_big(skb, &s->p, limit) : forward(skb, hook);
 		if (f)
 			forget(s, f);
-		if (enter(s, from)) {
+		left = enter(skb, s, from);
+		if (left) {
 			if (again) /* a server of the node may accept the connection, and must get its other packets, too */
 				bpf_map_delete_elem(&flows, &s->key);
-			return forward(skb, hook);
+			return left > 0 ? TC_ACT_SHOT : forward(skb, hook);
 		}
 		f = &s->flow;
 	}

@@ -16,6 +16,7 @@
 #define FLOW_RETURN 256       /* direct server return: answers need not pass the entry node */
 /* 4096: earlier versions set it in entries of other nodes' connections */
 #define FLOW_SHARED 8192 /* the address that the client called moves, so its packets may enter at any node: ../move.go */
+#define FLOW_HELD 16384 /* user space repeats the SYN until the backend accepts: hold.h */
 
 /* The addresses and ports that a packet gets. */
 struct flow {

@@ -4,6 +4,7 @@
 #define MESH_IPVS_VIP_H
 
 #include "answer.h"
+#include "hold.h"
 #include "learn.h"
 #include "refuse.h"
 
@@ -14,7 +15,10 @@ static __always_inline int to_vip(struct __sk_buff *skb, struct scratch *s, cons
 	if (s->p.later)
 		return drop(DROP_FRAGMENT);
 	s->service = *service;
+	s->flow.flags = s->retried;
 	if (choose()) {
+		if (hold(skb, FLOW_FROM_CONTAINER))
+			return TC_ACT_SHOT;
 		refused(s->flow.service, DROP_NO_BACKEND);
 		if (s->p.proto == IPPROTO_TCP)
 			return reset(skb, &s->p, DROP_NO_BACKEND);
@@ -108,6 +112,7 @@ static __always_inline int request(struct __sk_buff *skb, struct scratch *s, __u
 	struct service_key service = { .vni = vni, .addr = s->p.dst };
 	struct flow *f;
 
+	s->retried = retried(skb);
 	key_of(&s->key, &s->p, vni, FORWARD);
 	f = bpf_map_lookup_elem(&flows, &s->key);
 	if (f) {

@@ -84,6 +84,8 @@ type Config struct {
 	Networks func() string
 	// CanEnforce returns nil if the node can enforce network policy. Without it, the node cannot.
 	CanEnforce func() error
+	// CanHold says that connections on this node can wait for a sleeping service.
+	CanHold bool
 	// PreferOffline uses the engine's image for a tag without asking the registry for a newer
 	// one.
 	PreferOffline bool
@@ -127,7 +129,7 @@ func New(cfg Config) (*Runtime, error) {
 		return nil, err
 	}
 	info := nodeinfo.New(e, nodeinfo.Config{
-		Version: cfg.Version, Driver: driver, SubIDDir: cmp.Or(cfg.SubIDDir, "/etc"),
+		Version: cfg.Version, Driver: driver, SubIDDir: cmp.Or(cfg.SubIDDir, "/etc"), CanHold: cfg.CanHold,
 		AllowPrivileged: cfg.AllowPrivileged, HelpedRegistries: cfg.HelpedRegistries, Networks: cfg.Networks, CanEnforce: cfg.CanEnforce,
 	}, r.description, log)
 	r.Engine, r.Describer = e, info

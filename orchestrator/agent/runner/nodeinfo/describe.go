@@ -34,6 +34,7 @@ type Config struct {
 	AllowPrivileged           bool
 	HelpedRegistries          []string
 	Networks                  func() string
+	CanHold                   bool
 	CanEnforce                func() error
 }
 
@@ -90,6 +91,9 @@ func (n *Describer) Describe(ctx context.Context) (swarm.NodeDescription, error)
 		if networks := n.cfg.Networks(); networks != "" {
 			d.Engine.Labels[label.Networks] = networks
 		}
+	}
+	if n.cfg.CanHold {
+		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.Waking))
 	}
 	if n.cfg.CanEnforce != nil && n.cfg.CanEnforce() == nil {
 		d.Engine.Plugins = append(d.Engine.Plugins, store.Plugin(feature.NetworkPolicy))
