@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/meshd/meshd/orchestrator/store"
 )
 
 // The more sessions a manager has, the less often it sends updates about other nodes. A node's own tasks are not delayed.
@@ -47,4 +49,14 @@ func TestTurnsOfManySessions(t *testing.T) {
 			t.Errorf("after the next message it waits %s", got)
 		}
 	})
+}
+
+func TestWakeWaitsForNoTurn(t *testing.T) {
+	d, s, changes := New(Config{}), newSession("n", 0, nil), newChangeSet()
+	changes.addService(&store.Service{Sleep: &store.Sleep{Stopped: true}}, &store.Service{})
+	s.networkSince["net"], changes.staleFeeds["net"] = time.Now(), true
+	s.apply(7, changes)
+	if got := d.pause(s.urgency()); got != 0 {
+		t.Errorf("a wake waits %s, want no pause", got)
+	}
 }

@@ -16,6 +16,9 @@ import (
 func Service(v *store.View, s *store.Service) swarm.Service {
 	out, ingress := s.Service, v.Ingress()
 	out.Spec.TaskTemplate = deploy.ShownTemplate(v, s)
+	if s.Asleep() && s.UpdateStatus == nil { // Docker's client waits for the services of a stack in turn, and may come to this one late
+		out.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateCompleted, StartedAt: &s.CreatedAt, CompletedAt: &s.Sleep.Since, Message: "started, and now sleeping"}
+	}
 	onIngress := func(a swarm.EndpointVirtualIP) bool { return ingress != nil && a.NetworkID == ingress.ID }
 	if slices.ContainsFunc(out.Endpoint.VirtualIPs, func(a swarm.EndpointVirtualIP) bool { return onIngress(a) && isIPv4(a.Addr) }) {
 		out.Endpoint.VirtualIPs = slices.DeleteFunc(slices.Clone(out.Endpoint.VirtualIPs), func(a swarm.EndpointVirtualIP) bool { return onIngress(a) && !isIPv4(a.Addr) })

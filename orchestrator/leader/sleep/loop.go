@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/label/order"
@@ -27,6 +29,9 @@ type loop struct {
 	// labeled has the services that may sleep, and dirty those to look at again. due has the time at which to ask the nodes about one.
 	labeled, dirty map[string]bool
 	due            map[string]time.Time
+	// failures counts the prepared tasks that a service has lost during its sleep. They are replaced without a delay. If that does not help,
+	// the service wakes, so that its restart policy applies and the failures are reported.
+	failures map[string]int
 
 	mu sync.Mutex
 	// until has the time before which a service does not sleep, because it was used.
@@ -36,6 +41,7 @@ type loop struct {
 // Reset implements control.Loop.
 func (l *loop) Reset(v *store.View) {
 	l.labeled, l.dirty, l.due = map[string]bool{}, map[string]bool{}, map[string]time.Time{}
+	l.failures = map[string]int{}
 	for _, s := range v.Services() {
 		l.Observe(store.Event{New: s})
 	}
@@ -51,7 +57,13 @@ func (l *loop) Observe(e store.Event) {
 		if old, _ := e.Old.(*store.Service); o.Hold != nil || old != nil && old.Hold != nil {
 			maps.Copy(l.dirty, l.labeled)
 		}
+		if e.New == nil || !o.Asleep() {
+			delete(l.failures, o.ID)
+		}
 	case *store.Task:
+		if o.Dormant && o.DesiredState == swarm.TaskStateReady && tasklife.Ended(o) {
+			l.failures[o.ServiceID]++
+		}
 		if l.labeled[o.ServiceID] {
 			l.dirty[o.ServiceID] = true
 		}
@@ -103,7 +115,7 @@ func (l *loop) survey() (due []*store.Service, causes map[string]string) {
 				}
 			case needed[id] != "", !s.Asleep():
 				causes[id] = needed[id]
-			case keepsFailing(v, s):
+			case l.failures[id] > services.Tasks(s.Spec.Mode, 0):
 				causes[id] = "tasks that cannot be prepared"
 			}
 		}
@@ -127,18 +139,6 @@ func (l *loop) needed(v *store.View) map[string]string {
 		}
 	}
 	return causes
-}
-
-// keepsFailing reports whether two prepared tasks of a replica have failed within a minute. They are replaced without a delay. Once the
-// service is awake, its restart policy applies, and the failures are reported.
-func keepsFailing(v *store.View, s *store.Service) bool {
-	failures := map[int]int{}
-	return slices.ContainsFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
-		if t.Dormant && tasklife.Ended(t) && !t.CreatedAt.Before(s.Sleep.Since) && time.Since(t.UpdatedAt) < time.Minute {
-			failures[t.Slot]++
-		}
-		return failures[t.Slot] > 1
-	})
 }
 
 // dueAt returns from when a service may sleep if the nodes agree, or zero if something has to change first.
