@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/meshd/api/wire"
 	"github.com/meshd/meshd/meshd/observe"
 	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/meshd/web/measure"
 	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/logs"
 	"github.com/meshd/meshd/orchestrator/store"
@@ -77,9 +78,16 @@ func shopAndZebra(t *testing.T, change ...func(*api.Config)) *apitest.Rig {
 	r.Engine.Past = []string{`{"Type":"container","Action":"exec_start: sesame","timeNano":2000000000}`}
 	r.Engine.Networks[1]["Name"] = "zebra_local"
 	node := http.NewServeMux()
+	var samples []measure.Sample
+	for _, to := range []string{"shop_x", "zebra_x"} {
+		for _, k := range []measure.Key{{Service: to, Caller: "shop_x"}, {Service: to, Caller: "zebra_x"}, {Service: to, Host: to}} {
+			samples = append(samples, measure.Sample{Key: k, Seconds: 50})
+		}
+	}
+	node.HandleFunc("/mesh/net/requests", func(w http.ResponseWriter, _ *http.Request) { wire.Reply(w, 200, samples) })
 	node.HandleFunc("/mesh/net/activity", func(w http.ResponseWriter, _ *http.Request) {
 		clients := []observe.Client{{Service: "shopid"}, {Service: "zebraid"}}
-		wire.Reply(w, 200, observe.Activity{Traffic: []observe.Traffic{{Service: "shop_x", Clients: clients}, {Service: "zebra_x", Clients: clients}}})
+		wire.Reply(w, 200, observe.Activity{Samples: samples, Traffic: []observe.Traffic{{Service: "shop_x", Clients: clients}, {Service: "zebra_x", Clients: clients}}})
 	})
 	logs.RegisterSearch(node, func(_ context.Context, q logs.Query, found func([]logs.Service) error, emit func(logs.Entry) error) error {
 		found(nil)
@@ -146,10 +154,17 @@ func TestNoRouteShowsAnotherStack(t *testing.T) {
 
 func TestViewersReadTheirStacks(t *testing.T) {
 	r := shopAndZebra(t)
+	r.Change(func(tx *store.Tx) error { // or no node is asked for requests
+		s := *tx.Service("shopid")
+		s.Spec.Labels = map[string]string{store.StackLabel: "shop", label.Protocol: "80/http"}
+		tx.Update(&s)
+		return nil
+	})
 	shop, all := r.As(reader(access.Viewer, "shop")), r.As(reader(access.Viewer))
 	for _, path := range []string{
 		"/services", "/tasks", "/networks", "/networks/shared?verbose=1", "/secrets", "/configs", "/events?" + untilNow(), "/mesh/logs?service=shop_x",
 		"/mesh/problems", "/mesh/usage", "/mesh/http", "/mesh/policy", "/mesh/dashboard/live", "/mesh/dashboard/live?node=node1", "/mesh/dashboard/activity",
+		"/mesh/requests",
 	} {
 		var both sync.WaitGroup // clients share some results
 		for _, user := range []*apitest.Rig{shop, all} {

@@ -62,6 +62,7 @@ type Proxy struct {
 	starting  chan struct{} // closed when the start has ended; nil without one
 	installed string        // the version of Program at its last start, if that differs from the configured one
 	current   bool          // whether the proxy is running and has the configured version
+	watched   int           // the last process that was current
 	failure   string        // error of the last start, kept so that it is logged only once
 }
 
@@ -111,6 +112,14 @@ func (p *Proxy) ServesCalls() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.failure == "" && p.installed == ""
+}
+
+// Unserved returns the tasks in whose namespaces the proxy cannot listen.
+func (p *Proxy) Unserved() (tasks []string, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	err = p.call(ctx, http.MethodGet, "/unserved", nil, &tasks)
+	return tasks, err
 }
 
 // Runs reports whether there is a proxy. If it has the configured version, Ready is called when it exits.
@@ -249,6 +258,7 @@ func (p *Proxy) start() <-chan struct{} {
 func (p *Proxy) noteVersion(version string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.current = false // the new process is not watched yet
 	if p.installed = ""; version != p.cfg.Version {
 		p.installed = version
 		p.cfg.Logger.Warn("meshd-http has another version, this node balances connections instead of requests", "version", version)
@@ -289,10 +299,15 @@ func (p *Proxy) run() error {
 
 // watch waits in the background for a process to exit. The process need not be a child of this one.
 func (p *Proxy) watch(pid int) {
+	if p.watched == pid {
+		return
+	}
 	process, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return // already exited; the next periodic Set notices
 	}
+	p.watched = pid
+	go p.replaceOnStop()
 	go func() {
 		defer unix.Close(process)
 		earliest := time.Now().Add(restartPause)
@@ -308,6 +323,23 @@ func (p *Proxy) watch(pid int) {
 		<-time.After(time.Until(earliest))
 		p.cfg.Ready()
 	}()
+}
+
+// replaceOnStop starts the next proxy as soon as the running one gets SIGTERM. That one drains for as long as the response is read.
+func (p *Proxy) replaceOnStop() {
+	req, err := http.NewRequestWithContext(context.Background(), http.MethodGet, "http://proxy/stopping", nil)
+	if err != nil {
+		return
+	}
+	res, err := p.client.Do(req)
+	if err != nil {
+		return // watch notices an exit
+	}
+	defer res.Body.Close()
+	if res.StatusCode == http.StatusOK {
+		p.start()
+		_, _ = io.Copy(io.Discard, res.Body)
+	}
 }
 
 func lastLine(text []byte) string {

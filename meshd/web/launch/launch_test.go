@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"syscall"
 	"testing"
@@ -36,6 +37,8 @@ func TestMain(m *testing.M) {
 		_, _ = io.Copy(io.Discard, r.Body)
 		w.WriteHeader(http.StatusNoContent)
 	})
+	term, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	mux.HandleFunc("GET /stopping", func(http.ResponseWriter, *http.Request) { <-term.Done() })
 	time.AfterFunc(time.Minute, func() { os.Exit(1) }) // the test has ended early
 	s := &http.Server{Handler: mux}
 	s.SetKeepAlivesEnabled(false) // like the real proxy, because the next request may be for another process
@@ -112,6 +115,11 @@ func TestProxyRunsWhileItIsNeeded(t *testing.T) {
 	defer end(third)
 	p, stop = start(t, dir, "two")
 	last := await(t, p, func(s web.Status) bool { return s.Version == "two" })
+	for range 2 { // a process that should stop is replaced while it still runs
+		defer end(last)
+		_ = syscall.Kill(last, syscall.SIGTERM)
+		last = await(t, p, func(s web.Status) bool { return s.PID != last })
+	}
 	stop()
 	end(last)
 }

@@ -2,8 +2,10 @@ package proxy
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -90,11 +92,11 @@ func (p *Proxy) tendCallers(linger time.Duration) {
 	if leaving {
 		return
 	}
-	var faults []web.CallFault
+	faults := map[string]web.CallFault{}
 	for key, want := range v.callers {
 		if err := p.listenIn(key, want); err != nil {
 			text := fmt.Sprintf("the proxy cannot accept the calls of %s to ports with the label %s: %v", want.Name, label.Protocol, err)
-			faults = append(faults, web.CallFault{Service: want.Service, Text: text})
+			faults[key.Task] = web.CallFault{Service: want.Service, Text: text}
 		}
 	}
 	p.unserved.Store(&faults)
@@ -137,10 +139,19 @@ func (p *Proxy) endCalls(ctx context.Context) {
 	}
 }
 
+// handleUnserved responds with the tasks whose calls must not be redirected.
+func (p *Proxy) handleUnserved(w http.ResponseWriter, _ *http.Request) {
+	var tasks []string
+	if faults := p.unserved.Load(); faults != nil {
+		tasks = slices.Collect(maps.Keys(*faults))
+	}
+	_ = json.NewEncoder(w).Encode(tasks)
+}
+
 // callFaults returns what is wrong with calls.
 func (p *Proxy) callFaults(v *view) (out []web.CallFault) {
 	if faults := p.unserved.Load(); faults != nil {
-		out = append(out, *faults...)
+		out = slices.Collect(maps.Values(*faults))
 	}
 	for _, c := range v.callees {
 		if f := c.fault.Load(); f != nil && time.Since(f.seen) < faultTime {

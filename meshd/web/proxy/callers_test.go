@@ -226,6 +226,27 @@ func TestCallsSurviveHandoverAndRestart(t *testing.T) {
 	progress()
 }
 
+func TestStopIsAHandoverWhileMeshdRuns(t *testing.T) {
+	c := newContainer(t)
+	c.handle(c.addTask(), says("done"))
+	daemon, err := net.Dial("unix", filepath.Join(c.dir, "http.sock"))
+	c.must(err)
+	defer daemon.Close()
+	fmt.Fprint(daemon, "GET /stopping HTTP/1.1\r\nHost: proxy\r\n\r\n")
+	fresh, old := c.caller(1), c.running
+	fresh.Transport.(*http.Transport).DisableKeepAlives = true
+	progress, stop := c.keepCalling(func() { c.contains(postTo(fresh, "/"), "done") })
+	defer stop()
+	progress()
+	c.must(syscall.Kill(c.status().PID, syscall.SIGTERM))
+	line, _ := bufio.NewReader(daemon).ReadString('\n')
+	c.contains(line, "200 OK")
+	progress()
+	c.start("two") // it gets its state only by the handover
+	<-old
+	progress()
+}
+
 func TestCallsToAWithdrawnDestination(t *testing.T) {
 	c := newContainer(t)
 	c.handle(c.addTask(), says("task"))
@@ -264,6 +285,7 @@ func TestCallsOverIPv6BesideABrokenCaller(t *testing.T) {
 	})
 	c.contains(textOf(c.caller(1).Get("http://"+vip6)), "six")
 	c.contains(c.faults(), "calls of lost")
+	c.contains(textOf(c.control.Get("http://proxy/unserved")), `["x"]`)
 	if got := c.status().Listeners; len(got) > 0 {
 		t.Errorf("got listeners %v without a route", got)
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -253,5 +254,55 @@ func TestCallsAreRepeatedByMethodAndBudget(t *testing.T) {
 	}
 	if got := received.Load(); got < 300 || got > 340 {
 		t.Errorf("200 requests arrived %d times, want 100 retries and a fifth", got)
+	}
+}
+
+func TestIdleConnectionsMultiplyNoCall(t *testing.T) {
+	const idle = 10
+	c := newContainer(t)
+	var received atomic.Int64
+	var together, calls sync.WaitGroup
+	c.handle(c.addTask(), func(_ http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Idempotency-Key") != "" {
+			received.Add(1)
+			panic(http.ErrAbortHandler)
+		}
+		together.Done()
+		together.Wait()
+	})
+	for request, most := range map[string]int64{
+		"GET / HTTP/1.1\r\n%s\r\n\r\n":                                                   2 * maxTries,
+		"POST / HTTP/1.1\r\n%s\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n":           1,
+		"POST / HTTP/1.1\r\n%s\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n": 1,
+	} {
+		ask := func(headers string) {
+			textOf(http.ReadResponse(bufio.NewReader(c.say(fmt.Sprintf(request, headers))), nil))
+		}
+		together.Add(idle)
+		for range idle {
+			calls.Go(func() { ask("Host: api") })
+		}
+		calls.Wait()
+		ask("Host: api\r\nIdempotency-Key: 1")
+		if got := received.Swap(0); got < 1 || got > most {
+			t.Errorf("%q arrived %d times, want 1 to %d", request, got, most)
+		}
+	}
+}
+
+func TestCallsAfterAClosedIdleConnection(t *testing.T) {
+	c := newContainer(t)
+	closed := make(chan error, 1)
+	c.handle(c.addTask(), func(w http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		conn, _, _ := http.NewResponseController(w).Hijack()
+		fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\ndone")
+		closed <- conn.Close()
+	})
+	for range 2 {
+		c.contains(postTo(c.caller(1), "/"), "done")
+		eventually.True(t, "the task closes", func() bool { return len(closed) > 0 && <-closed == nil })
+		c.contains(textOf(c.caller(1).Get("http://"+vip)), "done")
+		eventually.True(t, "the task closes", func() bool { return len(closed) > 0 && <-closed == nil })
 	}
 }

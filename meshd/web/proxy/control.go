@@ -59,6 +59,9 @@ func (p *Proxy) run(ctx context.Context) error {
 	mux.HandleFunc("GET /requests", p.handleRequests)
 	mux.Handle("GET "+recent.Path, &p.recent)
 	mux.HandleFunc("POST /handover", p.handleHandover)
+	mux.HandleFunc("GET /unserved", p.handleUnserved)
+	stop := &stopping{proxy: p, asked: ctx.Done()}
+	mux.Handle("GET /stopping", stop)
 	srv := &http.Server{Handler: mux, ReadHeaderTimeout: headerTime}
 	srv.SetKeepAlivesEnabled(false) // the next request may be for another process
 	ended := make(chan error, 1)
@@ -75,6 +78,7 @@ func (p *Proxy) run(ctx context.Context) error {
 		case err := <-ended:
 			return err
 		case <-ctx.Done():
+			p.awaitSuccessor(stop)
 			return p.end()
 		case <-tick.C:
 			if p.maintain() {

@@ -77,6 +77,7 @@ func (x *exchange) rewrite(pr *httputil.ProxyRequest) {
 	out.URL.Opaque = x.taskURL.Opaque
 	out.Host, out.URL.Path, out.URL.RawPath = x.taskHost, x.taskURL.Path, x.taskURL.RawPath
 	setHeaders(h, x.ownHeaders())
+	replay.HideKeys(h)
 }
 
 // origin returns the forwarding headers, which describe the client and its original request.

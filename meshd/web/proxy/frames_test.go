@@ -1,7 +1,11 @@
 package proxy
 
 import (
+	"io"
 	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,5 +37,45 @@ func TestLargeFrame(t *testing.T) {
 			}
 			return
 		}
+	}
+}
+
+// resetStreams counts and resets all streams.
+func resetStreams(l net.Listener, code http2.ErrCode, count *atomic.Int64) {
+	for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+		go func() {
+			defer conn.Close()
+			io.CopyN(io.Discard, conn, int64(len(http2.ClientPreface)))
+			frames := http2.NewFramer(conn, conn)
+			frames.WriteSettings()
+			for f, err := frames.ReadFrame(); err == nil; f, err = frames.ReadFrame() {
+				if f.Header().Type == http2.FrameHeaders {
+					count.Add(1)
+					frames.WriteRSTStream(f.Header().StreamID, code)
+				}
+			}
+		}()
+	}
+}
+
+func TestResetStreamIsNotRepeated(t *testing.T) {
+	c := newContainer(t)
+	var received atomic.Int64
+	go resetStreams(c.addTask(), http2.ErrCodeProtocol, &received)
+	for _, body := range []string{"order", ""} {
+		c.contains(textOf(c.caller(2).Post("http://"+vip, "text/plain", strings.NewReader(body))), "502")
+		if got := received.Swap(0); got != 1 {
+			t.Errorf("a POST of %q arrived %d times", body, got)
+		}
+	}
+}
+
+func TestRefusedStreamGoesToAnotherTask(t *testing.T) {
+	c := newContainer(t)
+	var refused atomic.Int64
+	go resetStreams(c.addTask(), http2.ErrCodeRefusedStream, &refused)
+	c.handle(c.addTask(), func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })
+	for via := c.caller(2); refused.Load() == 0 && !t.Failed(); {
+		c.contains(postTo(via, "/"), "order")
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -39,6 +40,8 @@ import (
 const (
 	// handoverTime is the timeout for the whole handover.
 	handoverTime = 20 * time.Second
+	// successorTime is how long a process that should stop waits for the handover.
+	successorTime = 5 * time.Second
 	// nextCaller asks for the sockets of a caller. One message cannot carry those of all.
 	nextCaller = 'c'
 	// loadTime is how long a new process waits to load the certificates that the old one has.
@@ -84,6 +87,37 @@ func (p *Proxy) handleHandover(w http.ResponseWriter, _ *http.Request) {
 		c.Refuse(true)
 	}
 	go p.leaveQUIC()
+}
+
+// stopping tells meshd that the process should stop, so that it starts the next one.
+type stopping struct {
+	proxy   *Proxy
+	asked   <-chan struct{}
+	daemons atomic.Int64
+}
+
+// ServeHTTP implements http.Handler. The response begins when the process should stop, and lasts as long as both sides.
+func (s *stopping) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.daemons.Add(1)
+	defer s.daemons.Add(-1)
+	select {
+	case <-s.asked:
+		if s.proxy.leaving.Load() || !s.proxy.view.Load().state.Needed() {
+			w.WriteHeader(http.StatusNoContent) // it needs no successor
+			return
+		}
+		_ = http.NewResponseController(w).Flush()
+		<-r.Context().Done()
+	case <-r.Context().Done():
+	}
+}
+
+// awaitSuccessor turns a stop into a handover. It waits only while meshd runs, so it delays no shutdown of the machine.
+func (p *Proxy) awaitSuccessor(s *stopping) {
+	end := time.Now().Add(successorTime)
+	for s.daemons.Load() > 0 && p.view.Load().state.Needed() && !p.maintain() && (p.leaving.Load() || time.Now().Before(end)) {
+		<-time.After(maintenance)
+	}
 }
 
 // leaveQUIC shuts down HTTP/3 and frees its UDP ports for the new process.

@@ -73,10 +73,10 @@ type Proxy struct {
 	mu          sync.Mutex // held while the state changes
 	listeners   map[binding]*listener
 	callers     map[callerKey]*caller
-	inherited   map[callerKey][]net.Listener    // from the predecessor, until they are served
-	unserved    atomic.Pointer[[]web.CallFault] // the callers without a listener
-	idleSince   time.Time                       // since when there have been no services, or zero
-	predecessor string                          // the socket of the proxy that this one has replaced, or empty
+	inherited   map[callerKey][]net.Listener             // from the predecessor, until they are served
+	unserved    atomic.Pointer[map[string]web.CallFault] // the callers without a listener, by task
+	idleSince   time.Time                                // since when there have been no services, or zero
+	predecessor string                                   // the socket of the proxy that this one has replaced, or empty
 	leaving     atomic.Bool
 	moved       map[netip.Addr]time.Time // since when an address has been in State.Moved; only maintain uses it
 }

@@ -3,6 +3,7 @@ package proxy
 import (
 	"encoding/json"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -44,5 +45,26 @@ func TestVerdictSeesFailedCalls(t *testing.T) {
 	})
 	if got := paths(); len(got) != 2 || got["127.8.0.1"] == 0 {
 		t.Errorf("got %v, want no failure of the task that shed load", got)
+	}
+}
+
+func TestVerdictSeesHangsButNoLongPolls(t *testing.T) {
+	p, to := &Proxy{}, &target{stats: &stats{}}
+	to.service.ID = "api"
+	for _, r := range []struct {
+		path   string
+		status int
+		took   time.Duration
+	}{{"/impatient", statusClientClosed, time.Millisecond}, {"/hangs", statusClientClosed, time.Second}, {"/poll", 200, time.Minute}, {"/poll", statusClientClosed, time.Second}} {
+		x := &exchange{ResponseWriter: httptest.NewRecorder(), proxy: p, target: to, backend: &backend{}, request: httptest.NewRequest(http.MethodGet, r.path, nil)}
+		x.start, x.status, x.latency, x.responded = time.Now(), r.status, r.took, r.status == http.StatusOK
+		x.remember(r.took)
+	}
+	w := httptest.NewRecorder()
+	p.recent.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/?api=0", nil))
+	var reports map[string]recent.Report
+	err := json.NewDecoder(w.Body).Decode(&reports)
+	if got := reports["api"].Requests; len(got) != 2 || got[0].Path != "/hangs" || got[1].Failed {
+		t.Errorf("got %+v, %v; want the failure of /hangs and a success", got, err)
 	}
 }

@@ -160,6 +160,9 @@ func (p *Proxy) askPredecessor(r *http.Request, out any) error {
 // remember records a request for the verdict on updates, if it says something about a task.
 func (x *exchange) remember(took time.Duration) {
 	o, caller := x.outcome(), ""
+	if x.hung(took) {
+		o = outcomeFailed
+	}
 	if x.backend == nil || o == outcomeShed || o == outcomeAbandoned {
 		return
 	}
@@ -168,6 +171,19 @@ func (x *exchange) remember(took time.Duration) {
 	}
 	r := recent.Request{Task: x.backend.task, Client: recent.Client(caller, x.client), Failed: o == outcomeFailed, Path: x.request.URL.Path}
 	x.proxy.recent.Add(x.target.service.ID, r, x.start.Add(took))
+}
+
+// hangTime is a little less than the shortest common timeout of clients.
+const hangTime = 900 * time.Millisecond
+
+// hung reports whether the client gave up after a longer wait than any recent response has needed. That spares long polls, of which
+// a new task ends the abandoned ones first.
+func (x *exchange) hung(took time.Duration) bool {
+	slow := &x.target.stats.slow
+	if x.responded && x.latency >= hangTime {
+		slow.Store(time.Now().Unix())
+	}
+	return x.status == statusClientClosed && took >= hangTime && time.Since(time.Unix(slow.Load(), 0)) > recent.Span
 }
 
 // awaitsVerdict reports whether the task is new in an update that is being judged. An ejection would hide its errors until no old task is left.
@@ -185,6 +201,7 @@ type stats struct {
 	unserved  atomic.Int64 // see web.Traffic
 	active    atomic.Int64
 	waiting   atomic.Int64 // for a task
+	slow      atomic.Int64 // the Unix time of the last response that needed hangTime to begin
 	budget    replay.Budget
 }
 

@@ -113,3 +113,18 @@ func TestHealth(t *testing.T) {
 		t.Error("a sick task is better than none:", body)
 	}
 }
+
+func TestRoutesPreferNearTasks(t *testing.T) {
+	n := newNode(t)
+	near, far := task(t, "near", says("near")), task(t, "far", says("far"))
+	far.Distant = true
+	for _, want := range []string{"near", "far"} {
+		n.serve(service("shop", "host=shop.example tls=off", near, far))
+		for range 20 {
+			if _, got, _ := n.get("http://shop.example/"); got != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+		near = task(t, "broken", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	}
+}

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http2"
+
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/web/coalesce"
 	"github.com/meshd/meshd/meshd/web/proxy/eject"
@@ -83,16 +85,23 @@ func newBackend(d backendKey, name string) *backend {
 		b.transport.Protocols = new(http.Protocols)
 		b.transport.Protocols.SetUnencryptedHTTP2(true)
 		b.transport.DialContext = coalesce.Dial(b.dial)
+		useHTTP2(b.transport)
 	case route.HTTPS:
 		b.transport = b.upgrades.Clone()
 		b.transport.DialTLSContext, b.transport.ForceAttemptHTTP2 = b.dialTLS("h2", "http/1.1"), true
 		b.upgrades.DialTLSContext = b.dialTLS("http/1.1")
+		useHTTP2(b.transport)
 	case route.Proxy:
 		b.transport.DisableKeepAlives = true // a PROXY header describes only one client
 	default:
 		b.client = &upstream.Client{Timeout: d.timeout, Dial: func(ctx context.Context) (net.Conn, error) { return b.dial(ctx, "", "") }}
 	}
 	return b
+}
+
+// useHTTP2 replaces the HTTP/2 client of Go 1.26, which repeats any request that a task resets with PROTOCOL_ERROR.
+func useHTTP2(t *http.Transport) {
+	_ = http2.ConfigureTransport(t) //nolint:staticcheck // see above; it fails only if it is called twice
 }
 
 // errDial matches errors that occur before a request is sent, after which any request can be retried on another task.

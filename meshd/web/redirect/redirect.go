@@ -33,6 +33,7 @@ type Config struct {
 	Proxy interface {
 		Set(web.State) error
 		ServesCalls() bool
+		Unserved() ([]string, error)
 		Runs() bool
 	}
 	// Namespace returns the path of a task's network namespace, or "" if it has none.
@@ -52,6 +53,8 @@ type Redirector struct {
 	revived bool
 	// served has the declared ports that the proxy knows, by virtual IP.
 	served map[netip.Addr]map[uint16]string
+	// unserved has the tasks in which the proxy cannot listen. They balance connections.
+	unserved []string
 
 	mu     sync.Mutex
 	wanted map[string][]netip.AddrPort // by task; sorted
@@ -121,6 +124,9 @@ func (r *Redirector) set(s web.State) error {
 		for _, c := range s.Callees {
 			r.served[c.VIP] = c.Protocols
 		}
+		if len(running) > 0 {
+			r.unserved, _ = r.cfg.Proxy.Unserved() // calls wait for a proxy that has just died
+		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.change(func(_, wanted []netip.AddrPort) []netip.AddrPort { return wanted })
@@ -186,7 +192,11 @@ func (r *Redirector) change(next func(held, wanted []netip.AddrPort) []netip.Add
 	var g errgroup.Group
 	g.SetLimit(parallel)
 	for task, h := range r.held {
-		if calls := next(h.calls, r.wanted[task]); !slices.Equal(calls, h.calls) || !h.written && time.Since(h.failed) > retryPause {
+		calls := next(h.calls, r.wanted[task])
+		if slices.Contains(r.unserved, task) {
+			calls = nil
+		}
+		if !slices.Equal(calls, h.calls) || !h.written && time.Since(h.failed) > retryPause {
 			g.Go(func() error { r.write(task, h, calls); return nil })
 		}
 	}

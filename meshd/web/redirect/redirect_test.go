@@ -117,11 +117,13 @@ type proxy struct {
 	during       func()
 	err          error
 	broken, dead bool
+	unserved     []string
 }
 
-func (p *proxy) Set(s web.State) error { p.state = s; p.during(); return p.err }
-func (p *proxy) ServesCalls() bool     { return !p.broken }
-func (p *proxy) Runs() bool            { return !p.dead }
+func (p *proxy) Set(s web.State) error       { p.state = s; p.during(); return p.err }
+func (p *proxy) ServesCalls() bool           { return !p.broken }
+func (p *proxy) Unserved() ([]string, error) { return p.unserved, nil }
+func (p *proxy) Runs() bool                  { return !p.dead }
 
 // configure takes the path of each namespace as the ID of its task.
 func configure(t *testing.T) (Config, *proxy) {
@@ -194,6 +196,19 @@ func TestPrepareRedirectsOnlyWhatTheProxyKnows(t *testing.T) {
 	r.Prepare(calling(c).Callers)
 	c.expect("proxy", vips[0])
 	c.expect("task", vips[1])
+}
+
+func TestCallerWithoutAListenerBalancesConnections(t *testing.T) {
+	cfg, p := configure(t)
+	c, r := newContainer(t), New(cfg)
+	must(t, r.Set(calling(c)))
+	p.unserved = []string{c.ns.Name()}
+	must(t, r.Set(calling(c)))
+	c.expect("task", vips...)
+	c.serveProxy()
+	p.unserved = nil
+	must(t, r.Set(calling(c)))
+	c.expect("proxy", vips...)
 }
 
 func TestRestart(t *testing.T) {

@@ -22,6 +22,16 @@ func Unsent(err error) bool {
 	return errors.Is(err, ErrUnsent) || strings.HasSuffix(text, "server closed idle connection") || strings.HasSuffix(text, "conn could not be established")
 }
 
+// HideKeys changes the case of the headers with which net/http repeats a request of any method. The task may not honour them.
+func HideKeys(h http.Header) {
+	for _, name := range [...]string{"Idempotency-Key", "X-Idempotency-Key"} {
+		if values, ok := h[name]; ok {
+			delete(h, name)
+			h[strings.ToLower(name)] = values
+		}
+	}
+}
+
 // Body keeps the beginning of a body. A goroutine reads that part, so that an attempt can end while the client is silent.
 type Body struct {
 	From io.ReadCloser
@@ -56,10 +66,8 @@ func (b *Body) Attach(r *http.Request) *http.Request {
 	out := *r
 	b.holder = &attempt{Body: b, trailer: b.declared.Clone()}
 	out.Body, out.Trailer = b.holder, b.holder.trailer
-	// A transport asks for the body again if it knows that the request was not processed. With HTTP/1, these headers are enough for it.
-	if r.Header["Idempotency-Key"] == nil && r.Header["X-Idempotency-Key"] == nil || r.ProtoMajor == 2 && b.Limit > 0 {
-		out.GetBody = func() (io.ReadCloser, error) { return nil, ErrUnsent }
-	}
+	// A transport asks for the body again if it knows that the request was not processed. See also HideKeys.
+	out.GetBody = func() (io.ReadCloser, error) { return nil, ErrUnsent }
 	return &out
 }
 

@@ -48,22 +48,24 @@ type Message struct {
 // errStale means that the task closed the connection without responding, typically because it had been idle.
 var errStale = errors.New("the task has closed the connection")
 
-// RoundTrip sends a request and returns once the response header has arrived. It retries safe requests on stale connections.
+// RoundTrip sends a request and returns once the response header has arrived. If a connection is stale, a safe request gets a new one.
+// It does not try the other idle ones, since the request itself may be what breaks them.
 func (c *Client) RoundTrip(r *http.Request, m *Message) (*http.Response, error) {
-	for {
-		conn, reused, err := c.get(r)
-		if err != nil {
-			return nil, err
-		}
-		res, err := c.try(conn, r, m)
-		if err == nil {
-			return res, nil
-		}
-		conn.Close()
-		if !reused || !errors.Is(err, errStale) || !SafeMethod(r.Method) {
-			return nil, err
+	if conn := c.reuse(r); conn != nil {
+		if res, err := c.try(conn, r, m); !errors.Is(err, errStale) || !SafeMethod(r.Method) {
+			return res, err
 		}
 	}
+	raw, err := c.Dial(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	conn, err := newClientConn(raw)
+	if err != nil {
+		raw.Close()
+		return nil, err
+	}
+	return c.try(conn, r, m)
 }
 
 // SafeMethod reports whether requests with a method have no side effects, so that they can be retried.
@@ -71,24 +73,16 @@ func SafeMethod(method string) bool {
 	return method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 }
 
-// get returns an idle connection or a new one.
-func (c *Client) get(r *http.Request) (conn *clientConn, reused bool, err error) {
+// reuse returns an idle connection, or nil.
+func (c *Client) reuse(r *http.Request) *clientConn {
 	for conn := c.take(); conn != nil; conn = c.take() {
 		// A request that cannot be retried needs a connection that is verified to be open.
 		if time.Since(conn.free) < ReuseTime && (SafeMethod(r.Method) || conn.open()) {
-			return conn, true, nil
+			return conn
 		}
 		conn.Close()
 	}
-	raw, err := c.Dial(r.Context())
-	if err != nil {
-		return nil, false, err
-	}
-	if conn, err = newClientConn(raw); err != nil {
-		raw.Close()
-		return nil, false, err
-	}
-	return conn, false, nil
+	return nil
 }
 
 func (c *Client) take() *clientConn {
@@ -145,6 +139,7 @@ func (c *Client) try(conn *clientConn, r *http.Request, m *Message) (*http.Respo
 		if conn.end(); r.Context().Err() != nil {
 			err = context.Cause(r.Context())
 		}
+		conn.Close()
 		return nil, err
 	}
 	body := &Body{ReadCloser: res.Body, client: c, conn: conn, reuse: !res.Close}
