@@ -257,7 +257,8 @@ func newDaemon(ctx context.Context, cfg Config) (*Daemon, error) {
 	d.users = &users.Port{Serve: d.api.Serve, Open: d.firewall.SetPublic, Log: cfg.Logger}
 	d.viewers = &sockets.Viewers{Dir: cfg.viewersDir(), Serve: d.api.ServeViewers, Logger: cfg.Logger}
 	d.meter = meter.New(meter.Config{
-		Dataplane: d.data, Contacts: d.edge.Contacts, Namespace: d.overlay.Namespace, Proxies: d.proxy.Use, CPU: d.recorder.CPU, File: cfg.meterFile(), Logger: cfg.Logger,
+		Dataplane: d.data, Contacts: d.edge.Contacts, Namespace: d.overlay.Namespace, Proxies: d.proxy.Use, CPU: d.recorder.CPU,
+		Held: d.held.Held, File: cfg.meterFile(), Logger: cfg.Logger,
 	})
 	d.registerHandlers(calls, engine)
 	d.registerSnapshots(cfg)

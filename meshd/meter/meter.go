@@ -24,6 +24,7 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/demand"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 )
 
 const (
@@ -43,6 +44,8 @@ type Config struct {
 	Proxies   func(context.Context) ([]map[string]web.Use, error)
 	// CPU returns the busy processors of a service, and the number of tasks that it has measured.
 	CPU func(service string) (float64, int)
+	// Held returns the number of connections that wait for a service.
+	Held func(service string) int
 	// File keeps the open connections that the load balancer has forgotten.
 	File   string
 	Logger *slog.Logger
@@ -159,10 +162,10 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) (demand.Report, err
 			continue
 		}
 		u, err := s.requests(proxies, q.Sleeping)
-		if s.after > 0 || s.scalesBy("connections") {
+		if s.after > 0 || s.metric == elastic.Connections {
 			err = errors.Join(err, scan())
 		}
-		if s.scalesBy("cpu") {
+		if s.metric == elastic.CPU {
 			var tasks int
 			if u.CPU, tasks = m.cfg.CPU(id); tasks == 0 && s.serves {
 				err = errors.New("cannot read the cgroups of its tasks")
@@ -171,7 +174,8 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) (demand.Report, err
 		if err != nil {
 			failure = fmt.Errorf("service %s: %w", id, err)
 		}
-		if u.Connections = u.Requests + float64(s.open); s.open > 0 || q.Sleeping && s.pending {
+		open := s.open + m.cfg.Held(id)
+		if u.Connections = u.Requests + float64(open); open > 0 || q.Sleeping && s.pending {
 			u.Idle = 0
 		}
 		u.Idle = min(u.Idle, time.Since(s.used))

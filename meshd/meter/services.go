@@ -7,8 +7,9 @@ import (
 	"net/netip"
 	"os"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
@@ -20,8 +21,9 @@ import (
 
 // service is a service that sleeps or scales.
 type service struct {
-	id, target string
-	after      time.Duration // as in elastic.Idle
+	id     string
+	metric elastic.Metric
+	after  time.Duration // as in elastic.Idle
 	// listed is when it was last in the node's view, and used when it was last used.
 	listed, used time.Time
 	// awake says that it may fall asleep, and serves that a task on this node serves.
@@ -40,8 +42,6 @@ type address struct {
 	vni  uint32
 	addr netip.Addr
 }
-
-func (s *service) scalesBy(metric string) bool { return strings.HasPrefix(s.target, metric) }
 
 func (s *service) noteUse(ago time.Duration) {
 	if ago < time.Since(s.used) {
@@ -87,6 +87,15 @@ func (m *Meter) followNetwork(n protocol.Network, local []protocol.Assignment) {
 			}
 		}
 	}
+	for _, t := range local { // a task that only has ports in mode host is no endpoint
+		for _, at := range t.Task.NetworksAttachments {
+			if s := m.services[t.Task.ServiceID]; s != nil && at.Network.ID == n.ID {
+				for _, a := range at.Addresses {
+					s.backends[address{n.VNI, a.Addr()}] = true
+				}
+			}
+		}
+	}
 	for _, e := range n.Endpoints {
 		if s := m.services[e.ServiceID]; s != nil {
 			for _, a := range e.Addrs {
@@ -107,14 +116,15 @@ func (m *Meter) list(id string, labels map[string]string) *service {
 	}
 	s := m.services[id]
 	idle, _ := elastic.IdleOf(labels) // managers have checked them
-	s.after, s.target, s.listed = idle.After, labels[label.ScaleTarget], time.Now()
+	scale, _ := elastic.ScaleOf(&swarm.ServiceSpec{Annotations: swarm.Annotations{Labels: labels}})
+	s.after, s.metric, s.listed = idle.After, scale.Metric, time.Now()
 	return s
 }
 
 // requests returns the use that the proxies have seen.
 func (s *service) requests(proxies func() ([]map[string]web.Use, error), sleeping bool) (demand.Use, error) {
 	u := demand.Use{Idle: math.MaxInt64}
-	if !s.wasProxied || s.after == 0 && s.scalesBy("cpu") {
+	if !s.wasProxied || s.after == 0 && s.metric == elastic.CPU {
 		return u, nil
 	}
 	reports, err := proxies()

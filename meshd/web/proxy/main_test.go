@@ -24,6 +24,8 @@ import (
 
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/meshd/web/certificates/certificatestest"
+	"github.com/meshd/meshd/meshd/web/storage"
+	"github.com/meshd/meshd/meshd/web/storage/message"
 	"github.com/meshd/meshd/test/eventually"
 )
 
@@ -44,6 +46,7 @@ func TestMain(m *testing.M) {
 	defer stop()
 	err := Run(ctx, Config{
 		Socket: filepath.Join(dir, "http.sock"), Storage: &certmagic.FileStorage{Path: os.Args[3]},
+		Wake:    storage.New(storage.Config{Socket: message.Socket(dir), Logger: slog.Default()}).Wake,
 		Version: strings.Join(os.Args[4:], " "), Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {

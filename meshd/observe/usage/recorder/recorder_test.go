@@ -209,3 +209,20 @@ func BenchmarkSample(b *testing.B) {
 		r.record(step)
 	}
 }
+
+func TestCPUIsFresh(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachine(t, mountsV2)
+		go m.Run(t.Context())
+		m.start("a", time.Now())
+		pass(time.Minute + time.Second)
+		m.CPU("web")
+		m.set("a", 2*time.Second, 0)
+		pass(time.Second)
+		for range 2 {
+			if busy, tasks := m.CPU("web"); busy != 2 || tasks != 1 {
+				t.Errorf("got %v processors of %d tasks, want 2 of 1", busy, tasks)
+			}
+		}
+	})
+}

@@ -1,0 +1,205 @@
+package meter
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/meshd/meshd/ipvs/ebpf"
+	"github.com/meshd/meshd/meshd/web"
+	"github.com/meshd/meshd/orchestrator/agent"
+	"github.com/meshd/meshd/orchestrator/demand"
+	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/protocol"
+	"github.com/meshd/meshd/test/eventually"
+)
+
+var task, caller, gateway = netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.0.0.9")
+
+// node has a service db, whose task and caller share the test's network namespace.
+type node struct {
+	*Meter
+	t       *testing.T
+	table   []ebpf.Contact
+	proxies []map[string]web.Use
+	scans   atomic.Int32
+
+	lock    sync.Mutex
+	view    agent.View
+	applied uint64
+	changed chan struct{}
+}
+
+func newNode(t *testing.T) *node {
+	n := &node{t: t, changed: make(chan struct{})}
+	n.Meter = New(Config{
+		Dataplane: n, File: filepath.Join(t.TempDir(), "meter"), Logger: slog.New(slog.DiscardHandler),
+		Contacts: func(visit func(ebpf.Contact)) error {
+			n.scans.Add(1)
+			for _, c := range n.table {
+				visit(c)
+			}
+			return nil
+		},
+		Namespace: func(uint32, netip.Addr) (*os.File, error) { return os.Open("/proc/self/ns/net") },
+		Proxies:   func(context.Context) ([]map[string]web.Use, error) { return n.proxies, nil },
+		CPU:       func(string) (float64, int) { return 0, 0 },
+		Held:      func(string) int { return 0 },
+	})
+	n.began = n.began.Add(-time.Hour)
+	n.set(1, db(false))
+	return n
+}
+
+func db(sleeping bool) protocol.Network {
+	return protocol.Network{
+		Ingress: true, Revision: 1, Subnets: []protocol.Subnet{{Gateway: gateway}},
+		Services:  []protocol.Service{{ID: "db", Wait: time.Second, Sleeping: sleeping, Labels: map[string]string{label.Idle: "15m", label.HTTPHost: "db.example"}}},
+		Endpoints: []protocol.Endpoint{{ServiceID: "db", Addrs: []netip.Addr{task}}},
+	}
+}
+
+func (n *node) set(applied uint64, networks ...protocol.Network) {
+	n.lock.Lock()
+	defer n.lock.Unlock()
+	close(n.changed)
+	n.view, n.applied, n.changed = agent.View{Nodes: []protocol.Node{{}}, Networks: networks}, applied, make(chan struct{})
+}
+
+func (n *node) View() agent.View {
+	n.lock.Lock()
+	defer n.lock.Unlock()
+	return n.view
+}
+
+func (n *node) AppliedRevisions() (map[string]uint64, <-chan struct{}) {
+	n.lock.Lock()
+	defer n.lock.Unlock()
+	return map[string]uint64{"": n.applied}, n.changed
+}
+
+func (n *node) must(err error) {
+	if n.t.Helper(); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+func (n *node) use(sleeping bool) demand.Use {
+	r, err := n.Report(n.t.Context(), demand.Query{Services: []string{"db"}, Sleeping: sleeping})
+	n.must(err)
+	return r["db"]
+}
+
+func (n *node) wantOpen(what string, want float64) {
+	n.t.Helper()
+	eventually.True(n.t, what, func() bool { u := n.use(false); return u.Connections == want && (u.Idle == 0) == (want > 0) })
+}
+
+func (n *node) connect(published bool) (client *net.TCPConn, server net.Conn) {
+	l, err := net.Listen("tcp", task.String()+":0")
+	n.must(err)
+	defer l.Close()
+	client, err = net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
+	n.must(err)
+	server, err = l.Accept()
+	n.must(err)
+	n.t.Cleanup(func() { client.Close(); server.Close() })
+	c := ebpf.Contact{Client: caller, Backend: task, Taken: true, Idle: 12 * time.Hour}
+	if c.Local, c.Remote = netip.MustParseAddrPort(client.LocalAddr().String()), netip.MustParseAddrPort(l.Addr().String()); published {
+		c.Local, c.Remote = c.Remote, c.Local
+	}
+	n.table = []ebpf.Contact{c}
+	return client, server
+}
+
+func TestSocketsDecideWhatIsOpen(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	n := newNode(t)
+	for _, published := range []bool{false, true} {
+		client, server := n.connect(published)
+		n.wantOpen("a silent connection counts", 1)
+		n.must(client.CloseWrite())
+		io.ReadAll(server)
+		n.wantOpen("a half-closed one counts", 1)
+		n.table = nil
+		n.wantOpen("an evicted one counts", 1)
+		n.Meter = New(n.cfg)
+		n.wantOpen("it counts after a restart", 1)
+		server.Close()
+		n.wantOpen("a closed one does not count", 0)
+	}
+	_, server := n.connect(false)
+	server.Close()
+	n.wantOpen("one that the server has closed does not count", 0)
+	n.connect(true)
+	n.table[0].Idle = maxSilence
+	n.wantOpen("a vanished client does not count", 0)
+	n.connect(true)
+	n.table[0].Client = gateway
+	n.wantOpen("the proxy's pool does not count", 0)
+	n.connect(false)
+	n.cfg.Namespace = func(uint32, netip.Addr) (*os.File, error) { return nil, nil }
+	n.wantOpen("a removed caller does not count", 0)
+}
+
+func TestSleepingIsExact(t *testing.T) {
+	const refused = -1
+	for name, c := range map[string]struct {
+		prepare func(*node)
+		want    time.Duration
+	}{
+		"unused":         {func(*node) {}, time.Hour},
+		"still awake":    {func(n *node) { n.set(1, db(false)) }, refused},
+		"not applied":    {func(n *node) { n.set(0, db(true)) }, refused},
+		"applied late":   {func(n *node) { n.set(0, db(true)); time.AfterFunc(time.Second, func() { n.set(1, db(true)) }) }, time.Hour + time.Second},
+		"no view":        {func(n *node) { n.view = agent.View{} }, refused},
+		"proxy behind":   {func(n *node) { n.proxies = []map[string]web.Use{{}, {"db": {Awake: true}}} }, refused},
+		"draining proxy": {func(n *node) { n.proxies = []map[string]web.Use{{"db": {Idle: time.Minute}}, {"db": {}}} }, 0},
+		"handshake":      {func(n *node) { n.table = []ebpf.Contact{{Backend: task, Pending: true}} }, 0},
+		"refused client": {func(n *node) { n.table = []ebpf.Contact{{Backend: task}} }, time.Hour},
+		"held":           {func(n *node) { n.cfg.Held = func(string) int { return 1 } }, 0},
+		"no eBPF":        {func(n *node) { n.cfg.Contacts = func(func(ebpf.Contact)) error { return errors.ErrUnsupported } }, refused},
+		"no proxy": {func(n *node) {
+			n.cfg.Proxies = func(context.Context) ([]map[string]web.Use, error) { return nil, os.ErrNotExist }
+		}, refused},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newNode(t)
+			n.set(1, db(true))
+			c.prepare(n)
+			r, err := n.Report(t.Context(), demand.Query{Services: []string{"db", "other"}, Sleeping: true})
+			if (err != nil) != (c.want == refused) || err == nil && (len(r) != 1 || r["db"].Idle != c.want) {
+				t.Errorf("%s: got %v, %v, want %v", name, r, err, c.want)
+			}
+		})
+	}
+}
+
+func TestSamplesOnlyWhileAwake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t)
+		n.table = []ebpf.Contact{{Backend: task, Taken: true}}
+		n.set(1, db(true))
+		go n.Run(t.Context())
+		time.Sleep(time.Hour)
+		n.set(1, db(false))
+		time.Sleep(time.Second)
+		n.set(1) // the node's only caller was a job
+		time.Sleep(time.Minute - time.Second)
+		if scans, idle := n.scans.Load(), n.use(false).Idle; scans != 1 || idle != time.Minute-interval {
+			t.Errorf("%d samples and idle for %v, want one that sees the job's use", scans, idle)
+		}
+	})
+}
