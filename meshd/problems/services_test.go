@@ -184,6 +184,22 @@ func TestStoppedUpdates(t *testing.T) {
 	})
 }
 
+func TestServiceThatCannotGrow(t *testing.T) {
+	withRig(t, func(r *rig) {
+		limit := func(text string) {
+			change(r, r.web, func(s *store.Service) {
+				s.Spec.Labels, s.Scaling = map[string]string{"mesh.scale": "1..3"}, &store.Scaling{Limit: text}
+			})
+		}
+		limit("maximum")
+		r.after(time.Second, "warning scale_maximum|maximum of 3|mesh.scale=1..6 web")
+		limit("service web: its limit is 2")
+		r.after(time.Second, "warning scale_limited|may not grow: its limit is 2")
+		limit("")
+		r.after(time.Second)
+	})
+}
+
 func TestWaits(t *testing.T) {
 	const never, stopping = 24 * time.Hour, 5*time.Minute + 30*time.Second
 	for _, c := range []struct {

@@ -25,7 +25,7 @@ func (ch Change) keepReplicas(want *swarm.ServiceSpec, next *store.Service) erro
 			"service %s follows its load within %s=%s, and %d is outside of that: change or remove the label, or scale to 0 to stop the service",
 			want.Name, label.Scale, want.Labels[label.Scale], asked))
 	default:
-		next.Scaling, next.Sleep = nil, nil // a sleeping service would return to its minimum at once
+		next.Scaling = nil
 	}
 	return nil
 }

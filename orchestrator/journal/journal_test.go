@@ -156,6 +156,11 @@ func TestEventMessages(t *testing.T) {
 	if _, ok := m.Actor.Attributes["updatestate.old"]; ok {
 		t.Errorf("unexpected updatestate.old: %v", m.Actor.Attributes)
 	}
+	scaled := service("a", 2, "")
+	scaled.Scaling = &store.Scaling{Decisions: 1, Reason: "load"}
+	if m, _ = newMessage(store.Event{Action: store.Update, Old: service("a", 1, ""), New: scaled}, time.Unix(5, 0)); m.Actor.Attributes["replicas.reason"] != "load" {
+		t.Errorf("the reason for scaling is missing: %v", m.Actor.Attributes)
+	}
 	m, _ = newMessage(store.Event{Action: store.Update, Old: service("a", 1, "completed"), New: service("a", 1, "")}, time.Unix(5, 0))
 	if len(m.Actor.Attributes) != 1 {
 		t.Errorf("clearing the update state must cause no attributes: %v", m.Actor.Attributes)

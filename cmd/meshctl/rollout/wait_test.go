@@ -160,6 +160,11 @@ func TestWait(t *testing.T) {
 			s.Spec.TaskTemplate.ContainerSpec.Env = []string{s.until(3, "A=1", "A=2")}
 			s.task("a", 1, up, "")
 		}},
+		"scaled by its load": {ends: 5, web: func(s *scene) {
+			s.Spec.Labels = map[string]string{"mesh.scale": "1..3"}
+			s.Spec.Mode.Replicated = &swarm.ReplicatedService{Replicas: new(uint64(max(3-s.second, 1)))}
+			s.task("a", 1, up, "")
+		}},
 		"election": {ends: 20, web: func(s *scene) {
 			if s.task("a", 1, up, ""); s.second > 1 && s.second < 20 {
 				s.err = errdefs.ErrUnavailable

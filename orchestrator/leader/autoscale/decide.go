@@ -19,11 +19,13 @@ const (
 	// Less than that must hold on average over riseWindow.
 	surge, riseWindow = 1.4, 15 * time.Second
 	// A service shrinks to what the highest load of fallWindow needs.
-	fallWindow = 3 * time.Minute
+	fallWindow = 5 * time.Minute
 	// settle is the time without shrinking after a missing report or an update.
 	settle = 30 * time.Second
 	// drainCheck is the time in which a backlog must fall below the share drained, or the service doubles.
 	drainCheck, drained = 5 * time.Second, 0.95
+	// catchUp is how long the averages of nodes may still rise after a step. maxStart limits the wait for new tasks.
+	catchUp, maxStart = 4 * time.Second, time.Minute
 	// warmUp is the time between steps by CPU. Programs are busy while they start, which must not order further ones.
 	warmUp = 15 * time.Second
 )
@@ -40,6 +42,10 @@ type sample struct {
 	woke, short bool
 }
 
+func (s sample) exceeds(rule elastic.Scale) bool {
+	return s.load > elastic.Tolerance*float64(s.replicas)*rule.Target
+}
+
 type point struct {
 	at   time.Time
 	load float64
@@ -51,7 +57,7 @@ type memory struct {
 	// replicas is the number in the last sample, and keepUntil the time before which it does not fall.
 	replicas        int
 	keepUntil, grew time.Time
-	// backlog is the last check of clients that were held while no task served, or zero once they are served.
+	// backlog is the last check of clients that have queued up while tasks started, or zero once they are served.
 	backlog point
 }
 
@@ -65,7 +71,7 @@ type decision struct {
 
 // decide returns the number of replicas for a sample, and the memory that replaces m.
 func decide(rule elastic.Scale, m memory, s sample) (memory, decision) {
-	m = m.note(s)
+	m = m.note(rule, s)
 	if !m.backlog.at.IsZero() {
 		return drain(rule, m, s)
 	}
@@ -74,11 +80,16 @@ func decide(rule elastic.Scale, m memory, s sample) (memory, decision) {
 	latest, average := peak(m.loads[max(len(m.loads)-2, 0):]), mean(since(m.loads, s.at.Add(-riseWindow)))
 	high := known && min(average, latest) > elastic.Tolerance*capacity
 	d := decision{replicas: s.replicas, short: high || s.short && (!known || average > capacity)}
-	mayGrow := rule.Metric != elastic.CPU || s.at.Sub(m.grew) >= warmUp
+	age := s.at.Sub(m.grew)
 	switch highest := max(peak(m.loads), s.load); {
-	case mayGrow && latest > surge*capacity:
+	case age < warmUp && rule.Metric == elastic.CPU:
+	case age < catchUp:
+		if s.exceeds(rule) && s.load <= elastic.Tolerance*latest { // a step levels off, and a queue does not
+			d.replicas, d.reason = needed(rule, s.load), explain(rule, "the load is", s.load)
+		}
+	case latest > surge*capacity:
 		d.replicas, d.reason = needed(rule, latest), explain(rule, "the load is", latest)
-	case mayGrow && high:
+	case high:
 		d.replicas, d.reason = needed(rule, min(average, latest)), explain(rule, "the load is", min(average, latest))
 	case !s.at.Before(m.keepUntil) && needed(rule, highest) < s.replicas:
 		d.replicas, d.reason = needed(rule, highest), explain(rule, fmt.Sprintf("for %g minutes the load was at most", fallWindow.Minutes()), highest)
@@ -87,11 +98,13 @@ func decide(rule elastic.Scale, m memory, s sample) (memory, decision) {
 }
 
 // note records the events that delay decisions.
-func (m memory) note(s sample) memory {
+func (m memory) note(rule elastic.Scale, s sample) memory {
 	if s.replicas > m.replicas && m.replicas > 0 {
 		m.grew = s.at
 	}
-	if s.woke || s.serving == 0 && s.load > 0 {
+	age := s.at.Sub(m.grew)
+	starting := age >= catchUp && age < maxStart && s.serving < s.replicas
+	if s.woke || s.serving == 0 && s.load > 0 || starting && s.exceeds(rule) {
 		m.backlog = point{s.at, s.load}
 	}
 	if s.replicas > m.replicas || !m.backlog.at.IsZero() {
@@ -104,7 +117,7 @@ func (m memory) note(s sample) memory {
 	return m
 }
 
-// drain decides after a cold start. The number of held clients tells how long the start took, and not how many tasks they need.
+// drain decides after tasks have started. The number of waiting clients tells how long the start took, and not how many tasks they need.
 func drain(rule elastic.Scale, m memory, s sample) (memory, decision) {
 	d, before := decision{replicas: s.replicas, short: s.short}, m.backlog
 	if s.at.Sub(before.at) < drainCheck {
@@ -112,11 +125,11 @@ func drain(rule elastic.Scale, m memory, s sample) (memory, decision) {
 	}
 	m.backlog = point{s.at, s.load}
 	switch {
-	case s.load <= elastic.Tolerance*float64(s.replicas)*rule.Target:
+	case !s.exceeds(rule):
 		m.backlog = point{}
 	case s.load >= drained*before.load:
 		d.short = true
-		if n := min(needed(rule, s.load), 2*s.serving); n > s.replicas {
+		if n := min(needed(rule, s.load), 2*s.replicas); n > s.replicas {
 			d.replicas, d.reason = n, explain(rule, "after the start, the load stays at", s.load)
 		}
 	}
