@@ -93,7 +93,7 @@ func (l holdLab) hold(h plan.Hold, backend *task) {
 
 // track has network policy follow all connections to the ports in use.
 func (l holdLab) track() {
-	rules, err := policy.ParseFrom("any:7000-8080")
+	rules, err := policy.ParseFrom("any:7000-8080,any:7000/udp")
 	l.check(err)
 	side := policy.Side{Closed: true, Rules: rules}
 	for _, n := range l.nodes {

@@ -8,13 +8,12 @@
 #include "learn.h"
 #include "refuse.h"
 
-/* to_vip sends the first packet of a connection to a backend of its VIP. s->key is its FORWARD key. */
-static __always_inline int to_vip(struct __sk_buff *skb, struct scratch *s, const struct service_key *service)
+/* to_vip sends the first packet of a connection to a backend of s->service. s->key is its FORWARD key. */
+static __always_inline int to_vip(struct __sk_buff *skb, struct scratch *s)
 {
 	__builtin_memset(&s->flow, 0, sizeof(s->flow));
 	if (s->p.later)
 		return drop(DROP_FRAGMENT);
-	s->service = *service;
 	s->flow.flags = s->retried;
 	if (choose()) {
 		if (hold(skb, FLOW_FROM_CONTAINER))
@@ -109,7 +108,6 @@ static __always_inline int unknown_fragment(struct __sk_buff *skb, const struct 
 
 static __always_inline int request(struct __sk_buff *skb, struct scratch *s, __u32 vni)
 {
-	struct service_key service = { .vni = vni, .addr = s->p.dst };
 	struct flow *f;
 
 	s->retried = retried(skb);
@@ -132,8 +130,11 @@ static __always_inline int request(struct __sk_buff *skb, struct scratch *s, __u
 		forget(s, f);
 		bpf_map_delete_elem(&flows, &s->key);
 	}
-	if (bpf_map_lookup_elem(&services, &service))
-		return to_vip(skb, s, &service);
+	__builtin_memset(&s->service, 0, sizeof(s->service));
+	s->service.vni = vni;
+	s->service.addr = s->p.dst;
+	if (bpf_map_lookup_elem(&services, &s->service))
+		return to_vip(skb, s);
 	return direct(skb, s, vni);
 }
 
