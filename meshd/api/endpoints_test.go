@@ -117,6 +117,7 @@ func allCalls() []call {
 		{"POST /session", "", 404, "page not found"}, {"GET /images/i/json", "", 404, "No such image"},
 		{"POST /images/i/tag?repo=j", "", 404, "No such image"}, {"DELETE /images/i", "", 404, "No such image"},
 		{"POST /volumes/create", `{"Name":"v"}`, 201, "/volumes/create 12"}, {"POST /volumes/create", `{"Name":"v","ClusterVolumeSpec":{}}`, 501, "cluster volumes"},
+		{"POST /containers/prune", "", 200, "mesh.idle"}, {`POST /containers/prune?filters={"label!":["keep"]}`, "", 200, `["keep"]`},
 		{"PUT /volumes/v?version=1", `{}`, 501, "cluster volumes"}, {"POST /volumes/prune", "", 200, "SpaceReclaimed"}, {"DELETE /volumes/v", "", 204, ""},
 
 		{"DELETE /services/web", "", 200, ""}, {"DELETE /services/web", "", 404, "not found"},

@@ -191,6 +191,10 @@ func (w Waiter) warn(s *watch, o observation) {
 			s.warned[t.NodeID] = true
 			w.Warn(o.name(t) + ": " + t.Status.Err)
 		}
+		if strings.HasPrefix(t.Status.Err, unmounted.StaysAwake) && !s.warned[unmounted.StaysAwake] {
+			s.warned[unmounted.StaysAwake] = true
+			w.Warn(o.name(t) + " " + t.Status.Err)
+		}
 		if strings.HasPrefix(t.Status.Message, unmounted.Started) && !s.warned[unmounted.Started] {
 			s.warned[unmounted.Started] = true
 			w.Warn(o.name(t) + " " + t.Status.Message)

@@ -53,6 +53,7 @@ func TestEngine(t *testing.T) {
 	t.Run("early checks", f.testEarlyChecks)
 	f.stopRun() // the agent calls Run itself
 	t.Run("agent", f.testAgent)
+	t.Run("sleep", f.testSleep)
 }
 
 func (f *fixture) testLifecycle(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -112,5 +113,26 @@ func TestManyServicesAreDueAtOnce(t *testing.T) {
 			}
 		}
 		w.after(time.Minute, "")
+	})
+}
+
+func TestSleepingServiceIsBackedUp(t *testing.T) {
+	inWorld(t, func(w world) {
+		w.service("db", replicas(1), "data")
+		w.volume("data", "a", "db")
+		w.task("db", 1, "a", swarm.TaskStateReady)
+		w.after(time.Minute, "")
+		w.do(func(tx *store.Tx) {
+			s, task := *tx.Service("db"), *tx.Tasks()[0]
+			s.Sleep, task.Status.ContainerStatus = &store.Sleep{Stopped: true}, &swarm.ContainerStatus{ContainerID: "prepared"}
+			tx.Update(&s)
+			tx.Update(&task)
+		})
+		w.after(time.Second, "data+db")
+		w.store.View(func(v *store.View) {
+			if _, waits := containerOf(v, v.Service("db"), &store.VolumeOp{From: "a", Volumes: []string{"data"}}); waits == "" {
+				w.Errorf("%s does not wait for the service to wake", label.BackupBefore)
+			}
+		})
 	})
 }

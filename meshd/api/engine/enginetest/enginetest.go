@@ -122,6 +122,9 @@ func (e *Engine) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		wire.Reply(w, http.StatusOK, e.list(r))
 	case strings.HasPrefix(path, "/networks/") && r.Method == http.MethodGet:
 		e.network(w, strings.TrimPrefix(path, "/networks/"))
+	case path == "/containers/prune": // it shows which labels would spare a container
+		f, _ := wire.PruneFilters(r.FormValue("filters"))
+		wire.Reply(w, http.StatusOK, map[string][]string{"Spared": f["label!"]})
 	case path == "/networks/prune":
 		if err := r.ParseForm(); err != nil || len(r.PostForm) > 0 { // the engine would ignore the query
 			panic(fmt.Sprintf("meshd did not remove the form in the body: %v, %v", r.PostForm, err))

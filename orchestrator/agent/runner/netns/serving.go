@@ -62,7 +62,7 @@ func postgresStarts(process string) bool {
 	files, _ := filepath.Glob(process + "/root/proc/[0-9]*/cwd") // the pattern is valid
 	return slices.ContainsFunc(files, func(dir string) bool {
 		lines := strings.Split(head(dir+"/postmaster.pid"), "\n")
-		return lines[0] == filepath.Base(filepath.Dir(dir)) && (len(lines) <= statusLine+1 || lines[statusLine] == "starting")
+		return lines[0] == filepath.Base(filepath.Dir(dir)) && (len(lines) <= statusLine || !strings.HasPrefix(lines[statusLine], "ready"))
 	})
 }
 

@@ -4,6 +4,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/signal"
 	"strconv"
@@ -20,6 +21,15 @@ func main() {
 		os.Args = append(os.Args[:1], strings.Fields(os.Args[2])...)
 	}
 	switch os.Args[1] {
+	case "listen": // on addresses, with pauses between them
+		for _, arg := range os.Args[2:] {
+			if pause, err := time.ParseDuration(arg); err == nil {
+				time.Sleep(pause)
+			} else if l, err := net.Listen("tcp", arg); err == nil {
+				defer l.Close()
+			}
+		}
+		fallthrough
 	case "serve": // until told to stop
 		c := make(chan os.Signal, 1)
 		signal.Notify(c, syscall.SIGTERM, syscall.SIGUSR1)
