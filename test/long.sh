@@ -63,6 +63,8 @@ step_disks() {
 }
 # each kind of trouble gives one problem, one message and one all-clear, and ten minutes of routine work give none
 step_problems() { e2e 'Troubles|Routine' -parallel 2 -e2e.troubles -e2e.routine=10m; }
+# the guestbook and its database sleep and wake 100 times, or ROUNDS, through power cuts and elections
+step_sleep() { e2e SleepDrill -e2e.sleeps="${ROUNDS:-100}"; }
 # half an hour of random changes loses no request
 step_churn() { tests ./test/churn -churn.time=10m -churn.seeds=3; }
 # all pairs of calls without a pause, and 50 updates behind the HTTP proxy and under gRPC calls

@@ -46,6 +46,11 @@ bench-swarm: setup build bin/vm ## services and the network, against Docker Swar
 bench-deploy: setup build engine build/registry/usr/bin/docker-registry ## from a build to all nodes, against Docker Swarm
 	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) deploy
 
+# FIGURES=wake,step,awake,idle selects some.
+.PHONY: bench-sleep
+bench-sleep: setup build engine guestbook-images ## waking against docker start, scaling, and the cost of sleep
+	PATH="$(CURDIR)/build/engine:$$PATH" go run ./test/bench -rounds $(ROUNDS) -figures "$(FIGURES)" sleep
+
 .PHONY: bench-logs
 bench-logs: setup ## a search of kept logs, against zstd and grep
 	@test/setup.sh zstd

@@ -14,6 +14,7 @@ func goals() map[string]float64 {
 		"idle manager: daemons' CPU": 1, "idle worker: daemons' CPU": 1,
 		"name of a service": 5, deployed: 0.4,
 		"copy of": 0.9, "backup after": 1, addressPause: 0.5,
+		wakeRow: 1.3, "awake,": 1,
 	}
 }
 

@@ -23,6 +23,8 @@
 //	                taken over
 //	bench scale     the managers' memory and processor time in test/scale, against
 //	                the base; further arguments go to that program
+//	bench sleep     a wake against docker start, a step in load, and the cost of
+//	                services that sleep or could
 //	bench swarm     create, update, failures, requests, DNS, idle daemons: the
 //	                same services on Docker Swarm and on meshd
 //	bench turnover  calls by host name that are lost while a service changes:
@@ -86,7 +88,7 @@ func run(ctx context.Context) error {
 	sample := flag.String("sample", "bin/sample", "path of the program that runs on the nodes themselves")
 	services := flag.Int("services", 1000, "net: number of services to add for the last rows")
 	tasks := flag.Int("tasks", 10, "swarm: number of tasks of the service that is updated and loses tasks")
-	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup; create: replicas, volume; all if empty")
+	figures := flag.String("figures", "", "swarm: what to measure, separated by commas: create, engine, idle, requests, update, container, worker; volumes: large, small, pause, backup; create: replicas, volume; sleep: wake, step, awake, idle; all if empty")
 	nodes := flag.Int("nodes", 3, "deploy, swarm, turnover: number of nodes of each cluster")
 	updates := flag.Int("updates", 50, "turnover: number of rolling updates")
 	scaleDowns := flag.Int("scaledowns", 20, "turnover: number of times that the service loses most of its tasks")
@@ -116,10 +118,11 @@ func run(ctx context.Context) error {
 		"turnover": {*nodes, 1, func(ctx context.Context, l *lab.Lab) error {
 			return benchTurnover(ctx, l, turnoverOptions{options, *updates, *scaleDowns, *traefik})
 		}},
+		"sleep":   {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchSleep(ctx, l, options, *figures) }},
 		"volumes": {3, 1, func(ctx context.Context, l *lab.Lab) error { return benchVolumes(ctx, l, options, *figures) }},
 	}[flag.Arg(0)]
 	if !ok {
-		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, scale, swarm, turnover or volumes")
+		return errors.New("name a benchmark: address, steady, create, deploy, net, policy, encryption, failover, scale, sleep, swarm, turnover or volumes")
 	}
 	if *base == "" {
 		return measure.inLab(ctx, "bench", *meshd, *image, measure.run)
