@@ -110,7 +110,7 @@ func (o *outbox) runs(s *store.Service) bool {
 		case ends && t.Status.State == swarm.TaskStateComplete && t.SpecVersion == s.SpecVersion:
 			missing--
 		case !tasklife.Wanted(t) || tasklife.Ended(t):
-		case s.Asleep() && t.Status.State == swarm.TaskStateReady && o.Problem(judge.TasksFail(s.ID)) == nil:
+		case s.Asleep() && t.Status.State == swarm.TaskStateReady:
 			missing--
 		case tasklife.IsJob(s.Spec.Mode) || t.Status.State != swarm.TaskStateRunning || o.Now.Sub(t.UpdatedAt) < steady:
 			return false

@@ -299,3 +299,23 @@ func TestFailedMigrationIsOneProblem(t *testing.T) {
 		r.after(time.Minute, "service migrate|code 3|web has stopped its update")
 	})
 }
+
+func TestSleepIsNoProblemButALateWakeIs(t *testing.T) {
+	withRig(t, func(r *rig) {
+		r.web = change(r, r.web, func(s *store.Service) {
+			s.Spec.Labels, s.Sleep = map[string]string{"mesh.idle": "1m"}, &store.Sleep{Stopped: true}
+			s.Spec.EndpointSpec = &swarm.EndpointSpec{Ports: []swarm.PortConfig{{TargetPort: 80}}}
+		})
+		r.first = change(r, r.first, func(t *store.Task) { t.Slept = true })
+		r.end(r.first, "failed", "task: non-zero exit (143)", 143)
+		next := r.task(r.web, 1, "ready", "")
+		next = change(r, next, func(t *store.Task) { t.Dormant, t.DesiredState = true, "ready" })
+		r.after(time.Hour)
+		change(r, r.web, func(s *store.Service) { s.Sleep = nil })
+		change(r, next, func(t *store.Task) { t.DesiredState, t.Status.State = "running", "starting" })
+		r.after(25 * time.Second)
+		r.after(15*time.Second, "error|wake_failed|within 30s")
+		change(r, next, func(t *store.Task) { t.Status.State = "running" })
+		r.after(time.Hour)
+	})
+}

@@ -37,6 +37,8 @@ type Route struct {
 	Steps                      []Step `json:",omitempty"`
 	// Answers is true if the proxy blocks or redirects all requests, so that the route needs no task.
 	Answers bool `json:",omitempty"`
+	// Sleeping is true if the next request wakes the service.
+	Sleeping bool `json:",omitempty"`
 	// Validity is that of the certificate. Proxies of earlier versions do not report it.
 	Validity Validity `json:",omitzero"`
 }

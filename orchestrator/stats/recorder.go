@@ -7,7 +7,6 @@ import (
 
 	"github.com/moby/moby/api/types/swarm"
 
-	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/stats/histogram"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -81,20 +80,11 @@ func (r *Recorder) record(c store.Commit) {
 		if !tasklife.Placed(old) && tasklife.Placed(next) && next.NodeID != "" {
 			r.scheduling.Observe(c.Time.Sub(next.CreatedAt))
 		}
-		if tasklife.Before(old.Status.State, swarm.TaskStateRunning) && next.Status.State == swarm.TaskStateRunning && !r.maySleep(next) {
+		if tasklife.Before(old.Status.State, swarm.TaskStateRunning) && next.Status.State == swarm.TaskStateRunning && !next.Dormant {
 			r.start.Observe(c.Time.Sub(next.CreatedAt))
 		}
 		if !tasklife.Failed(old) && tasklife.Failed(next) {
 			r.tasks.services[next.ServiceID].failures++
 		}
 	}
-}
-
-// maySleep reports whether a task may have been created long before it was meant to start.
-func (r *Recorder) maySleep(t *store.Task) (may bool) {
-	r.store.View(func(v *store.View) {
-		s := v.Service(t.ServiceID)
-		may = s != nil && s.Spec.Labels[label.Idle] != ""
-	})
-	return may
 }

@@ -33,6 +33,11 @@ func NodeForOneOff(v *store.View, s *store.Service) string {
 	for _, t := range RunningReplicas(v, s) {
 		used = append(used, t.NodeID)
 	}
+	for _, t := range v.TasksOfService(s.ID) {
+		if t.Dormant && tasklife.Wanted(t) {
+			used = append(used, t.NodeID)
+		}
+	}
 	allowed := allowedBy(v, template)
 	ids := slices.DeleteFunc(slices.Concat(home.Nodes, owned, used, others), func(id string) bool {
 		return v.Node(id) == nil || !allowed(&store.Volume{NodeID: id})

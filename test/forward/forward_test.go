@@ -19,6 +19,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/cmd/meshctl/forwarder"
+	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/meshd/api"
 	"github.com/meshd/meshd/meshd/api/apitest"
 	"github.com/meshd/meshd/meshd/api/forwarding"
@@ -254,4 +255,33 @@ func TestRefusals(t *testing.T) {
 		}
 	}
 	r.Do("POST", "/mesh/forward", nil, "Upgrade", "websocket").Want(400, "use meshctl forward")
+}
+
+func TestOpenSessionsKeepWaking(t *testing.T) {
+	for cause, open := range map[string]func(*rig){
+		"a forwarded connection": func(r *rig) { r.connect(r.forward("db:5432")) },
+		"an exec": func(r *rig) {
+			if _, err := meshapi.New(r).Send(r.t.Context(), "POST", "/mesh/wake/db.2", nil, nil); err != nil {
+				r.t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(cause, func(t *testing.T) {
+			r := newRig(t)
+			sleep := func(tx *store.Tx) error {
+				s := *tx.Service("iddb")
+				s.Spec.Labels = map[string]string{"mesh.idle": "1m", "mesh.http.host": "db.example.com"}
+				s.Spec.Mode.Replicated, s.Sleep = &swarm.ReplicatedService{Replicas: new(uint64(2))}, &store.Sleep{Stopped: true}
+				tx.Update(&s)
+				return nil
+			}
+			r.Change(sleep)
+			open(r)
+			if got := r.Control.Service("db").WokenBy; got != cause {
+				t.Errorf("woken by %q, want %q", got, cause)
+			}
+			r.Change(sleep)
+			eventually.True(t, "a further wake", func() bool { return !r.Control.Service("db").Asleep() })
+		})
+	}
 }

@@ -25,10 +25,9 @@ const (
 
 // replica is what the observations so far have shown of a slot.
 type replica struct {
-	task         swarm.Task
-	since        time.Time   // when task was first seen in its state
-	lastEnded    *swarm.Task // the last task that ended by itself, or nil
-	afterFailure bool        // the task before this one has ended by itself
+	task      swarm.Task
+	since     time.Time   // when task was first seen in its state
+	lastEnded *swarm.Task // the last task that ended by itself, or nil
 
 	failures                  uint64
 	firstFailure, lastFailure time.Time
@@ -50,7 +49,6 @@ func (r replica) next(s slot, o observation) replica {
 		r.since = o.now
 	}
 	r.task, r.lastEnded = t, cmp.Or(find(s.tasks, endedByItself), r.lastEnded)
-	r.afterFailure = len(s.tasks) > 1 && endedByItself(s.tasks[1])
 	return r
 }
 
@@ -79,7 +77,7 @@ func (r replica) phase(o observation) phase {
 		return exhausted
 	case r.failures >= loopFailures && r.failures > orZero(o.policy().MaxAttempts) && r.lastFailure.Sub(r.firstFailure) >= loopTime:
 		return looping
-	case t.Status.Message == report.Sleeping && !r.afterFailure:
+	case t.Status.Message == report.Sleeping:
 		return sleeping
 	case runs(t) && o.completes(), wanted(t) && awaitsVolume(t):
 		return working

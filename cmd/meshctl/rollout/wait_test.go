@@ -138,6 +138,10 @@ func TestWait(t *testing.T) {
 			s.task("a", 1, up, "")
 			s.status(s.until(5, "updating", "completed"), "update completed; too few requests to compare the versions")
 		}},
+		"asleep": {prints: "1 of 1 tasks sleeping", web: func(s *scene) {
+			s.task("a", 1, "shutdown/failed", "")
+			s.task("b", 1, "ready/ready", "").Status.Message = "sleeping"
+		}},
 		"unchanged": {web: func(s *scene) {
 			s.UpdatedAt = s.task("a", 1, up, "").UpdatedAt.Add(time.Hour)
 			s.task("withdrawn", 1, "shutdown/shutdown", "")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/meshapi"
 	"github.com/meshd/meshd/cmd/meshctl/terminal"
+	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/meshd/web"
 )
 
@@ -66,6 +67,9 @@ func httpRows(s web.Status) []httpRow {
 		row := httpRow{URL: r.Host + r.Path, Service: r.ServiceName, Tasks: strconv.Itoa(len(r.Tasks)), Certificate: string(r.Certificate), Expires: expiryDate(r)}
 		problems := []string{r.Problem, r.ExpiryWarning(time.Now()), r.CertificateProblem}
 		row.Problem = strings.Join(slices.DeleteFunc(problems, func(p string) bool { return p == "" }), "; ")
+		if r.Sleeping {
+			row.Tasks = report.Sleeping
+		}
 		var rules []string
 		for _, step := range r.Steps {
 			rules = append(rules, step.Name)
@@ -124,7 +128,9 @@ func describeRoute(r web.Route) string {
 			}
 			line("task", fmt.Sprintf("%s by %s, %d requests at work%s", t.Name, t.Address, t.Requests, health))
 		}
-		if len(r.Tasks) == 0 && !r.Answers {
+		if r.Sleeping && !r.Answers {
+			line("task", "sleeping: a request wakes the service")
+		} else if len(r.Tasks) == 0 && !r.Answers {
 			line("task", "none: clients get error 503")
 		}
 	}

@@ -42,7 +42,7 @@ type task struct {
 }
 
 // connect opens a stream to a healthy task, if possible to the one with the preferred ID. It waits for one for forward.Patience.
-// A service that may sleep has the time wakeTime instead, also to open its port.
+// A service that may sleep has the time wakeTime instead.
 func connect(ctx context.Context, c member.Control, to forward.Target, preferred string, wakeTime time.Duration) (net.Conn, task, error) {
 	patience := cmp.Or(wakeTime, forward.Patience)
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not reached within %v", patience))
@@ -62,7 +62,7 @@ func connect(ctx context.Context, c member.Control, to forward.Target, preferred
 		if !isRefusal(err) {
 			refusedSince = time.Now()
 		}
-		if time.Since(refusedSince) >= max(refusalTime, wakeTime) || !tick.Sleep(ctx, retryAfter) {
+		if time.Since(refusedSince) >= refusalTime || !tick.Sleep(ctx, retryAfter) {
 			return nil, task{}, fault.New(http.StatusBadGateway, "%v", err)
 		}
 	}

@@ -12,13 +12,13 @@ import (
 	"github.com/meshd/meshd/meshd/api/member"
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
-	"github.com/meshd/meshd/orchestrator/leader/services"
+	"github.com/meshd/meshd/orchestrator/leader/sleep"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
 )
 
-// wakeInterval is the longest pause between two wakes of a service in use, and limits each of them.
-const wakeInterval = 3 * time.Second
+// wakeInterval is the pause between two wakes of a service in use, and limits each of them.
+const wakeInterval = sleep.Lease / 5
 
 // keepAwake wakes the service of a target, and repeats that in the background until ctx ends. It returns how long to wait for a task, or
 // zero if the service never sleeps.
@@ -27,8 +27,8 @@ func keepAwake(ctx context.Context, c member.Control, background *sync.WaitGroup
 	if err != nil {
 		return 0, err
 	}
-	idle, _ := elastic.IdleOf(s.Active().Labels) // the API rejects invalid labels
-	if idle.After == 0 || services.Tasks(s.Spec.Mode, 1) == 0 {
+	idle := elastic.Sleeps(s)
+	if idle.After == 0 {
 		return 0, nil
 	}
 	wake := func() {
@@ -38,7 +38,7 @@ func keepAwake(ctx context.Context, c member.Control, background *sync.WaitGroup
 	}
 	wake()
 	background.Go(func() {
-		for tick.Sleep(ctx, min(idle.After/4, wakeInterval)) {
+		for tick.Sleep(ctx, wakeInterval) {
 			wake()
 		}
 	})

@@ -83,7 +83,7 @@ func (sc *serviceCase) add(s *slot, t *store.Task) {
 		if sc.crashed(t) {
 			s.crashes = append(s.crashes, t)
 		}
-	case t.Status.State == swarm.TaskStateRunning:
+	case t.Status.State == swarm.TaskStateRunning, t.Status.State == swarm.TaskStateReady && sc.service.Asleep():
 		s.serving = true
 	default:
 		s.next = newerTask(s.next, t)
@@ -92,9 +92,6 @@ func (sc *serviceCase) add(s *slot, t *store.Task) {
 
 func (sc *serviceCase) count(s *slot, global bool) {
 	slices.SortFunc(s.crashes, func(a, b *store.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
-	if sc.service.Asleep() && s.next != nil && s.next.Status.State == swarm.TaskStateReady && !slices.Contains(s.crashes, s.last) {
-		s.serving = true // but sleep does not cure a failed start
-	}
 	switch {
 	case s.serving:
 		sc.running++

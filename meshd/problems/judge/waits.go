@@ -44,10 +44,10 @@ func (sc *serviceCase) longWait(s *slot) *Finding {
 // lateWake reports a service that takes longer to wake than its clients wait.
 func (sc *serviceCase) lateWake(s *slot) *Finding {
 	t := s.next
-	if sc.running > 0 || t == nil || t.DesiredState != swarm.TaskStateRunning || s.last == nil || !s.last.Slept || s.last.SpecVersion != t.SpecVersion {
+	if sc.running > 0 || t == nil || t.DesiredState != swarm.TaskStateRunning || !t.Dormant || strings.HasPrefix(t.Status.Err, tasklife.AwaitsVolume) {
 		return nil
 	}
-	idle, _ := elastic.IdleOf(sc.service.Active().Labels) // invalid labels have their own judge
+	idle := elastic.Sleeps(sc.service)
 	if idle.Wait == 0 || !sc.Passed(t.UpdatedAt.Add(idle.Wait)) {
 		return nil
 	}

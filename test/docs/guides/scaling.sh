@@ -1,0 +1,13 @@
+# shellcheck shell=bash disable=SC2154 # lab.sh sets repo
+. "$repo/test/docs/requests.sh"
+
+follow let-a-service-sleep
+check "the site is online" within status_is 200 https://shop.example.com
+check "both services sleep" within prints $'sleeping\nsleeping' meshctl stack services --format '{{.Replicas}}' staging
+follow let-a-service-sleep-2
+check "a one-off command runs meanwhile" meshctl service run staging_db test -f /var/lib/postgresql/data/PG_VERSION </dev/null
+check "Docker's client misses no task" prints 0/0 docker service ls --filter name=staging_db --format '{{.Replicas}}'
+check "an exec wakes it, and outlasts the idle time" meshctl service exec staging_db psql -U postgres -c 'SELECT pg_sleep(15)'
+follow wake-it
+follow how-long-clients-wait
+follow follow-the-load
