@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/containerd/errdefs"
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
@@ -63,5 +64,27 @@ func (f *fixture) testHelper(t *testing.T) {
 	missing.Program = "/nonexistent"
 	if _, err := f.Helpers.Start(f.ctx, missing); err == nil || !strings.Contains(err.Error(), "/nonexistent") || left() != "0 containers, 0 images" {
 		t.Errorf("without a program: %v, %s", err, left())
+	}
+}
+
+func (f *fixture) testReleaseVolume(t *testing.T) {
+	f.keeper.Command = []string{filepath.Join(f.engine.dir, "task"), "echo"}
+	defer f.keeper.ReleaseAll()
+	names := []string{"leaves", "stays"}
+	for _, name := range names {
+		if _, err := f.engine.api.VolumeCreate(f.ctx, client.VolumeCreateOptions{Name: name}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f.keeper.Keep("sleeper", helper.Needs{Volumes: names})
+	if err := f.RemoveVolume(f.ctx, "leaves"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := f.engine.api.VolumeRemove(f.ctx, "stays", client.VolumeRemoveOptions{}); !errdefs.IsConflict(err) {
+		t.Fatalf("the task's other volume is not protected: %v", err)
+	}
+	go f.keeper.Release("sleeper")
+	if err := f.RemoveVolume(f.ctx, "stays"); err != nil {
+		t.Errorf("while its task is released: %v", err)
 	}
 }

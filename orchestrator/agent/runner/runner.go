@@ -130,7 +130,7 @@ func (r *Runner) StopSignal(ctx context.Context, id string) (syscall.Signal, err
 
 // Remove implements agent.Runner.
 func (r *Runner) Remove(ctx context.Context, id string) error {
-	r.keeper.Release(func(task string, _ helper.Needs) bool { return task == r.taskOf(id) })
+	r.keeper.Release(r.taskOf(id))
 	err := r.storage.RemoveContainer(ctx, id, true)
 	if err != nil && !errdefs.IsNotFound(err) && !errdefs.IsConflict(err) { // conflict: being removed
 		return engine.Classify(err)

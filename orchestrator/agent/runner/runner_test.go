@@ -31,6 +31,7 @@ func TestEngine(t *testing.T) {
 	f := newFixture(t)
 	t.Run("lifecycle", f.testLifecycle)
 	t.Run("exit codes", f.testExitCodes)
+	t.Run("release of a volume", f.testReleaseVolume)
 	t.Run("helper", f.testHelper)
 	t.Run("start fails", f.testStartFails)
 	t.Run("no such image", f.testNoImage)

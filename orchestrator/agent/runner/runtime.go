@@ -154,7 +154,7 @@ func New(cfg Config) (*Runtime, error) {
 // Run implements agent.Engine. It follows the engine's events, and can be called again after it
 // has returned.
 func (r *Runtime) Run(ctx context.Context) error {
-	defer r.keeper.Release(func(string, helper.Needs) bool { return true })
+	defer r.keeper.ReleaseAll()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.followEvents(ctx) })
 	g.Go(func() error { return r.followChanges(ctx) })

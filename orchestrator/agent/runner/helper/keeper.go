@@ -39,7 +39,7 @@ type Keeper struct {
 	Command []string
 	Log     *slog.Logger
 
-	needs sync.Map // Needs by task ID
+	needs sync.Map // *Needs by task ID
 	due   atomic.Bool
 
 	// mu is held while helpers are replaced.
@@ -50,28 +50,38 @@ type Keeper struct {
 // Keep protects the needs of a task soon.
 func (k *Keeper) Keep(task string, n Needs) {
 	if len(k.Command) > 0 && (n.Image != "" || len(n.Volumes) > 0) {
-		k.needs.Store(task, n)
+		k.needs.Store(task, &n)
 		k.schedule(settleTime)
 	}
 }
 
 // ReleaseSoon ends the protection for a task when its successor has had time to take over.
 func (k *Keeper) ReleaseSoon(task string) {
-	time.AfterFunc(lingerTime, func() { k.Release(func(id string, _ Needs) bool { return id == task }) })
+	time.AfterFunc(lingerTime, func() { k.Release(task) })
 }
 
-// Release returns when the protection for the matching tasks has ended.
-func (k *Keeper) Release(match func(task string, n Needs) bool) {
-	found := false
-	for task, n := range k.needs.Range {
-		if match(task.(string), n.(Needs)) {
-			k.needs.Delete(task)
-			found = true
-		}
-	}
-	if found {
+// Release ends the protection for a task.
+func (k *Keeper) Release(task string) {
+	if _, found := k.needs.LoadAndDelete(task); found {
 		k.reconcile()
 	}
+}
+
+// ReleaseVolume returns when no helper has a volume, also if another release is under way. The other needs of its tasks stay protected.
+func (k *Keeper) ReleaseVolume(name string) {
+	for task, old := range k.needs.Range {
+		n := *old.(*Needs)
+		if n.Volumes = slices.DeleteFunc(slices.Clone(n.Volumes), func(v string) bool { return v == name }); len(n.Volumes) < len(old.(*Needs).Volumes) {
+			k.needs.CompareAndSwap(task, old, &n)
+		}
+	}
+	k.reconcile()
+}
+
+// ReleaseAll removes all helpers.
+func (k *Keeper) ReleaseAll() {
+	k.needs.Clear()
+	k.reconcile()
 }
 
 func (k *Keeper) schedule(after time.Duration) {
@@ -107,10 +117,10 @@ func (k *Keeper) reconcile() {
 func (k *Keeper) wanted(ctx context.Context) (map[string]Spec, error) {
 	want, volumes := map[string]Spec{}, map[string]bool{}
 	for _, n := range k.needs.Range {
-		if image := n.(Needs).Image; image != "" {
+		if image := n.(*Needs).Image; image != "" {
 			want[image] = Spec{Image: image}
 		}
-		for _, name := range n.(Needs).Volumes {
+		for _, name := range n.(*Needs).Volumes {
 			volumes[name] = true
 		}
 	}

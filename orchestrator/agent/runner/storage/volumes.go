@@ -7,7 +7,6 @@ package storage
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"strings"
 
 	"github.com/containerd/errdefs"
@@ -119,7 +118,7 @@ func (st *Store) RemoveVolume(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	st.Keeper.Release(func(_ string, n helper.Needs) bool { return slices.Contains(n.Volumes, name) })
+	st.Keeper.ReleaseVolume(name)
 	for _, u := range users {
 		if u.TaskID == "" || u.Running {
 			continue
