@@ -24,7 +24,9 @@ import (
 	"github.com/meshd/meshd/meshd/web"
 	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/demand"
+	"github.com/meshd/meshd/orchestrator/label"
 	"github.com/meshd/meshd/orchestrator/label/elastic"
+	"github.com/meshd/meshd/orchestrator/protocol"
 )
 
 const (
@@ -132,7 +134,7 @@ func (m *Meter) await(ctx context.Context, q demand.Query) error {
 		ready := len(view.Nodes) > 0
 		for _, n := range view.Networks {
 			for _, s := range n.Services {
-				if q.Sleeping && (!s.Sleeping || applied[n.ID] < n.Revision) && slices.Contains(q.Services, s.ID) {
+				if q.Sleeping && (!s.Sleeping || applied[n.ID] < max(n.Revision, q.Revision)) && slices.Contains(q.Services, s.ID) && hasClients(n, s) {
 					ready = false
 				}
 			}
@@ -146,6 +148,11 @@ func (m *Meter) await(ctx context.Context, q demand.Query) error {
 			return errors.New("the node has not applied the state of the services")
 		}
 	}
+}
+
+// hasClients reports whether a service can be called on a network. The revision of the mesh network need not follow its other services.
+func hasClients(n protocol.Network, s protocol.Service) bool {
+	return !n.Ingress || len(s.Ports) > 0 || label.AsksHTTP(s.Labels)
 }
 
 func (m *Meter) measure(ctx context.Context, q demand.Query) (demand.Report, error) {

@@ -187,6 +187,24 @@ func TestSleepingIsExact(t *testing.T) {
 	}
 }
 
+func TestEarlierSleepConfirmsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, mesh, q := newNode(t), db(true), demand.Query{Services: []string{"db"}, Sleeping: true, Revision: 3}
+		n.set(1, mesh)
+		if _, err := n.Report(t.Context(), q); err == nil {
+			t.Error("a node confirms the sleep, although it has yet to apply the wake before it")
+		}
+		n.set(3, mesh)
+		_, err := n.Report(t.Context(), q)
+		n.must(err)
+		delete(mesh.Services[0].Labels, label.HTTPHost)
+		n.set(1, mesh)
+		if _, err := n.Report(t.Context(), q); err != nil {
+			t.Errorf("a network without clients delays the sleep: %v", err)
+		}
+	})
+}
+
 func TestSamplesOnlyWhileAwake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t)

@@ -29,6 +29,8 @@ type Query struct {
 	Services []string // IDs
 	// Sleeping has the node first wait until it holds all new connections and requests of those services that it knows.
 	Sleeping bool `json:",omitempty"`
+	// Revision is the commit that began this sleep. A node that lags may still hold connections for an earlier one, and then let them pass.
+	Revision uint64 `json:",omitempty"`
 }
 
 // Report has the use of services on one node, by ID. It leaves out those that the node does not know.

@@ -67,6 +67,19 @@ func TestQueriesAreFewAndShared(t *testing.T) {
 	})
 }
 
+func TestQueryNamesTheFirstStep(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.setAnswer(func(q demand.Query) time.Duration {
+			if s := c.service("web"); q.Sleeping && (s.Sleep == nil || q.Revision != s.Version.Index) {
+				c.Errorf("got revision %d, want %d", q.Revision, s.Version.Index)
+			}
+			return time.Hour
+		})
+		c.deploy("web", nil)
+		c.asleepAfter(enough, "web")
+	})
+}
+
 func TestDoubtStopsNoTask(t *testing.T) {
 	for name, answer := range map[string]func(*cluster) time.Duration{
 		"used":   func(*cluster) time.Duration { return idle / 2 },

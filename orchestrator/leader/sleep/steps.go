@@ -65,6 +65,9 @@ func (l *loop) unused(ctx context.Context, all []*store.Service, sleeping bool) 
 	for _, s := range all {
 		q.Services = append(q.Services, s.ID)
 	}
+	if sleeping {
+		q.Revision = l.firstStep(q.Services)
+	}
 	reports, _ := demand.Ask(ctx, l.Nodes, l.nodesUp(), q)
 	silent := slices.ContainsFunc(l.nodesUp(), func(n *store.Node) bool { return reports[n.ID] == nil }) // or it has returned meanwhile
 	return slices.DeleteFunc(all, func(s *store.Service) bool {
@@ -76,6 +79,19 @@ func (l *loop) unused(ctx context.Context, all []*store.Service, sleeping bool) 
 		l.postpone(s.ID, left)
 		return left > 0
 	})
+}
+
+// firstStep returns the commit in which services took the first step together, or a later one if all have changed since.
+func (l *loop) firstStep(ids []string) (index uint64) {
+	l.Store.View(func(v *store.View) {
+		index = v.Index()
+		for _, id := range ids {
+			if s := v.Service(id); s != nil {
+				index = min(index, s.Version.Index)
+			}
+		}
+	})
+	return index
 }
 
 func (l *loop) nodesUp() (nodes []*store.Node) {
