@@ -72,7 +72,7 @@ func TestDrainWaitsForEveryNode(t *testing.T) {
 			if rng.IntN(10) == 0 {
 				w.Change(func(tx *store.Tx) {
 					n := *tx.Node(node)
-					n.Status.State = swarm.NodeStateDown
+					n.Status.State, n.Stopping = swarm.NodeStateDown, true // otherwise its acknowledgements revive it, as heartbeats
 					tx.Update(&n)
 				})
 			} else {

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/moby/moby/api/types/swarm"
-
 	"github.com/meshd/meshd/orchestrator/placement"
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/tasklife"
@@ -48,10 +46,10 @@ func NodeForOneOff(v *store.View, s *store.Service) string {
 	return cmp.Or(ids...)
 }
 
-// RunningReplicas returns the replicas of a service that run or are starting, in the order of their slots.
+// RunningReplicas returns the replicas of a service that run, are starting or sleep, in the order of their slots.
 func RunningReplicas(v *store.View, s *store.Service) []*store.Task {
 	tasks := slices.DeleteFunc(v.TasksOfService(s.ID), func(t *store.Task) bool {
-		return t.Hook() || !tasklife.Wanted(t) || t.Status.State != swarm.TaskStateRunning && t.Status.State != swarm.TaskStateStarting
+		return t.Hook() || !tasklife.Wanted(t) || tasklife.Ended(t) || !tasklife.Started(t) && (!t.Dormant || !tasklife.Placed(t))
 	})
 	slices.SortStableFunc(tasks, func(a, b *store.Task) int { return a.Slot - b.Slot })
 	return tasks

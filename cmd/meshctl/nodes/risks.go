@@ -25,7 +25,7 @@ import (
 // risks lists the changes that can take a service down, by the first level that has them. Each function returns causes with remedies.
 var risks = map[store.Level][]func(survey, swarm.Service) []string{
 	store.LevelKinds: {survey.restrictedRoutes, survey.closedRouters, survey.secondWriter},
-	store.LevelMarks: {survey.namesOfNodes, survey.anycastAddresses},
+	store.LevelMarks: {survey.namesOfNodes, survey.anycastAddresses, survey.ignoredLabels},
 }
 
 // survey is what is known of the cluster and of one node before its upgrade.
@@ -108,6 +108,19 @@ func (survey) secondWriter(s swarm.Service) []string {
 		return nil
 	}
 	return []string{"its updates will run two tasks on the volume on NFS; if it is a database, give it the order stop-first"}
+}
+
+func (survey) ignoredLabels(s swarm.Service) (causes []string) {
+	for key, effect := range map[string]string{
+		label.Idle:     "stop it while it is not used",
+		label.Scale:    "change its number of replicas",
+		label.Protocol: "send the calls to it through the HTTP proxy",
+	} {
+		if s.Spec.Labels[key] != "" {
+			causes = append(causes, "the label "+key+" was ignored, and will "+effect+"; remove it until all nodes are upgraded")
+		}
+	}
+	return causes
 }
 
 // namesWithoutPort returns the DNS names for which no rule of a service has a port. An arbitrary name stands for a wildcard.

@@ -37,6 +37,10 @@ func TestUpgradeStopsForServicesAtRisk(t *testing.T) {
 		{"2", "", "--publish-on 10.0.0.1", "published on 192.0.2.53"},
 		{"2", "", "--publish-on=10.0.0.1", "published on 192.0.2.53"},
 		{"2", "mesh.publish=192.0.2.53,192.0.2.65", "--publish-on 10.0.0.1", ""},
+		{"2", "mesh.idle=15m", "", "mesh.idle was ignored"},
+		{"2", "mesh.scale=1..3", "", "mesh.scale was ignored"},
+		{"2", "mesh.protocol=80/http", "", "mesh.protocol was ignored"},
+		{"3", "mesh.idle=15m", "", ""},
 		{"2", "mesh.publish=127.0.0.1", "", ""},
 	} {
 		t.Run(c.level+c.labels+c.flags, func(t *testing.T) {

@@ -80,7 +80,7 @@ func specOf(v *store.View, s *store.Service, req report.RunRequest) (*store.Spec
 func warnings(v *store.View, s *store.Service, template *swarm.TaskSpec) (out []string) {
 	own, c := s.Spec.TaskTemplate.ContainerSpec, template.ContainerSpec
 	same := slices.Equal(c.Command, own.Command) && slices.Equal(c.Args, own.Args)
-	if data := volumes.Writable(template); same && len(data) > 0 && (s.Asleep() || len(volumes.RunningReplicas(v, s)) > 0) {
+	if data := volumes.Writable(template); same && len(data) > 0 && len(volumes.RunningReplicas(v, s)) > 0 {
 		out = append(out, fmt.Sprintf("this runs the service's own command beside a task of %s, and both can write to %s", s.Spec.Name, data[0].Source))
 	}
 	for _, m := range own.Mounts {

@@ -39,7 +39,10 @@ func Roll(tx *store.Tx, serviceID, objectID string, now time.Time) error {
 	old.FileChanges = maps.Clone(s.FileChanges)
 	delete(old.FileChanges, objectID)
 	want.TaskTemplate = deploy.ShownTemplate(tx.View, s)
-	admitted := func(*store.View, *swarm.ServiceSpec, *store.Service) error { return nil } // when it was stored
+	admitted := func(_ *store.View, spec *swarm.ServiceSpec, _ *store.Service) error { // when it was stored
+		spec.Mode = s.Spec.Mode // a range that an earlier release has stored unchecked must not add a writer
+		return nil
+	}
 	return deploy.Change{Spec: want}.Update(tx, &old, admitted, now)
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"sort"
 
+	"github.com/moby/moby/api/types/swarm"
+
 	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/store"
 )
@@ -12,6 +14,12 @@ import (
 const AtMaximum = "maximum"
 
 func limitOf(s *store.Service) string { return cmp.Or(s.Scaling, &store.Scaling{}).Limit }
+
+// follows is like elastic.Scales, but leaves out a spec whose replicas are outside its range. An earlier release has stored that unchecked.
+func follows(spec *swarm.ServiceSpec) (elastic.Scale, bool) {
+	rule, scales := elastic.Scales(spec)
+	return rule, scales && rule.Clamp(elastic.Replicas(spec)) == elastic.Replicas(spec)
+}
 
 // apply stores a decision, as far as the limits allow.
 func (l *loop) apply(tx *store.Tx, s *store.Service, rule elastic.Scale, d decision) {
@@ -47,9 +55,15 @@ func (l *loop) apply(tx *store.Tx, s *store.Service, rule elastic.Scale, d decis
 // resized also changes the previous spec, so that a rollback keeps the number. Each spec stays within its own range.
 func resized(s *store.Service, n int) *store.Service {
 	next := *s
-	next.Spec = elastic.Resized(s.Spec, n)
+	resize := func(spec swarm.ServiceSpec) swarm.ServiceSpec {
+		if _, ok := follows(&spec); ok {
+			return elastic.Resized(spec, n)
+		}
+		return spec
+	}
+	next.Spec = resize(s.Spec)
 	if s.PreviousSpec != nil {
-		next.PreviousSpec = new(elastic.Resized(*s.PreviousSpec, n))
+		next.PreviousSpec = new(resize(*s.PreviousSpec))
 	}
 	return &next
 }

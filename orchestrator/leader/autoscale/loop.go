@@ -68,7 +68,7 @@ func (l *loop) Observe(e store.Event) {
 	if !ok {
 		return
 	}
-	rule, scales := elastic.Scales(s.Active())
+	rule, scales := follows(s.Active())
 	old, _ := e.Old.(*store.Service)
 	woke := old != nil && old.Asleep() && !s.Asleep()
 	switch t := l.services[s.ID]; {
@@ -108,7 +108,7 @@ func (l *loop) decideAll(ctx context.Context, now time.Time) (err error) {
 			if s == nil || tx.Level() < store.LevelMarks {
 				return nil
 			}
-			if rule, scales := elastic.Scales(s.Active()); scales && rule == t.rule {
+			if rule, scales := follows(s.Active()); scales && rule == t.rule && Admit(tx.View, s.Active(), s) == nil {
 				l.apply(tx, s, rule, t.step(tx.View, s, sample{at: now, load: load, unsure: !complete || !known}))
 			}
 			return nil

@@ -97,6 +97,10 @@ func (l *launcher) promoteReady(slots []*slot, d *decision) {
 	}
 	for _, s := range slots {
 		for _, t := range s.wanted {
+			if StartedUnasked(t) { // otherwise its node would not watch it, and a move of its volumes would not stop it
+				d.update(toldToStart(t, l.targetState()))
+				continue
+			}
 			if t.DesiredState != swarm.TaskStateReady || tasklife.In(t, tasklife.Standby) || s.incumbent != nil || s.changing || l.data.bars(t, d) {
 				continue
 			}

@@ -30,6 +30,11 @@ func resting(t *store.Task) bool {
 	return t.Slept || t.Dormant && t.DesiredState == swarm.TaskStateReady
 }
 
+// StartedUnasked reports whether a task runs although it should sleep. That happens if a cluster is restored to a state before a wake.
+func StartedUnasked(t *store.Task) bool {
+	return t.Dormant && t.DesiredState == swarm.TaskStateReady && tasklife.Started(t) && !tasklife.Ended(t)
+}
+
 // reconcilerOf returns a reconciler for use outside the loop, or nil.
 func reconcilerOf(v *store.View, s *store.Service) *reconciler {
 	snap := snapshot{id: s.ID, service: s, tasks: v.TasksOfService(s.ID), specs: v.SpecsOf(s.ID), view: v, standbys: true, now: time.Now().UTC()}

@@ -144,7 +144,7 @@ func (c *cluster) advance(d time.Duration) {
 				next := *t
 				switch {
 				case !tasklife.Placed(t), tasklife.Ended(t), tx.Node(t.NodeID).Status.State == swarm.NodeStateDown, c.stuck && !tasklife.Wanted(t):
-				case tasklife.Before(swarm.TaskStateRunning, t.DesiredState):
+				case tasklife.Before(swarm.TaskStateComplete, t.DesiredState):
 					next.Status.State = swarm.TaskStateShutdown
 				case t.SpecVersion == c.rejected && t.Status.State == swarm.TaskStateAssigned:
 					next.Status.State = swarm.TaskStateRejected

@@ -115,6 +115,8 @@ func (l *loop) survey() (due []*store.Service, causes map[string]string) {
 				}
 			case needed[id] != "", !s.Asleep():
 				causes[id] = needed[id]
+			case slices.ContainsFunc(v.TasksOfService(id), services.StartedUnasked):
+				causes[id] = "a task that runs already"
 			case l.failures[id] > services.Tasks(s.Spec.Mode, 0):
 				causes[id] = "tasks that cannot be prepared"
 			}

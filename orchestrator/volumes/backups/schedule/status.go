@@ -145,12 +145,12 @@ func statusOf(v *store.View, s *store.Service, set Set, c *store.Volume, now tim
 	return out
 }
 
-// unreachable returns a failure for each volume of a running task that is in no set, although the spec gave no reason for a warning.
+// unreachable returns a failure for each volume of a running or sleeping task that is in no set, although the spec gave no reason for a warning.
 func unreachable(v *store.View, s *store.Service) (out []Status) {
 	seen := map[string]bool{}
 	for _, t := range v.TasksOfService(s.ID) {
 		n, spec := v.Node(t.NodeID), v.Spec(s.ID, t.SpecVersion)
-		if n == nil || spec == nil || t.Status.State != swarm.TaskStateRunning {
+		if n == nil || spec == nil || t.Status.State != swarm.TaskStateRunning && (!t.Dormant || t.Status.State != swarm.TaskStateReady) {
 			continue
 		}
 		for _, name := range expand(covered(&spec.Template), s, t.Slot, n) {
