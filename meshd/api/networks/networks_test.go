@@ -162,6 +162,10 @@ func TestNetworkListAndProxy(t *testing.T) {
 	if seen := r.Engine.Requests(); !slices.Contains(seen, "POST /networks/prune?filters="+url.QueryEscape(`{"label!":{"mesh.network":true}}`)) {
 		t.Errorf("the engine may prune networks of the swarm: %q", seen)
 	}
+	keep := "/networks/prune?filters=" + url.QueryEscape(`{"label!":{"keep":true}}`)
+	if r.Do("POST", keep, nil).Want(200, ""); !slices.Contains(r.Engine.Requests(), "POST "+keep) {
+		t.Errorf("the engine may prune networks that the user has excluded: %q", r.Engine.Requests())
+	}
 	form := func() {
 		t.Helper()
 		r.Do("POST", "/networks/prune", "filters=%7B%7D", "Content-Type", "application/x-www-form-urlencoded").Want(200, "mine")

@@ -26,9 +26,11 @@ func (h *Handlers) prune(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	local := maps.Clone(f)
-	local["label!"] = append(local["label!"], netopt.Network)
+	if len(local["label!"]) == 0 { // the engine spares only what has all of these labels
+		local["label!"] = []string{netopt.Network}
+	}
 	if h.Engine.InDockerSwarm(r.Context()) { // it would also remove networks of that swarm, on all its nodes
-		local["label"] = append(local["label"], netopt.Network)
+		local["label"] = append(local["label"], local["label!"]...)
 	}
 	q.Set("filters", local.Encode())
 	// Remove the body, because in the engine, filters of a form take precedence over those in the query.
