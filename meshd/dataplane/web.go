@@ -137,7 +137,7 @@ func (w *Web) published(s ipvs.State) map[uint16]string {
 		_, text, _ := net.SplitHostPort(address)
 		port, _ := strconv.Atoi(text)
 		for _, svc := range s.Services {
-			if int(svc.Port) == port && svc.Protocol == ipvs.TCP && !svc.VIP.IsValid() && len(svc.Choosable()) > 0 {
+			if int(svc.Port) == port && svc.Protocol == ipvs.TCP && !svc.VIP.IsValid() && (svc.Hold || len(svc.Choosable()) > 0) {
 				names[svc.Port] = svc.Name
 			}
 		}

@@ -119,7 +119,7 @@ func Twins(v *store.View) (out []Conflict) {
 	for _, s := range all {
 		for t := range v.EachTaskOfService(s.ID) {
 			spec := v.Spec(s.ID, t.SpecVersion)
-			if spec == nil || t.Status.State != swarm.TaskStateRunning || !tasklife.Wanted(t) {
+			if spec == nil || t.Status.State != swarm.TaskStateRunning && !s.Asleep() || !tasklife.Wanted(t) {
 				continue
 			}
 			for _, d := range dataOf(s, &spec.Template) {
