@@ -69,7 +69,7 @@ func (f *fixture) testHelper(t *testing.T) {
 
 func (f *fixture) testReleaseVolume(t *testing.T) {
 	f.keeper.Command = []string{filepath.Join(f.engine.dir, "task"), "echo"}
-	defer f.keeper.ReleaseAll()
+	defer f.keeper.Release("sleeper")
 	names := []string{"leaves", "stays"}
 	for _, name := range names {
 		if _, err := f.engine.api.VolumeCreate(f.ctx, client.VolumeCreateOptions{Name: name}); err != nil {

@@ -154,13 +154,13 @@ func New(cfg Config) (*Runtime, error) {
 // Run implements agent.Engine. It follows the engine's events, and can be called again after it
 // has returned.
 func (r *Runtime) Run(ctx context.Context) error {
-	defer r.keeper.ReleaseAll()
+	defer r.keeper.Leave()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return r.followEvents(ctx) })
 	g.Go(func() error { return r.followChanges(ctx) })
 	g.Go(func() error { return r.FollowMachine(ctx) })
 	g.Go(func() error {
-		if err := r.Helpers.RemoveStale(ctx); err != nil {
+		if err := r.replaceHelpers(ctx); err != nil {
 			r.log.Debug("cannot remove helpers of an earlier process", "error", err)
 		}
 		return nil

@@ -60,6 +60,21 @@ func (r *Runner) Rest(ctx context.Context, id string) error {
 	}
 }
 
+// replaceHelpers removes the helpers of an earlier process, after new ones protect the sleeping tasks. That needs no manager.
+func (r *Runtime) replaceHelpers(ctx context.Context) error {
+	resting, err := r.engine.TaskContainers(ctx, engine.TaskFilter().Add("label", label.Idle).Add("status", string(container.StateCreated)))
+	if err != nil {
+		return err
+	}
+	for _, c := range resting {
+		if res, err := r.engine.API().ContainerInspect(ctx, c.ID, client.ContainerInspectOptions{}); err == nil { // or it is gone
+			r.keeper.Keep(c.Labels[engine.LabelTaskID], r.needsOf(ctx, res.Container))
+		}
+	}
+	r.keeper.Flush()
+	return r.Helpers.RemoveStale(ctx)
+}
+
 // lostFile reports whether a mount is a secret or a config that a reboot has removed.
 func (r *Runner) lostFile(m container.MountPoint) bool {
 	if !strings.HasPrefix(m.Source, r.files.MemoryDir+"/") {

@@ -48,9 +48,7 @@ func (f *fixture) testSleep(t *testing.T) {
 			test(r)
 			r.send()
 			eventually.True(t, "the container is removed", func() bool { return r.container() == "" })
-			if left := r.holders(); len(left) > 0 {
-				t.Errorf("helpers outlive the task: %v", left)
-			}
+			eventually.True(t, "the helpers end with the task", func() bool { return len(r.holders()) == 0 })
 		})
 	}
 }
@@ -160,6 +158,12 @@ func (r *sleepRig) prune() {
 	r.ok(nil, err)
 	r.ok(nil, os.WriteFile(v.Mountpoint+"/row", nil, 0o600))
 	eventually.True(r, "helpers run", func() bool { return len(r.holders()) == 2 })
+	r.keeper.Leave()
+	left := r.holders()
+	r.ok(nil, r.replaceHelpers(r.ctx))
+	if now := r.holders(); len(left) != 2 || len(now) != 2 || now[0].ID == left[0].ID {
+		r.Fatalf("helpers after the end of meshd: %v, and after its start: %v; want two each", left, now)
+	}
 	r.recreatedAfter(func() {
 		r.ok(api.ContainerPrune(r.ctx, client.ContainerPruneOptions{}))
 		r.ok(api.NetworkPrune(r.ctx, client.NetworkPruneOptions{}))

@@ -52,6 +52,8 @@ type Spec struct {
 	// Program is the path of a static binary on the host.
 	Program string
 	Args    []string
+	// Lasting keeps its input open when this process ends.
+	Lasting bool
 	// Volumes are mounted read-only. A helper with volumes has no network.
 	Volumes []string
 	// TaskID is the ID of the attachment, Network the mesh network, and Others the container's other networks.
@@ -186,7 +188,7 @@ func (l *Launcher) helperOptions(s Spec) (o client.ContainerCreateOptions) {
 	o.Name = s.Name
 	o.Config = &container.Config{
 		Image: s.Name, Entrypoint: append([]string{program}, s.Args...), Labels: map[string]string{Label: s.Name},
-		AttachStdin: true, AttachStdout: true, AttachStderr: true, OpenStdin: true, StdinOnce: true,
+		AttachStdin: true, AttachStdout: true, AttachStderr: true, OpenStdin: true, StdinOnce: !s.Lasting,
 	}
 	o.HostConfig = &container.HostConfig{
 		AutoRemove: true, NetworkMode: container.NetworkMode(on), Mounts: mounts, ReadonlyRootfs: true,

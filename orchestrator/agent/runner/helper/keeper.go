@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -18,12 +17,8 @@ import (
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 )
 
-const (
-	// maxImages limits the protected images, because each costs a container.
-	maxImages = 4
-	// Changes are collected for settleTime. lingerTime lasts from the end of a task until the next one is prepared.
-	settleTime, lingerTime, retryTime = 500 * time.Millisecond, 10 * time.Second, 15 * time.Second
-)
+// Changes are collected for settleTime. lingerTime lasts from the end of a task until the next one is prepared.
+const settleTime, lingerTime, retryTime = 500 * time.Millisecond, 10 * time.Second, 15 * time.Second
 
 // Needs is what a task cannot get back after a prune. Image may be empty.
 type Needs struct {
@@ -32,7 +27,7 @@ type Needs struct {
 }
 
 // Keeper protects the needs of sleeping tasks. A prune at the engine spares only what a running container uses. So one helper mounts all
-// volumes, and one runs in each image.
+// volumes, and one runs in each image. They outlive this process, because the engine's socket is all that an operator has then.
 type Keeper struct {
 	Launcher *Launcher
 	// Command is a static binary that runs until its input ends, and its arguments. Without it, nothing is protected.
@@ -78,10 +73,19 @@ func (k *Keeper) ReleaseVolume(name string) {
 	k.reconcile()
 }
 
-// ReleaseAll removes all helpers.
-func (k *Keeper) ReleaseAll() {
+// Flush starts the helpers for all needs now.
+func (k *Keeper) Flush() { k.reconcile() }
+
+// Leave leaves the helpers to the next process.
+func (k *Keeper) Leave() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
 	k.needs.Clear()
-	k.reconcile()
+	for _, h := range k.helpers {
+		h.Disconnect()
+		k.Launcher.own.Delete(h.name)
+	}
+	clear(k.helpers)
 }
 
 func (k *Keeper) schedule(after time.Duration) {
@@ -124,9 +128,6 @@ func (k *Keeper) wanted(ctx context.Context) (map[string]Spec, error) {
 			volumes[name] = true
 		}
 	}
-	for _, image := range slices.Sorted(maps.Keys(want))[min(len(want), maxImages):] {
-		delete(want, image)
-	}
 	if len(volumes) == 0 {
 		return want, nil
 	}
@@ -149,6 +150,7 @@ func (k *Keeper) wanted(ctx context.Context) (map[string]Spec, error) {
 // start starts a helper, which is replaced if it ends.
 func (k *Keeper) start(ctx context.Context, key string, s Spec) error {
 	s.Name, s.Program, s.Args = SleepPrefix+strings.ToLower(rand.Text()[:12]), k.Command[0], k.Command[1:]
+	s.Lasting = true
 	h, err := k.Launcher.Start(ctx, s)
 	if err != nil {
 		return err
