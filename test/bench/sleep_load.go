@@ -7,13 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/moby/moby/client"
 	"golang.org/x/sync/errgroup"
-
-	"github.com/meshd/meshd/cmd/meshctl/lab"
 )
 
 // routed returns the flags that give a service the host name NAME.test.
@@ -26,7 +25,7 @@ func (b *sleepBench) request(ctx context.Context, clients int, service, path str
 	began := time.Now()
 	for range clients {
 		group.Go(func() error {
-			conn, err := b.dial(80, limit)
+			conn, err := b.dial(b.entry(80), limit)
 			if err != nil {
 				return err
 			}
@@ -50,7 +49,7 @@ func (b *sleepBench) request(ctx context.Context, clients int, service, path str
 
 func (b *sleepBench) awaitRoute(ctx context.Context, service string) {
 	s := sleeper{name: service, request: "GET / HTTP/1.0\r\nHost: " + service + ".test\r\n\r\n", response: "200 OK"}
-	b.await(ctx, func() { b.step(func() error { return b.ask(s, 80, time.Second) }) })
+	b.await(ctx, func() { b.step(func() error { return b.ask(s, b.entry(80), time.Second) }) })
 }
 
 // loadSteps has at most three rounds, because timers decide the result.
@@ -94,7 +93,7 @@ func (b *sleepBench) awake(ctx context.Context) {
 		{withLabels, "labeled", "-l mesh.idle=1h -l mesh.scale=1..2 -l mesh.scale.target=connections:100000", 8004},
 	}
 	for _, v := range variants {
-		b.create(ctx, v.name, v.flags+routed(v.name), benchImage)
+		b.create(ctx, v.name, strings.ReplaceAll(v.flags, "connections", "requests")+routed(v.name), benchImage)
 		b.create(ctx, v.name+"-tcp", fmt.Sprintf("%s -p %d:7000", v.flags, v.port), benchImage, "sample", "bench-serve", "-listen", ":7000")
 		b.awaitRoute(ctx, v.name)
 	}
@@ -103,7 +102,7 @@ func (b *sleepBench) awake(ctx context.Context) {
 		for _, m := range b.modes {
 			for _, v := range variants {
 				b.note("awake, published port, "+m.unit, v.column, func() (float64, error) {
-					return b.once(way{node: lab.Client, target: at(b.address[taskNode], v.port)}, m)
+					return b.once(b.entry(v.port), m)
 				})
 			}
 		}

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	wakeRow            = "first response, against docker start, ms: "
-	wakePort, barePort = 8001, 8002
+	wakeRow              = "first response, against docker start, ms: "
+	wakePort             = 8001
+	bareSubnet, bareAddr = "172.29.0.0/24", "172.29.0.2"
 	// postgresQuery has the messages that log in, send a query and log out.
 	postgresQuery = "\x00\x00\x00\x17\x00\x03\x00\x00user\x00postgres\x00\x00" + "Q\x00\x00\x00\x0dSELECT 1\x00" + "X\x00\x00\x00\x04"
 )
@@ -31,24 +32,24 @@ type sleeper struct {
 
 func (b *sleepBench) wakes(ctx context.Context) {
 	b.on(ctx, taskNode, "docker", "load", "--input=build/guestbook/bases.tar")
-	b.on(ctx, taskNode, "docker", "network", "create", bareBridge)
+	b.on(ctx, taskNode, "docker", "network", "create", "--subnet="+bareSubnet, bareBridge)
 	b.wake(ctx, sleeper{"sample", 8080, "GET /healthz HTTP/1.0\r\n\r\n", "200 OK", []string{benchImage}})
 	b.wake(ctx, sleeper{"PostgreSQL", 5432, postgresQuery, "SELECT 1",
 		[]string{"--env=PGDATA=/var/lib/postgresql/data", "--entrypoint=sh", "postgres:18", "-c", postgres}})
 }
 
-// wake compares one call to a sleeping service with calls to a container that the engine starts. Both have a published port.
+// wake compares a call to the published port of a sleeping service with calls to a container that the engine starts on a bridge. Those
+// come from its own node, because a lab's engines publish no ports.
 func (b *sleepBench) wake(ctx context.Context, s sleeper) {
-	args := func(volume string, port int) []string {
-		own := []string{fmt.Sprintf("--publish=%d:%d", port, s.port)}
-		if s.request == postgresQuery {
-			own = append(own, "--mount=dst=/var/lib/postgresql,src="+volume)
+	args := func(volume string) []string {
+		if s.request != postgresQuery {
+			return s.args
 		}
-		return append(own, s.args...)
+		return append([]string{"--mount=dst=/var/lib/postgresql,src=" + volume}, s.args...)
 	}
-	b.create(ctx, "sleeper", "--label=mesh.idle=1s", args("sleeper", wakePort)...)
+	b.create(ctx, "sleeper", fmt.Sprintf("-l mesh.idle=1s -p %d:%d", wakePort, s.port), args("sleeper")...)
 	defer b.meshctl(ctx, "service", "rm", "sleeper")
-	b.on(ctx, taskNode, slices.Concat([]string{"docker", "create", "--name=bare", "--network=" + bareBridge}, args("bare", barePort))...)
+	b.on(ctx, taskNode, slices.Concat([]string{"docker", "create", "--name=bare", "--network=" + bareBridge, "--ip=" + bareAddr}, args("bare"))...)
 	defer b.on(ctx, taskNode, "docker", "rm", "bare")
 	b.step(func() error { _, err := b.startBare(ctx, s); return err }) // creates the database
 	for range b.rounds {
@@ -57,7 +58,7 @@ func (b *sleepBench) wake(ctx context.Context, s sleeper) {
 		b.note(wakeRow+s.name, withoutLabels, func() (float64, error) { return b.startBare(ctx, s) })
 		b.note(wakeRow+s.name, withLabels, func() (float64, error) {
 			began := time.Now()
-			err := b.ask(s, wakePort, limit)
+			err := b.ask(s, b.entry(wakePort), limit)
 			return 1000 * time.Since(began).Seconds(), err
 		})
 	}
@@ -70,11 +71,12 @@ func (b *sleepBench) startBare(ctx context.Context, s sleeper) (float64, error) 
 		return 0, err
 	}
 	defer engine.Close()
+	direct := way{node: taskNode, target: at(bareAddr, s.port)}
 	began := time.Now()
 	if _, err := engine.ContainerStart(ctx, "bare", client.ContainerStartOptions{}); err != nil {
 		return 0, err
 	}
-	if err := waitEvery(ctx, poll, func(context.Context) (bool, error) { return b.ask(s, barePort, precise) == nil, nil }); err != nil {
+	if err := waitEvery(ctx, poll, func(context.Context) (bool, error) { return b.ask(s, direct, precise) == nil, nil }); err != nil {
 		return 0, err
 	}
 	took := time.Since(began)
@@ -82,10 +84,14 @@ func (b *sleepBench) startBare(ctx context.Context, s sleeper) (float64, error) 
 	return 1000 * took.Seconds(), err
 }
 
-// dial connects to taskNode from outside of the cluster.
-func (b *sleepBench) dial(port int, timeout time.Duration) (conn net.Conn, err error) {
-	err = lab.InNetns(b.lab.Name()+"-"+lab.Client, func() error {
-		if conn, err = net.DialTimeout("tcp", at(b.address[taskNode], port), timeout); err != nil {
+// entry returns the way to a port of taskNode from outside of the cluster.
+func (b *sleepBench) entry(port int) way {
+	return way{node: lab.Client, target: at(b.address[taskNode], port)}
+}
+
+func (b *sleepBench) dial(w way, timeout time.Duration) (conn net.Conn, err error) {
+	err = lab.InNetns(b.lab.Name()+"-"+w.node, func() error {
+		if conn, err = net.DialTimeout("tcp", w.target, timeout); err != nil {
 			return err
 		}
 		return conn.SetDeadline(time.Now().Add(limit))
@@ -93,8 +99,8 @@ func (b *sleepBench) dial(port int, timeout time.Duration) (conn net.Conn, err e
 	return conn, err
 }
 
-func (b *sleepBench) ask(s sleeper, port int, dialTimeout time.Duration) error {
-	conn, err := b.dial(port, dialTimeout)
+func (b *sleepBench) ask(s sleeper, w way, dialTimeout time.Duration) error {
+	conn, err := b.dial(w, dialTimeout)
 	if err != nil {
 		return err
 	}
