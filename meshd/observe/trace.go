@@ -123,6 +123,9 @@ func (t *tracer) leave() bool {
 		path := t.paths(p.network.VNI, p.addr)
 		t.isolated = t.isolated || path.Isolated
 		switch {
+		case path.Device == "" && slices.ContainsFunc(t.from.addrs, func(a networkAddr) bool { return sleeps(a.network, t.from.service) }):
+			t.broken("container", "meshctl service update "+t.from.service+" wakes it", "%s is sleeping, so it sends no packets", t.from.name)
+			return false
 		case path.Device == "":
 			t.broken("container", "docker service update --force restarts the service's tasks", "%s at %s on network %s has no interface on this node", t.from.name, p.addr, p.network.Name)
 		case !path.Guarded:
@@ -298,10 +301,15 @@ func (t *tracer) balanced(hop, what string, n protocol.Network, s ipvs.Service) 
 	}
 }
 
+func sleeps(n protocol.Network, name string) bool {
+	return slices.ContainsFunc(n.Services, func(s protocol.Service) bool { return s.Name == name && s.Sleeping })
+}
+
 // holding describes a service whose clients wait for a task.
 func (t *tracer) holding(hop, what string, n protocol.Network, name string) {
-	if slices.ContainsFunc(n.Services, func(s protocol.Service) bool { return s.Name == name && s.Sleeping }) {
-		t.ok(hop, "%s belongs to service %s, which is sleeping: a TCP connection that its policy allows wakes it, and waits for a task", what, name)
+	if sleeps(n, name) {
+		t.trace.Reaches = t.trace.Reaches || t.protocol == policy.TCP || t.protocol == 0
+		t.unseen(hop, "%s belongs to service %s, which is sleeping: a TCP connection that its policy allows wakes it, and waits for a task", what, name)
 		return
 	}
 	t.broken(hop, "docker service ps "+name+" shows why no task is serving", "%s of service %s has no serving backend: TCP connections wait for one", what, name)

@@ -14,8 +14,8 @@ import (
 
 // container is the start of a trace.
 type container struct {
-	name, task string
-	addrs      []networkAddr
+	name, task, service string
+	addrs               []networkAddr
 	// hasGateway is true if a network of the engine has the container's default route.
 	hasGateway bool
 	// hosts are the extra lines of its /etc/hosts.
@@ -48,7 +48,7 @@ func findContainer(v View, attached []attachment, ref string) (container, error)
 	for _, a := range v.Tasks {
 		name := plan.ContainerName(a)
 		slot, _, _ := strings.Cut(strings.TrimPrefix(name, a.ServiceName+"."), ".")
-		c := container{name: name, task: a.Task.ID, hasGateway: a.WayOut}
+		c := container{name: name, task: a.Task.ID, service: a.ServiceName, hasGateway: a.WayOut}
 		if spec := a.Task.Spec.ContainerSpec; spec != nil {
 			c.hosts = spec.Hosts
 		}

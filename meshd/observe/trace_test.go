@@ -66,6 +66,12 @@ func TestTrace(t *testing.T) {
 				f.held.Services[i].Backends = nil
 			}
 		}},
+		"to a sleeper":     {to: "web:80", want: from + "name network vip?", says: "is sleeping", reaches: true, change: (*fakes).sleep},
+		"UDP to a sleeper": {to: "web:80/udp", want: from + "name network vip?", says: "is sleeping", change: (*fakes).sleep},
+		"from a sleeper": {to: "web", want: "container!", says: "client.1.t3 is sleeping", change: func(f *fakes) {
+			clear(f.paths)
+			f.view.Networks[1].Services[1].Sleeping = true
+		}},
 		"an ejected backend": {to: "web", want: from + "name network vip endpoint endpoint tunnel mtu", says: "10.0.1.12 (ejected: it failed", reaches: true, change: func(f *fakes) {
 			for i, s := range f.held.Services {
 				for j, b := range s.Backends {
@@ -127,6 +133,14 @@ func (f *fakes) change(addr string, fn func(*overlay.Path)) {
 	p := f.paths[at(addr)]
 	fn(&p)
 	f.paths[at(addr)] = p
+}
+
+// sleep puts the service web to sleep.
+func (f *fakes) sleep() {
+	f.view.Networks[1].Services[0].Sleeping = true
+	for i := range f.held.Services {
+		f.held.Services[i].Backends, f.held.Services[i].Hold = nil, true
+	}
 }
 
 func (f *fakes) unguard(addrs ...string) {

@@ -44,6 +44,9 @@ func ServiceWarnings(v *store.View, s *swarm.ServiceSpec) (out []string) {
 	if s.Labels[label.Protocol] != "" && !slices.ContainsFunc(s.TaskTemplate.Networks, overlay) {
 		out = append(out, "label "+label.Protocol+" has no effect without an overlay network: it applies to calls from other services, not to published ports")
 	}
+	if s.Labels[label.ScaleTarget] != "" && s.Labels[label.Scale] == "" {
+		out = append(out, "label "+label.ScaleTarget+" has no effect without a range of replicas, such as "+label.Scale+"=1..10")
+	}
 	if r := s.RollbackConfig; r != nil && r.FailureAction == swarm.UpdateFailureActionRollback {
 		out = append(out, "the failure action rollback has no effect on a rollback, which pauses if it fails")
 	}

@@ -3,7 +3,9 @@
 
 follow let-a-service-sleep
 check "the site is online" within status_is 200 https://shop.example.com
-check "both services sleep" within prints $'sleeping\nsleeping' meshctl stack services --format '{{.Replicas}}' staging
+for name in web db; do
+	check "$name sleeps" within prints "^staging_$name sleeping" meshctl stack services --format '{{.Name}} {{.Replicas}}' staging
+done
 follow let-a-service-sleep-2
 check "a one-off command runs meanwhile" meshctl service run staging_db test -f /var/lib/postgresql/data/PG_VERSION </dev/null
 check "Docker's client misses no task" prints 0/0 docker service ls --filter name=staging_db --format '{{.Replicas}}'
