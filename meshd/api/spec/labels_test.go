@@ -50,6 +50,10 @@ func submit(t *testing.T, v *store.View, at label.Place, key, value string) ([]l
 		a.Labels[label.Schedule], s.Mode.GlobalJob = "@daily", &swarm.GlobalJob{}
 	} else if strings.HasPrefix(key, label.HTTP+".") {
 		a.Labels[label.HTTPHost] = "example.com"
+	} else if key == label.IdleWait {
+		a.Labels[label.Idle] = "15m"
+	} else if key == label.ScaleTarget {
+		a.Labels[label.Scale] = "1..10"
 	}
 	a.Labels[key] = value
 	switch at {
