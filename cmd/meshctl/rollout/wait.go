@@ -184,6 +184,9 @@ func (w Waiter) observe(ctx context.Context, id string) (observation, error) {
 func (w Waiter) warn(s *watch, o observation) {
 	if figures := services.Warning(o.update()); figures != "" && !s.warned[services.FailedRequests] {
 		s.warned[services.FailedRequests] = true
+		if c := o.service.Spec.UpdateConfig; c != nil && o.service.Spec.Labels[label.UpdateErrors] != label.ErrorsWarn && c.FailureAction == swarm.UpdateFailureActionRollback {
+			figures += ". It was not rolled back; that needs enough requests while both versions serve, for which an update delay gives time"
+		}
 		w.Warn("service " + s.Name + ": " + figures)
 	}
 	for _, t := range o.current {
