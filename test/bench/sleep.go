@@ -92,7 +92,7 @@ func (b *sleepBench) idle(ctx context.Context) {
 		})
 	}
 	b.awaitSleep(ctx, sleepers)
-	time.Sleep(2 * idleTime) // nodes still clean up after the tasks that have run
+	time.Sleep(150 * time.Second) // an idle Go program collects the garbage of the starts only after two minutes
 	b.noteIdle(withLabels)
 	b.on(ctx, "node1", "sh", "-c", "docker service rm $(docker service ls --quiet)")
 }
