@@ -108,7 +108,7 @@ func (a *attempt) Read(into []byte) (int, error) {
 	if n == 0 && err == nil && len(into) > 0 {
 		n, err = a.From.Read(into)
 	}
-	if err == io.EOF && a.trailer != nil {
+	if errors.Is(err, io.EOF) && a.trailer != nil {
 		maps.Copy(a.trailer, a.Trailer)
 	}
 	return n, err
