@@ -56,6 +56,7 @@ func (f *fixture) testHelper(t *testing.T) {
 	h.Disconnect()
 	eventually.True(t, "the container ends and is gone", func() bool { return left() == "0 containers, 1 images" })
 	f.Helpers = &helper.Launcher{Engine: f.Engine, Networks: f.Manager}
+	f.keeper.Launcher = f.Helpers
 	if err := f.Helpers.RemoveStale(f.ctx); err != nil || left() != "0 containers, 0 images" {
 		t.Errorf("left by another process: %s, %v", left(), err)
 	}
