@@ -48,11 +48,12 @@ type Config struct {
 type Caller struct {
 	Listeners []*net.TCPListener
 
-	cfg    Config
-	ns     *os.File
-	limit  int64
-	open   atomic.Int64 // listeners and connections
-	dialed sync.Map     // has the connections of Dial by their ends
+	cfg     Config
+	closing []*net.TCPListener // refused, but perhaps still open
+	ns      *os.File
+	limit   int64
+	open    atomic.Int64 // listeners and connections
+	dialed  sync.Map     // has the connections of Dial by their ends
 
 	mu    sync.Mutex
 	ports map[netip.AddrPort]*port
@@ -82,6 +83,10 @@ func Open(path string, cfg Config) (*Caller, error) {
 
 // Listen opens the listeners that calls to the destinations need, unless they are open.
 func (c *Caller) Listen(calls []netip.AddrPort) error {
+	for _, l := range c.closing { // they have the port
+		l.Close()
+	}
+	c.closing = nil
 	for _, a := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
 		at := netip.AddrPortFrom(a, web.CallPort).String()
 		if !slices.ContainsFunc(calls, func(to netip.AddrPort) bool { return to.Addr().Is4() == a.Is4() }) ||
@@ -186,7 +191,7 @@ func (c *Caller) Refuse(shared bool) {
 			l.Close()
 		}
 	}
-	c.Listeners = nil
+	c.closing, c.Listeners = append(c.closing, c.Listeners...), nil
 }
 
 // Retire ends the connections to destinations that have not been among wanted for some time. Requests in flight continue.
