@@ -20,6 +20,7 @@ import (
 	"github.com/meshd/meshd/meshd/report"
 	"github.com/meshd/meshd/test/eventually"
 	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/long"
 )
 
 const guestbookBases = "../../build/guestbook/bases.tar"
@@ -270,4 +271,13 @@ func scalesWithLoad(c *cluster) {
 	}
 	c.browses(addr, "http://shop.test/", `"version":"two"`)
 	c.prints(result{out: c.swarmEvents("node1", "service=shop_web")}, "with a target of 2 for each task")
+	if !long.Run() {
+		return
+	}
+	eventually.Within(8*time.Minute).Every(time.Millisecond).True(c.t, "the service shrinks while a client calls it", func() bool {
+		for range 10 {
+			c.browses(addr, "http://shop.test/slow?for=200ms", "200 done")
+		}
+		return c.ls("shop_web") == "replicated 1/1"
+	})
 }
