@@ -48,7 +48,7 @@ step_leftovers() { nothing_left; }
 step_lint() { make --no-print-directory lint; }
 # CI adds: the race detector, where goroutines share most
 step_race() {
-	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,certificates,secrets} ./dns \
+	race_tests -p $(($(nproc) * 2)) ./meshd ./meshd/{membership,api,api/users,node,dataplane,floating/...,notify} ./meshd/web/{proxy/...,redirect,certificates,secrets} ./dns \
 		./orchestrator/{dispatcher/...,agent/runner/...,transport/rpc,consensus,admission/...,agent,logs/...,store,transport/tunnel,liveness}
 }
 # CI adds: meshctl for macOS and Windows

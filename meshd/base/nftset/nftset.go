@@ -6,6 +6,7 @@ package nftset
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/google/nftables"
 )
@@ -13,9 +14,15 @@ import (
 // perMessage leaves 160 bytes for each element.
 const perMessage = 400
 
+// numbering guards the global counter from which the library takes the IDs of sets.
+var numbering sync.Mutex
+
 // Create adds a new set with its elements to a transaction.
 func Create(c *nftables.Conn, s *nftables.Set, list []nftables.SetElement) error {
-	if err := c.AddSet(s, nil); err != nil {
+	numbering.Lock()
+	err := c.AddSet(s, nil)
+	numbering.Unlock()
+	if err != nil {
 		return fmt.Errorf("nftables: set %s: %w", s.Name, err)
 	}
 	return Add(c, s, list)

@@ -11,6 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/meshd/base/nftset"
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
 	"github.com/meshd/meshd/overlay/wellknown"
@@ -86,7 +87,7 @@ func PutEdge(e Edge) error {
 		}
 		t := c.AddTable(edgeTable())
 		for _, s := range edgeSets() {
-			if err := c.AddSet(s, nil); err != nil {
+			if err := nftset.Create(c, s, nil); err != nil {
 				return fmt.Errorf("nftables: set %s: %w", s.Name, err)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/meshd/meshd/meshd/base/nftset"
 	"github.com/meshd/meshd/overlay/nft/rule"
 	"github.com/meshd/meshd/overlay/nft/table"
 )
@@ -73,7 +74,7 @@ func putNodePorts(p NodePorts, reversePath []expr.Any) error {
 		}
 		for _, v6 := range []bool{false, true} {
 			set := nodesSet(v6)
-			if err := c.AddSet(set, nil); err != nil {
+			if err := nftset.Create(c, set, nil); err != nil {
 				return fmt.Errorf("nftables: set %s: %w", set.Name, err)
 			}
 			table.AddRule(c, mark, string(p), rule.IsFamily(v6), rule.IsIn(rule.Source.Load(v6), set.Name), rule.GoTo(nodesPorts))

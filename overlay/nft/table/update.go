@@ -160,7 +160,7 @@ func (t *Wanted) prune(c *nftables.Conn, held Held) (changed bool) {
 // write adds the differences to a transaction. held is nil if the set does not exist.
 func (s *Set) write(c *nftables.Conn, held map[string]string) (changed bool, err error) {
 	if held == nil {
-		err = c.AddSet(&s.Set, nil)
+		err = nftset.Create(c, &s.Set, nil)
 	}
 	var gone, added []nftables.SetElement
 	for key, was := range held {
