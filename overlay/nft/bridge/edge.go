@@ -88,7 +88,7 @@ func PutEdge(e Edge) error {
 		t := c.AddTable(edgeTable())
 		for _, s := range edgeSets() {
 			if err := nftset.Create(c, s, nil); err != nil {
-				return fmt.Errorf("nftables: set %s: %w", s.Name, err)
+				return err
 			}
 		}
 		chains := map[string]*nftables.Chain{}

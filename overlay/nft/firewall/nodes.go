@@ -75,7 +75,7 @@ func putNodePorts(p NodePorts, reversePath []expr.Any) error {
 		for _, v6 := range []bool{false, true} {
 			set := nodesSet(v6)
 			if err := nftset.Create(c, set, nil); err != nil {
-				return fmt.Errorf("nftables: set %s: %w", set.Name, err)
+				return err
 			}
 			table.AddRule(c, mark, string(p), rule.IsFamily(v6), rule.IsIn(rule.Source.Load(v6), set.Name), rule.GoTo(nodesPorts))
 		}
