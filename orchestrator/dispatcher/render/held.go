@@ -6,7 +6,7 @@ import (
 
 	"github.com/moby/moby/api/types/mount"
 
-	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -34,7 +34,7 @@ func concerns(op *store.VolumeOp, s *store.Service) bool {
 func volumeSources(s *store.Service) (names []string) {
 	if c := s.Active().TaskTemplate.ContainerSpec; c != nil {
 		for _, m := range c.Mounts {
-			if m.Type == mount.TypeVolume && (label.AsksHTTP(s.Active().Labels) || s.Active().Labels[label.Protocol] != "") {
+			if m.Type == mount.TypeVolume && elastic.Proxied(s.Active().Labels) {
 				names = append(names, m.Source)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/moby/moby/api/types/swarm"
 
 	"github.com/meshd/meshd/orchestrator/label"
+	"github.com/meshd/meshd/orchestrator/label/elastic"
 	"github.com/meshd/meshd/orchestrator/store"
 )
 
@@ -39,7 +40,7 @@ type Verdict struct {
 func Judged(s *store.Service) bool {
 	u, labels := s.UpdateStatus, s.Spec.Labels
 	return u != nil && u.State == swarm.UpdateStateUpdating && u.StartedAt != nil && s.UpdateVersion == s.SpecVersion && s.Hold == nil &&
-		s.OnErrors() != label.ErrorsOff && (label.AsksHTTP(labels) || labels[label.Protocol] != "")
+		s.OnErrors() != label.ErrorsOff && elastic.Proxied(labels)
 }
 
 // Warning returns the figures of an update that goes on or has completed although it fails more requests, or "".
