@@ -41,18 +41,22 @@ func TestCallsOfKnownNodesAreLimited(t *testing.T) {
 	t.Parallel()
 	h := newCluster(t)
 	token := h.cluster().JoinTokens.Worker
-	anonymous := rpc.NewJoinClient(parse(t, token))
-	defer anonymous.Close()
+	parsed := parse(t, token)
 	_, csr, err := certs.NewRequest()
 	noError(t, err)
 	one, err := join(t, h, token)
 	noError(t, err)
 	_, own, err := one.keeper.Request()
 	noError(t, err)
-	again := joinRequest{Candidate: Candidate{Token: token}, CSR: csr}
-	noError(t, anonymous.Call(ctx(t), h.addr, pathJoin, again, nil))
+	// A shared client would open more streams on a new connection than the server allows, before it has learned the limit.
+	again := func() error {
+		anonymous := rpc.NewJoinClient(parsed)
+		defer anonymous.Close()
+		return anonymous.Call(ctx(t), h.addr, pathJoin, joinRequest{Candidate: Candidate{Token: token}, CSR: csr}, nil)
+	}
+	noError(t, again())
 	for what, call := range map[string]func() error{
-		"join":  func() error { return anonymous.Call(ctx(t), h.addr, pathJoin, again, nil) },
+		"join":  again,
 		"renew": func() error { return one.client.Call(ctx(t), h.addr, pathRenew, renewRequest{CSR: own}, nil) },
 	} {
 		const calls = 2 * callsBurst
