@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/meshd/meshd/test/eventually"
+	"github.com/meshd/meshd/test/long"
 )
 
 // limit is the timeout of every wait. Machines that run tests are slow and shared. In a large cluster, the
@@ -17,7 +18,8 @@ import (
 const limit = time.Minute
 
 func TestDeathAndReturn(t *testing.T) {
-	for _, n := range []int{3, 10, 50} {
+	// Beside other tests, a process with 50 nodes can get too little time for their joins, which then time out and are repeated.
+	for _, n := range []int{3, 10, long.Size(20, 50)} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			c := newCluster(t, n)
 			c.startAll()
