@@ -65,6 +65,27 @@ func networkText(t *testing.T, n protocol.Network) string {
 	return string(data)
 }
 
+// A stale list would confirm a policy for a node that has just got a task on its network.
+func TestNeededNetworksFollowCommits(t *testing.T) {
+	w, rng := newTestCluster(t), newRand(t)
+	commits := w.Store.Watch(nil)
+	defer commits.Close()
+	s, c := newSession("n1", w.Index(), nil), newCache(time.Now)
+	for step := range 300 {
+		w.Change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
+		for len(commits.C) > 0 {
+			commit, changes := <-commits.C, newChangeSet()
+			c.apply(commit, changes)
+			s.apply(commit.Index, changes)
+		}
+		w.Store.View(func(v *store.View) {
+			if got, want := s.neededNetworks(v), render.NetworksOf(v, s.node); !slices.Equal(got, want) {
+				t.Fatalf("step %d: got the networks %v, want %v", step, got, want)
+			}
+		})
+	}
+}
+
 // Acknowledgements depend on the revisions that a session sends. Each network must have the state
 // of its revision or a later one, revisions must increase, and in the end the node must have the
 // current state.

@@ -40,7 +40,7 @@ type policyAck struct {
 }
 
 func (s *session) policyAck(v *store.View, ack protocol.Ack, age time.Duration) policyAck {
-	networks := render.NetworksOf(v, s.node)
+	networks := s.neededNetworks(v)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := policyAck{Error: ack.PolicyError, ProxyBehind: ack.ProxyBehind, Revocations: true, Age: age}

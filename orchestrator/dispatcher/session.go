@@ -45,6 +45,8 @@ type session struct {
 	pending pending
 	// networkSince has the networks that the node knows, and when it was first sent them.
 	networkSince map[string]time.Time
+	// needed is the result of neededNetworks, or nil if a commit may have changed it.
+	needed []*store.Network
 	// tunnels are invitations that were not sent yet.
 	tunnels []protocol.Tunnel
 	// policyAt has the newest commit that changed policies, by network. resetAt is the index up to which commits were missed.
@@ -115,7 +117,7 @@ func (s *session) markAll(index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending.index, s.pending.all = max(s.pending.index, index), true
-	s.resetAt = index
+	s.resetAt, s.needed = index, nil
 	s.wakeUpLocked(ofNetworks)
 }
 
@@ -128,6 +130,7 @@ func (s *session) apply(index uint64, changes *changeSet) {
 	}
 	if len(changes.networkObjects) > 0 || changes.clusterKeys {
 		s.wakeUpLocked(ofNetworks)
+		s.needed = nil
 	}
 	// Names of tasks may contain the node's hostname.
 	if changes.nodes[s.node] || changes.restricted && s.cannotFilter.Load() {
@@ -136,7 +139,7 @@ func (s *session) apply(index uint64, changes *changeSet) {
 	}
 	if own := changes.tasksByNode[s.node]; len(own) > 0 {
 		s.wakeUpLocked(ofTasks)
-		s.pending.index = max(s.pending.index, index)
+		s.pending.index, s.needed = max(s.pending.index, index), nil
 		s.pending.tasks = addTo(s.pending.tasks, own...)
 		if changes.policy {
 			s.pending.ownPolicy = index
@@ -190,6 +193,17 @@ func (s *session) takeTunnels() []protocol.Tunnel {
 	out := s.tunnels
 	s.tunnels = nil
 	return out
+}
+
+// neededNetworks returns the networks that the node must know after the commits that the session has applied, whether or not they were
+// sent. Managers ask for those of all nodes again and again while a change of policy spreads.
+func (s *session) neededNetworks(v *store.View) []*store.Network {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.needed == nil {
+		s.needed = render.NetworksOf(v, s.node)
+	}
+	return s.needed
 }
 
 // knownSince returns the time when the node was first sent a network, or now if it was not.
