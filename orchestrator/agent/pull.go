@@ -20,8 +20,8 @@ const maxStalls = 3
 
 // noteImage shows the progress of a pull at once, and keeps a warning for the task's following states.
 func (w *worker) noteImage(text string) {
-	if w.imageWarning = imageWarning(text); w.imageWarning == "" && text != w.status.Err {
-		w.publish(func(s *swarm.TaskStatus) { s.Err = text })
+	if w.imageWarning = imageWarning(text); w.imageWarning == "" {
+		w.explain(text)
 	}
 }
 

@@ -19,13 +19,20 @@ const recreateAfter = time.Second
 
 // Sleepers is the part of a Runner for services that sleep. Their tasks may stay prepared for months.
 type Sleepers interface {
-	// NoteSleeper passes on the assignment of such a task, or nil if it is none any more. Start then waits until the task accepts
-	// connections. It does not block.
-	NoteSleeper(task string, t *protocol.Assignment)
+	// NoteSleeper passes on such a task, or nil if it is none any more. Start then waits until the task accepts connections. It does not block.
+	NoteSleeper(task string, s *Sleeper)
 	// Rest protects the volumes and the image of a prepared container from prunes. It returns nil when the container has to be created again.
 	Rest(ctx context.Context, id string) error
 	// AnonymousVolumes returns the paths at which a container has volumes that the next task will not get.
 	AnonymousVolumes(ctx context.Context, id string) ([]string, error)
+}
+
+// Sleeper is a task of a service that sleeps.
+type Sleeper struct {
+	// Assignment returns the newest one. Labels and ports can change during a start.
+	Assignment func() protocol.Assignment
+	// Explain shows in the task's status why it is still starting. Only the goroutine of Start may call it.
+	Explain func(text string)
 }
 
 // MaySleep reports whether a task is a replica of a service that sleeps when it is not used.
@@ -40,7 +47,7 @@ func (w *worker) sleeperStep(s step) step {
 		w.agent.cfg.Runner.NoteSleeper(w.id, nil)
 		return s
 	}
-	w.agent.cfg.Runner.NoteSleeper(w.id, new(t))
+	w.agent.cfg.Runner.NoteSleeper(w.id, &Sleeper{w.assignment, w.explain})
 	switch {
 	case w.stale && (s == stepIdle || s == stepStart):
 		return stepPrepare

@@ -204,8 +204,8 @@ func (w *worker) handleResult(ctx context.Context, s step, err error) {
 		if w.retries++; w.retries == 1 {
 			w.retryBegan = time.Now()
 		}
-		if (s == stepPrepare || s == stepStart) && time.Since(w.retryBegan) > explainAfter && w.status.Err != statusText(err.Error()) {
-			w.publish(func(s *swarm.TaskStatus) { s.Err = err.Error() })
+		if (s == stepPrepare || s == stepStart) && time.Since(w.retryBegan) > explainAfter {
+			w.explain(err.Error())
 		}
 		w.waitForRetry(ctx, w.agent.cfg.Backoff.Delay(w.retries), err)
 	case errors.Is(err, ErrImage) && w.retryPull(ctx, err):
@@ -241,6 +241,13 @@ func (w *worker) report(state swarm.TaskState, message string) {
 		w.imageWarning = ""
 	}
 	w.publish(func(s *swarm.TaskStatus) { s.State, s.Message, s.Err = state, message, w.imageWarning })
+}
+
+// explain says in the status why the task waits, unless it says so already.
+func (w *worker) explain(text string) {
+	if w.status.Err != statusText(text) {
+		w.publish(func(s *swarm.TaskStatus) { s.Err = text })
+	}
 }
 
 func (w *worker) publish(change func(*swarm.TaskStatus)) {

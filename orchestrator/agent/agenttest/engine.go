@@ -394,7 +394,7 @@ func (e *Engine) begin(ctx context.Context, op, taskID string) error {
 }
 
 // NoteSleeper implements agent.Runner.
-func (e *Engine) NoteSleeper(string, *protocol.Assignment) {}
+func (e *Engine) NoteSleeper(string, *agent.Sleeper) {}
 
 // Rest implements agent.Runner.
 func (e *Engine) Rest(ctx context.Context, _ string) error {

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"slices"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 	"github.com/moby/moby/api/types/network"
 	"github.com/moby/moby/client"
 
+	"github.com/meshd/meshd/orchestrator/agent"
 	"github.com/meshd/meshd/orchestrator/agent/runner/engine"
 	"github.com/meshd/meshd/orchestrator/agent/runner/helper"
 	"github.com/meshd/meshd/orchestrator/agent/runner/netns"
@@ -24,19 +26,19 @@ import (
 )
 
 // NoteSleeper implements agent.Runner.
-func (r *Runner) NoteSleeper(task string, t *protocol.Assignment) {
-	if t != nil {
-		r.sleepers.Store(task, t)
+func (r *Runner) NoteSleeper(task string, s *agent.Sleeper) {
+	if s != nil {
+		r.sleepers.Store(task, s)
 	} else if _, was := r.sleepers.LoadAndDelete(task); was {
 		r.keeper.ReleaseSoon(task)
 	}
 }
 
-// sleeper returns the assignment of a container whose service may sleep, or nil.
-func (r *Runner) sleeper(id string) *protocol.Assignment {
+// sleeper returns the task of a container whose service may sleep, or nil.
+func (r *Runner) sleeper(id string) *agent.Sleeper {
 	found, _ := r.sleepers.Load(r.taskOf(id))
-	t, _ := found.(*protocol.Assignment)
-	return t
+	s, _ := found.(*agent.Sleeper)
+	return s
 }
 
 // Rest implements agent.Runner.
@@ -113,20 +115,29 @@ func (r *Runner) AnonymousVolumes(ctx context.Context, id string) (paths []strin
 }
 
 // awaitServing waits until a task accepts the connections that may be held for it. It returns false if there are none, or if it cannot tell.
+// A task without named ports may be no server, so it is only given the time for which clients wait.
 func (r *Runner) awaitServing(ctx context.Context, id string) bool {
-	t := r.sleeper(id)
-	if t == nil {
-		return false
+	for s := r.sleeper(id); s != nil; {
+		t := s.Assignment()
+		res, err := r.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
+		if err != nil || !agent.MaySleep(t) || healthOf(res.Container.Config, res.Container.State) == container.Unhealthy {
+			break
+		}
+		idle, _ := elastic.IdleOf(t.Service.Labels) // managers have checked the labels
+		ports := namedPorts(t)
+		waiting, cancel := context.WithTimeout(ctx, idle.Wait)
+		listens, known := netns.AwaitServing(waiting, res.Container, ports)
+		cancel()
+		if listens || !known || len(ports) == 0 || ctx.Err() != nil {
+			return known
+		}
+		s.Explain(fmt.Sprintf("nothing listens on 0.0.0.0:%d in the container, so its clients are refused", slices.Min(ports)))
 	}
-	idle, _ := elastic.IdleOf(t.Service.Labels) // managers have checked the labels
-	ctx, cancel := context.WithTimeout(ctx, idle.Wait)
-	defer cancel()
-	res, err := r.engine.API().ContainerInspect(ctx, id, client.ContainerInspectOptions{})
-	return err == nil && netns.AwaitServing(ctx, res.Container, namedPorts(t))
+	return false
 }
 
 // namedPorts returns the TCP ports of a task that its service publishes or names in labels.
-func namedPorts(t *protocol.Assignment) (ports []uint16) {
+func namedPorts(t protocol.Assignment) (ports []uint16) {
 	declared, _ := label.Protocols(t.Service.Labels[label.Protocol]) // managers have checked it
 	for port := range declared {
 		ports = append(ports, port)

@@ -37,6 +37,7 @@ func (f *fixture) testSleep(t *testing.T) {
 	f.keeper.Command = []string{filepath.Join(f.engine.dir, "task"), "echo"}
 	for name, test := range map[string]func(*sleepRig){
 		"ports": (*sleepRig).ports, "health": (*sleepRig).health, "postgres": (*sleepRig).postgres, "prune": (*sleepRig).prune, "restarts": (*sleepRig).restarts,
+		"typo": (*sleepRig).wrongPort,
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, dir := &sleepRig{T: t, fixture: f, managers: agenttest.NewManagers(&agenttest.Log{})}, t.TempDir()
@@ -116,6 +117,21 @@ func (r *sleepRig) ports() {
 	r.task.Service.Labels = nil
 	r.send(r.task.Assignment)
 	eventually.True(r, "the refusal goes with the label", func() bool { return !strings.HasPrefix(r.status().Err, unmounted.StaysAwake) })
+}
+
+func (r *sleepRig) wrongPort() {
+	labels := func(port string) map[string]string {
+		return map[string]string{label.Idle: "1m", label.IdleWait: "1s", label.HTTPPort: port}
+	}
+	r.task.Service.Labels, r.task.Task.DesiredState = labels("81"), swarm.TaskStateRunning
+	r.send(r.task.Assignment)
+	eventually.True(r, "the task is starting, and names the port", func() bool {
+		return r.status().State == swarm.TaskStateStarting && strings.Contains(r.status().Err, "nothing listens on 0.0.0.0:81")
+	})
+	r.task.Service.Labels = labels("80")
+	if r.wake(80); strings.Contains(r.status().Err, "listens") {
+		r.Errorf("the running task still says %q", r.status().Err)
+	}
 }
 
 func (r *sleepRig) health() {

@@ -17,12 +17,12 @@ import (
 	"github.com/meshd/meshd/overlay/sockdiag"
 )
 
-// AwaitServing waits until a container accepts connections from others, or ctx ends. named are the ports that clients are known to use. It
-// returns false if it cannot see the sockets, or the container has ended.
-func AwaitServing(ctx context.Context, c container.InspectResponse, named []uint16) bool {
+// AwaitServing waits until a container accepts connections from others, or ctx ends. named are the ports that clients are known to use.
+// known is false if it cannot see the sockets, or the container has ended.
+func AwaitServing(ctx context.Context, c container.InspectResponse, named []uint16) (listens, known bool) {
 	d, err := openDiag("/proc", c.State.Pid)
 	if err != nil {
-		return false
+		return false, false
 	}
 	defer d.Close()
 	exposed, began := slices.Collect(maps.Keys(TCPPorts(c.Config))), time.Now()
@@ -37,10 +37,10 @@ func AwaitServing(ctx context.Context, c container.InspectResponse, named []uint
 		}
 		open := certain || likely && (c.State.Health != nil || time.Since(closed) > listenTimeout)
 		if open && !postgresStarts(d.process) || !tick.Sleep(ctx, max(diagPoll, time.Since(began)/100)) {
-			return true
+			return likely, true
 		}
 	}
-	return false
+	return false, false
 }
 
 // serves judges whether a program has opened its ports. It need not use all that are named, or any that its image exposes.
