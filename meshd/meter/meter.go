@@ -9,7 +9,6 @@ package meter
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -112,18 +111,14 @@ func (m *Meter) addAwake(ids []string) []string {
 	return ids
 }
 
-// Report answers a query. It returns an error if it cannot measure one of the services.
-func (m *Meter) Report(ctx context.Context, q demand.Query) (r demand.Report, err error) {
+// Report answers a query. It returns an error if the node lags behind the query.
+func (m *Meter) Report(ctx context.Context, q demand.Query) (demand.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if err = m.await(ctx, q); err != nil {
+	if err := m.await(ctx, q); err != nil {
 		return nil, err
 	}
-	if r, err = m.measure(ctx, q); err != nil {
-		m.warn.Do(func() { m.cfg.Logger.Warn("cannot measure load, services neither sleep nor shrink", "error", err) })
-		return nil, err
-	}
-	return r, nil
+	return m.measure(ctx, q), nil
 }
 
 // await waits until the data plane has a state, and holds new connections if the query asks for that.
@@ -155,14 +150,13 @@ func hasClients(n protocol.Network, s protocol.Service) bool {
 	return !n.Ingress || len(s.Ports) > 0 || label.AsksHTTP(s.Labels)
 }
 
-func (m *Meter) measure(ctx context.Context, q demand.Query) (demand.Report, error) {
+func (m *Meter) measure(ctx context.Context, q demand.Query) demand.Report {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.follow(m.cfg.Dataplane.View())
 	scan := sync.OnceValue(m.scan)
 	proxies := sync.OnceValues(func() ([]map[string]web.Use, error) { return m.cfg.Proxies(ctx) })
 	report := demand.Report{}
-	var failure error // the other services still need their sample
 	for _, id := range q.Services {
 		s := m.services[id]
 		if s == nil {
@@ -178,8 +172,10 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) (demand.Report, err
 				err = errors.New("cannot read the cgroups of its tasks")
 			}
 		}
-		if err != nil {
-			failure = fmt.Errorf("service %s: %w", id, err)
+		if u.Partial = err != nil; u.Partial {
+			m.warn.Do(func() {
+				m.cfg.Logger.Warn("cannot measure load, service neither sleeps nor shrinks", "service", id, "error", err)
+			})
 		}
 		open := s.open + m.cfg.Held(id)
 		if u.Connections = u.Requests + float64(open); open > 0 || q.Sleeping && s.pending {
@@ -188,5 +184,5 @@ func (m *Meter) measure(ctx context.Context, q demand.Query) (demand.Report, err
 		u.Idle = min(u.Idle, time.Since(s.used))
 		report[id] = u
 	}
-	return report, failure
+	return report
 }

@@ -96,7 +96,9 @@ func (n *node) must(err error) {
 
 func (n *node) use(sleeping bool) demand.Use {
 	r, err := n.Report(n.t.Context(), demand.Query{Services: []string{"db"}, Sleeping: sleeping})
-	n.must(err)
+	if n.must(err); r["db"].Partial {
+		n.t.Fatal("db cannot be measured")
+	}
 	return r["db"]
 }
 
@@ -180,10 +182,21 @@ func TestSleepingIsExact(t *testing.T) {
 			n.set(1, db(true))
 			c.prepare(n)
 			r, err := n.Report(t.Context(), demand.Query{Services: []string{"db", "other"}, Sleeping: true})
-			if (err != nil) != (c.want == refused) || err == nil && (len(r) != 1 || r["db"].Idle != c.want) {
+			if doubt := err != nil || r["db"].Partial; doubt != (c.want == refused) || !doubt && (len(r) != 1 || r["db"].Idle != c.want) {
 				t.Errorf("%s: got %v, %v, want %v", name, r, err, c.want)
 			}
 		})
+	}
+}
+
+func TestFailedProxySparesOtherServices(t *testing.T) {
+	n, mesh := newNode(t), db(false)
+	mesh.Services = append(mesh.Services, protocol.Service{ID: "plain", Labels: map[string]string{label.Idle: "15m"}})
+	n.set(1, mesh)
+	n.cfg.Proxies = func(context.Context) ([]map[string]web.Use, error) { return nil, os.ErrNotExist }
+	r, err := n.Report(t.Context(), demand.Query{Services: []string{"db", "plain"}})
+	if n.must(err); !r["db"].Partial || r["plain"].Partial || r["plain"].Idle < time.Hour {
+		t.Errorf("got %v, want doubt only about db", r)
 	}
 }
 

@@ -24,7 +24,7 @@ const (
 	maxReport = 1 << 20 // bytes
 )
 
-// Ask returns the reports of nodes by their IDs, and the sorted IDs of those that are down, silent or unable to measure.
+// Ask returns the reports of nodes by their IDs, and the sorted IDs of those that are down, silent or not ready.
 func Ask(ctx context.Context, via http.RoundTripper, nodes []*store.Node, q Query) (byNode map[string]Report, missing []string) {
 	byNode = map[string]Report{}
 	rpc.AskAll(ctx, nodes, rpc.Fanout{Parallel: 64, Each: Timeout}, func(ctx context.Context, n *store.Node) (Report, error) {
@@ -82,6 +82,7 @@ func Total(byNode map[string]Report, service string) (total Use, known bool) {
 		total.Requests += u.Requests
 		total.Connections += u.Connections
 		total.CPU += u.CPU
+		total.Partial = total.Partial || u.Partial
 	}
 	return total, known
 }

@@ -43,4 +43,6 @@ type Use struct {
 	// Requests and Connections are the numbers in progress, with the held ones. CPU is the number of processors that the tasks keep busy.
 	// Requests and CPU are averages over the last seconds. A request through the proxy also counts as a connection.
 	Requests, Connections, CPU float64
+	// Partial says that a source has failed, so that there may be more use.
+	Partial bool `json:",omitempty"`
 }

@@ -27,14 +27,14 @@ type cluster struct {
 	*testing.T
 	cfg               Config
 	load, room, asked atomic.Int64
-	silent            atomic.Bool
+	silent, partial   atomic.Bool
 }
 
 func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.asked.Add(1)
 	w, report := httptest.NewRecorder(), demand.Report{}
 	if r.Host == "0" {
-		report["web"] = demand.Use{Requests: float64(c.load.Load())}
+		report["web"] = demand.Use{Requests: float64(c.load.Load()), Partial: c.partial.Load()}
 	} else if r.Host == "1" && c.silent.Load() {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
@@ -115,7 +115,10 @@ func TestShrinksOnlyWhenSure(t *testing.T) {
 		c.after(settle, 100, 5, "")
 		c.silent.Store(true)
 		c.after(2*fallWindow, 60, 5, "")
+		c.partial.Store(true)
 		c.silent.Store(false)
+		c.after(2*fallWindow, 60, 5, "")
+		c.partial.Store(false)
 		c.after(2*settle, 60, 3, "")
 		c.change(func(s *store.Service) { s.UpdateStatus = &swarm.UpdateStatus{State: swarm.UpdateStateUpdating} })
 		c.after(2*fallWindow, 0, 3, "")

@@ -105,6 +105,7 @@ func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	use, report, w := demand.Use{Idle: time.Hour}, demand.Report{}, httptest.NewRecorder()
 	if c.queries++; c.answer != nil && r.URL.Host == "n1" {
 		use.Idle = c.answer(q)
+		use.Partial = use.Idle == unsure
 	}
 	if use.Idle < 0 {
 		return nil, errors.New("no answer")
@@ -115,6 +116,9 @@ func (c *cluster) RoundTrip(r *http.Request) (*http.Response, error) {
 	c.ok(json.NewEncoder(w).Encode(report))
 	return w.Result(), nil
 }
+
+// unsure is the answer of a node that has seen no use, but whose proxy has failed.
+const unsure = 2 * time.Hour
 
 func (c *cluster) setAnswer(f func(demand.Query) time.Duration) {
 	c.mu.Lock()

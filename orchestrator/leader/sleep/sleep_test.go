@@ -84,6 +84,7 @@ func TestDoubtStopsNoTask(t *testing.T) {
 	for name, answer := range map[string]func(*cluster) time.Duration{
 		"used":   func(*cluster) time.Duration { return idle / 2 },
 		"silent": func(*cluster) time.Duration { return -1 },
+		"unsure": func(*cluster) time.Duration { return unsure },
 		"stale":  func(c *cluster) time.Duration { c.wake("web"); return time.Hour },
 	} {
 		for _, second := range []bool{false, true} {

@@ -73,7 +73,7 @@ func (l *loop) unused(ctx context.Context, all []*store.Service, sleeping bool) 
 	return slices.DeleteFunc(all, func(s *store.Service) bool {
 		use, known := demand.Total(reports, s.ID)
 		left := elastic.Sleeps(s).After - use.Idle
-		if silent || !known {
+		if silent || !known || use.Partial {
 			left = retry
 		}
 		l.postpone(s.ID, left)
