@@ -84,7 +84,7 @@ func (p *Plan) diffClients(have, want []Client) {
 }
 
 func byAddr(clients []Client) map[ClientAddr]Client {
-	out := map[ClientAddr]Client{}
+	out := make(map[ClientAddr]Client, 2*len(clients)) // most have two networks
 	for _, c := range clients {
 		for _, a := range c.Addrs {
 			out[a] = c

@@ -37,11 +37,12 @@ func drift(b Balancer, s State) ([]Difference, error) {
 // differences describes the steps of Diff between normalized states.
 func differences(have, want State) []Difference {
 	const nothing = "nothing"
-	held := map[Key]Service{}
-	for _, s := range have.Services {
-		held[s.Key] = s
+	plan, held := Diff(have, want), map[Key]Service{}
+	if len(plan.Put)+len(plan.Remove) > 0 { // an idle node comes here every few seconds
+		for _, s := range have.Services {
+			held[s.Key] = s
+		}
 	}
-	plan := Diff(have, want)
 	var out []Difference
 	for _, s := range plan.Put {
 		d := Difference{"service", serviceText(s), spreadText(s), nothing}

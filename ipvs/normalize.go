@@ -30,6 +30,7 @@ func Normalize(s State) (State, error) {
 	for i := range out.Targets {
 		out.Targets[i].Addr = out.Targets[i].Addr.Unmap()
 	}
+	out.Services = slices.Grow(out.Services, len(s.Services))
 	seen := make(map[Key]string, len(s.Services))
 	for _, svc := range s.Services {
 		n, err := normalizeService(svc)
@@ -50,7 +51,7 @@ func Normalize(s State) (State, error) {
 
 func normalizeClients(clients []Client) ([]Client, error) {
 	var out []Client
-	taken := map[ClientAddr]bool{}
+	taken := make(map[ClientAddr]bool, 2*len(clients))
 	for _, c := range clients {
 		addrs := make([]ClientAddr, 0, len(c.Addrs))
 		for _, a := range c.Addrs {

@@ -44,7 +44,7 @@ func inBatches[K comparable, V any](m *ebpf.Map, cpus int, yield func(K, V) bool
 		case errors.Is(err, ebpf.ErrKeyNotExist):
 			return nil
 		case tight, err == nil && len(keys) < batchSize:
-			keys, values = make([]K, 8*len(keys)), make([]V, 8*len(values))
+			keys, values = make([]K, 2*len(keys)), make([]V, 2*len(values))
 		case errors.Is(err, ebpf.ErrNotSupported) && cpus == 1:
 			return oneByOne(m, yield)
 		case err != nil:
