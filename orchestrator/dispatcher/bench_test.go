@@ -65,7 +65,7 @@ func BenchmarkFanOut(b *testing.B) {
 			t.DesiredState = states[i%2]
 			tx.Update(&t)
 		})
-		commit, changes := <-w.C, newChangeSet()
+		commit, changes := *<-w.C, newChangeSet()
 		c.apply(commit, changes)
 		for _, s := range sessions {
 			s.apply(commit.Index, changes)

@@ -74,7 +74,7 @@ func TestNeededNetworksFollowCommits(t *testing.T) {
 	for step := range 300 {
 		w.Change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
 		for len(commits.C) > 0 {
-			commit, changes := <-commits.C, newChangeSet()
+			commit, changes := *<-commits.C, newChangeSet()
 			c.apply(commit, changes)
 			s.apply(commit.Index, changes)
 		}

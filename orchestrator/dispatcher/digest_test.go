@@ -57,7 +57,7 @@ func TestSessionsResumeOnOtherManagers(t *testing.T) {
 			storetest.Do(t, s, prop, func(tx *store.Tx) { changeNode(tx, rng) })
 		}
 		for len(w.C) > 0 {
-			commit := <-w.C
+			commit := *<-w.C
 			for _, c := range managers {
 				c.apply(commit, newChangeSet())
 			}

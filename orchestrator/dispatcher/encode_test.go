@@ -61,7 +61,7 @@ func TestChangesAreEncodedOnce(t *testing.T) {
 	}
 	next := func(of []*session) {
 		for len(watcher.C) > 0 {
-			commit, changes := <-watcher.C, newChangeSet()
+			commit, changes := *<-watcher.C, newChangeSet()
 			c.apply(commit, changes)
 			for _, s := range sessions {
 				s.apply(commit.Index, changes)

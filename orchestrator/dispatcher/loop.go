@@ -38,7 +38,7 @@ func (d *Dispatcher) watchStore(ctx context.Context) {
 			if !ok {
 				return
 			}
-			d.applyCommit(ctx, c, policies)
+			d.applyCommit(ctx, *c, policies)
 		}
 	}
 }

@@ -148,7 +148,7 @@ func TestChangeSetIsComplete(t *testing.T) {
 	deltas, snapshots := 0, 0
 	for step := range long.Size(1000, 3000) {
 		w.Change(func(tx *store.Tx) { changeSomething(tx, rng, step) })
-		commit := <-watcher.C
+		commit := *<-watcher.C
 		changes := newChangeSet()
 		w.Store.View(func(v *store.View) { changes.addServiceTasks(v, commit) })
 		c.apply(commit, changes)
@@ -207,7 +207,7 @@ func TestSessionBeforeTheFirstCommit(t *testing.T) {
 	}
 	update()
 	w.Add(dispatchertest.Task("t2", "web", "n2", 11, swarm.TaskStateRunning))
-	commit, changes := <-watcher.C, newChangeSet()
+	commit, changes := *<-watcher.C, newChangeSet()
 	c.apply(commit, changes)
 	s.apply(commit.Index, changes)
 	update()

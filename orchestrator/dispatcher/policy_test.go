@@ -138,7 +138,7 @@ func TestPoliciesConverge(t *testing.T) {
 			w.changePolicy(rng, step)
 		}
 		for c.appliedIndex() < w.Store.Changed() {
-			commit, changes := <-watcher.C, newChangeSet()
+			commit, changes := *<-watcher.C, newChangeSet()
 			w.Store.View(func(v *store.View) {
 				send(v)
 				changes.addServiceTasks(v, commit)

@@ -34,7 +34,7 @@ func TestRoster(t *testing.T) {
 	for step := range 300 {
 		storetest.Do(t, s, prop, func(tx *store.Tx) { changeNode(tx, rng) })
 		for len(w.C) > 0 {
-			c.apply(<-w.C, newChangeSet())
+			c.apply(*<-w.C, newChangeSet())
 		}
 		if step == 150 {
 			s.View(func(v *store.View) { c.reset(v.Index(), nil) })
@@ -129,7 +129,7 @@ func TestRosterSendsOnlyChanges(t *testing.T) {
 		tx.Remove(tx.Node("n8"))
 	})
 	for len(w.C) > 0 {
-		c.apply(<-w.C, newChangeSet())
+		c.apply(*<-w.C, newChangeSet())
 	}
 	s.View(func(v *store.View) { second, _, _ = c.rosterSince(v, at) })
 	if m := second.Value; len(first.Value.Nodes) != 100 || len(m.Nodes) != 1 || m.Nodes[0].ID != "n7" || !slices.Equal(m.NodesGone, []string{"n8"}) {
@@ -147,7 +147,7 @@ func TestRosterForgetsRemovedNodes(t *testing.T) {
 		storetest.Do(t, s, prop, fn)
 		for len(w.C) > 0 {
 			changes := newChangeSet()
-			c.apply(<-w.C, changes)
+			c.apply(*<-w.C, changes)
 		}
 	}
 	var follower, late rosterReader

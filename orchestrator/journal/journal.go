@@ -59,7 +59,7 @@ func (j *Journal) Run(ctx context.Context) error {
 			return nil
 		case commit, open := <-j.watch.C:
 			if open {
-				j.record(commit)
+				j.record(*commit)
 			} else {
 				j.catchUp()
 			}

@@ -189,7 +189,10 @@ func (l *large) settled(tasks int) {
 		for open := true; open && len(running) != tasks; {
 			var c store.Commit
 			select {
-			case c, open = <-w.C:
+			case next := <-w.C:
+				if open = next != nil; open {
+					c = *next
+				}
 			case <-deadline:
 				l.Fatalf("%d of %d tasks run", len(running), tasks)
 			}

@@ -59,7 +59,7 @@ func (r *Recorder) follow(ctx context.Context) {
 			if !open {
 				return
 			}
-			r.record(c)
+			r.record(*c)
 		}
 	}
 }

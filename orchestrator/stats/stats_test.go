@@ -38,7 +38,7 @@ func change(t *testing.T, r *Recorder, p store.Proposer, id string, edit func(*s
 		edit(&next)
 		tx.Update(&next)
 	})
-	r.record(<-w.C)
+	r.record(*<-w.C)
 }
 
 // recounted returns a recorder that has just read the whole state of the store.
@@ -118,7 +118,7 @@ func TestCountsFollowChanges(t *testing.T) {
 				tx.Update(next)
 			}
 		})
-		r.record(<-w.C)
+		r.record(*<-w.C)
 		want := recounted(s)
 		want.tasks.keepFailures(r.tasks)
 		if !reflect.DeepEqual(r.tasks, want.tasks) {

@@ -43,15 +43,15 @@ type Commit struct {
 	Events []Event
 }
 
-// watchBuffer is the number of commits that a watcher may be behind before it is closed. Each
-// takes 56 bytes. shortBuffer is the limit for WatchShort.
+// watchBuffer is the number of commits that a watcher may be behind before it is closed. A leader has
+// dozens of watchers, so they share each commit. shortBuffer is the limit for WatchShort.
 const watchBuffer, shortBuffer = 4096, 16
 
 // Watcher receives the commits in order on C. If C is closed before Close was called, the
 // watcher was too slow or the state was replaced, and the caller has to read the state again.
 type Watcher struct {
-	C     <-chan Commit
-	c     chan Commit
+	C     <-chan *Commit
+	c     chan *Commit
 	store *Store
 }
 
@@ -91,7 +91,7 @@ func (s *Store) WatchCopy(fn func(*View)) *Watcher {
 func (s *Store) watch(fn func(*View), buffer int) *Watcher {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	c := make(chan Commit, buffer)
+	c := make(chan *Commit, buffer)
 	w := &Watcher{C: c, c: c, store: s}
 	if fn != nil {
 		fn(s.view.within(s.scope)) // if it panics, there is no watcher that nobody closes
@@ -142,7 +142,7 @@ func (s *Store) AwaitNode(ctx context.Context, id string) (member bool) {
 func (s *Store) notifyLocked(c Commit) {
 	for w := range s.watchers {
 		select {
-		case w.c <- c:
+		case w.c <- &c:
 		default:
 			s.closeLocked(w)
 		}

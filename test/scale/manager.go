@@ -196,7 +196,9 @@ func tellManager(ctx context.Context, m *meshd.Standalone, id string, w io.Write
 				watch.Close()
 				return nil
 			case commit, ok := <-watch.C:
-				open = ok
+				if open = ok; !open {
+					continue
+				}
 				for _, e := range commit.Events {
 					c.observe(e)
 				}

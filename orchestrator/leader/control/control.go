@@ -69,7 +69,7 @@ func runRounds(ctx context.Context, w *store.Watcher, log *slog.Logger, l Loop) 
 		case <-ctx.Done():
 			return
 		case c, ok := <-w.C:
-			if !ok || !drain(w, l, c) {
+			if !ok || !drain(w, l, *c) {
 				return
 			}
 		case <-timer.C:
@@ -107,7 +107,7 @@ func drain(w *store.Watcher, l Loop, c store.Commit) bool {
 			if !ok {
 				return false
 			}
-			c = next
+			c = *next
 		default:
 			return true
 		}

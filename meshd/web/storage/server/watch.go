@@ -92,7 +92,7 @@ func (f *feed) follow(ctx context.Context, w *store.Watcher) {
 			if !open {
 				return
 			}
-			u, err := updateOf(c)
+			u, err := updateOf(*c)
 			if err != nil {
 				return // the streams restart with a full listing
 			}

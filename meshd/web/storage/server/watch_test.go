@@ -17,7 +17,7 @@ func TestMigratedFilesAreNotRemoved(t *testing.T) {
 	if err := store.Transact(t.Context(), s, p, (*store.Tx).Migrate); err != nil || len(w.C) != 1 {
 		t.Fatalf("%d commits, want 1: %v", len(w.C), err)
 	}
-	if u, err := updateOf(<-w.C); err != nil || len(u.Removed) != 0 || len(u.Files) != 1 || string(u.Files[0].Value) != "value" {
+	if u, err := updateOf(*<-w.C); err != nil || len(u.Removed) != 0 || len(u.Files) != 1 || string(u.Files[0].Value) != "value" {
 		t.Errorf("got %+v, %v; want only the file", u, err)
 	}
 }
