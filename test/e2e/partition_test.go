@@ -17,6 +17,7 @@ import (
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
 	"github.com/meshd/meshd/test/labname"
+	"github.com/meshd/meshd/test/long"
 	"github.com/meshd/meshd/test/probe"
 )
 
@@ -102,7 +103,7 @@ func (c *cluster) calling(tk task, addr string) probe.Spec {
 func (k *calls) start(s probe.Spec) {
 	k.c.t.Helper()
 	if s.Every == 0 {
-		s.Every = 20 * time.Millisecond
+		s.Every = time.Duration(long.Size(40, 20)) * time.Millisecond // beside other labs, a dozen quick clients starve a meshd that starts
 	}
 	if s.Timeout == 0 {
 		s.Timeout = 2 * time.Second

@@ -53,7 +53,7 @@ func upgraded(w http.ResponseWriter, r *http.Request, protocol string) (net.Conn
 // A stream sends streamWords words every streamEvery. It is never idle, but does not disturb other clients.
 const (
 	streamWords = 512
-	streamEvery = 2 * time.Millisecond
+	streamEvery = 10 * time.Millisecond
 )
 
 // stream continuously sends numbers over one connection, and checks that they come back in order.
