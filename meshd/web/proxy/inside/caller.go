@@ -84,7 +84,7 @@ func Open(path string, cfg Config) (*Caller, error) {
 // Listen opens the listeners that calls to the destinations need, unless they are open.
 func (c *Caller) Listen(calls []netip.AddrPort) error {
 	for _, l := range c.closing { // they have the port
-		l.Close()
+		freePort(l)
 	}
 	c.closing = nil
 	for _, a := range []netip.Addr{netip.AddrFrom4([4]byte{127, 0, 0, 1}), netip.IPv6Loopback()} {
@@ -112,7 +112,7 @@ func (c *Caller) Adopt(l *net.TCPListener) {
 
 func (c *Caller) accept(l *net.TCPListener) {
 	defer c.open.Add(-1)
-	defer l.Close()
+	defer freePort(l)
 	for {
 		conn, err := l.AcceptTCP()
 		switch stopped := errors.Is(err, os.ErrDeadlineExceeded); {

@@ -28,6 +28,13 @@ func control(c syscall.Conn, do func(fd int) error) error {
 	return cmp.Or(closed, err)
 }
 
+// freePort closes a listener, unless it is closed. Close alone leaves the port taken while another call of it is under way, or while a child
+// process that is starting has the descriptor.
+func freePort(l *net.TCPListener) {
+	_ = control(l, func(fd int) error { return unix.Shutdown(fd, unix.SHUT_RD) })
+	l.Close()
+}
+
 // within calls do on a thread in a network namespace.
 func within(ns *os.File, do func() error) error {
 	own, err := ownNamespace()
