@@ -39,6 +39,9 @@ func (r *registry) publish(name, version string) string {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+	// The padding makes this another layer than the sample's. containerd does not download a layer that it has unpacked, so a node could not
+	// pass it on once the clean-up has removed the sample.
+	sample = append(sample, make([]byte, 512)...)
 	var fresh bytes.Buffer
 	files := tar.NewWriter(&fresh)
 	files.WriteHeader(&tar.Header{Name: "fresh", Mode: 0o644, Size: freshLayer})
