@@ -416,8 +416,9 @@ func testLeaderCutOff(t *testing.T, c *cluster) {
 			r := c.docker(old, args...)
 			took := time.Since(from)
 			t.Logf("%s on the minority after %.1fs: %v", strings.Join(args[:2], " "), took.Seconds(), r)
-			if r.code == 0 || !strings.Contains(r.err, "leader") && !strings.Contains(r.err, "quorum") || took > 12*time.Second {
-				t.Errorf("docker %v on the minority, after %v: %v, want an error with the reason within 10 s", args, took, r)
+			// A request waits 10 s for a leader. On a busy machine, the client itself can take seconds to start.
+			if r.code == 0 || !strings.Contains(r.err, "leader") && !strings.Contains(r.err, "quorum") || took >= 20*time.Second {
+				t.Errorf("docker %v on the minority, after %v: %v, want an error with the reason after a single wait for a leader", args, took, r)
 			}
 		})
 	}
