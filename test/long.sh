@@ -11,6 +11,9 @@ export MESHD_TEST_LONG=1
 need() { make --no-print-directory "$@"; }
 e2e() { tests ./test/e2e -v -parallel 1 -run "^Test($1)\$" "${@:2}"; }
 
+# measure runs a benchmark with the garbage collection that users have, instead of that of steps.sh.
+measure() { GOGC=100 "$@"; }
+
 # conda PROGRAM DIRECTORY prints the path of a program from conda-forge.
 conda() {
 	[ -x "$2/bin/$1" ] || micromamba create -q -y -p "$PWD/$2" -c conda-forge "$1" >&2 || return
@@ -139,9 +142,9 @@ step_vulncheck() {
 	[[ $said == *'cannot be reached'* ]] && return $skipped
 }
 # a thousand simulated nodes, against the last release
-step_scale() { go run ./test/bench -rounds "${ROUNDS:-8}" -base "$(test/build-revision.sh "$(cat test/last-release)" ./test/scale)" scale ${ARGS:-}; }
+step_scale() { measure go run ./test/bench -rounds "${ROUNDS:-8}" -base "$(test/build-revision.sh "$(cat test/last-release)" ./test/scale)" scale ${ARGS:-}; }
 # services and the network, against the last release and Docker Swarm
-step_speed() { PATH=$PWD/build/engine:$PATH need -k bench bench-net bench-swarm; }
+step_speed() { PATH=$PWD/build/engine:$PATH measure need -k bench bench-net bench-swarm; }
 # a floating address stays for an hour while all processors are busy
 step_steady() { need bench-steady; }
 # the steps leave nothing behind
