@@ -26,7 +26,11 @@ func testOneStack(s *scene, p *page) {
 		p.click(link)
 		p.do("draw "+link, chromedp.Evaluate[chromedp.Void]("window.drawn = false; requestAnimationFrame(() => requestAnimationFrame(() => window.drawn = true))"))
 		p.wait("see "+link+" without other stacks", `() => window.drawn && !/Loading|shop_|blog_|Drain/.test(document.body.innerText)`)
-		p.wait("see that "+link+" needs no other role", `() => performance.getEntriesByType("resource").every(r => r.responseStatus < 400)`)
+		failed, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](
+			`performance.getEntriesByType("resource").filter(r => r.responseStatus >= 400).map(r => r.responseStatus + " " + r.name).join(", ")`))
+		if failed != "" || err != nil {
+			p.t.Fatalf("requests of the page %s fail: %s (%v)", link, failed, err)
+		}
 	}
 	p.see("office_desk.1 running")
 	p.clickPath("show the task", `//button[contains(., "office_desk.1")]`)
