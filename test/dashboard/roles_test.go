@@ -16,6 +16,7 @@ func testOneStack(s *scene, p *page) {
 	s.meshctl("service", "create", "--detach", "--no-resolve-image", "--name", "office_desk", "--label", "com.docker.stack.namespace=office", "meshd/sample:latest")
 	defer s.meshctl("service", "rm", "office_desk")
 	p.do("use a laptop", chromedp.EmulateViewport(1280, 900))
+	p.open("") // dan would start on the page of the test before, and that of a volume gets an error while backups are not set up
 	p.click("Sign out")
 	p.fill("Name", "dan")
 	p.fill("Password", password)
