@@ -15,17 +15,21 @@ const (
 	// steadyNoise allows for differences between two clusters of one build that last for a whole run, such as the size of a heap.
 	// Rounds cannot measure those.
 	steadyNoise = 0.05
+	// maxNoise is the difference between a figure and its double. Rounds with more noise say nothing.
+	maxNoise = 2.0 / 3
 	// minRounds is the number of rounds below which the noise is unknown.
 	minRounds = 3
 )
 
 // compareBuilds prints the figures of both builds, and returns an error for each in which this build loses more than the noise.
+// It also fails if most figures are too noisy to show a loss.
 func (t *table) compareBuilds(w io.Writer) error {
 	rows := slices.DeleteFunc(slices.Clone(t.rows), func(row string) bool { return len(t.values[row][baseName]) == 0 })
 	if len(rows) == 0 {
 		return nil
 	}
 	var errs []error
+	var unknown int
 	fmt.Fprintf(w, "\n| | %s | %s | loss, %% | noise, %% | verdict |\n|---|---|---|---|---|---|\n", baseName, ourName)
 	for _, row := range rows {
 		base, ours := t.values[row][baseName], t.values[row][ourName]
@@ -40,8 +44,14 @@ func (t *table) compareBuilds(w io.Writer) error {
 			errs = append(errs, fmt.Errorf("%s: %.0f %% worse than the base, with %.0f %% of noise", row, 100*loss, 100*noise))
 		case loss < -noise:
 			verdict = "better"
+		case noise > maxNoise:
+			verdict = "too noisy"
+			unknown++
 		}
 		fmt.Fprintf(w, "| %s | %s | %s | %+.0f | %.0f | %s |\n", row, cell(base), cell(ours), 100*loss, 100*noise, verdict)
+	}
+	if 2*unknown > len(rows) {
+		errs = append(errs, fmt.Errorf("%d of %d figures are too noisy for a verdict: run more rounds, on an idle machine", unknown, len(rows)))
 	}
 	return errors.Join(errs...)
 }

@@ -32,7 +32,8 @@ func TestVerdict(t *testing.T) {
 		fails         bool
 	}{
 		"equal":                     {"time, s", 0.1, 1, false},
-		"equal on a busy machine":   {"time, s", 0.3, 1, false},
+		"equal on a busy machine":   {"time, s", 0.2, 1, false},
+		"too noisy to tell":         {"time, s", 0.6, 1, true},
 		"small steady difference":   {"memory, MiB", 0.001, 1.03, false},
 		"faster":                    {"time, s", 0.1, 0.5, false},
 		"higher rate":               {"requests/s", 0.1, 2, false},
