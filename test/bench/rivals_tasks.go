@@ -11,6 +11,7 @@ import (
 	"github.com/moby/moby/client"
 
 	"github.com/meshd/meshd/cmd/meshctl/lab"
+	"github.com/meshd/meshd/cmd/meshctl/lab/slowness"
 	"github.com/meshd/meshd/test/probe"
 )
 
@@ -133,7 +134,7 @@ func (r *rival) update(ctx context.Context, t *table) error {
 	}
 	probes := map[string]*probe.Probe{}
 	for name, spec := range ways {
-		spec.Sample, spec.Every, spec.Timeout = r.sample, callEvery, callLimit
+		spec.Sample, spec.Every, spec.Timeout = r.sample, slowness.Stretch(callEvery), slowness.Stretch(callLimit)
 		p, err := probe.Start(r.lab, spec)
 		if err != nil {
 			return err
