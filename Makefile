@@ -12,7 +12,6 @@ help:
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / {printf "make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 demo: go-is-there ## start a cluster on this machine, with apps on it
-	@test/demo/prepare.sh
 	@test/demo/demo.sh
 
 # Uses the existing binary, so that a lab can be removed even if the tree no longer compiles.

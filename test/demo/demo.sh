@@ -1,9 +1,15 @@
 #!/usr/bin/env bash
-# A demonstration on one machine: three nodes, a cluster with three managers, two services on an overlay network, a published port, the voting
-# app over HTTPS, and an app that goes from a change of its source to all nodes with one command.
+# A demonstration on one machine: three nodes, a cluster with three managers, two services on an overlay network, a published port, an app
+# that goes from a change of its source to all nodes with one command, and the voting app over HTTPS.
 # The exit status is 0 only if all requests to the services were answered as expected.
 set -Eeuo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+unset MAKEFLAGS MAKELEVEL
+# Information for debuggers would take an eighth of the compiler's time.
+GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+export GOFLAGS
+test/demo/prepare.sh
+
 PATH=$PWD/bin:$PATH
 lab=${LAB:-lab}
 # Arguments that select the lab in the commands that are printed.
@@ -49,6 +55,13 @@ task_of() {
 	return 1
 }
 
+# The last app is built meanwhile, since the cluster often waits.
+set -m # a process group, to end the compiler if the demo fails
+nice make -s voting-images </dev/null >/dev/null &
+set +m
+builder=$! root=$(mktemp)
+trap 'kill -- "-$builder" 2>/dev/null || true; rm -f "$root"' EXIT
+
 say "Create three nodes, each with its own Docker Engine and meshd, and a cluster in which all are managers"
 former=$(meshctl lab down --name "$lab" 2>&1) || fail "the lab of an earlier run could not be removed: $former"
 meshctl lab up --name "$lab" --nodes 3 --managers 3 || fail "the lab could not be created"
@@ -80,8 +93,6 @@ while read -r node address; do
 done < <(each_node)
 
 say "Call https://$host on every node; the lab's own authority has issued the certificate"
-root=$(mktemp)
-trap 'rm -f "$root"' EXIT
 mesh_root() { mesh http root >"$root"; }
 within 60 mesh_root || fail "the swarm has no authority for certificates"
 while read -r node address; do
@@ -97,21 +108,6 @@ within 10 meshctl --host "$socket" exec "$container" sample get 'http://api:8080
 
 nodes=$(each_node)
 read -r _ first <<<"$nodes"
-
-say "Deploy the stack of examples/voting, and vote at https://vote.voting.internal"
-for image in app databases; do meshctl lab load --name "$lab" "build/voting/$image.tar" >/dev/null || fail "build/voting/$image.tar could not be loaded"; done
-mesh node update --label-add data=here node1 >/dev/null || fail "node update"
-od -An -N16 -tx1 /dev/urandom | tr -d ' ' | mesh secret create voting-password - >/dev/null || fail "secret create"
-mesh stack deploy --detach --compose-file examples/voting/stack.yaml voting || fail "stack deploy"
-voting() {
-	local site=$1.voting.internal
-	shift
-	meshctl lab exec --name "$lab" client -- curl -fsS -m 5 --cacert "$root" --resolve "$site:443:$first" "$@" "https://$site/"
-}
-counted() { voting result | grep '^a=[1-9]'; }
-within 120 voting vote -d vote=a >/dev/null || fail "https://vote.voting.internal takes no vote"
-echo "-- https://result.voting.internal"
-within 120 counted | sed 's/^/   /' || fail "https://result.voting.internal does not count the vote"
 
 say "Build examples/guestbook from its source and deploy it, without a registry; only node1 gets the images of Python and PostgreSQL"
 app=build/demo/$lab
@@ -145,6 +141,22 @@ diff -rN -U 0 examples/guestbook "$app" | grep '^[-+][^-]' | cut -f 1 || true
 shown "${deploy[@]}" || fail "the change could not be deployed"
 all_serve '^Welcome to the Harbour Inn.Nice place \| [0-9-]+$'
 shown stack history guestbook
+
+say "Deploy the stack of examples/voting, and vote at https://vote.voting.internal"
+wait "$builder" || fail "the images of the voting app could not be built"
+for image in app databases; do mesh load --quiet --input "build/voting/$image.tar" || fail "build/voting/$image.tar could not be loaded"; done
+mesh node update --label-add data=here node1 >/dev/null || fail "node update"
+od -An -N16 -tx1 /dev/urandom | tr -d ' ' | mesh secret create voting-password - >/dev/null || fail "secret create"
+mesh stack deploy --detach --compose-file examples/voting/stack.yaml voting || fail "stack deploy"
+voting() {
+	local site=$1.voting.internal
+	shift
+	meshctl lab exec --name "$lab" client -- curl -fsS -m 5 --cacert "$root" --resolve "$site:443:$first" "$@" "https://$site/"
+}
+counted() { voting result | grep '^a=[1-9]'; }
+within 120 voting vote -d vote=a >/dev/null || fail "https://vote.voting.internal takes no vote"
+echo "-- https://result.voting.internal"
+within 120 counted | sed 's/^/   /' || fail "https://result.voting.internal does not count the vote"
 
 # A first run must show no error that is none.
 errors=$(mesh node ps --filter desired-state=running --no-trunc --format '{{if .Error}}{{.Name}}: {{.Error}}{{end}}' node1 node2 node3)

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Installs and builds what demo.sh needs, for make demo. The compiler takes the longest, so it works during all downloads.
+# Installs and builds what demo.sh needs first. The compiler takes the longest, so it works during all downloads.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-unset MAKEFLAGS MAKELEVEL
 programs=(./cmd/meshctl ./cmd/meshd ./cmd/meshd-http)
 # The compiler is faster with less garbage collection, but then needs up to 2 GB for one package.
 [ "$(awk '/^MemAvailable/ {print $2}' /proc/meminfo)" -lt 4000000 ] || export GOGC=${GOGC:-400}
@@ -34,7 +33,7 @@ compile() {
 	wait $!
 	total=$(go list -deps -f '{{if .Stale}}{{.ImportPath}}{{end}}' "${programs[@]}" | wc -l)
 	go build -v -ldflags=-w -o bin/ "${programs[@]}" 2>&1 | progress '^[[:alnum:]][^ :]*$' 100 "of $total Go packages compiled"
-	make -s -j 2 sample build/voting/app.tar
+	make -s sample
 }
 
 say "Build meshd, and meanwhile get the Debian packages of the demo (the first time takes some minutes)"
@@ -45,6 +44,6 @@ trap 'kill -- -$! 2>/dev/null || true' EXIT
 groups=(lab)
 [[ -e build/voting/databases.tar && -e build/guestbook/bases.tar ]] || groups+=(images)
 test/setup.sh "${groups[@]}"
-make -s build/voting/databases.tar build/guestbook/bases.tar
+make -s guestbook-images
 wait $!
 say "Programs and images are ready"
