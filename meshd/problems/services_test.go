@@ -109,6 +109,31 @@ func TestSlowCrashLoop(t *testing.T) {
 	})
 }
 
+// A program exits until its database is up, and once more when the database's node reboots.
+func TestFailedStartsAndALaterCrashAreNoLoop(t *testing.T) {
+	for _, run := range []time.Duration{time.Minute, 20 * time.Minute} {
+		for _, moved := range []bool{false, true} {
+			withRig(t, func(r *rig) {
+				move := func(t *store.Task) *store.Task {
+					r.end(t, "shutdown", "", 0)
+					return r.task(r.web, 1, "running", "")
+				}
+				task := move(r.first)
+				for range 2 {
+					time.Sleep(5 * time.Second)
+					task = r.crash(task)
+				}
+				r.after(run)
+				if moved {
+					task = move(task)
+				}
+				r.crash(task)
+				r.after(15 * time.Second)
+			})
+		}
+	}
+}
+
 func TestNewAttemptIsNoAllClear(t *testing.T) {
 	withRig(t, func(r *rig) {
 		r.end(r.first, "failed", "task: non-zero exit (3)", 3)

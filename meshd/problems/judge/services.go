@@ -23,7 +23,7 @@ const (
 	// The loop is over when its slot has not crashed for quietGaps times the interval of the crashes, and at least for minQuiet. So a
 	// program that only crashes until its database is up causes no message.
 	quietGaps, minQuiet = 3, 20 * time.Second
-	// shortRun is the time, with the restart delay, below which an exit without an error counts as a crash.
+	// shortRun is the time, with the restart delay, below which a task has ended early. Even an exit without an error is then a crash.
 	shortRun = 30 * time.Second
 	// maxRecovery is how long a slot may stay empty after a single failure.
 	maxRecovery = 20 * time.Second

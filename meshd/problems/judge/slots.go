@@ -18,7 +18,10 @@ type slot struct {
 	serving, done bool
 	// next is the newest task that should run but does not yet, and last the newest that has ended or has to. Both may be nil.
 	next, last *store.Task
-	// crashes are the tasks of the current version that have ended although they should not, the newest first.
+	// lasted is the newest such task that did not end early, or nil. Whatever kept tasks before it from starting has passed.
+	lasted *store.Task
+	// crashes are the tasks of the current version that have ended although they should not, the newest first. Those that ended
+	// early before lasted are left out.
 	crashes []*store.Task
 }
 
@@ -80,6 +83,9 @@ func (sc *serviceCase) add(s *slot, t *store.Task) {
 	switch {
 	case tasklife.Ended(t) || !tasklife.Wanted(t):
 		s.last = newerTask(s.last, t)
+		if !endedEarly(t) {
+			s.lasted = newerTask(s.lasted, t)
+		}
 		if sc.crashed(t) {
 			s.crashes = append(s.crashes, t)
 		}
@@ -91,6 +97,7 @@ func (sc *serviceCase) add(s *slot, t *store.Task) {
 }
 
 func (sc *serviceCase) count(s *slot, global bool) {
+	s.crashes = slices.DeleteFunc(s.crashes, func(t *store.Task) bool { return endedEarly(t) && newerTask(s.lasted, t) != t })
 	slices.SortFunc(s.crashes, func(a, b *store.Task) int { return b.CreatedAt.Compare(a.CreatedAt) })
 	switch {
 	case s.serving:
@@ -127,8 +134,10 @@ func (sc *serviceCase) crashed(t *store.Task) bool {
 	case t.Status.State != swarm.TaskStateComplete:
 		return tasklife.Failed(t)
 	}
-	return !sc.finite && t.UpdatedAt.Sub(t.CreatedAt) < shortRun
+	return !sc.finite && endedEarly(t)
 }
+
+func endedEarly(t *store.Task) bool { return t.UpdatedAt.Sub(t.CreatedAt) < shortRun }
 
 func newerTask(a, b *store.Task) *store.Task {
 	if a == nil || cmp.Or(b.CreatedAt.Compare(a.CreatedAt), cmp.Compare(b.ID, a.ID)) > 0 {
