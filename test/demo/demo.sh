@@ -5,8 +5,8 @@
 set -Eeuo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 unset MAKEFLAGS MAKELEVEL
-# Information for debuggers would take an eighth of the compiler's time.
-GOFLAGS="$(go env GOFLAGS) -gcflags=all=-dwarf=false"
+# Debugging information and inlining take about a quarter of the compiler's time. make build includes both.
+GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -l'"
 export GOFLAGS
 test/demo/prepare.sh
 
@@ -175,7 +175,7 @@ cat <<END
   meshctl stack deploy --build -c $app/compose.yaml guestbook    # after a change in $app
   meshctl lab kill$name_lab node3    # power failure; then run docker service ps web again
   meshctl lab logs$name_lab node1
-  make build    # adds restic, which backups of volumes need
+  make build    # optimized programs, and restic, which backups of volumes need
 Clean up:
   ${for_lab}make demo-down
 END
