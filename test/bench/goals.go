@@ -10,9 +10,9 @@ func goals() map[string]float64 {
 	return map[string]float64{
 		created(one): 0.5, created(10): 0.6, created(many): 0.6,
 		"rolling update": 0.2, containerReplaced: 0.6,
-		"idle manager: daemons' memory,": 1, "idle worker: daemons' memory,": 1,
-		"idle manager: daemons' CPU": 1, "idle worker: daemons' CPU": 1,
-		"name of a service": 5, deployed: 0.4,
+		"idle manager: daemons' memory,": 1.2, "idle worker: daemons' memory,": 1.2,
+		"idle manager: daemons' CPU": 0.8, "idle worker: daemons' CPU": 0.8,
+		"name of a service": 8, deployed: 0.4,
 		"copy of": 0.9, "backup after": 1, addressPause: 0.5,
 		wakeRow: 1.3, "awake,": 1,
 	}

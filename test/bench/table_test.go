@@ -24,7 +24,7 @@ func TestTable(t *testing.T) {
 | time, s | 3 (2-4) | 1 (1-1) | 0.33 |  |
 | lost, % | 0 (0-0) | 1.5 (1.5-1.5) |  |  |
 | only one's |  | 1234 (1234-1234) |  |  |
-| name of a service, DNS queries/s |  | 7 (7-7) |  | 5 |
+| name of a service, DNS queries/s |  | 7 (7-7) |  | 8 |
 `
 	if out.String() != want {
 		t.Errorf("%s\nwant\n%s", out.String(), want)
