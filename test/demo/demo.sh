@@ -5,7 +5,7 @@
 set -Eeuo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 unset MAKEFLAGS MAKELEVEL
-# Debugging information and inlining take about a quarter of the compiler's time. make build includes both.
+# Debugging information and inlining take a third of the compiler's time. make build includes both.
 GOFLAGS="$(go env GOFLAGS) '-gcflags=all=-dwarf=false -l'"
 export GOFLAGS
 test/demo/prepare.sh
