@@ -41,7 +41,7 @@ func (n *Node) readIndex(ctx context.Context) (uint64, error) {
 		return 0, errNotLeader()
 	}
 	commit := n.raft.CommitIndex()
-	if err := n.raft.VerifyLeader().Error(); err != nil {
+	if err := n.await(n.raft.VerifyLeader); err != nil {
 		return 0, classify(err)
 	}
 	if term != n.raft.CurrentTerm() {

@@ -56,7 +56,7 @@ func (n *Node) watch() {
 func (n *Node) confirmLeadership() {
 	n.peers.reset()
 	term := n.raft.CurrentTerm()
-	if err := n.raft.Barrier(0).Error(); err != nil {
+	if err := n.await(func() raft.Future { return n.raft.Barrier(0) }); err != nil {
 		n.cfg.Logger.Info("lost leadership before taking over", "error", err)
 		return
 	}

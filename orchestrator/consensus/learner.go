@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/meshd/meshd/certs"
 	"github.com/meshd/meshd/orchestrator/transport/rpc"
 )
@@ -38,15 +36,15 @@ func (n *Node) registerProgress() {
 // catches up within catchUpTimeout.
 func (n *Node) addLearner(ctx context.Context, id, addr string) error {
 	if m, _ := n.member(id); m.Addr != addr {
-		if err := n.raft.AddNonvoter(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout).Error(); err != nil {
-			return classify(err)
+		if err := n.addServer(n.raft.AddNonvoter, id, addr); err != nil {
+			return err
 		}
 	}
 	catchUpCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	for pause := retryDelays(); ; {
 		if n.caughtUp(catchUpCtx, addr) {
-			return classify(n.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout).Error())
+			return n.addServer(n.raft.AddVoter, id, addr)
 		}
 		select {
 		case <-time.After(pause.Next()):

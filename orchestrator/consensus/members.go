@@ -79,14 +79,23 @@ func (n *Node) addVoter(ctx context.Context, id, addr string) error {
 			continue
 		}
 		// The probe has shown that the address now belongs to the new manager.
-		if err := n.raft.RemoveServer(raft.ServerID(m.ID), 0, changeTimeout).Error(); err != nil {
-			return classify(err)
+		if err := n.removeServer(m.ID); err != nil {
+			return err
 		}
 	}
 	if m, _ := n.member(id); !m.Voter {
 		return n.addLearner(ctx, id, addr)
 	}
-	return classify(n.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout).Error())
+	return n.addServer(n.raft.AddVoter, id, addr)
+}
+
+// addServer changes the configuration with raft's AddVoter or AddNonvoter.
+func (n *Node) addServer(add func(raft.ServerID, raft.ServerAddress, uint64, time.Duration) raft.IndexFuture, id, addr string) error {
+	return classify(n.await(func() raft.Future { return add(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout) }))
+}
+
+func (n *Node) removeServer(id string) error {
+	return classify(n.await(func() raft.Future { return n.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout) }))
 }
 
 // probe checks that the manager with this ID answers at its address.
@@ -127,7 +136,7 @@ func (n *Node) remove(id string) error {
 		return errNotLeader() // the new leader handles the retried request
 	}
 	n.announceCommits()
-	return classify(n.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout).Error())
+	return n.removeServer(id)
 }
 
 // announceTimeout limits announceCommits. It is shorter than leaseTimeout, so that the leader of two managers can still remove the

@@ -98,8 +98,9 @@ type Node struct {
 	once       sync.Once
 	workers    sync.WaitGroup // watch, observe, compact
 	transferMu sync.Mutex     // held during a leadership transfer
-	callsMu    sync.Mutex     // makes sure that nothing is spawned after stop is closed
-	calls      sync.WaitGroup
+	callsMu    sync.Mutex     // makes sure that no call or request begins after stop is closed
+	calls      sync.WaitGroup // of spawn
+	requests   sync.WaitGroup // of await
 }
 
 // Open starts raft from the data on disk and handles calls of other managers.
@@ -202,24 +203,43 @@ func (n *Node) transferBeforeStop() {
 	}
 }
 
-// transferNow transfers leadership. Calls are serialized, and rejected during shutdown, because
-// raft never answers a second transfer that is queued then.
+// transferNow transfers leadership. Calls are serialized, because raft rejects a second transfer.
 func (n *Node) transferNow() error {
 	n.transferMu.Lock()
 	defer n.transferMu.Unlock()
-	select {
-	case <-n.stop:
-		return raft.ErrRaftShutdown
-	default:
-	}
 	if !n.IsLeader() {
 		return raft.ErrNotLeader
 	}
-	return n.raft.LeadershipTransfer().Error()
+	return n.await(n.raft.LeadershipTransfer)
 }
 
-// Close shuts raft down immediately and waits for all goroutines. It may be called more than
-// once.
+// await makes a request of raft and waits for the answer. Raft never answers the requests that are in its queues when it shuts down,
+// so Close lets them end first. That takes at most leaseTimeout, after which a leader without connections steps down.
+func (n *Node) await(request func() raft.Future) error {
+	if !n.ifOpen(func() { n.requests.Add(1) }) {
+		return raft.ErrRaftShutdown
+	}
+	defer n.requests.Done()
+	return request().Error()
+}
+
+// spawn runs fn in a goroutine that Close waits for. It returns false if the node is closed.
+func (n *Node) spawn(fn func()) bool { return n.ifOpen(func() { n.calls.Go(fn) }) }
+
+// ifOpen calls fn unless Close has begun, and reports whether it did.
+func (n *Node) ifOpen(fn func()) bool {
+	n.callsMu.Lock()
+	defer n.callsMu.Unlock()
+	select {
+	case <-n.stop:
+		return false
+	default:
+	}
+	fn()
+	return true
+}
+
+// Close shuts raft down without a transfer of leadership, and waits for all goroutines. It may be called more than once.
 func (n *Node) Close() error {
 	var err error
 	n.once.Do(func() {
@@ -227,10 +247,9 @@ func (n *Node) Close() error {
 		close(n.stop)
 		n.callsMu.Unlock()
 		n.stream.closeConns()
+		n.requests.Wait()
 		if n.raft != nil {
-			n.transferMu.Lock()
 			err = n.raft.Shutdown().Error()
-			n.transferMu.Unlock()
 		}
 		err = errors.Join(err, n.transport.Close())
 		n.calls.Wait()

@@ -368,3 +368,37 @@ func testFormerManagerGetsNoLog(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestCloseEndsPendingRequests(t *testing.T) {
+	requests := map[string]func(p *peer, ctx context.Context, name string) error{
+		"read": func(p *peer, ctx context.Context, _ string) error { return p.ConfirmLeader(ctx) },
+		"write": func(p *peer, ctx context.Context, name string) error {
+			_, err := p.Propose(ctx, createConfig(name))
+			return err
+		},
+	}
+	for kind, request := range requests {
+		t.Run(kind, func(t *testing.T) {
+			for range 10 { // whether raft drops a request depends on the scheduler
+				synctest.Test(t, func(t *testing.T) { // it fails if a goroutine stays blocked
+					c := newCluster(t, 1)
+					p := c.leader(c.peers...)
+					var started, ended sync.WaitGroup
+					for i := range 20 {
+						started.Add(1)
+						ended.Go(func() {
+							err := request(p, ctx(t), fmt.Sprint("first-", i))
+							started.Done()
+							for n := 0; err == nil; n++ {
+								err = request(p, ctx(t), fmt.Sprint("config-", i, "-", n))
+							}
+						})
+					}
+					started.Wait()
+					p.down()
+					ended.Wait()
+				})
+			}
+		})
+	}
+}

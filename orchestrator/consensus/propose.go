@@ -160,19 +160,6 @@ func (p *proposal) try(ctx context.Context) (outcome, error) {
 	}
 }
 
-// spawn runs fn in a goroutine that Close waits for. It returns false if the node is closed.
-func (n *Node) spawn(fn func()) bool {
-	n.callsMu.Lock()
-	defer n.callsMu.Unlock()
-	select {
-	case <-n.stop:
-		return false
-	default:
-	}
-	n.calls.Go(fn)
-	return true
-}
-
 // submit appends an entry through the leader, which may be this node.
 func (n *Node) submit(ctx context.Context, entry []byte) (outcome, error) {
 	if n.IsLeader() {
@@ -195,8 +182,12 @@ func (n *Node) apply(ctx context.Context, entry []byte) (outcome, error) {
 		timeout = max(time.Until(d), time.Millisecond)
 	}
 	began := time.Now()
-	f := n.raft.Apply(entry, timeout)
-	if err := f.Error(); err != nil {
+	var f raft.ApplyFuture
+	err = n.await(func() raft.Future {
+		f = n.raft.Apply(entry, timeout)
+		return f
+	})
+	if err != nil {
 		if err = classify(err); !retryable(err) {
 			// The log was not written, or the outcome is unknown. Another manager will become
 			// leader soon.
