@@ -4,6 +4,8 @@
 export PATH := $(CURDIR)/build/clang:$(PATH):/usr/local/go/bin:/usr/local/sbin:/usr/sbin:/sbin
 # Static binaries: they run on any distribution, and no C compiler is needed.
 export CGO_ENABLED := 0
+# Without paths in the programs, all checkouts and tools share Go's build cache.
+export GOFLAGS := $(filter-out -trimpath,$(shell PATH="$(PATH)" go env GOFLAGS 2>/dev/null)) -trimpath
 
 .PHONY: help demo demo-down build packages sample voting-images setup check lint test test-long fuzz vulncheck generate pictures go-is-there
 .DEFAULT_GOAL := build
@@ -36,7 +38,7 @@ build/restic/restic: cmd/packaging/restic.sh | go-is-there
 packages: go-is-there ## the packages and archives, in dist/
 	@cmd/packaging/build.sh $(ARCH)
 
-# The same source in the same directory gives the same image ID. -trimpath would compile the standard library a second time.
+# The same source gives the same image ID.
 sample: go-is-there
 	@echo "building the sample image, build/sample.tar"
 	@go build -buildvcs=false -ldflags='-s -w -buildid=' -o bin/sample ./test/sample

@@ -55,12 +55,12 @@ build/glewlwyd/usr/bin/glewlwyd: test/unpack.sh
 # A server with the S3 protocol for tests of backups, from its source.
 build/s3/versitygw: | go-is-there
 	@echo "building versitygw, $@ (the first time takes a minute or two)"
-	@cd / && GOBIN="$(CURDIR)/build/s3" GOFLAGS=-trimpath go install -ldflags='-s -w' github.com/versity/versitygw/cmd/versitygw@v1.8.0
+	@cd / && GOBIN="$(CURDIR)/build/s3" go install -ldflags='-s -w' github.com/versity/versitygw/cmd/versitygw@v1.8.0
 
 # An ACME server for tests of certificates, from its source.
 build/acme/pebble: | go-is-there
 	@echo "building pebble, $@"
-	@cd / && GOBIN="$(CURDIR)/build/acme" GOFLAGS=-trimpath go install -ldflags='-s -w' github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3
+	@cd / && GOBIN="$(CURDIR)/build/acme" go install -ldflags='-s -w' github.com/letsencrypt/pebble/v2/cmd/pebble@v2.10.3
 
 # What the commands of the manual expect on the internet.
 build/manual/registry: test/docs/images.sh test/images.sh build/manual/frontend $(wildcard test/sample/*.go) | sample
@@ -81,7 +81,7 @@ build/clang/clang-14: test/clang.sh
 
 build/lint/golangci-lint: test/tools.mk | go-is-there
 	@echo "building golangci-lint, $@ (the first time takes some minutes)"
-	@cd / && GOBIN="$(CURDIR)/build/lint" GOFLAGS=-trimpath go install -ldflags='-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+	@cd / && GOBIN="$(CURDIR)/build/lint" go install -ldflags='-s -w' github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 	@touch $@
 
 build/h2spec/h2spec: | go-is-there

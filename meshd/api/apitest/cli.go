@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -22,8 +21,13 @@ type CLI struct {
 
 // Clients returns the paths of the oldest and the newest client that make tools unpacks, by the name of their engine.
 func Clients() map[string]string {
-	_, file, _, _ := runtime.Caller(0)
-	build := filepath.Join(filepath.Dir(file), "../../../build")
+	root, _ := os.Getwd() // tests run in the directory of their package
+	for ; len(root) > 1; root = filepath.Dir(root) {
+		if _, err := os.Stat(filepath.Join(root, "go.mod")); err == nil {
+			break
+		}
+	}
+	build := filepath.Join(root, "build")
 	return map[string]string{"old-engine": build + "/old-engine/docker", "engine": build + "/engine/docker"}
 }
 
