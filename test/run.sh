@@ -68,9 +68,9 @@ lane() {
 run_all() {
 	local first
 	lane 10 ui units ${1:+lint portable}
-	lane 0 e2e
+	lane 0 e2e dashboard
 	first=$!
-	lane 0 guides drills install dashboard
+	lane 0 guides drills install
 	wait $first $!
 	lane 0 churn # alone: a task that waits for a processor for seconds loses calls, whatever the cluster does
 	wait $!
