@@ -53,6 +53,7 @@ func folderRules() []folderRule {
 		{"cmd/meshctl/projects", []string{"cmd/meshctl", "meshd", "orchestrator/label", "orchestrator/tasklife"}, "it only uses the API, and polls it"},
 		{"cmd", []string{"meshd", "orchestrator/label"}, "main packages only turn flags into a Config or a label; other logic belongs into a package"},
 		{"examples", nil, "applications do not depend on the platform that they run on"},
+		{"test/built", nil, "the tests of every package import it"},
 		{"test/eventually", nil, "the tests of every package import it"},
 		{"test/long", nil, "the tests of every package import it"},
 		{"test", []string{"meshd", "orchestrator", "overlay", "dns", "ipvs", "certs", "cmd"}, "tests may use every part"},
@@ -152,7 +153,7 @@ func folderProblems(f file) []string {
 	var problems []string
 	for _, imported := range f.imports {
 		folder, ours := strings.CutPrefix(imported, module+"/")
-		if withinAny(folder, []string{"test/eventually", "test/example", "test/fields", "test/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
+		if withinAny(folder, []string{"test/built", "test/eventually", "test/example", "test/fields", "test/long"}) && (f.test || slices.Contains(f.imports, "testing")) {
 			continue
 		}
 		if f.test && f.folder == "cmd/meshctl" && withinAny(folder, []string{"orchestrator/store", "orchestrator/protocol/feature"}) {

@@ -6,10 +6,11 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/meshd/meshd/test/built"
 )
 
 // CLI runs one of Docker's own clients against the server.
@@ -21,14 +22,7 @@ type CLI struct {
 
 // Clients returns the paths of the oldest and the newest client that make tools unpacks, by the name of their engine.
 func Clients() map[string]string {
-	root, _ := os.Getwd() // tests run in the directory of their package
-	for ; len(root) > 1; root = filepath.Dir(root) {
-		if _, err := os.Stat(filepath.Join(root, "go.mod")); err == nil {
-			break
-		}
-	}
-	build := filepath.Join(root, "build")
-	return map[string]string{"old-engine": build + "/old-engine/docker", "engine": build + "/engine/docker"}
+	return map[string]string{"old-engine": built.Path("old-engine/docker"), "engine": built.Path("engine/docker")}
 }
 
 // NewCLI returns a client for a new server. It skips the test if the binary does not exist.

@@ -14,17 +14,13 @@ import (
 
 	"github.com/meshd/meshd/orchestrator/store"
 	"github.com/meshd/meshd/orchestrator/transport/rpc/rpctest"
+	"github.com/meshd/meshd/test/built"
 )
 
 // Bucket starts an S3 server and returns a folder in one of its buckets. `make tools` builds the server.
 func Bucket(t *testing.T) store.ObjectStore {
 	t.Helper()
-	program := "build/s3/versitygw"
-	for range 4 { // tests run in the directory of their package
-		if _, err := os.Stat(program); err != nil {
-			program = "../" + program
-		}
-	}
+	program := built.Path("s3/versitygw")
 	if _, err := os.Stat(program); err != nil {
 		t.Skip("no S3 server: make tools")
 	}
