@@ -2,7 +2,14 @@
 . "$repo/test/docs/requests.sh"
 page=docs/routers.md
 
-all_found() { [ "$(meshctl service logs --raw robots_arm | tee /dev/stderr | grep -c 'participant.*new$')" -ge 6 ]; }
+all_found() { [ "$(meshctl service logs --raw robots_arm | grep -c 'participant.*new$')" -ge 6 ]; }
+
+await_all_found() {
+	within all_found && return
+	meshctl service logs --timestamps robots_arm | grep participant
+	meshctl net check
+	return 1
+}
 
 follow multicast
 await multicast-2
@@ -23,7 +30,7 @@ networks:
       encrypted: "true"
 END
 check "a stack has multicast on an encrypted network" meshctl stack deploy -c robots.yaml robots
-check "each task finds the two others" within all_found
+check "each task finds the two others" await_all_found
 check "a rule admits the queries" meshctl service update --quiet --label-add mesh.allow.from=desk:5353/udp printer
 await multicast-2
 meshctl service create --quiet --name lonely --constraint node.hostname==node1 registry.example.com/shop/discovery:1.0 >/dev/null
