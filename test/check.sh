@@ -8,7 +8,7 @@ exec </dev/null
 since=${SINCE:-$(git merge-base main HEAD~ 2>/dev/null || echo HEAD)}
 changed=$(git diff --name-only "$since" -- && git ls-files --others --exclude-standard)
 mapfile -t packages < <(
-	sed -E 's,^,./,; s,/(testdata/.*|bpf/.*|[^/]*)$,,' <<<"$changed" | sort -u | grep -xFf <(go list ./... | sed "s,^$(go list -m),.,")
+	sed -E 's,^,./,; s,/(testdata/.*|bpf/.*|[^/]*)$,,' <<<"$changed" | sort -u | grep -xFf <(go list ./... | sed "s,^$(go list -m),.,") || true
 	printf '%s\n' ./test/arch ./test/docs
 )
 echo "check: the changes since $(git log -1 --format='%h (%s)' "$since"), in ${#packages[@]} packages"
