@@ -23,6 +23,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
@@ -137,20 +138,19 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
+	defer d.policy.Start(ctx)()
+	defer d.record.Start(ctx)()
+	defer d.disk.Start(ctx)()
 	g.Go(func() error { return d.driver.Run(ctx) })
 	g.Go(func() error { return d.overlay.Run(ctx) })
-	g.Go(func() error { return d.policy.Run(ctx) })
 	g.Go(func() error { return d.balancer.Run(ctx) })
 	g.Go(func() error { return d.edge.Run(ctx) })
 	g.Go(func() error { return d.data.Run(ctx) })
 	g.Go(func() error { return d.firewall.Run(ctx) })
 	g.Go(func() error { return d.recorder.Run(ctx) })
 	g.Go(func() error { return d.meter.Run(ctx) })
-	g.Go(func() error { return d.record.Run(ctx) })
-	g.Go(func() error { return survey.Copy(ctx, d.record, func() (survey.Cluster, bool) { return d.Manager() }) })
 	g.Go(func() error { return d.runner.Puller.CleanImages(ctx) })
 	g.Go(func() error { return d.runner.Kept.Run(ctx) })
-	g.Go(func() error { return d.disk.Run(ctx) })
 	g.Go(func() error { d.resumePaused(ctx); return nil })
 	g.Go(func() error {
 		return machine.Watch(ctx, d.machineChanged, d.log, machine.ResolvConf, machine.EnginePID)
@@ -365,6 +365,9 @@ func (d *Daemon) serveAddresses(w http.ResponseWriter, _ *http.Request) {
 func (d *Daemon) monitor(cfg Config) func(context.Context, *node.Node) {
 	return func(ctx context.Context, n *node.Node) {
 		if n.Manager != nil {
+			var copier sync.WaitGroup
+			defer copier.Wait()
+			copier.Go(func() { survey.Copy(ctx, d.record, n.Manager) })
 			defer d.users.Attach(n.Manager, n.Record().NodeID)()
 		}
 		conditions.Run(ctx, conditions.Sources{

@@ -70,7 +70,11 @@ func (n *simNode) startVolumes(ctx context.Context, g *errgroup.Group, client *r
 	h.locked(func() { h.protected = map[string]int{} }) // they end with their daemon
 	g.Go(func() error { defer port.Close(); return port.Serve(ctx) })
 	g.Go(func() error { return peers.Run(ctx) })
-	g.Go(func() error { return d.Run(ctx) })
+	g.Go(func() error {
+		defer d.Start(ctx)()
+		<-ctx.Done()
+		return nil
+	})
 	return d
 }
 

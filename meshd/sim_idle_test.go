@@ -2,6 +2,7 @@ package meshd
 
 import (
 	"runtime"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +22,7 @@ var idleWork = []string{
 	"orchestrator/leader/control.runRounds", "orchestrator/agent.(*Agent).runPruner",
 }
 
-func TestUnusedFeaturesHaveNoTimers(t *testing.T) {
+func TestUnusedFeaturesAreIdle(t *testing.T) {
 	runtime.SetBlockProfileRate(1)
 	defer runtime.SetBlockProfileRate(0)
 	synctest.Test(t, func(t *testing.T) {
@@ -36,6 +37,15 @@ func TestUnusedFeaturesHaveNoTimers(t *testing.T) {
 			total += n
 			if n > 0 && !slices.ContainsFunc(idleWork, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 				t.Errorf("%s woke up %d times in an idle cluster, want no timer until its feature is used; see tick.Demand", name, n)
+			}
+		}
+		var stacks strings.Builder
+		if err := pprof.Lookup("goroutine").WriteTo(&stacks, 1); err != nil {
+			t.Fatal(err)
+		}
+		for stack := range strings.SplitSeq(stacks.String(), "\n\n") {
+			if strings.Contains(stack, "tick.(*Demand)") {
+				t.Errorf("an unused feature has a goroutine:\n%s", stack)
 			}
 		}
 		if total == 0 {

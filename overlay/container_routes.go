@@ -23,7 +23,7 @@ type containerRoutes struct {
 	applied map[int][]link.Routed
 	// awaited has the deadlines of new interfaces that need routes, by ID. attached signals a new one.
 	awaited  map[string]time.Time
-	attached chan struct{}
+	attached *tick.Demand
 }
 
 // wantedRoutes returns the ranges that a container reaches through an interface. Its default route is left to itself.
@@ -42,7 +42,7 @@ func (c *containerRoutes) await(s State, a Attachment) {
 		return
 	}
 	c.awaited[a.ID] = time.Now().Add(routeWait)
-	tick.Wake(c.attached)
+	c.attached.Wake()
 }
 
 // wanted returns the routes by namespace, with an empty entry for each one that may have routes to remove.
@@ -105,15 +105,8 @@ func (o *Overlay) RouteContainers() (left bool) {
 
 // routeNewContainers calls RouteContainers while that is needed, until ctx ends. It holds the lock at most a fifth of the time.
 func (o *Overlay) routeNewContainers(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-o.routes.attached:
-		}
-		began := time.Now()
-		for o.RouteContainers() && tick.Sleep(ctx, max(routePoll, 4*time.Since(began))) {
-			began = time.Now()
-		}
+	began := time.Now()
+	for o.RouteContainers() && tick.Sleep(ctx, max(routePoll, 4*time.Since(began))) {
+		began = time.Now()
 	}
 }

@@ -24,14 +24,14 @@ func TestDirectRoutingFollowsProbes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	probe := func(at time.Duration) {
+	probe := func(at time.Duration) (again bool) {
 		t.Helper()
 		k.last = map[netip.Addr]time.Duration{peer: at}
-		o.probeOnce()
+		return o.probeOnce()
 	}
 	set(TransportVXLAN)
-	if probe(1); k.asked != 0 {
-		t.Error("probed a peer without direct routing")
+	if again := probe(1); again || k.asked != 0 || len(o.probing.C) > 0 {
+		t.Error("probes or their timer run without direct routing")
 	}
 	set(TransportDirect)
 	direct := object.Direct{Addr: datapath.AddrOf(peer)}
@@ -39,7 +39,9 @@ func TestDirectRoutingFollowsProbes(t *testing.T) {
 		if k.holds(direct) {
 			t.Fatal("direct before enough answers")
 		}
-		probe(2 + at)
+		if again := probe(2 + at); !again || len(o.probing.C) == 0 {
+			t.Fatal("the timer of the probes does not run with direct routing")
+		}
 	}
 	if k.asked != answers || !k.holds(direct) || len(o.Repairs()) != 0 {
 		t.Errorf("%d probes, direct %v, repairs %v", k.asked, k.holds(direct), o.Repairs())

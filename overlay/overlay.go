@@ -41,6 +41,7 @@ type Overlay struct {
 
 	// wake makes Run compare with the kernel soon.
 	wake    chan struct{}
+	probing *tick.Demand
 	repairs object.Repairs
 }
 
@@ -77,9 +78,9 @@ func NewPrepared(cfg Config, prepare func(*Overlay) error) (*Overlay, error) {
 }
 
 func newOverlay(cfg Config, k kernel, ring *wireguard.Keyring) *Overlay {
-	routes := containerRoutes{awaited: map[string]time.Time{}, attached: make(chan struct{}, 1)}
+	routes := containerRoutes{awaited: map[string]time.Time{}, attached: tick.NewDemand()}
 	return &Overlay{
-		cfg: cfg, kernel: k, routes: routes, formerEgress: formerEgress{},
+		cfg: cfg, kernel: k, routes: routes, formerEgress: formerEgress{}, probing: tick.NewDemand(),
 		encryption: encryption{ring: ring, changed: make(chan struct{})}, wake: make(chan struct{}, 1),
 	}
 }
@@ -212,6 +213,9 @@ func (o *Overlay) reconcileOnce(reread, fresh bool) error {
 	}
 	s.Exits.bind(host.ports, o.current, o.formerEgress)
 	o.direct.probes, o.tunnelLimit = host.probes(s), tunnelLimit(s, host)
+	if o.needsProbes() {
+		o.probing.Wake()
+	}
 	rest := o.allowed(object.Diff(o.cfg.Driver.rest(s, host), o.current, object.LastDeviceRank+1, object.LastRank))
 	egress, _ := o.current[object.EgressTable{}].(object.EncodedEgress)
 	err = errors.Join(err, o.apply(rest), o.setRelay(s, host), o.apply(removals))

@@ -25,12 +25,12 @@ const (
 func (o *Overlay) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer o.routes.attached.Start(ctx, o.routeNewContainers)()
+	defer o.probing.Start(ctx, o.probePeers)()
 	var others sync.WaitGroup
 	others.Go(func() { o.watch(ctx, link.Watch) })
 	others.Go(func() { o.watch(ctx, nft.Watch) })
 	others.Go(func() { o.watch(ctx, link.WatchIPsec) })
-	others.Go(func() { o.routeNewContainers(ctx) })
-	others.Go(func() { o.probePeers(ctx) })
 	if o.cfg.Relay != nil {
 		others.Go(func() { o.watch(ctx, o.cfg.Relay.Watch) })
 	}
@@ -112,23 +112,33 @@ func (o *Overlay) nextRepair(now time.Time) time.Duration {
 	return o.ports.untilNext(now, o.cfg.Resync)
 }
 
-// probePeers checks direct routing and key rotations until ctx ends.
+// needsProbes reports whether a peer may receive direct frames, or keys are being rotated. o.mu is held.
+func (o *Overlay) needsProbes() bool {
+	_, rotating := o.encryption.ring.Rotating()
+	return rotating || len(o.direct.probes) > 0
+}
+
+// probePeers checks direct routing and key rotations while that is needed, until ctx ends.
 func (o *Overlay) probePeers(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var last time.Time
 	err := tick.Every(ctx, probe.Interval, func() {
 		if time.Since(last) < probe.Interval/2 { // this node was late, and peers need time to answer
 			return
 		}
-		o.probeOnce()
+		if !o.probeOnce() {
+			cancel()
+		}
 		last = time.Now()
 	})
 	if err != nil {
-		o.cfg.Logger.Error("direct routing is not probed any more", "error", err)
+		o.cfg.Logger.Error("cannot probe direct routing", "error", err)
 	}
 }
 
 // probeOnce ignores errors of reconcile, since Run retries what failed.
-func (o *Overlay) probeOnce() {
+func (o *Overlay) probeOnce() (again bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	changed, err := o.direct.check(o.kernel, o.cfg.Logger)
@@ -141,4 +151,5 @@ func (o *Overlay) probeOnce() {
 	if _, rotating := o.encryption.ring.Rotating(); rotating { // to learn which peers have the new key
 		_ = o.reconcile(false)
 	}
+	return o.needsProbes()
 }

@@ -36,7 +36,7 @@ func (k *Keeper) snapshot() saved {
 	return s
 }
 
-// restore adopts the addresses that both the file and the kernel have, and returns the statuses of the earlier daemon. Run removes the others.
+// restore adopts the addresses that both the file and the kernel have, and returns the statuses of the earlier daemon. The loop removes the others.
 func (k *Keeper) restore() (earlier []floating.Status) {
 	if k.cfg.Dataplane == nil {
 		return nil

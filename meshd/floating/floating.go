@@ -5,9 +5,9 @@
 //
 // | goroutine | owns                               | ends                             |
 // |-----------|------------------------------------|----------------------------------|
-// | Run       | the file, repairs, the statuses    | its ctx                          |
-// | elector   | see package elect                  | Run's ctx                        |
-// | watcher   | notifications of the kernel        | with the last address, or Run    |
+// | loop      | the file, repairs, the statuses    | with the last address, or stop   |
+// | elector   | see package elect                  | with stop                        |
+// | watcher   | notifications of the kernel        | with the loop                    |
 package floating
 
 import (
@@ -68,15 +68,15 @@ type Config struct {
 	Logger  *slog.Logger
 }
 
-// Keeper runs the floating addresses of a node. Without any, it has no timer and no socket.
+// Keeper runs the floating addresses of a node. Without any, it has no goroutine, timer or socket.
 type Keeper struct {
 	cfg     Config
 	host    *announce.Host
 	elector *elect.Elector
-	wake    chan struct{}
+	wake    *tick.Demand
 
 	mu sync.Mutex
-	// view is the newest state from managers, and addrs are the addresses that Run has taken from it.
+	// view is the newest state from managers, and addrs are the addresses that the loop has taken from it.
 	view   view
 	addrs  []floating.Address
 	states []elect.State
@@ -103,9 +103,9 @@ type local struct {
 	hookErr error
 }
 
-// New returns a Keeper with the addresses of an earlier daemon. It changes nothing in the kernel before Run.
+// New returns a Keeper with the addresses of an earlier daemon. It changes nothing in the kernel before Start.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg, host: announce.NewHost(cfg.NodeID), wake: make(chan struct{}, 1), changed: make(chan struct{})}
+	k := &Keeper{cfg: cfg, host: announce.NewHost(cfg.NodeID), wake: tick.NewDemand(), changed: make(chan struct{})}
 	k.elector = elect.New(elect.Config{
 		NodeID: cfg.NodeID, Link: link{k}, Peers: cfg.Peers, Connected: cfg.Connected, Earlier: k.restore(), Changed: k.elected, Logger: cfg.Logger,
 	})
@@ -135,10 +135,10 @@ func (k *Keeper) Learn(v agent.View) {
 	}
 }
 
-// Wake makes Run reconcile all addresses, for example because the Carrier has finished draining.
-func (k *Keeper) Wake() { tick.Wake(k.wake) }
+// Wake makes the loop reconcile all addresses, for example because the Carrier has finished draining.
+func (k *Keeper) Wake() { k.wake.Wake() }
 
-// elected passes new holders on at once, since Run may be waiting for the kernel.
+// elected passes new holders on at once, since the loop may be waiting for the kernel.
 func (k *Keeper) elected(states []elect.State) {
 	k.mu.Lock()
 	k.states = states

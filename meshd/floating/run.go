@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/meshd/host/machine"
 	"github.com/meshd/meshd/meshd/plan"
@@ -24,7 +22,7 @@ import (
 // would answer for that address beside its holder.
 const silentCheck = 500 * time.Millisecond
 
-// loop is the state of Run.
+// loop reconciles the addresses of a Keeper.
 type loop struct {
 	*Keeper
 	file stateFile
@@ -35,27 +33,18 @@ type loop struct {
 	failure string
 }
 
-// Run keeps the addresses until ctx ends. The kernel still has them afterwards.
-func (k *Keeper) Run(ctx context.Context) error {
-	defer k.host.Close()
-	g, ctx := errgroup.WithContext(ctx)
+// Start keeps the addresses in the background. The kernel still has them after stop.
+func (k *Keeper) Start(ctx context.Context) (stop func()) {
 	l := &loop{Keeper: k, file: stateFile{path: k.cfg.File}}
-	g.Go(func() error { return k.elector.Run(ctx) })
-	g.Go(func() error {
-		for {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-k.wake:
-				l.runWhileUsed(ctx)
-			}
+	stopElector, stopLoop := k.elector.Start(ctx), k.wake.Start(ctx, l.runWhileUsed)
+	return func() {
+		stopElector()
+		stopLoop()
+		if l.started {
+			l.log(l.file.save(k.snapshot())) // the election may have been ahead
 		}
-	})
-	if err := g.Wait(); err != nil || !l.started {
-		return err
+		k.host.Close()
 	}
-	l.log(l.file.save(k.snapshot())) // the election may have been ahead
-	return nil
 }
 
 // runWhileUsed returns when nothing is left of any address.
@@ -80,7 +69,7 @@ func (l *loop) runWhileUsed(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-l.wake:
+		case <-l.wake.C:
 		case <-soon:
 		case <-renew.C:
 			l.stale.Store(true)

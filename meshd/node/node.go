@@ -227,6 +227,8 @@ func (n *Node) Start(ctx context.Context, ended func(error)) {
 func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	networks := machine.Networks() // before the first session reports them
 	g, ctx := errgroup.WithContext(ctx)
+	defer n.carrier.Start(ctx)()
+	defer n.Floating.Start(ctx)()
 	if n.Manager != nil {
 		g.Go(func() error { return n.Manager.Run(ctx) })
 		g.Go(func() error { return n.keepRaftAddress(ctx) })
@@ -240,8 +242,6 @@ func (n *Node) run(ctx context.Context, told []wireguard.PublicKey) error {
 	g.Go(func() error { return n.renew(ctx) })
 	g.Go(func() error { return n.awaitRole(ctx) })
 	g.Go(func() error { return n.Liveness.Run(ctx) })
-	g.Go(func() error { return n.Floating.Run(ctx) })
-	g.Go(func() error { return n.carrier.Run(ctx) })
 	g.Go(func() error { return n.tunnel.Run(ctx) })
 	g.Go(func() error { return n.Bulk.Run(ctx) })
 	g.Go(func() error { return n.awaitMove(ctx) })

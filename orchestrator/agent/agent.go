@@ -94,9 +94,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		a.assign(gctx, t)
 	}
 	close(a.adopted)
+	defer a.leases.wake.Start(gctx, a.runRenewer)()
 	g.Go(func() error { return a.runSessions(gctx) })
 	g.Go(func() error { return a.runDescriber(gctx) })
-	g.Go(func() error { return a.runRenewer(gctx) })
 	g.Go(func() error { return a.runSaver(gctx) })
 	g.Go(func() error { return a.runPruner(gctx) })
 	g.Go(func() error { return a.runAttachedReporter(gctx) })

@@ -27,7 +27,7 @@ type Guard interface {
 // leases holds the leases of this node's fenced tasks, and the requests for them. See package fence.
 type leases struct {
 	guard Guard
-	wake  chan struct{}
+	wake  *tick.Demand
 
 	mu     sync.Mutex
 	byTask map[string]*lease
@@ -49,7 +49,7 @@ func (l *lease) extend(from time.Duration) {
 }
 
 func newLeases(g Guard) *leases {
-	return &leases{guard: g, wake: make(chan struct{}, 1), byTask: map[string]*lease{}}
+	return &leases{guard: g, wake: tick.NewDemand(), byTask: map[string]*lease{}}
 }
 
 // load continues the leases of an earlier agent.
@@ -60,7 +60,7 @@ func (ls *leases) load() error {
 	saved, err := ls.guard.Leases()
 	for _, l := range saved {
 		ls.byTask[l.Task] = &lease{Lease: l}
-		tick.Wake(ls.wake)
+		ls.wake.Wake()
 	}
 	return err
 }
@@ -77,7 +77,7 @@ func (ls *leases) request(task, container string, mayRun bool) {
 	}
 	if l.Container != container { // a task that has not started may get another container
 		l.Container, l.enforced = container, false
-		tick.Wake(ls.wake)
+		ls.wake.Wake()
 	}
 	if mayRun && l.Stop == 0 {
 		l.extend(ls.guard.Now())
@@ -107,7 +107,7 @@ func (ls *leases) release(task string) (lapsed bool) {
 		return false
 	}
 	ls.guard.Kill(l.Container)
-	tick.Wake(ls.wake)
+	ls.wake.Wake()
 	return l.lapsed(ls.guard.Now())
 }
 

@@ -16,24 +16,16 @@ import (
 // leaseRetry is the time between requests while a task waits for its lease, or while no manager answers.
 const leaseRetry = 250 * time.Millisecond
 
-// runRenewer requests and renews leases until ctx ends. It sleeps while there are none.
+// runRenewer requests and renews leases until none is left, or ctx ends.
 //
 // It does not depend on the session, which may take longer than a lease to notice that its manager hangs.
-func (a *Agent) runRenewer(ctx context.Context) error {
+func (a *Agent) runRenewer(ctx context.Context) {
 	warning := rate.Sometimes{Interval: 10 * time.Second}
-	var due <-chan time.Time
-	addr := ""
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-a.leases.wake:
-		case <-due:
-		}
+	for addr := ""; ctx.Err() == nil; {
 		if addr == "" {
 			addr = a.managers.current()
 		}
-		due = time.After(fence.RenewAfter)
+		due := time.After(fence.RenewAfter)
 		waiting, err := a.renew(ctx, addr)
 		if err != nil && ctx.Err() == nil {
 			if addr != "" { // otherwise the agent has just started
@@ -44,7 +36,12 @@ func (a *Agent) runRenewer(ctx context.Context) error {
 		if waiting || err != nil {
 			due = time.After(leaseRetry)
 		} else if len(a.leases.list()) == 0 {
-			due, addr = nil, ""
+			return
+		}
+		select {
+		case <-ctx.Done():
+		case <-a.leases.wake.C:
+		case <-due:
 		}
 	}
 }

@@ -79,7 +79,7 @@ func (q handoverCall) on(b ipvs.Mover) (draining bool, err error) {
 			return bulk.WithCaller(ctx, c.RemoteAddr().(*net.TCPAddr).IP.String())
 		}}
 		go server.Serve(listener)
-		go carrier.Run(context.Background())
+		carrier.Start(context.Background())
 	}
 	carrier.SetCluster(q.Nodes, []protocol.Network{q.Ingress})
 	switch q.Do {

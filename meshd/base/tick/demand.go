@@ -2,27 +2,68 @@ package tick
 
 import (
 	"context"
-	"time"
+	"sync"
 )
 
-// Demand runs periodic work only while there is some, so that an unused feature has no timer.
-type Demand chan struct{}
+// Demand runs work in a goroutine only while there is some, so that an unused feature has neither a goroutine nor a timer.
+type Demand struct {
+	// C lets running work wait for the next call of Wake.
+	C chan struct{}
 
-// NewDemand returns a Demand that waits for Start.
-func NewDemand() Demand { return make(Demand, 1) }
+	mu      sync.Mutex
+	loop    func() // nil before Start and after its stop
+	running bool
+	group   sync.WaitGroup
+}
 
-// Start tells Run that there is work. It does not block.
-func (d Demand) Start() { Wake(d) }
+// NewDemand returns a Demand without work.
+func NewDemand() *Demand { return &Demand{C: make(chan struct{}, 1)} }
 
-// Run calls f at each multiple of interval, from a call of Start until f reports that no work is left. It returns when ctx ends.
-func (d Demand) Run(ctx context.Context, interval time.Duration, f func() (left bool)) {
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-d:
+// Wake says that there is work. It does not block, and may be called before Start.
+func (d *Demand) Wake() {
+	Wake(d.C)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.spawn()
+}
+
+// Start has work called after each Wake that work has not itself received from C, until ctx ends. The calls do not overlap.
+// stop cancels the work and waits for it.
+func (d *Demand) Start(ctx context.Context, work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	d.setLoop(func() {
+		for d.take(ctx) {
+			work(ctx)
 		}
-		for left := true; left && Wait(ctx, interval); {
-			left = f()
-		}
+	})
+	return func() {
+		cancel()
+		d.setLoop(nil)
+		d.group.Wait()
 	}
+}
+
+func (d *Demand) setLoop(loop func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.loop = loop
+	d.spawn()
+}
+
+// spawn starts the goroutine if it is needed. d.mu is held.
+func (d *Demand) spawn() {
+	if d.loop != nil && !d.running && len(d.C) > 0 {
+		d.running = true
+		d.group.Go(d.loop)
+	}
+}
+
+// take consumes a call of Wake. If it returns false, the goroutine must end.
+func (d *Demand) take(ctx context.Context) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.running = ctx.Err() == nil && len(d.C) > 0; d.running {
+		<-d.C
+	}
+	return d.running
 }

@@ -25,11 +25,11 @@
 //
 // | goroutine         | owns                               | ends with                    |
 // |-------------------|------------------------------------|------------------------------|
-// | Run               | expiry, repairs                    | its ctx                      |
-// | drain             | the rounds of one address          | the drain, or Run            |
-// | watch             | the probes of a former holder      | its relay, or Run            |
-// | abandon           | the connections of a lost address  | the next holder, or Run      |
-// | tunnel, its pipes | the device, a request to each node | the last such move, or Run   |
+// | run               | expiry, repairs                    | its ctx                      |
+// | drain             | the rounds of one address          | the drain, or run            |
+// | watch             | the probes of a former holder      | its relay, or run            |
+// | abandon           | the connections of a lost address  | the next holder, or run      |
+// | tunnel, its pipes | the device, a request to each node | the last such move, or run   |
 //
 // # Limits
 //

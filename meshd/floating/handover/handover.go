@@ -68,7 +68,7 @@ type Config struct {
 type Carrier struct {
 	cfg     Config
 	cluster atomic.Pointer[cluster]
-	wake    chan struct{}
+	wake    *tick.Demand
 	tunnel  tunnel
 
 	applying sync.Mutex // held while the kernel and the file change; taken before mu
@@ -86,16 +86,17 @@ type move struct {
 	// Quiet is the end of quietTime.
 	Quiet    time.Time `json:",omitzero"`
 	swapping int
-	// switched tells Run of a Take or of a loss. lost is set from a Release without a handover until its connections are reset.
+	// switched tells run of a Take or of a loss. lost is set from a Release without a handover until its connections are reset.
 	switched, lost bool
 }
 
-// New returns a Carrier that continues the moves of an earlier daemon. It changes nothing before Run.
+// New returns a Carrier that continues the moves of an earlier daemon. It changes nothing before Start.
 func New(cfg Config) *Carrier {
-	c := &Carrier{cfg: cfg, wake: make(chan struct{}, 1), moves: map[netip.Addr]*move{}}
+	c := &Carrier{cfg: cfg, wake: tick.NewDemand(), moves: map[netip.Addr]*move{}}
 	c.tunnel.carrier = c
 	if text, err := os.ReadFile(cfg.File); err == nil {
 		c.saved = string(text)
+		c.wake.Wake()
 		if json.Unmarshal(text, &c.moves) != nil {
 			clear(c.moves)
 		}
@@ -168,7 +169,7 @@ func (c *Carrier) look(a netip.Addr, do func(*move)) {
 	}
 }
 
-// change changes the state of an address, and has Run apply it.
+// change changes the state of an address, and has run apply it.
 func (c *Carrier) change(a netip.Addr, do func(*move)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -176,13 +177,20 @@ func (c *Carrier) change(a netip.Addr, do func(*move)) {
 		c.moves[a] = &move{}
 	}
 	do(c.moves[a])
-	tick.Wake(c.wake)
+	c.wake.Wake()
 }
 
-// Run carries out the moves until ctx ends. Their rules stay for the next daemon.
-func (c *Carrier) Run(ctx context.Context) error {
+// Start carries out moves in the background, from the first one on. After stop, their rules stay for the next daemon.
+func (c *Carrier) Start(ctx context.Context) (stop func()) {
+	stopRun := c.wake.Start(ctx, c.run)
+	return func() {
+		stopRun()
+		c.tunnel.end()
+	}
+}
+
+func (c *Carrier) run(ctx context.Context) {
 	var drains sync.WaitGroup
-	defer c.tunnel.end()
 	defer drains.Wait()
 	var told []netip.Addr
 	for failed := false; ; {
@@ -201,8 +209,8 @@ func (c *Carrier) Run(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-c.wake:
+			return
+		case <-c.wake.C:
 		case <-again:
 		}
 	}

@@ -185,7 +185,7 @@ func (c *Carrier) handleStay(_ context.Context, caller string, m message) (messa
 	err := c.withRelay(m.Addr, caller, func(_ *move, r *relay) {
 		r.renew(m.Via)
 		r.All, r.Callers = m.All, m.Callers
-		tick.Wake(c.wake)
+		c.wake.Wake()
 	})
 	// A refusal makes the caller reset its connections, but the next holder may have a relay for them.
 	if err != nil && !slices.Contains([]string{"", c.cfg.Self, caller}, c.cfg.Locate(m.Addr).Holder) {

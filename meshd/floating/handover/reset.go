@@ -81,7 +81,7 @@ func (c *Carrier) watch(ctx context.Context, a netip.Addr, node string, r *relay
 		}
 	}
 	c.cfg.Logger.Warn("former holder of a floating address is unreachable, resetting its connections", "address", a, "node", node)
-	_ = c.endRelay(a, node, callers) // Run tries again
+	_ = c.endRelay(a, node, callers) // run tries again
 }
 
 // endRelay removes the relay to a node, and has the clients of lost connections send a packet, which the kernel resets.

@@ -110,7 +110,7 @@ func TestFileAndExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "late")
 		r := Open(filepath.Join(dir, "record"), quiet)
-		go r.Run(t.Context())
+		defer r.Start(t.Context())()
 		onDisk := func(after time.Duration) Report {
 			time.Sleep(after)
 			synctest.Wait()

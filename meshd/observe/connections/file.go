@@ -24,7 +24,7 @@ type saved struct {
 
 // Open returns the record in a file, which need not exist. A damaged file counts as a gap in the record.
 func Open(path string, log *slog.Logger) *Recorder {
-	r := &Recorder{path: path, log: log, wake: make(chan struct{}, 1), counters: Counters{Denied: map[Series]uint64{}}}
+	r := &Recorder{path: path, log: log, wake: tick.NewDemand(), counters: Counters{Denied: map[Series]uint64{}}}
 	var s saved
 	err := durable.ReadJSON(path, &s)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -50,30 +50,37 @@ func (r *Recorder) restore(s saved) {
 func (r *Recorder) touch(urgent bool) {
 	r.changed = true
 	if urgent {
-		tick.Wake(r.wake)
+		r.wake.Wake()
 	}
 }
 
-// Run writes the file and removes old entries until ctx ends.
-func (r *Recorder) Run(ctx context.Context) error {
-	var tidy <-chan time.Time
+// Start writes the file and removes old entries, in the background and only while there are entries.
+func (r *Recorder) Start(ctx context.Context) (stop func()) {
+	if !r.empty() {
+		r.wake.Wake()
+	}
+	return r.wake.Start(ctx, r.saveWhileUsed)
+}
+
+func (r *Recorder) saveWhileUsed(ctx context.Context) {
+	tidy := time.After(tick.Next(tidyInterval))
 	warn := rate.Sometimes{Interval: time.Hour}
 	for {
-		if tidy == nil && !r.empty() {
-			tidy = time.After(tick.Next(tidyInterval))
+		err := r.Save()
+		if err != nil {
+			warn.Do(func() { r.log.Warn("cannot save the record of connections", "error", err) })
+		}
+		if !tick.Sleep(ctx, savePause) || err == nil && r.empty() {
+			return
 		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-r.wake:
+			return
+		case <-r.wake.C:
 		case <-tidy:
-			tidy = nil
+			tidy = time.After(tick.Next(tidyInterval))
 			r.expire()
 		}
-		if err := r.Save(); err != nil {
-			warn.Do(func() { r.log.Warn("cannot save the record of connections", "error", err) })
-		}
-		tick.Sleep(ctx, savePause)
 	}
 }
 
@@ -96,7 +103,7 @@ func (r *Recorder) expire() {
 	}
 }
 
-// Save writes the file if it is out of date. After an error, Run tries again.
+// Save writes the file if it is out of date. After an error, the Recorder tries again.
 func (r *Recorder) Save() error {
 	r.writing.Lock()
 	defer r.writing.Unlock()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/meshd/meshd/meshd/base/tick"
 	"github.com/meshd/meshd/overlay/policy"
 	"github.com/meshd/meshd/overlay/policy/enforce"
 )
@@ -33,7 +34,7 @@ var (
 type Recorder struct {
 	path string
 	log  *slog.Logger
-	wake chan struct{}
+	wake *tick.Demand
 	// writing is held while the file changes. Connections are recorded meanwhile.
 	writing sync.Mutex
 

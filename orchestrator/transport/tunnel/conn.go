@@ -6,6 +6,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/meshd/meshd/meshd/base/tick"
 )
 
 // downCheckPeriod is how often the hub checks for connections to nodes that are down.
@@ -24,7 +26,7 @@ func (h *Hub) track(node string, conn net.Conn) net.Conn {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.open[c] = struct{}{}
-	h.checks.Start()
+	h.checks.Wake()
 	return c
 }
 
@@ -36,21 +38,19 @@ func (c *hubConn) Close() error {
 	return c.Conn.Close()
 }
 
-// closeDownNodes closes connections to nodes that are down, until ctx ends. A host without power
+// closeDownNodes closes connections to nodes that are down, while any are open. A host without power
 // acknowledges nothing, and TCP would retransmit for a quarter of an hour. A limit for that
 // (TCP_USER_TIMEOUT, tcp(7)) would also close connections whose reader pauses.
 func (h *Hub) closeDownNodes(ctx context.Context) {
-	h.checks.Run(ctx, downCheckPeriod, func() bool {
-		open := h.openConns()
-		for _, c := range open {
+	for len(h.openConns()) > 0 && tick.Wait(ctx, downCheckPeriod) {
+		for _, c := range h.openConns() {
 			if h.cfg.Down(c.node) {
 				h.cfg.Logger.Info("node down, closing its connection", "node", c.node)
 				c.Conn.SetDeadline(time.Now()) // otherwise Close waits to send TLS's close_notify
 				c.Close()
 			}
 		}
-		return len(open) > 0
-	})
+	}
 }
 
 func (h *Hub) openConns() []*hubConn {

@@ -19,7 +19,7 @@
 // |-----------------------------|------------|----------------------------|
 // | Hub.Run: accept loop        | Run        | its listener, or ctx       |
 // | Hub.Run: handshake          | Run        | after handshakeTimeout     |
-// | Hub.Run: closeDownNodes     | Run        | ctx                        |
+// | Hub.Run: closeDownNodes     | first use  | the last connection        |
 // | Node.Run: HTTP server       | Run        | ctx                        |
 // | Node.Run: connect           | Run        | after the client's timeout |
 package tunnel

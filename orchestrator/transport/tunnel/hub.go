@@ -65,7 +65,7 @@ type HubConfig struct {
 // request's URL is the ID of the node.
 type Hub struct {
 	cfg       HubConfig
-	checks    tick.Demand
+	checks    *tick.Demand
 	transport *http.Transport
 
 	mu      sync.Mutex
@@ -111,11 +111,8 @@ func (h *Hub) Run(ctx context.Context) error {
 	defer h.transport.CloseIdleConnections()
 	stop := context.AfterFunc(ctx, func() { h.cfg.Incoming.Close() })
 	defer stop()
+	defer h.checks.Start(ctx, h.closeDownNodes)()
 	var g errgroup.Group
-	g.Go(func() error {
-		h.closeDownNodes(ctx)
-		return nil
-	})
 	for {
 		c, err := h.cfg.Incoming.Accept()
 		if err != nil {

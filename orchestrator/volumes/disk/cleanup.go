@@ -85,27 +85,30 @@ func (n *Node) removePlaceholder(ctx context.Context, op, name string) error {
 	return ignoreNotFound(n.cfg.Engine.RemoveVolume(ctx, name))
 }
 
-// Run completes interrupted installs and removes what operations have left behind, until ctx ends. Without operations, it does nothing.
-func (n *Node) Run(ctx context.Context) error {
+// Start completes interrupted installs and removes what operations have left behind, in the background and only while there are operations.
+func (n *Node) Start(ctx context.Context) (stop func()) {
 	if err := n.journal.damage; err != nil {
 		n.cfg.Logger.Error("tasks with volumes cannot start", "error", err)
-		return nil
+		return func() {}
 	}
-	started, retry := time.Now(), installRetry
-	for {
-		var again <-chan time.Time
+	started := time.Now()
+	n.wake.Wake() // for those of an earlier daemon
+	return n.wake.Start(ctx, func(ctx context.Context) { n.sweepWhileUsed(ctx, started) })
+}
+
+func (n *Node) sweepWhileUsed(ctx context.Context, started time.Time) {
+	for retry := installRetry; ctx.Err() == nil; {
 		if err := n.sweep(ctx, started); err != nil {
-			if tick.Sleep(ctx, retry.Next()) {
-				continue
-			}
-		} else if retry.Reset(); len(n.known()) > 0 {
-			again = time.After(sweepInterval)
+			tick.Sleep(ctx, retry.Next())
+			continue
+		}
+		if retry.Reset(); len(n.known()) == 0 {
+			return
 		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-n.wake:
-		case <-again:
+		case <-n.wake.C:
+		case <-time.After(sweepInterval):
 		}
 	}
 }

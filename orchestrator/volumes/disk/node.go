@@ -31,8 +31,8 @@ type Node struct {
 	leases    sync.Map // the timers of running orders
 	grants    sync.Map // the *grant of each operation that is sending
 	protected sync.Map // the *func() that releases the newest protection of each group of volumes
-	// wake gets a value when there may be something to clean up later.
-	wake chan struct{}
+	// wake is told when there may be something to clean up later.
+	wake *tick.Demand
 	// marking is held while a volume gets its first mark, or the disk its ID.
 	marking sync.Mutex
 
@@ -52,7 +52,7 @@ type job struct {
 
 // New returns a Node. The engine does not have to be available yet.
 func New(cfg Config) *Node {
-	n := &Node{cfg: cfg, journal: openJournal(cfg.Journal), orders: http.NewServeMux(), wake: make(chan struct{}, 1), jobs: map[string]*job{}}
+	n := &Node{cfg: cfg, journal: openJournal(cfg.Journal), orders: http.NewServeMux(), wake: tick.NewDemand(), jobs: map[string]*job{}}
 	n.orders.HandleFunc("POST "+renewPath, n.renew)
 	handle(n, orderSurvey, n.survey)
 	handle(n, orderSend, n.send)
@@ -127,5 +127,5 @@ func (n *Node) release(j *job) {
 	defer n.mu.Unlock()
 	close(j.free)
 	j.interrupt, j.free, j.used = nil, nil, time.Now()
-	tick.Wake(n.wake)
+	n.wake.Wake()
 }

@@ -99,7 +99,7 @@ func TestLeftoversGo(t *testing.T) {
 		}
 		n.unready("forgotten")
 		go n.hold(t.Context(), "busy", func(ctx context.Context, _ *job) error { <-ctx.Done(); return nil })
-		go n.Run(t.Context())
+		defer n.Start(t.Context())()
 		for _, want := range []int{2, 1} {
 			time.Sleep(abandonAfter - time.Minute)
 			if left, _ := os.ReadDir(area.Dir); len(left) != want || left[0].Name() != "busy" {

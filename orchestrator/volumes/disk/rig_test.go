@@ -86,12 +86,7 @@ func (m *machine) restart() {
 }
 
 // run runs the node's loop until stop is called.
-func (m *machine) run() (stop func()) {
-	ctx, cancel := context.WithCancel(m.t.Context())
-	done := make(chan error, 1)
-	go func() { done <- m.Node.Run(ctx) }()
-	return func() { cancel(); <-done }
-}
+func (m *machine) run() (stop func()) { return m.Node.Start(m.t.Context()) }
 
 func write(dir, text string) error {
 	return os.WriteFile(filepath.Join(dir, "file"), []byte(text), 0o600)

@@ -183,7 +183,7 @@ func (n *Node) Scratch(ctx context.Context, need Size, use func(ctx context.Cont
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
-		defer os.RemoveAll(dir) // Run tries again
+		defer os.RemoveAll(dir) // sweep tries again
 		return withRoom(ctx, dir, need, func(ctx context.Context) error { return use(ctx, dir) })
 	})
 }

@@ -6,9 +6,9 @@
 //
 // | goroutine       | owns                                  | ends                       |
 // |-----------------|---------------------------------------|----------------------------|
-// | Run             | the machines; Link.Sense, Link.Probe  | its ctx                    |
-// | one per address | a call of Prepare, Take or Release    | with the call, within Run  |
-// | one per probe   | a call of Peers.Reach                 | after a second, within Run |
+// | run             | the machines; Link.Sense, Link.Probe  | its ctx                    |
+// | one per address | a call of Prepare, Take or Release    | with the call, within run  |
+// | one per probe   | a call of Peers.Reach                 | after a second, within run |
 package elect
 
 import (
@@ -27,7 +27,7 @@ type Config struct {
 	Connected func() bool
 	// Earlier are the last statuses of an earlier daemon. Holds must be set only if the kernel still answers for the address.
 	Earlier []floating.Status
-	// Changed is called from Run with the states of all addresses whenever one changes. It must not block.
+	// Changed is called from run with the states of all addresses whenever one changes. It must not block.
 	Changed func([]State)
 	Logger  *slog.Logger
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/meshd/meshd/overlay/floating"
 )
 
-// maxInbox limits the messages that wait for Run. Further ones are dropped.
+// maxInbox limits the messages that wait for run. Further ones are dropped.
 const maxInbox = 256
 
 // Elector decides for this node about all floating addresses. It has no timer unless the node is a candidate or a holder.
 type Elector struct {
 	cfg     Config
-	wake    chan struct{}
+	wake    *tick.Demand
 	inbox   chan letter
 	results chan result
 	want    atomic.Pointer[[]floating.Address]
@@ -27,7 +27,7 @@ type Elector struct {
 	left     chan struct{}
 	markLeft func()
 
-	// Only Run uses the rest.
+	// Only run uses the rest.
 	entries map[string]*entry
 	states  []State
 	seq     int64
@@ -54,10 +54,10 @@ type result struct {
 	err   error
 }
 
-// New returns an Elector. It does nothing before Run.
+// New returns an Elector. It does nothing before Start.
 func New(cfg Config) *Elector {
 	e := &Elector{
-		cfg: cfg, wake: make(chan struct{}, 1), inbox: make(chan letter, maxInbox), results: make(chan result), left: make(chan struct{}),
+		cfg: cfg, wake: tick.NewDemand(), inbox: make(chan letter, maxInbox), results: make(chan result), left: make(chan struct{}),
 		entries: map[string]*entry{}, seq: time.Now().UnixNano(),
 	}
 	e.markLeft = sync.OnceFunc(func() { close(e.left) })
@@ -67,14 +67,14 @@ func New(cfg Config) *Elector {
 // Set replaces the addresses. Those that are missing are released. The caller must not modify them afterwards.
 func (e *Elector) Set(addresses []floating.Address) {
 	e.want.Store(&addresses)
-	tick.Wake(e.wake)
+	e.wake.Wake()
 }
 
 // Leave hands all addresses over, and takes none from then on. It returns when only those are left that no other node can take, or when
 // ctx ends.
 func (e *Elector) Leave(ctx context.Context) {
 	e.leaving.Store(true)
-	tick.Wake(e.wake)
+	e.wake.Wake()
 	select {
 	case <-e.left:
 	case <-ctx.Done():
@@ -88,16 +88,27 @@ func (e *Elector) deliver(from string, message []byte) {
 	}
 }
 
-// Run decides until ctx ends. The node keeps its addresses then, for the next daemon.
-func (e *Elector) Run(ctx context.Context) error {
-	defer e.markLeft()
+// Start decides in the background, from the first Set or Leave on. After stop, the node keeps its addresses for the next daemon.
+func (e *Elector) Start(ctx context.Context) (stop func()) {
+	stopRun := e.wake.Start(ctx, e.run)
+	return func() {
+		stopRun()
+		e.markLeft()
+	}
+}
+
+func (e *Elector) run(ctx context.Context) {
 	defer e.calls.Wait()
 	e.cfg.Peers.Listen(e.deliver)
+	e.update()
 	var next <-chan time.Time
-	for {
+	for ctx.Err() == nil {
+		if active := e.act(ctx); active && next == nil {
+			next = time.After(interval) // a ticker would catch up after a stall, and leave a probe no time
+		}
 		select {
 		case <-ctx.Done():
-		case <-e.wake:
+		case <-e.wake.C:
 			e.update()
 		case l := <-e.inbox:
 			e.receive(l)
@@ -106,12 +117,6 @@ func (e *Elector) Run(ctx context.Context) error {
 		case <-next:
 			next = nil
 			e.tick(ctx)
-		}
-		if ctx.Err() != nil {
-			return nil
-		}
-		if active := e.act(ctx); active && next == nil {
-			next = time.After(interval) // a ticker would catch up after a stall, and leave a probe no time
 		}
 	}
 }

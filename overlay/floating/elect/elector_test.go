@@ -115,7 +115,7 @@ func TestElector(t *testing.T) {
 			r.electors[id] = New(Config{NodeID: id, Link: p, Peers: p, Connected: func() bool { return true }, Changed: p.changed, Logger: slog.New(slog.DiscardHandler)})
 		}
 		for _, e := range r.electors {
-			go e.Run(t.Context())
+			t.Cleanup(e.Start(t.Context()))
 		}
 		a := floating.Address{ID: "x", Hook: "hook", Candidates: []string{"a", "b"}}
 		r.set(sec, a)

@@ -62,7 +62,7 @@ func (e *Enforcer) Detach(id string) error {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	_ = e.release() // Run retries and reports it
+	_ = e.release() // runWhileActive retries and reports it
 	return nil
 }
 

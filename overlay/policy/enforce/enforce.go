@@ -51,15 +51,11 @@ type Config struct {
 }
 
 // Enforcer applies states to a filter. It is safe for concurrent use.
-//
-// | goroutine | owns                             | ends with |
-// |-----------|----------------------------------|-----------|
-// | Run       | events, repairs, regular reviews | its ctx   |
 type Enforcer struct {
 	cfg     Config
 	index   atomic.Pointer[policy.Index] // of the state in the filter
 	failure atomic.Pointer[error]
-	started chan struct{} // signals that the filter has a policy
+	started *tick.Demand // signals that the filter has a policy
 
 	mu sync.Mutex
 	// wanted is the last state of Set or Restore, or nil. restored is that of Restore.
@@ -80,7 +76,7 @@ func New(cfg Config) *Enforcer {
 	if cfg.Sockets == nil {
 		cfg.Sockets = kernelSockets(cfg.Overlay)
 	}
-	e := &Enforcer{cfg: cfg, started: make(chan struct{}, 1), withdrawn: map[policy.Address]time.Time{}, changes: newChanges()}
+	e := &Enforcer{cfg: cfg, started: tick.NewDemand(), withdrawn: map[policy.Address]time.Time{}, changes: newChanges()}
 	e.index.Store(policy.NewIndex(policy.State{}))
 	return e
 }
@@ -137,7 +133,7 @@ func (e *Enforcer) apply() error {
 		e.failure.Store(&err)
 	}
 	if e.Active() {
-		tick.Wake(e.started)
+		e.started.Wake()
 	}
 	return err
 }

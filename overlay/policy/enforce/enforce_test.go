@@ -241,7 +241,7 @@ func TestRunRepairsOnlyWhileThereIsAPolicy(t *testing.T) {
 		r := newRig(t)
 		watchers := make(chan func(), 1)
 		r.e.cfg.Watch = func(ctx context.Context, changed func()) error { watchers <- changed; <-ctx.Done(); return nil }
-		go r.e.Run(t.Context())
+		defer r.e.Start(t.Context())()
 		sets := func() int {
 			synctest.Wait()
 			r.e.mu.Lock()

@@ -16,16 +16,9 @@ const (
 	repairEvery, reviewEvery = 10, 300
 )
 
-// Run reads events, repairs the filter and retries what has failed, until ctx ends. It is idle while there is no policy.
-func (e *Enforcer) Run(ctx context.Context) error {
-	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-e.started:
-			e.runWhileActive(ctx)
-		}
-	}
-	return nil
+// Start reads events, repairs the filter and retries what has failed, in the background and only while there is a policy.
+func (e *Enforcer) Start(ctx context.Context) (stop func()) {
+	return e.started.Start(ctx, e.runWhileActive)
 }
 
 // runWhileActive takes e.mu itself.

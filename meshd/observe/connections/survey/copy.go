@@ -15,18 +15,14 @@ import (
 // copyInterval is the most that a node takes with it when it is lost for good.
 const copyInterval = time.Minute
 
-// Copy adds what other nodes learn to a record until ctx ends. manager returns false while this node is not one. Nodes are only asked
-// while a service is in audit mode.
-func Copy(ctx context.Context, own *connections.Recorder, manager func() (Cluster, bool)) error {
+// Copy adds what other nodes learn to a manager's record until ctx ends. Nodes are only asked while a service is in audit mode.
+func Copy(ctx context.Context, own *connections.Recorder, c Cluster) {
 	copied := map[string]time.Time{} // by the clock of each node
 	for tick.Wait(ctx, copyInterval) {
-		c, ok := manager()
-		if !ok {
-			clear(copied)
-			continue
-		}
 		var questions []question
+		var index uint64
 		c.Store().View(func(v *store.View) {
+			index = v.Index()
 			for _, n := range witnesses(v) {
 				questions = append(questions, question{n, learnedSince(copied[n.ID])})
 			}
@@ -36,8 +32,10 @@ func Copy(ctx context.Context, own *connections.Recorder, manager func() (Cluste
 			merge(c, own, n, r)
 			copied[n.ID] = r.Now
 		})
+		if len(questions) == 0 {
+			_ = c.Store().Await(ctx, func(v *store.View) bool { return v.Index() != index }) // fails only when ctx ends
+		}
 	}
-	return nil
 }
 
 func learnedSince(t time.Time) string {

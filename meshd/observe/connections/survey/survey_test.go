@@ -33,9 +33,19 @@ func newRecord(t *testing.T) *connections.Recorder {
 	return connections.Open(filepath.Join(t.TempDir(), "record"), slog.New(slog.DiscardHandler))
 }
 
-func newCluster(t *testing.T) cluster {
+func newEmptyCluster(t *testing.T) cluster {
 	_, c := membertest.New(t)
 	c.Upgrade(t)
+	return cluster{c, map[string]*connections.Recorder{manager: newRecord(t), worker: newRecord(t)}}
+}
+
+func newCluster(t *testing.T) cluster {
+	c := newEmptyCluster(t)
+	c.deploy(t)
+	return c
+}
+
+func (c cluster) deploy(t *testing.T) {
 	for _, name := range []string{"shop_web", "shop_db", "ops_backup"} {
 		s := &store.Service{SpecVersion: 1}
 		stack, _, _ := strings.Cut(name, "_")
@@ -52,7 +62,6 @@ func newCluster(t *testing.T) cluster {
 		}
 		c.Create(t, s, task)
 	}
-	return cluster{c, map[string]*connections.Recorder{manager: newRecord(t), worker: newRecord(t)}}
 }
 
 func (c cluster) Nodes() http.RoundTripper { return c }
@@ -119,7 +128,7 @@ func TestSuggest(t *testing.T) {
 func TestRecordOutlivesItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		go Copy(t.Context(), c.records[manager], func() (Cluster, bool) { return c, true })
+		go Copy(t.Context(), c.records[manager], c)
 		c.saw(worker, "shop_web", "early.example:443")
 		time.Sleep(2*copyInterval + time.Second)
 		later := time.Now()
@@ -131,6 +140,20 @@ func TestRecordOutlivesItsNode(t *testing.T) {
 			if got := c.suggest(t, since); got.Services[1].To != want || len(got.Gaps) != 2 || !strings.Contains(got.Gaps[0], "node2") {
 				t.Errorf("got %+v, want %s and gaps for node2 and the unseen db", got, want)
 			}
+		}
+	})
+}
+
+func TestCopyBeginsWithAuditMode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newEmptyCluster(t)
+		go Copy(t.Context(), c.records[manager], c)
+		time.Sleep(time.Hour + time.Second)
+		c.deploy(t)
+		c.saw(worker, "shop_web", "late.example:443")
+		time.Sleep(copyInterval)
+		if got := c.records[manager].Learned(time.Time{}).Entries; len(got) != 1 {
+			t.Errorf("the manager has %+v, want the worker's connection", got)
 		}
 	})
 }

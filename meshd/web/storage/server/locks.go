@@ -18,7 +18,7 @@ type locks struct {
 	// since is when the table becomes authoritative: all leases of an earlier leader have expired by then.
 	since  time.Time
 	ended  chan struct{}
-	sweeps tick.Demand
+	sweeps *tick.Demand
 
 	mu      sync.Mutex // protects the fields below
 	holders map[string]*holder
@@ -52,7 +52,12 @@ const sweepInterval = time.Second
 // run passes expired locks on to their waiters until ctx is done.
 func (l *locks) run(ctx context.Context) {
 	defer close(l.ended)
-	l.sweeps.Run(ctx, sweepInterval, l.sweep)
+	defer l.sweeps.Start(ctx, func(ctx context.Context) {
+		for left := true; left && tick.Wait(ctx, sweepInterval); {
+			left = l.sweep()
+		}
+	})()
+	<-ctx.Done()
 }
 
 func (l *locks) sweep() (left bool) {
@@ -103,7 +108,7 @@ func (l *locks) begin(node string, req message.LockRequest, granted chan<- struc
 		changed = true
 	}
 	for _, c := range req.Claims {
-		l.sweeps.Start()
+		l.sweeps.Wake()
 		has := l.takeLocked(node, c)
 		changed = changed || has != c.Held
 		if !has {
