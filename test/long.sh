@@ -118,7 +118,8 @@ step_compose() {
 # a service moves from Docker's routing mesh without a lost call; NODES=2 is quicker
 step_migration() {
 	need bin/vm
-	bin/vm -kernel 6.12 -processors 1 -memory 4096 -timeout 40m test/migration/ingress.sh ${NODES:-}
+	# On the real clock, Docker's gossip takes its slow nodes for dead, and its own routing mesh loses calls.
+	bin/vm -kernel 6.12 -processors 1 -icount -memory 4096 -timeout 40m test/migration/ingress.sh ${NODES:-}
 }
 # Debian machines with ufw, firewalld and the like, or those in HOSTS
 step_hosts() { test/hosts/run.sh ${HOSTS:-}; }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Moves a service from a Docker swarm to meshd and back while clients call its published port on all nodes, and fails if a call is lost. The routing
 # mesh of Docker Swarm needs IPVS, so "make test-long STEP=migration" runs this in a virtual machine whose kernel has it.
-#   ingress.sh [NODES]    by default 3; each needs a good part of an emulated processor
+#   ingress.sh [NODES]    by default 3
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 PATH=$PWD/bin:$PATH:/usr/sbin:/sbin
@@ -15,6 +15,8 @@ explain() {
 	uptime
 	meshctl --host "unix:///run/meshd/$lab/node1/meshd.sock" service ps --no-trunc web
 	grep -h -e level=WARN -e level=ERROR /run/meshd/$lab/*/meshd.log | tail -n 40
+	echo "failures within the Docker swarm, which also lose calls:"
+	grep -E 'session failed|--> NodeFailed' /run/meshd/$lab/*/docker.log | cut -c 1-300 | tail -n 40
 }
 
 tear_down() {
@@ -61,7 +63,7 @@ seen_by docker
 step "the Docker swarm serves"
 
 for node in "${nodes[@]}"; do
-	ip netns exec "$lab-client" sample probe -every 500ms -timeout 30s "http://$node:8080/" >"$work/$node" &
+	ip netns exec "$lab-client" sample probe -every 20ms -timeout 30s "http://$node:8080/" >"$work/$node" &
 	probes+=($!)
 done
 move
@@ -89,4 +91,4 @@ probes=()
 cat "$work"/198.* >"$work/all"
 lost=$(grep -c ' fail ' "$work/all" || true)
 echo "$(grep -c ' ok ' "$work/all") calls answered, $lost lost"
-[ "$lost" = 0 ] || { grep ' fail ' "$work/all" | while read -r start _ _ why; do echo "$(date -d "@${start%??????}" +%T)  $why"; done | sort | uniq -c; exit 1; }
+[ "$lost" = 0 ] || { grep ' fail ' "$work/all" | while read -r start _ _ why; do printf '%(%H:%M)T  %s\n' "${start%??????}" "$why"; done | sed -E 's/:[0-9]+->/->/' | sort | uniq -c; exit 1; }

@@ -20,6 +20,9 @@ type machine struct {
 	memory     int    // MiB
 	processors int
 	timeout    time.Duration
+	// icount makes each instruction take a nanosecond on the guest's clock, however slow or busy the host is. That is for programs
+	// whose timeouts cannot be extended. It emulates all processors in one thread.
+	icount bool
 }
 
 // errBoot means that the guest ended before it started the program.
@@ -108,18 +111,22 @@ const noAccounting = "cgroup.memory=nokmem,nosocket,nobpf"
 // a file instead of stdio, because qemu closes both directions of stdio when the input ends.
 func (m machine) arguments(k kernel, scratch string) []string {
 	in := func(name string) string { return filepath.Join(scratch, name) }
-	return []string{
-		"-machine", "pc,memory-backend=memory", "-accel", "tcg,thread=multi", "-cpu", processor, "-smp", strconv.Itoa(m.processors),
+	emulation := []string{"-accel", "tcg,thread=multi"}
+	if m.icount {
+		emulation = []string{"-accel", "tcg,thread=single", "-icount", "shift=0"}
+	}
+	return append(emulation,
+		"-machine", "pc,memory-backend=memory", "-cpu", processor, "-smp", strconv.Itoa(m.processors),
 		"-m", strconv.Itoa(m.memory), "-object", fmt.Sprintf("memory-backend-memfd,id=memory,size=%dM,share=on", m.memory),
 		"-kernel", k.image, "-initrd", in("initramfs"),
-		"-append", "console=ttyS0,115200 quiet loglevel=4 no_timer_check panic=-1 oops=panic " + noHardening + " " + noAccounting + " random.trust_cpu=on cryptomgr.notests rdinit=/" + guest.Init,
+		"-append", "console=ttyS0,115200 quiet loglevel=4 no_timer_check panic=-1 oops=panic "+noHardening+" "+noAccounting+" random.trust_cpu=on cryptomgr.notests rdinit=/"+guest.Init,
 		"-nodefaults", "-no-user-config", "-display", "none", "-no-reboot", "-nic", "none",
-		"-serial", "file:" + in("console"),
+		"-serial", "file:"+in("console"),
 		"-device", "virtio-serial-pci",
-		"-chardev", "file,id=output,path=/dev/stdout", "-device", "virtserialport,chardev=output,name=" + guest.OutputPort,
-		"-chardev", "file,id=status,path=" + in("status"), "-device", "virtserialport,chardev=status,name=" + guest.StatusPort,
-		"-chardev", "socket,id=root,path=" + in("root.sock"), "-device", "vhost-user-fs-pci,chardev=root,tag=" + guest.RootTag,
-	}
+		"-chardev", "file,id=output,path=/dev/stdout", "-device", "virtserialport,chardev=output,name="+guest.OutputPort,
+		"-chardev", "file,id=status,path="+in("status"), "-device", "virtserialport,chardev=status,name="+guest.StatusPort,
+		"-chardev", "socket,id=root,path="+in("root.sock"), "-device", "vhost-user-fs-pci,chardev=root,tag="+guest.RootTag,
+	)
 }
 
 // virtiofsd returns the file server, which is in no PATH, and its options. Up to version 7, qemu came with a different one.

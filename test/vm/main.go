@@ -41,6 +41,7 @@ func main() {
 	flag.StringVar(&m.kernel, "kernel", "6.12", "version of the kernel: 6.12, 6.1 or 5.10")
 	flag.IntVar(&m.memory, "memory", 2048, "memory of the guest in MiB, which also holds the files that it writes")
 	flag.IntVar(&m.processors, "processors", 2, "number of processors of the guest")
+	flag.BoolVar(&m.icount, "icount", false, "let the guest's clock count instructions, so that its programs do not notice the slow emulation")
 	flag.DurationVar(&m.timeout, "timeout", 10*time.Minute, "time limit after which the guest is stopped")
 	flag.Parse()
 	if flag.NArg() == 0 {
