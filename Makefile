@@ -79,7 +79,7 @@ test: go-is-there ## the tests; STEP=name runs one step, and STEP=help lists the
 test-long: go-is-there ## everything else, before a release; it resumes, and takes STEP too
 	@test/long.sh $(STEP)
 
-fuzz: go-is-there ## each fuzzer for two minutes; FUZZ=dns and FUZZTIME=10s narrow that
+fuzz: go-is-there restic ## each fuzzer for two minutes; FUZZ=dns and FUZZTIME=10s narrow that
 	@test/fuzz.sh
 
 vulncheck: go-is-there ## known vulnerabilities that this code can reach; needs the public database
