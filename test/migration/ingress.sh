@@ -91,4 +91,4 @@ probes=()
 cat "$work"/198.* >"$work/all"
 lost=$(grep -c ' fail ' "$work/all" || true)
 echo "$(grep -c ' ok ' "$work/all") calls answered, $lost lost"
-[ "$lost" = 0 ] || { grep ' fail ' "$work/all" | while read -r start _ _ why; do printf '%(%H:%M)T  %s\n' "${start%??????}" "$why"; done | sed -E 's/:[0-9]+->/->/' | sort | uniq -c; exit 1; }
+[ "$lost" = 0 ] || { grep ' fail ' "$work/all" | while read -r start _ _ why; do printf '%(%T)T  %s\n' "${start%??????}" "$why"; done | sed -E 's/:[0-9]+->/->/' | sort | uniq -c; exit 1; }
